@@ -33,6 +33,7 @@ mod losses;
 mod mounts;
 mod objects;
 mod replication;
+mod safeguard;
 mod search;
 mod snapshots;
 mod sso;

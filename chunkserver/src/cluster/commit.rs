@@ -88,6 +88,7 @@ fn transitions(command: &C) -> Vec<&'static str> {
         | C::FollowNames(_)
         | C::AdoptReplicas(_)
         | C::ConfirmRecovery(_)
+        | C::ReopenRecovery(_)
         | C::RebuildVersion(_)
         | C::PlaceStore(_)
         | C::Tier(_)

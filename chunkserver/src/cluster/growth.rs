@@ -44,6 +44,7 @@ pub(super) fn space_use(command: &Command) -> SpaceUse {
         | C::FollowNames(_)
         | C::AdoptReplicas(_)
         | C::ConfirmRecovery(_)
+        | C::ReopenRecovery(_)
         | C::RotateKeys(_) => SpaceUse::Frees,
     }
 }

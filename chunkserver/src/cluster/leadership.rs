@@ -359,6 +359,11 @@ impl Leadership {
         true
     }
 
+    /// Makes all nodes report their unsettled replicas again.
+    pub(crate) fn forget_comparisons(&self) {
+        self.nodes.lock().values_mut().for_each(|said| said.is_compared = false);
+    }
+
     /// Counts `bytes` as planned for `node`.
     pub(crate) fn add_planned_bytes(&self, node: NodeId, bytes: u64) {
         if let Some(said) = self.nodes.lock().get_mut(&node) {

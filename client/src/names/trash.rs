@@ -75,13 +75,21 @@ pub struct TrashEntry {
     /// Whether the content of the file is lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lost: bool,
+    /// Why the item does not expire: `recovery` after the rebuild of a group, or `successor` while the file that
+    /// replaced it cannot be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held: Option<String>,
+    /// Whether the item is kept beyond its trash period.
+    #[serde(skip)]
+    pub overdue: bool,
 }
 
 impl TryFrom<wire::Item> for TrashEntry {
     type Error = Error;
     fn try_from(mut item: wire::Item) -> Result<Self, Error> {
         let inside = Some(std::mem::take(&mut item.inside)).filter(|path| !path.is_empty());
-        Ok(Self { inside, merges: item.merges, lost: item.lost, item: item.try_into()? })
+        let held = Some(std::mem::take(&mut item.held)).filter(|reason| !reason.is_empty());
+        Ok(Self { inside, held, overdue: item.overdue, merges: item.merges, lost: item.lost, item: item.try_into()? })
     }
 }
 

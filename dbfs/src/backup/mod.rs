@@ -12,6 +12,7 @@ mod restore;
 mod restore_store;
 mod shard_file;
 mod stores;
+mod timers;
 mod trial;
 
 use std::path::PathBuf;

@@ -1,11 +1,17 @@
 //! The files that a confirmation recovers, and the data that it deletes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use cli::output::console::Console;
+use cli::output::failure::Failure;
 use common::human::count;
 use common::units::ByteCount;
 use proto::backup::v1::{ReconcileReply, RecoveredFile};
+use proto::error::ErrorCode;
 use serde::Serialize;
+
+/// The most names that a preview shows in one list. `--json` lists all.
+const NAMES_SHOWN_MAX: usize = 20;
 
 pub(super) const SALVAGE: &str = "stop the servers and run `dbfs salvage DATA_DIR... --to DIR`";
 
@@ -15,6 +21,12 @@ pub(super) struct File {
     pub(super) path: Option<String>,
     pub(super) version: u64,
     size: u64,
+}
+
+impl File {
+    pub(super) fn name(&self) -> String {
+        self.path.clone().unwrap_or_else(|| format!("version {}", self.version))
+    }
 }
 
 impl From<RecoveredFile> for File {
@@ -34,6 +46,9 @@ pub(super) struct Tally {
     pub(super) deleted_versions: u64,
     pub(super) deleted_bytes: u64,
     pub(super) deleted_named: u64,
+    pub(super) deleted: Vec<File>,
+    /// Describes the disks that have not reported their chunks.
+    pub(super) absent: BTreeSet<String>,
     pub(super) is_unexamined: bool,
 }
 
@@ -44,12 +59,31 @@ impl Tally {
         self.deleted_versions += page.deleted_versions;
         self.deleted_bytes = self.deleted_bytes.saturating_add(page.deleted_bytes);
         self.deleted_named += page.deleted_named;
+        self.deleted.extend(page.deleted.into_iter().map(File::from));
+        self.absent.extend(page.absent);
         self.is_unexamined |= !page.examined;
         for file in page.recoverable {
             if self.found.get(&file.version).is_none_or(|known| known.path.is_empty()) {
                 self.found.insert(file.version, file);
             }
         }
+    }
+
+    /// Why a confirmation would leave out or delete files that can still be recovered.
+    pub(super) fn obstacle(&self) -> Option<Failure> {
+        if !self.absent.is_empty() {
+            let disks = Vec::from_iter(self.absent.iter().map(String::as_str)).join(", ");
+            let message = format!("some disks have not reported, and may hold files that this report lacks: {disks}");
+            let hint = "start these nodes and mount their disks; if they are destroyed, confirm with --force";
+            return Some(Failure::of(ErrorCode::DiskAbsent, message).hint(hint));
+        }
+        if self.is_unexamined {
+            let message = "a cluster cannot examine all chunks that were written after the backup: it has too many of \
+                           them, or not all its nodes are upgraded";
+            return Some(needs_salvage(ErrorCode::FeatureLevel, message));
+        }
+        let message = format!("the disks have only some of the chunks of {}", count(self.deleted_named, "file"));
+        (self.deleted_named > 0).then(|| needs_salvage(ErrorCode::Damaged, &message))
     }
 
     /// The recoverable files in order of path. The parts of a multipart upload make one file.
@@ -62,6 +96,20 @@ impl Tally {
         let mut files: Vec<File> = files.into_values().collect();
         files.sort_by(|one, other| one.path.cmp(&other.path));
         files
+    }
+}
+
+pub(super) fn needs_salvage(code: ErrorCode, message: &str) -> Failure {
+    Failure::of(code, message).hint(format!("{SALVAGE}, then confirm with --force"))
+}
+
+pub(super) fn print_names(console: &Console, names: impl ExactSizeIterator<Item = String>) {
+    let more = names.len().saturating_sub(NAMES_SHOWN_MAX);
+    for name in names.take(NAMES_SHOWN_MAX) {
+        console.message(&format!("  {}", console.name(&name)));
+    }
+    if more > 0 {
+        console.message(&format!("  and {more} more; --json lists all"));
     }
 }
 

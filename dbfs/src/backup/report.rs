@@ -15,17 +15,15 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::affected::Affected;
-use super::recoverable::{self, File, SALVAGE, Tally};
-
-/// The most recoverable files that a preview names. `--json` lists all.
-const FILES_SHOWN_MAX: usize = 20;
+use super::recoverable::{self, File, SALVAGE, Tally, needs_salvage, print_names};
+use super::timers::Timers;
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct ConfirmArgs {
     /// Recover nothing: permanently delete the files that were written after the backup
     #[arg(long)]
     discard: bool,
-    /// Also delete chunks from which only `dbfs salvage` might recover a file
+    /// Confirm although disks are absent, and delete chunks from which only `dbfs salvage` might recover a file
     #[arg(long)]
     force: bool,
     /// Print what would be done
@@ -46,7 +44,11 @@ struct Findings {
     recoverable: Vec<File>,
     #[serde(skip_serializing_if = "Option::is_none")]
     unrecoverable: Option<Unrecoverable>,
-    /// Why only `dbfs salvage` may recover some files.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    absent_disks: Vec<String>,
+    #[serde(flatten)]
+    timers: Timers,
+    /// Why a confirmation needs `--force`.
     #[serde(skip)]
     obstacle: Option<Failure>,
 }
@@ -55,6 +57,7 @@ struct Findings {
 struct Unrecoverable {
     versions: u64,
     bytes: u64,
+    files: Vec<File>,
 }
 
 impl Findings {
@@ -74,22 +77,17 @@ impl Findings {
             (false, false) => console.message(&format!("the confirmation recovers {amount}:")),
             (false, true) => console.warn(&format!("--discard permanently deletes {amount} that can be recovered:")),
         }
-        for File { path, version, .. } in self.recoverable.iter().take(FILES_SHOWN_MAX) {
-            let name =
-                path.as_ref().map_or_else(|| format!("version {version}"), |path| console.name(path).to_string());
-            console.message(&format!("  {name}"));
-        }
-        if let more @ 1.. = self.recoverable.len().saturating_sub(FILES_SHOWN_MAX) {
-            console.message(&format!("  and {more} more; --json lists all"));
-        }
-        if let Some(Unrecoverable { versions, bytes }) = self.unrecoverable {
+        print_names(console, self.recoverable.iter().map(File::name));
+        if let Some(Unrecoverable { versions, bytes, files }) = &self.unrecoverable {
             console.message(&format!(
                 "the confirmation permanently deletes {} ({}) of deleted or incomplete files; to examine the disks \
                  first, {SALVAGE}",
-                count(versions, "version"),
-                ByteCount::new(bytes)
+                count(*versions, "version"),
+                ByteCount::new(*bytes)
             ));
+            print_names(console, files.iter().map(File::name));
         }
+        self.timers.preview(console);
     }
 }
 
@@ -106,7 +104,7 @@ pub(super) async fn show(context: &Context) -> Result<(), Failure> {
         findings.preview(console, false);
     }
     if let Some(obstacle) = &findings.obstacle {
-        console.warn(&format!("{}; before you confirm, {SALVAGE}", obstacle.message));
+        console.warn(&format!("{}; {}", obstacle.message, obstacle.hint));
     }
     Ok(())
 }
@@ -119,7 +117,7 @@ pub(super) async fn confirm(context: &Context, args: ConfirmArgs) -> Result<(), 
     findings.preview(console, discard);
     match findings.obstacle.clone() {
         Some(obstacle) if force || discard => console.warn(&obstacle.message),
-        Some(obstacle) => return Err(obstacle.hint(format!("{SALVAGE}, then confirm with --force"))),
+        Some(obstacle) => return Err(obstacle),
         None => {}
     }
     let mut adopted = Vec::new();
@@ -132,7 +130,7 @@ pub(super) async fn confirm(context: &Context, args: ConfirmArgs) -> Result<(), 
         context
             .confirm(format!("Found {}. {action} all data that belongs to no readable file?", findings.summary()))
             .await?;
-        adopted = apply(console, client, discard).await?;
+        adopted = apply(console, client, args).await?;
     }
     let verb = if dry_run { "would confirm" } else { "confirmed" };
     let json = json!({ "report": findings, "adopted": adopted, "dry_run": dry_run });
@@ -143,10 +141,17 @@ pub(super) async fn confirm(context: &Context, args: ConfirmArgs) -> Result<(), 
 }
 
 /// Runs the steps of a confirmation. Returns the files that got their names back.
-async fn apply(console: &Console, client: &Client, discard: bool) -> Result<Vec<File>, Failure> {
+async fn apply(console: &Console, client: &Client, args: ConfirmArgs) -> Result<Vec<File>, Failure> {
+    let ConfirmArgs { discard, force, .. } = args;
     let (mut tally, mut adopted) = (Tally::default(), Vec::new());
     if !discard {
         reconcile(client, ReconcileRequest { strays: true, rebuild: true, ..Default::default() }, &mut tally).await?;
+        // Disks may have left or arrived since the preview.
+        if let Some(obstacle) =
+            tally.obstacle().filter(|_| !force && (tally.deleted_named > 0 || !tally.absent.is_empty()))
+        {
+            return Err(obstacle);
+        }
         // A rebuilt version may be a copy, which must be recorded before the locations are checked.
         reconcile(client, ReconcileRequest::default(), &mut tally).await?;
     }
@@ -178,21 +183,26 @@ async fn examine(context: &Context, client: &Client) -> Result<Findings, Failure
     let obstacle = if is_outdated {
         let message = "the supernodes cannot recover files that were written after the backup until all are upgraded";
         (tally.unreferenced_versions > 0 || !affected.paths.is_empty())
-            .then(|| Failure::of(ErrorCode::FeatureLevel, message))
-    } else if tally.is_unexamined {
-        let message = "a cluster cannot examine all chunks that were written after the backup: it has too many of \
-                       them, or not all its nodes are upgraded";
-        Some(Failure::of(ErrorCode::FeatureLevel, message))
+            .then(|| needs_salvage(ErrorCode::FeatureLevel, message))
     } else {
-        let message = format!("the disks have only some of the chunks of {}", count(tally.deleted_named, "file"));
-        (tally.deleted_named > 0).then(|| Failure::of(ErrorCode::Damaged, message))
+        tally.obstacle()
     };
     let Tally { unreferenced_versions, unreferenced_bytes, deleted_versions: versions, deleted_bytes: bytes, .. } =
         tally;
     let recoverable = if is_outdated { Vec::new() } else { tally.files() };
-    let unrecoverable = (versions > 0).then_some(Unrecoverable { versions, bytes });
+    let unrecoverable = (versions > 0).then_some(Unrecoverable { versions, bytes, files: tally.deleted });
     let stores = super::stores::examine(context, client).await?;
-    Ok(Findings { affected, stores, unreferenced_versions, unreferenced_bytes, recoverable, unrecoverable, obstacle })
+    Ok(Findings {
+        affected,
+        stores,
+        unreferenced_versions,
+        unreferenced_bytes,
+        recoverable,
+        unrecoverable,
+        absent_disks: tally.absent.into_iter().collect(),
+        timers: Timers::find(client).await?,
+        obstacle,
+    })
 }
 
 /// Sends `first` and the following pages for every cluster.

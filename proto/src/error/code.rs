@@ -97,6 +97,7 @@ error_codes! {
     Different = "E_DIFFERENT",
     Digest = "E_DIGEST",
     DigestMismatch = "E_DIGEST_MISMATCH",
+    DiskAbsent = "E_DISK_ABSENT",
     DiskBusy = "E_DISK_BUSY",
     DiskFailed = "E_DISK_FAILED",
     DiskFull = "E_DISK_FULL",

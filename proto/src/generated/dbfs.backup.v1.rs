@@ -68,6 +68,13 @@ pub struct ListBackupsReply {
     /// As in BackupStatus.
     #[prost(string, optional, tag = "130")]
     pub key_without_backup: ::core::option::Option<::prost::alloc::string::String>,
+    /// The supernodes were rebuilt, and the recovery is not confirmed.
+    #[prost(bool, tag = "140")]
+    pub rolled_back: bool,
+    /// With `rolled_back`: up to 1000 buckets with lifecycle rules, history limits, a snapshot schedule or an unfinished
+    /// multipart upload.
+    #[prost(string, repeated, tag = "141")]
+    pub expiring_buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The position after which the page begins; empty for the first page.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -130,9 +137,16 @@ pub struct ReconcileReply {
     pub deleted_versions: u64,
     #[prost(uint64, tag = "113")]
     pub deleted_bytes: u64,
-    /// How many of the deleted versions are stray versions of files that still have a name.
+    /// How many of the deleted versions are stray versions of files that have a name, or may have had one before the
+    /// rebuild.
     #[prost(uint64, tag = "114")]
     pub deleted_named: u64,
+    /// The versions that `deleted_versions` counts.
+    #[prost(message, repeated, tag = "115")]
+    pub deleted: ::prost::alloc::vec::Vec<RecoveredFile>,
+    /// With `strays`: as in ClusterReply. If there are any, `examined` is false.
+    #[prost(string, repeated, tag = "116")]
+    pub absent: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoveredFile {
@@ -194,7 +208,8 @@ pub struct Origin {
     /// A MetadataList of names_log.proto. Part 1 has that of its multipart upload. Empty if it is too large.
     #[prost(bytes = "bytes", tag = "9")]
     pub metadata: ::prost::bytes::Bytes,
-    /// The manifest was rebuilt from the disks, and further chunks may have followed the last one.
+    /// The manifest was rebuilt from the disks, and further chunks may have followed the last one, or the chunks that an
+    /// update has kept were inferred.
     #[prost(bool, tag = "10")]
     pub maybe_partial: bool,
 }
@@ -250,6 +265,16 @@ pub struct RebuildManifests {
     pub versions: ::prost::alloc::vec::Vec<StoredVersion>,
     #[prost(bool, tag = "2")]
     pub dry_run: bool,
+    /// For a stray version, the cluster's id of the file that is now at its upload path. An update may have kept chunks of it.
+    #[prost(message, repeated, tag = "3")]
+    pub bases: ::prost::alloc::vec::Vec<UpdateBase>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateBase {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(uint64, tag = "2")]
+    pub base: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Versions {
@@ -291,6 +316,9 @@ pub struct ClusterReply {
     /// With `strays_after`: there are further stray versions, which the cluster cannot examine.
     #[prost(bool, tag = "110")]
     pub unexamined: bool,
+    /// With `strays_after`: describes the nodes and disks that have not reported their chunks.
+    #[prost(string, repeated, tag = "111")]
+    pub absent: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The versions in `unreadable` that have no manifest.
     #[prost(uint64, repeated, tag = "100")]
     pub missing: ::prost::alloc::vec::Vec<u64>,

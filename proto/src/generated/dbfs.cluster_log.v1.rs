@@ -4,7 +4,7 @@
 pub struct Command {
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72, 24, 25, 110, 26"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72, 79, 24, 25, 110, 26"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -67,6 +67,8 @@ pub mod command {
         AdoptReplicas(super::AdoptReplicas),
         #[prost(message, tag = "72")]
         ConfirmRecovery(super::ConfirmRecovery),
+        #[prost(message, tag = "79")]
+        ReopenRecovery(super::ReopenRecovery),
         /// Feature level 5. Deletes the store's row if the placement has neither shards nor removed replicas.
         #[prost(message, tag = "24")]
         PlaceStore(super::super::super::kv_log::v1::Placement),
@@ -680,8 +682,15 @@ pub struct AdoptReplicas {
     pub replicas: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Resumes reclamation after a rebuild. Feature level 4.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmRecovery {
+    /// The disks whose stray chunks the administrator has reviewed. Feature level 10.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub examined_disks: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// Withdraws the confirmation, because a disk that it did not examine has stray chunks. Feature level 10.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ConfirmRecovery {}
+pub struct ReopenRecovery {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum NodeMove {

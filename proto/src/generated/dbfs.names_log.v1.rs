@@ -1199,7 +1199,7 @@ pub struct Recovery {
     /// The cluster that the step concerns, if any.
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
-    #[prost(oneof = "recovery::Step", tags = "2, 3, 4, 5, 6, 7, 8, 110, 111")]
+    #[prost(oneof = "recovery::Step", tags = "2, 3, 4, 5, 6, 7, 8, 110, 111, 112")]
     pub step: ::core::option::Option<recovery::Step>,
 }
 /// Nested message and enum types in `Recovery`.
@@ -1229,6 +1229,9 @@ pub mod recovery {
         StageAdoptions(super::AdoptCopies),
         #[prost(message, tag = "111")]
         AdoptFiles(super::AdoptFiles),
+        /// Withdraws the confirmation, because more content from the lost history has appeared. Feature level 20.
+        #[prost(message, tag = "112")]
+        Reopen(super::Done),
     }
 }
 /// Gives names to the oldest of the staged versions. Feature level 14.

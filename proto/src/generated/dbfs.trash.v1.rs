@@ -49,6 +49,12 @@ pub struct Item {
     /// The content of the file is lost.
     #[prost(bool, tag = "100")]
     pub lost: bool,
+    /// Why the item does not expire: `recovery` or `successor`. Empty if it does.
+    #[prost(string, tag = "101")]
+    pub held: ::prost::alloc::string::String,
+    /// The item is kept beyond its trash period.
+    #[prost(bool, tag = "102")]
+    pub overdue: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListReply {

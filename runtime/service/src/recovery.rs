@@ -15,11 +15,15 @@ const RECLAIM_PAUSED: Counter = Counter("reclaim_paused");
 /// Records the rebuild, and raises the counters in `ids` above every value that the lost history may have used.
 pub fn begin(tables: &Connection, at: &RebuildContext, ids: &[Counter]) -> rusqlite::Result<()> {
     ids.iter().chain([&TIMELINE]).try_for_each(|counter| counter.raise(tables, at.timeline.get()))?;
-    if at.from_backup { pause_reclaim(tables) } else { UNCONFIRMED.set(tables, 1) }
+    if at.from_backup { pause_reclaim(tables) } else { require_confirmation(tables) }
+}
+
+pub fn require_confirmation(tables: &Connection) -> rusqlite::Result<()> {
+    UNCONFIRMED.set(tables, 1)
 }
 
 pub fn pause_reclaim(tables: &Connection) -> rusqlite::Result<()> {
-    UNCONFIRMED.set(tables, 1)?;
+    require_confirmation(tables)?;
     RECLAIM_PAUSED.set(tables, 1)
 }
 

@@ -36,7 +36,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<Repl
         }
         Some(Step::AdoptFiles(command)) => return Ok(Reply::Adopted(adopt::apply(at, &command)?)),
         Some(Step::CopyAgain(versions)) => recovery::mark_damaged(at.tables, number()?, &versions.ids)?,
-        Some(Step::Confirm(_)) => recovery::confirm(at.tables)?,
+        Some(Step::Confirm(_)) => recovery::confirm(at.tables, at.now)?,
+        Some(Step::Reopen(_)) => recovery::reopen(at.tables)?,
         None => {}
     }
     Ok(Reply::Done(log::Done {}))
@@ -54,6 +55,7 @@ pub(crate) fn numbers(step: &Option<Step>) -> &[u64] {
             | Step::AdoptCopies(_)
             | Step::RecordBackup(_)
             | Step::ForgetBackup(_)
+            | Step::Reopen(_)
             | Step::Confirm(_),
         )
         | None => &[],

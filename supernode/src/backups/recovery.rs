@@ -2,11 +2,13 @@
 
 use common::ids::VersionId;
 use common::lifecycle::Session;
+use common::time::ClusterTime;
 use consensus::{RebuildContext, level_of_tables};
 use proto::backup::v1::StoredVersion;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
+use super::origin;
 use crate::clusters::cluster::{self, ClusterNumber};
 use crate::files::version;
 use crate::machine::counter::{
@@ -16,6 +18,7 @@ use crate::machine::counter::{
 use crate::machine::levels;
 use crate::mounts::registration;
 use crate::replication::{location, scan};
+use crate::safeguard::grace;
 use crate::stores::kv_store;
 use crate::uploads::session::{self, End};
 use crate::uploads::{lost, moves};
@@ -37,6 +40,7 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
         in_doubt = in_doubt.min(open.id.get());
     }
     UPLOADS_IN_DOUBT.set(tables, in_doubt)?;
+    counter::SNAPSHOTS_IN_DOUBT.set(tables, counter::SNAPSHOT.get(tables)?)?;
     if level_of_tables(tables)? >= levels::ADOPTION {
         row::execute(tables, "DELETE FROM adoptions WHERE stored_as >= 0", [])?;
     }
@@ -86,7 +90,17 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     row::execute(tables, "INSERT INTO name_changes (sequence, directory_id, name) VALUES (?1, 0, '')", [sql(first)])
 }
 
-pub(super) fn confirm(tables: &Connection) -> rusqlite::Result<()> {
+/// Withdraws the confirmation of the last rebuild, so that more files can be adopted.
+pub(super) fn reopen(tables: &Connection) -> rusqlite::Result<()> {
+    LOCATIONS_IN_DOUBT.set(tables, 1)?;
+    tables.execute_batch(DIGEST_INDEX)?;
+    service::recovery::require_confirmation(tables)
+}
+
+pub(super) fn confirm(tables: &Connection, now: ClusterTime) -> rusqlite::Result<()> {
+    if service::recovery::is_unconfirmed(tables)? {
+        grace::begin(tables, now)?;
+    }
     LOCATIONS_IN_DOUBT.set(tables, 0)?;
     tables.execute_batch("DROP INDEX IF EXISTS versions_by_digest")?;
     scan::restart(tables)?;
@@ -151,8 +165,10 @@ pub(super) fn adopt_copy(tables: &Connection, cluster: ClusterNumber, stored: &S
     let same_content = "SELECT * FROM versions v WHERE digest = ?1 AND version_id < ?2 AND cluster NOT IN (0, ?3)
                         AND NOT EXISTS (SELECT 1 FROM locations l WHERE l.version_id = v.version_id AND l.cluster = ?3)
                         ORDER BY version_id DESC LIMIT 1";
-    let found: Option<version::Version> =
-        row::first(tables, same_content, (stored.digest.as_ref(), sql(stored_as), sql(cluster)))?;
+    let found = match find_original(tables, cluster, stored)? {
+        Some(file) => Some(file),
+        None => row::first(tables, same_content, (stored.digest.as_ref(), sql(stored_as), sql(cluster)))?,
+    };
     if let Some(file) = found
         && !is_referenced(tables, cluster, stored_as)?
         && !is_being_released(tables, cluster, stored_as)?
@@ -162,6 +178,23 @@ pub(super) fn adopt_copy(tables: &Connection, cluster: ClusterNumber, stored: &S
         locations.into_iter().try_for_each(|one| location::set(tables, one))?;
     }
     Ok(())
+}
+
+/// The file that the origin of the copy `stored` names, unless it has a later copy in `cluster`. An earlier copy there
+/// was replaced in the lost history, for example to repair it.
+fn find_original(
+    tables: &Connection,
+    cluster: ClusterNumber,
+    stored: &StoredVersion,
+) -> rusqlite::Result<Option<version::Version>> {
+    let id = VersionId::new(origin::of_stored(stored).version);
+    if id.get() >= stored.id || level_of_tables(tables)? < levels::SAFEGUARDS {
+        return Ok(None);
+    }
+    let places = version_locations(tables, id)?;
+    let is_latest = places.iter().all(|(other, stored_as)| *other != cluster || stored_as.get() < stored.id);
+    let file = version::by_id(tables, id)?.filter(|file| file.digest.bytes() == stored.digest.as_ref());
+    Ok(file.filter(|_| is_latest && !places.is_empty()))
 }
 
 /// One page of the ids under which `cluster` stores replicated files.

@@ -6,14 +6,15 @@
 use common::ids::{BucketId, UserId};
 use proto::objects::v1::BucketSettings;
 use rusqlite::Connection;
-use service::recovery::is_reclaim_paused;
 use service::row::{self, sql};
 
 use super::bucket::{self, Bucket};
 use super::settings;
 use crate::access::core::quota::Usage;
 use crate::files::subtree_totals;
+use crate::safeguard::{self, Target};
 use crate::snapshots::{held, snapshot};
+use crate::trash::trash_item;
 
 pub(crate) fn of_bucket(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Usage> {
     let query = "SELECT history_bytes, part_bytes FROM bucket_usage WHERE bucket_id = ?1";
@@ -32,10 +33,12 @@ pub(crate) fn of_owner(tables: &Connection, owner: UserId) -> rusqlite::Result<U
 }
 
 /// Whether a write may purge the trash of a bucket with `settings`. If the trash is off, it holds only expired items.
-/// Nothing is released while a recovery awaits confirmation (P6). With snapshots, a purge may free no space.
+/// A purge begins with the oldest item, which may be held (P6). With snapshots, a purge may free no space.
 /// Works at every feature level.
 pub(crate) fn may_purge(tables: &Connection, bucket: BucketId, settings: &BucketSettings) -> rusqlite::Result<bool> {
     Ok((settings.purges_trash || settings.trash_millis == Some(0))
-        && !is_reclaim_paused(tables)?
-        && !snapshot::exists_in(tables, bucket)?)
+        && safeguard::allows(tables, Target::Deleted)?
+        && !snapshot::exists_in(tables, bucket)?
+        && trash_item::oldest_after(tables, bucket, 0)?
+            .map_or(Ok(true), |item| safeguard::allows(tables, Target::TrashItem(&item)))?)
 }

@@ -21,7 +21,7 @@ service::row! {
 
 impl Check {
     /// Whether an event that can lose content has started the check, as opposed to an upgrade.
-    pub(super) const fn follows_event(&self) -> bool {
+    pub(crate) const fn follows_event(&self) -> bool {
         self.round > 0
     }
 }
@@ -34,7 +34,7 @@ pub(crate) fn restart(tables: &Connection, cluster: ClusterNumber) -> rusqlite::
 }
 
 /// Works at every feature level.
-pub(super) fn running(tables: &Connection) -> rusqlite::Result<Vec<Check>> {
+pub(crate) fn running(tables: &Connection) -> rusqlite::Result<Vec<Check>> {
     let query = "SELECT * FROM loss_checks WHERE cluster > 0 AND position > 0 ORDER BY cluster";
     if loss::is_recorded(tables)? { row::all(tables, query, []) } else { Ok(Vec::new()) }
 }

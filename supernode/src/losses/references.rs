@@ -18,7 +18,8 @@ use crate::files::version;
 use crate::machine::{levels, schema};
 use crate::objects::{extents, history, multipart};
 use crate::snapshots::lost;
-use crate::trash::trash_item::{self, Item};
+use crate::trash::deadline;
+use crate::trash::trash_item::Item;
 
 /// Rows that one page examines.
 const PAGE_ROWS: u32 = 2000;
@@ -127,7 +128,7 @@ pub(super) fn name_of(tables: &Connection, holder: &wire::Holder, now: ClusterTi
     if let Some(record) = history::by_version(tables, id)? {
         return of_key(Kind::Earlier, record.bucket, &record.key);
     }
-    let item = trash_item::restorable(tables, row.trash_id, now)?;
+    let item = deadline::restorable(tables, row.trash_id, now)?;
     Ok(item.map(|item| Name { kind: Kind::Trash, bucket: item.bucket, path: item.path }))
 }
 
@@ -143,7 +144,7 @@ fn path_of(
         let query = "SELECT parent_id, name FROM directories WHERE directory_id = ?1";
         let (parent, name): (DirectoryId, String) = row::one(tables, query, [sql(directory)])?;
         if parent.get() == schema::TRASH {
-            let item = trash_item::restorable(tables, name.parse().unwrap_or(0), now)?;
+            let item = deadline::restorable(tables, name.parse().unwrap_or(0), now)?;
             return Ok(item.map(|item| (Kind::Trash, item.path + path.as_str())));
         }
         (directory, path) = (parent, format!("/{name}{path}"));

@@ -21,7 +21,7 @@ use crate::machine::levels;
 use crate::objects::tests::objects::change;
 
 impl TestGroup {
-    fn find(&mut self, blob: u64, cause: Cause) {
+    pub(crate) fn find(&mut self, blob: u64, cause: Cause) {
         let findings = vec![log::LossFinding { version: blob, stored_as: vec![blob], cause: cause.into() }];
         self.run(Command::RecordLosses(log::RecordLosses { findings, check: None })).unwrap();
     }
@@ -33,11 +33,11 @@ impl TestGroup {
         names
     }
 
-    fn holders(&self) -> Vec<Holder> {
+    pub(crate) fn holders(&self) -> Vec<Holder> {
         list_recorded(&self.tables, ClusterTime::from_millis(self.now)).into_iter().filter_map(|it| it.holder).collect()
     }
 
-    fn write_off(&mut self, user: &str, holders: Vec<Holder>) -> Result<u64, String> {
+    pub(crate) fn write_off(&mut self, user: &str, holders: Vec<Holder>) -> Result<u64, String> {
         match self.run(Command::WriteOff(log::WriteOff { caller: Some(self.caller(user)), source: None, holders })) {
             Ok(Reply::Worked(worked)) => Ok(worked.count),
             other => Err(other.unwrap_err().code().to_owned()),
@@ -49,7 +49,7 @@ impl TestGroup {
         self.change_object("ada", change("", None, Action::CopyFile(copy))).map(|outcome| outcome.version)
     }
 
-    fn begin_multipart(&mut self) -> u64 {
+    pub(crate) fn begin_multipart(&mut self) -> u64 {
         self.change_object("ada", change("big", None, Action::CreateMultipart(Description::default()))).unwrap().version
     }
 

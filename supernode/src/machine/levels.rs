@@ -164,6 +164,7 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         Command::RestoreTrash(command) if !command.part.is_empty() => TRASH_PARTS,
         Command::EmptyTrash(command) if command.parts => TRASH_PARTS,
         Command::Recovery(log::Recovery { step: Some(Step::StageAdoptions(_) | Step::AdoptFiles(_)), .. }) => ADOPTION,
+        Command::Recovery(log::Recovery { step: Some(Step::Reopen(_)), .. }) => SAFEGUARDS,
         Command::Recovery(_) => BACKUPS,
         Command::BeginMoves(_) => INLINE_MOVES,
         Command::PutFile(_) => INLINE_FILES,

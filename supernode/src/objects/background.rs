@@ -19,9 +19,12 @@ use super::read::expired::Scan;
 use crate::buckets::settings;
 use crate::context::Context;
 use crate::machine::levels;
+use crate::safeguard::{self, Target};
 
 pub(crate) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
-    if context.group.level() < levels::OBJECTS {
+    if context.group.level() < levels::OBJECTS
+        || !context.read_local(|tables| Ok(safeguard::allows_timers(tables)?)).await?
+    {
         return Ok(Step::Idle);
     }
     abort_idle_uploads(&context, epoch).await?;
@@ -45,6 +48,9 @@ async fn abort_idle_uploads(context: &Context, epoch: Epoch) -> Result<(), RpcEr
     let since = ClusterTime::from_millis(context.now().as_millis().saturating_sub(keep_millis));
     let next = move |tables: &Connection| {
         let Some(upload) = multipart::longest_idle(tables, since)? else { return Ok(None) };
+        if !safeguard::allows(tables, Target::Upload(upload.id))? {
+            return Ok(None);
+        }
         Ok(Some(log::ExpireObjects {
             bucket_id: upload.bucket.get(),
             revision: settings::configuration(tables, upload.bucket)?.revision,

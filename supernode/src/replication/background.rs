@@ -24,9 +24,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 pub(crate) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let overview = context.read_local(|tables| Ok(Overview::read(tables)?)).await?;
     context.copies.overview.lock().clone_from(&overview);
-    // Keep running while a cluster is recorded as unavailable, even if replication is idle. Otherwise that record would
-    // stay outdated until replication is used again.
-    let has_work = |it: &Overview| it.is_active() || it.clusters.iter().any(|cluster| cluster.weight == 0);
+    // Record when a cluster falls silent and returns, even if replication is idle, because the safeguard reads that.
+    let is_unavailable = |cluster: &ClusterCondition| {
+        cluster.weight == 0 || context.reports.silence(epoch, cluster.id) > context.policy().silence_max
+    };
+    let has_work = |it: &Overview| it.is_active() || it.clusters.iter().any(is_unavailable);
     let Some(overview) = overview.filter(has_work) else {
         return Ok(Step::Idle);
     };

@@ -11,7 +11,7 @@ use super::location::{self, Location};
 use super::{held, policy, siblings};
 use crate::clusters::cluster::ClusterNumber;
 use crate::files::version;
-use crate::machine::counter::LOCATIONS_IN_DOUBT;
+use crate::safeguard::{self, Target};
 use crate::uploads::session::{self, End};
 
 /// After this many failed copies, a part may go to another cluster than the other parts of its object.
@@ -85,7 +85,11 @@ impl<'a> Reconciler<'a> {
         let seed = siblings.as_ref().map_or_else(|| placement_seed(id, failures), |it| placement_seed(it.object, 0));
         let step = next_step(&candidates, policy::of(self.tables, file.bucket)?.clusters, seed);
         let releases = matches!(&step, NextStep::Release(surplus) if !surplus.is_empty());
-        let step = if releases && LOCATIONS_IN_DOUBT.get(self.tables)? > 0 { NextStep::KeepSurplus } else { step };
+        let step = if releases && !safeguard::allows(self.tables, Target::SurplusCopy)? {
+            NextStep::KeepSurplus
+        } else {
+            step
+        };
         self.release_locations(id, &file, &step)?;
         let is_useful = |task: &Task| matches!(step, NextStep::Copy { .. }) && self.accepts_copies(task.target);
         let running = earlier.filter(|task| task.upload.is_some() && is_useful(task));

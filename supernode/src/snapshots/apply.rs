@@ -12,7 +12,7 @@ use proto::names_log::v1 as log;
 use proto::rights::Rights;
 use proto::snapshots::{SNAPSHOTS_MAX, check_name};
 
-use super::read::{authorize, describe, find, schedule_of};
+use super::read::{authorize, describe, expired, find, schedule_of};
 use super::snapshot::{self, SLOT_MAX, Snapshot};
 use super::{held, restore, schedule};
 use crate::audit::audit_log;
@@ -171,7 +171,7 @@ fn apply_schedule(at: ApplyContext<'_>, bucket: &Bucket, wall_millis: u64) -> ru
             taken += 1;
         }
     }
-    for surplus in schedule::surplus(schedule, &snapshots, at.now) {
+    for surplus in expired(at.tables, schedule, &snapshots, at.now)? {
         if !restore::is_in_use(at.tables, surplus)? {
             snapshot::delete(at.tables, surplus.id)?;
             let record = event("snapshot.delete", &format!("/{}@{}", bucket.name, surplus.name), "", "schedule");

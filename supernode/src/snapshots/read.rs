@@ -31,6 +31,7 @@ use crate::files::tree::{self, PathLookup};
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
 use crate::objects::access::bucket_path;
+use crate::safeguard::{self, Target};
 use crate::stores::kv_store;
 
 /// Checks that `caller` has the rights `needs` at the whole bucket `name`.
@@ -150,12 +151,28 @@ pub(super) fn buckets_with_work(
     for (bucket, schedule) in schedules(tables)? {
         let snapshots = snapshot::of_bucket(tables, bucket)?;
         if !schedule::due(schedule, &snapshots, wall_millis).is_empty()
-            || !schedule::surplus(schedule, &snapshots, now).is_empty()
+            || !expired(tables, schedule, &snapshots, now)?.is_empty()
         {
             buckets.insert(bucket);
         }
     }
     Ok(buckets)
+}
+
+/// The snapshots that `schedule` may delete now.
+pub(super) fn expired<'a>(
+    tables: &Connection,
+    schedule: SnapshotSchedule,
+    snapshots: &'a [Snapshot],
+    now: ClusterTime,
+) -> rusqlite::Result<Vec<&'a Snapshot>> {
+    let mut expired = Vec::new();
+    for surplus in schedule::surplus(schedule, snapshots, now) {
+        if safeguard::allows(tables, Target::Snapshot(surplus))? {
+            expired.push(surplus);
+        }
+    }
+    Ok(expired)
 }
 
 /// The totals of all buckets. Returns `None` below level `SNAPSHOTS`.

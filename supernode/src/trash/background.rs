@@ -9,11 +9,11 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use server::background::Step;
-use service::recovery::is_reclaim_paused;
 use service::transition::{after, before};
 
 use super::apply::expire_trash;
 use crate::context::Context;
+use crate::safeguard::{self, Target};
 
 /// Maximum number of rows that one command changes. The limit is small, so that the command does not delay requests.
 const ROWS_PER_STEP: u32 = 500;
@@ -21,7 +21,11 @@ const ROWS_PER_STEP: u32 = 500;
 pub(crate) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let now = context.now();
     let due = context
-        .read_local(move |tables| Ok(expire_trash::has_work(tables, now)? && !is_reclaim_paused(tables)?))
+        .read_local(move |tables| {
+            Ok(expire_trash::has_work(tables, now)?
+                && safeguard::allows(tables, Target::Deleted)?
+                && safeguard::allows_timers(tables)?)
+        })
         .await?;
     let mut more = due;
     let (mut files, mut bytes) = (0_u64, 0_u64);

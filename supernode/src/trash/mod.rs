@@ -7,6 +7,7 @@ mod trash_merge;
 pub(crate) mod trash_part;
 mod work;
 
+pub(crate) mod deadline;
 pub(crate) mod purge;
 pub(crate) mod reschedule;
 

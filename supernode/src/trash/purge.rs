@@ -5,7 +5,8 @@
 //! files.
 //!
 //! Invariants: a refused write purges nothing. Expired items are released before any other item is purged. A deleted
-//! directory is purged as a whole, so that a restore never returns an incomplete tree.
+//! directory is purged as a whole, so that a restore never returns an incomplete tree. A purge stops at an item that
+//! the safeguard holds, which leaves the quota exceeded by one write.
 
 use common::ids::{BucketId, UserId};
 use consensus::level_of_tables;
@@ -27,6 +28,7 @@ use crate::files::{subtree_totals, version};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
+use crate::safeguard::{self, Target};
 
 /// Maximum number of rows that one write purges.
 const ROWS_PER_WRITE_MAX: u32 = if cfg!(test) { 8 } else { 100 };
@@ -87,6 +89,7 @@ fn run(at: ApplyContext<'_>, purge: Purge, bucket: &Bucket, work: &mut Work) -> 
         while !sources.is_empty()
             && excess(at.tables, bucket, scope)? > 0
             && let Some(mut item) = next_item(at, &sources)?
+            && safeguard::allows(at.tables, Target::TrashItem(&item))?
         {
             if work.left == 0 {
                 remove(at.tables, purge.bucket)?;

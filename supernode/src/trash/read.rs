@@ -7,7 +7,8 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::unreadable;
 
-use super::trash_item::{Item, items, items_of_all, restorable};
+use super::deadline::{is_overdue, is_restorable, restorable};
+use super::trash_item::{Item, items, items_of_all};
 use super::{trash_merge, trash_part};
 use crate::access::core::permission::Caller;
 use crate::access::grant::prefix_of;
@@ -21,6 +22,7 @@ use crate::files::version;
 use crate::losses::loss;
 use crate::machine::error::ApplyError;
 use crate::objects::slot;
+use crate::safeguard::{self, Hold, Target};
 
 /// The parameters of a listing of the trash.
 #[derive(Clone, Debug)]
@@ -49,6 +51,8 @@ pub(crate) struct ListedItem {
     pub(crate) version: Option<VersionId>,
     pub(crate) size_bytes: Option<u64>,
     pub(crate) is_lost: bool,
+    pub(crate) hold: Option<Hold>,
+    pub(crate) is_overdue: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -78,7 +82,7 @@ pub(crate) fn list(
             return Ok(page);
         }
         page.next = Some(item.id);
-        if item.due <= now {
+        if !is_restorable(connection, &item, now)? {
             continue;
         }
         let (content, part) =
@@ -92,7 +96,7 @@ pub(crate) fn list(
             } else {
                 continue;
             };
-        let listed = describe(connection, item, content, part)?;
+        let listed = describe(connection, item, content, part, now)?;
         page.items.push(ListedItem { merges: asked.parts && would_merge(connection, &listed, content)?, ..listed });
     }
     if !full {
@@ -151,7 +155,7 @@ pub(crate) fn children(
     let marker = slot::marker_name(connection, directory)?;
     let children = trash_part::children(connection, directory, after, limit + 1)?.into_iter();
     for child in children.filter(|child| Some(&child.name) != marker.as_ref()).take(limit) {
-        let part = describe(connection, item.clone(), child.content, Some(format!("{path}/{}", child.name)))?;
+        let part = describe(connection, item.clone(), child.content, Some(format!("{path}/{}", child.name)), now)?;
         listed.push(ListedItem { merges: would_merge(connection, &part, child.content)?, ..part });
     }
     Ok(listed)
@@ -162,13 +166,16 @@ fn describe(
     item: Item,
     content: Content,
     part: Option<String>,
+    now: ClusterTime,
 ) -> rusqlite::Result<ListedItem> {
     let (version, size_bytes) = match content {
         Content::Version(id) => (Some(id), version::by_id(connection, id)?.map(|version| version.size_bytes)),
         Content::Directory(_) => (None, None),
     };
     let is_lost = version.map(|id| loss::of_version(connection, id)).transpose()?.flatten().is_some();
-    Ok(ListedItem { item, part, merges: false, version, size_bytes, is_lost })
+    let hold = safeguard::find_hold(connection, Target::TrashItem(&item))?;
+    let is_overdue = is_overdue(connection, &item, now)?;
+    Ok(ListedItem { item, part, merges: false, version, size_bytes, is_lost, hold, is_overdue })
 }
 
 fn would_merge(connection: &Connection, listed: &ListedItem, content: Content) -> rusqlite::Result<bool> {

@@ -6,13 +6,14 @@ use common::ids::{BucketId, DirectoryId, VersionId};
 use common::lifecycle::VersionEvent;
 use common::path::RemotePath;
 use common::time::ClusterTime;
+use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, TableRow, sql, unreadable};
 
 use crate::files::core::node::Content;
 use crate::files::{tree, version};
-use crate::machine::counter;
 use crate::machine::schema::TRASH;
+use crate::machine::{counter, levels};
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -45,6 +46,11 @@ impl Item {
             KIND_DIRECTORY => Ok(Content::Directory(DirectoryId::new(self.target))),
             other => Err(unreadable(format!("trash item {} has the unknown kind {other}", self.id))),
         }
+    }
+
+    /// Whether it has no trash period to wait for.
+    pub(crate) fn is_deleted_permanently(&self) -> bool {
+        self.path.is_empty() || self.due <= self.trashed
     }
 
     /// Whether the item was at or below `path`.
@@ -136,12 +142,6 @@ pub(crate) fn due(connection: &Connection, now: ClusterTime) -> rusqlite::Result
     row::first(connection, query, [sql(now)])
 }
 
-/// Returns the item with this id, if it can still be restored at `now`.
-pub(crate) fn restorable(connection: &Connection, id: u64, now: ClusterTime) -> rusqlite::Result<Option<Item>> {
-    let query = "SELECT * FROM trash WHERE trash_id = ?1 AND path != '' AND due_millis > ?2";
-    row::first(connection, query, (sql(id), sql(now)))
-}
-
 /// Returns up to `limit` items of a bucket with ids below `before`, newest first.
 pub(crate) fn items(connection: &Connection, bucket: BucketId, before: u64, limit: u32) -> rusqlite::Result<Vec<Item>> {
     row::all(
@@ -164,12 +164,20 @@ pub(super) fn due_in(connection: &Connection, bucket: BucketId, now: ClusterTime
 }
 
 /// The oldest item of a bucket that has a path, and an id above `after`.
-pub(super) fn oldest_after(connection: &Connection, bucket: BucketId, after: u64) -> rusqlite::Result<Option<Item>> {
+pub(crate) fn oldest_after(connection: &Connection, bucket: BucketId, after: u64) -> rusqlite::Result<Option<Item>> {
     let query = "SELECT * FROM trash WHERE bucket_id = ?1 AND path != '' AND trash_id > ?2 ORDER BY trash_id LIMIT 1";
     row::first(connection, query, (sql(bucket), sql(after)))
 }
 
-pub(crate) fn set_due(connection: &Connection, trash_id: u64, due: ClusterTime) -> rusqlite::Result<()> {
+/// Makes the item due at `now`, in a way that no hold can reverse.
+pub(crate) fn delete_permanently(connection: &Connection, trash_id: u64, now: ClusterTime) -> rusqlite::Result<()> {
+    if level_of_tables(connection)? >= levels::SAFEGUARDS {
+        row::execute(connection, "UPDATE trash SET path = '' WHERE trash_id = ?1", [sql(trash_id)])?;
+    }
+    set_due(connection, trash_id, now)
+}
+
+pub(super) fn set_due(connection: &Connection, trash_id: u64, due: ClusterTime) -> rusqlite::Result<()> {
     row::execute(connection, "UPDATE trash SET due_millis = ?2 WHERE trash_id = ?1", (sql(trash_id), sql(due)))
 }
 

@@ -33,7 +33,11 @@ impl Work {
                 self.release(at, id)?;
                 trash_item::remove(at.tables, item.id)
             }
-            Content::Directory(id) => self.empty_directory(at, item, id),
+            Content::Directory(id) => {
+                // A later hold must not make an incomplete tree restorable.
+                trash_item::delete_permanently(at.tables, item.id, item.due)?;
+                self.empty_directory(at, item, id)
+            }
         }
     }
 

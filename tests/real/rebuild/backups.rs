@@ -8,7 +8,7 @@ use serde_json::json;
 use super::*;
 use crate::snapshots::leave_to_snapshots;
 
-const SMALLEST: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+pub(super) const SMALLEST: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 
 fn directory(installation: &Installation) -> String {
     installation.data().join("backups").display().to_string()

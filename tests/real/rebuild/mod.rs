@@ -1,6 +1,7 @@
 //! Groups that are rebuilt from one survivor or from a backup.
 
 pub(crate) mod backups;
+mod evidence;
 mod losses;
 mod survivor;
 
@@ -85,7 +86,11 @@ pub(crate) fn confirm(installation: &Installation) {
 }
 
 fn confirm_with(installation: &Installation, flags: &[&str]) {
-    installation.run([&["backup", "confirm", "--yes"], flags].concat()).ok();
+    until("all disks to report", || {
+        let ran = installation.run([&["backup", "confirm", "--yes"], flags].concat());
+        (!ran.err.contains("E_DISK_ABSENT")).then_some(ran)
+    })
+    .ok();
     until("the confirmation", || installation.status()?["backup"]["unconfirmed"].as_array()?.is_empty().then_some(()));
 }
 

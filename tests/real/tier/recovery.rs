@@ -96,7 +96,7 @@ fn restore_finds_chunks_that_were_moved_after_the_backup() {
     tiered.assert_readable();
 
     // The restored bucket `later` has no tier, so its chunks return to the node.
-    tiered.run("backup confirm --yes").ok();
+    tiered.run("backup confirm --force --yes").ok();
     tiered.run("tier take-over cold --yes").ok();
     until("the objects of `later` to be deleted", || tiered.objects.list("chunks").len() == 3);
     tiered.assert_readable();
@@ -121,7 +121,7 @@ fn restored_installation_leaves_the_tier_alone_until_it_is_taken_over() {
     lose_everything_and_restore(&mut tiered, &backups, &schedule);
     until("the report", || tiered.installation.try_run(["backup", "report"]));
     assert!(tiered.run("tier take-over cold --yes").err.contains("not confirmed"));
-    assert!(tiered.run("backup confirm --yes").ok().err.contains("dbfs tier take-over cold"));
+    assert!(tiered.run("backup confirm --force --yes").ok().err.contains("dbfs tier take-over cold"));
     tiered.upload("/admin/new", LENGTH);
     tiered.wait_for_status("the new chunks to wait", |status| status["waiting_chunks"] == 3);
     until("a scheduled backup", || {

@@ -7,11 +7,11 @@ use common::tls::Role;
 use proto::backup::v1::cluster_metadata_server::ClusterMetadata;
 use proto::backup::v1::cluster_request::Question;
 use proto::backup::v1::{ClusterReply, ClusterRequest};
-use proto::cluster_log::v1::{ConfirmRecovery, command::Command as C};
 use proto::error::{ErrorCode, RpcError};
 use server::admission::busy;
 use server::control::Peer;
 
+use super::examination;
 use super::find_unreadable;
 use super::strays;
 use crate::cluster::Cluster;
@@ -67,9 +67,7 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
             reply = find_unreadable::answer(&cluster, &leadership, asked.ids).await?;
         }
         Some(Question::Confirm(_)) if overview.recovery_unconfirmed => {
-            cluster.commit(leadership.epoch, C::ConfirmRecovery(ConfirmRecovery {})).await?;
-            std::mem::take(&mut *leadership.strays.lock());
-            leadership.reclaimable.notify_one();
+            examination::confirm(&cluster, &leadership).await?
         }
         Some(Question::Confirm(_)) => {}
         Some(Question::StraysAfter(after)) => reply = strays::list(&cluster, leadership, after).await?,

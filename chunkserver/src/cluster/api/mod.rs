@@ -8,6 +8,7 @@ pub(crate) mod manifest_cache;
 pub(crate) mod abandon;
 mod batches;
 pub(crate) mod cluster_metadata;
+mod examination;
 mod find_unreadable;
 mod get_manifest;
 mod get_outcome;

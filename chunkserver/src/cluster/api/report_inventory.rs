@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, DiskId, Epoch, NodeId, ReplicaId, VersionId};
-use common::lifecycle::{Node, Replica, Upload};
+use common::lifecycle::{Node, Replica};
 use common::time::ClusterTime;
 use prost::bytes::Bytes;
 use proto::COPIES_DEFAULT;
@@ -30,15 +30,16 @@ use rusqlite::Connection;
 use service::recovery;
 
 use super::heartbeat::check_process;
-use super::strays;
+use super::{examination, strays};
 use crate::cluster::Cluster;
 use crate::cluster::core::orphans::{self, AttemptVerdict, Item, RecordedUpload};
 use crate::cluster::core::redundancy::has_enough;
 use crate::cluster::core::strays::StrayReplica;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::repair::chunk_copies::suspect_copies;
-use crate::cluster::store::node::{self, UnplannedChunks};
+use crate::cluster::store::node::UnplannedChunks;
 use crate::cluster::store::replica::{self, ReplicaRow};
+use crate::cluster::store::safeguard::{self, Target};
 use crate::cluster::store::stripe::lacks_fragments;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::upload::{self, UploadRow};
@@ -56,6 +57,8 @@ struct InventoryVerdict {
     adopted: Vec<ReplicaId>,
     /// Replicas whose seals may have been lost in that rebuild.
     strays: BTreeSet<ReplicaId>,
+    /// Whether the rebuild was confirmed without these strays.
+    has_late_strays: bool,
     dead: Vec<ReplicaId>,
     beyond: Vec<ReplicaId>,
     /// Number of replicas that need not be reported again: their chunks are recorded, so only a drop order can remove
@@ -182,6 +185,9 @@ pub(crate) async fn report_inventory(
     let is_young = age < cluster.config.timings.mark_undo_window.get();
     let certain_from = if is_young { epoch } else { Epoch::default() };
     let judged = cluster.read(move |connection| evaluate(connection, &items, &part, before, certain_from)).await?;
+    if judged.has_late_strays {
+        examination::reopen(&cluster, &leadership).await?;
+    }
     note_strays(&leadership, &request, &judged.strays);
     let describe = strays::exchange(&leadership, &request);
     if !judged.adopted.is_empty() {
@@ -252,6 +258,7 @@ fn evaluate(
     let high_water = ClusterUploadSeq::new(counter::UPLOAD_NUMBER.get(connection)?);
     let mut judged = InventoryVerdict::default();
     let (timeline, is_unconfirmed) = (recovery::TIMELINE.get(connection)?, recovery::is_unconfirmed(connection)?);
+    let keeps_strays = !safeguard::allows(connection, Target::Strays(part.disk))?;
     let attempts: BTreeSet<AttemptId> = items.iter().map(|(replica, _)| chunk_of(replica.attempt())).collect();
     let chunks = chunk::versions_of(connection, &attempts)?;
     let recorded = part.read_recorded(connection)?;
@@ -269,8 +276,7 @@ fn evaluate(
             state: row.state,
             since: row.ended.unwrap_or(row.heard),
         });
-        let is_sealed = has_chunk || known.is_some_and(|known| known.state == Upload::Sealed);
-        if is_unconfirmed && !is_sealed && epoch.get() < timeline && item.number <= high_water {
+        if keeps_strays && !has_chunk && epoch.get() < timeline && item.number <= high_water {
             judged.strays.insert(*replica);
         }
         match orphans::evaluate(*item, has_chunk, known, high_water, abandoned_before) {
@@ -288,14 +294,15 @@ fn evaluate(
             AttemptVerdict::Keep => judged.settled += u64::from(has_chunk),
             AttemptVerdict::Dead if known.is_none() && epoch < certain_from => {}
             // The seal of this attempt may be among the log entries that were lost in the rebuild.
-            AttemptVerdict::Dead if is_unconfirmed && epoch.get() < timeline => {}
+            AttemptVerdict::Dead if keeps_strays && epoch.get() < timeline => {}
             AttemptVerdict::Dead => judged.dead.push(*replica),
             AttemptVerdict::NeverPlanned => judged.beyond.push(*replica),
         }
     }
+    judged.has_late_strays = !is_unconfirmed && !judged.strays.is_empty();
     let row = topology.nodes.get(&part.node);
     let is_doubted = !judged.beyond.is_empty() && row.is_none_or(|row| row.unplanned != UnplannedChunks::Accepted);
-    if is_doubted || part.is_reclaim_held || node::is_reclaim_held(connection, Some(part.node))? {
+    if is_doubted || part.is_reclaim_held || !safeguard::allows(connection, Target::Replicas(part.node))? {
         judged.dead.clear();
     }
     match recorded {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use common::ids::{Digest, NodeId, ReplicaId, VersionId};
+use consensus::level_of_tables;
 use prost::Message;
 use proto::backup::v1::{ClusterReply, Origin, RebuildManifests, StoredVersion};
 use proto::cluster_log::v1::{self as log, command::Command as C, reply::Reply};
@@ -15,7 +16,9 @@ use rusqlite::Connection;
 use server::admission::busy;
 use service::{cluster_levels, recovery};
 
+use super::examination;
 use crate::cluster::core::strays::{self, Assembly, Description, Piece};
+use crate::cluster::store::recovery::refused_after;
 use crate::cluster::store::{manifest, origin, version};
 use crate::cluster::{Cluster, Leadership};
 
@@ -47,22 +50,41 @@ pub(super) async fn list(cluster: &Cluster, leadership: Arc<Leadership>, after: 
     if can_rebuild && live.any(|row| leadership.strays.lock().waits_for(row.node)) {
         return Err(busy("the cluster is still reading the chunks that were written after the backup"));
     }
+    let examined = examination::examined_disks(&leadership, &topology);
+    let absent = examination::describe_absent(&topology, &examined);
+    if after == 0 {
+        leadership.strays.lock().listed_disks = examined;
+    }
     let list = move |tables: &Connection| -> rusqlite::Result<ClusterReply> {
-        let (mut reply, mut after) = (ClusterReply::default(), VersionId::new(after));
         if !recovery::is_unconfirmed(tables)? {
-            return Ok(reply);
+            return Ok(ClusterReply::default());
         }
-        while reply.versions.len() < VERSIONS_MAX {
-            let Some((id, size)) = leadership.strays.lock().after(after).next() else { break };
-            if version::find(tables, id)?.is_none() {
-                reply.versions.push(StoredVersion { id: id.get(), size, ..StoredVersion::default() });
-            }
-            after = id;
-        }
-        reply.unexamined = leadership.strays.lock().is_truncated() || (!can_rebuild && !reply.versions.is_empty());
-        Ok(reply)
+        let versions = page(tables, &leadership, VersionId::new(after))?;
+        let unexamined =
+            !absent.is_empty() || leadership.strays.lock().is_truncated() || (!can_rebuild && !versions.is_empty());
+        Ok(ClusterReply { versions, unexamined, absent, ..ClusterReply::default() })
     };
     cluster.scan_local(list).await
+}
+
+/// The next versions whose chunks a confirmation deletes unless they are rebuilt.
+fn page(tables: &Connection, leadership: &Leadership, mut after: VersionId) -> rusqlite::Result<Vec<StoredVersion>> {
+    let refused = refused_after(tables, after, VERSIONS_MAX as u32)?;
+    let mut versions = Vec::new();
+    while versions.len() < VERSIONS_MAX {
+        let Some((id, size)) = leadership.strays.lock().after(after).next() else { break };
+        let (path, pieces) = leadership.strays.lock().of(id);
+        // Strays within a manifest are failed attempts. Those beyond its end were absent when it was rebuilt.
+        if version::find(tables, id)?.is_none_or(|row| pieces.iter().any(|piece| piece.index >= row.chunk_count)) {
+            let origin = Origin { path, ..Origin::default() }.encode_to_vec().into();
+            versions.push(StoredVersion { id: id.get(), size, origin, ..StoredVersion::default() });
+        }
+        after = id;
+    }
+    versions.extend(refused.into_iter().map(|(id, size)| StoredVersion { id: id.get(), size, ..Default::default() }));
+    versions.sort_by_key(|version| version.id);
+    versions.truncate(VERSIONS_MAX);
+    Ok(versions)
 }
 
 /// Returns the versions that were rebuilt, or that would be in a dry run.
@@ -77,7 +99,8 @@ pub(super) async fn rebuild(
     }
     for wanted in request.versions {
         let (shared, now) = (Arc::clone(&leadership), cluster.clock.wall().as_millis());
-        let Some(command) = cluster.scan_local(move |tables| plan(tables, &shared, &wanted, now)).await? else {
+        let base = request.bases.iter().find(|it| it.version == wanted.id).map(|it| VersionId::new(it.base));
+        let Some(command) = cluster.scan_local(move |tables| plan(tables, &shared, &wanted, base, now)).await? else {
             continue;
         };
         let (id, size, digest, origin) =
@@ -94,26 +117,44 @@ fn plan(
     tables: &Connection,
     leadership: &Leadership,
     wanted: &StoredVersion,
+    base: Option<VersionId>,
     wall_millis: u64,
 ) -> rusqlite::Result<Option<log::RebuildVersion>> {
     let (id, digest) = (VersionId::new(wanted.id), Digest::try_from(wanted.digest.as_ref()).ok());
+    if let Some(row) = version::find(tables, id)? {
+        let can_publish = row.is_refused_but_whole() && level_of_tables(tables)? >= cluster_levels::SAFEGUARDS;
+        return Ok(can_publish.then(|| log::RebuildVersion {
+            version: wanted.id,
+            size: row.size,
+            digest: row.digest.bytes().to_vec().into(),
+            copies: row.copies,
+            ..log::RebuildVersion::default()
+        }));
+    }
     let (path, own) = leadership.strays.lock().of(id);
     let mut found = match digest {
         Some(digest) => strays::assemble_named(&[&own], wanted.size, digest),
         None => strays::assemble_unnamed(&own),
     };
+    let is_whole = found.as_ref().is_some_and(|found| digest.is_some() || !found.may_be_partial());
     // The file may be an update, which has kept chunks of earlier versions at its path.
-    if let Some(digest) = digest.filter(|_| found.is_none() && !path.is_empty()) {
+    if !is_whole && !path.is_empty() {
         let earlier = leadership.strays.lock().before(id, &path);
-        found = strays::assemble_named(&[&own, &earlier], wanted.size, digest);
-        for base in origin::latest_at(tables, &path, id)? {
-            if found.is_none() {
-                found = strays::assemble_named(&[&own, &earlier, &pieces_of(tables, base)?], wanted.size, digest);
+        let bases = base.into_iter().chain(origin::latest_at(tables, &path, id)?);
+        for kept in bases.map(|base| pieces_of(tables, base)).chain([Ok(Vec::new())]) {
+            let kept = kept?;
+            let update = match digest {
+                Some(digest) => strays::assemble_named(&[&own, &earlier, &kept], wanted.size, digest),
+                None => strays::assemble_update(&own, &[&earlier, &kept]),
+            };
+            if update.is_some() {
+                found = update;
+                break;
             }
         }
     }
     Ok(found.map(|found| {
-        let maybe_partial = digest.is_none() && found.may_be_partial();
+        let maybe_partial = digest.is_none() && !is_whole;
         let origin = Origin { version: wanted.id, path, maybe_partial, ..Origin::default() };
         log::RebuildVersion {
             version: wanted.id,

@@ -18,6 +18,7 @@ use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::apply::is_unneeded;
 use crate::cluster::store::replica::{self, ReplicaRow};
+use crate::cluster::store::safeguard::{self, Target};
 use crate::id_list;
 
 /// Pause between steps.
@@ -48,6 +49,9 @@ async fn forget_lost_replicas(
         *at = (0, None);
         return Ok(());
     };
+    if !cluster.scan_local(|tables| safeguard::allows(tables, Target::RedundantForm)).await? {
+        return Ok(());
+    }
     let after = at.1.filter(|_| at.0 == disk.disk);
     let number = disk.disk;
     let seen = Arc::clone(&topology);

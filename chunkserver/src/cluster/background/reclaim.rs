@@ -12,6 +12,7 @@ use server::background::Step;
 
 use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
+use crate::cluster::store::safeguard::{self, Target};
 use crate::cluster::store::{chunk, node, version};
 use crate::id_list;
 
@@ -33,7 +34,7 @@ pub(super) async fn run_batch((cluster, leadership): (Arc<Cluster>, Arc<Leadersh
     let (is_held, to_mark, marked_past_deadline, gone) = cluster
         .scan_local(move |connection| {
             Ok((
-                node::is_reclaim_held(connection, None)?,
+                !safeguard::allows(connection, Target::Versions)?,
                 version::to_mark(connection, VERSIONS_PER_COMMAND_MAX)?,
                 chunk::marked_past_deadline(connection, now, CHUNKS_PER_COMMAND_MAX)?,
                 node::find_gone_with_disks(connection)?,

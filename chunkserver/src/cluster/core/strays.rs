@@ -3,7 +3,7 @@
 //! The inventories list the stray replicas, and the nodes then read the digests and path hints from their records.
 //!
 //! Invariant (P3): the chunks of a file with a name must match its size and digest. Without a name there is no digest
-//! to compare, so each index must have exactly one content.
+//! to compare, so each index must have exactly one content, and a file with inferred chunks is marked as uncertain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,6 +76,8 @@ pub(crate) struct Strays {
     pending: BTreeMap<NodeId, BTreeMap<ReplicaId, VersionId>>,
     /// This version and all later ones were left out.
     ceiling: Option<VersionId>,
+    /// The disks that were examined when the latest listing of the versions began.
+    pub(crate) listed_disks: BTreeSet<DiskId>,
 }
 
 impl Strays {
@@ -248,6 +250,27 @@ pub(crate) fn assemble_unnamed(pieces: &[Piece]) -> Option<Assembly> {
     Assembly::of((0..).zip(variants(&[pieces])).map(only).collect::<Option<_>>()?)
 }
 
+/// Completes the chunks that an update without a name has written with those that it has kept. `bases` are the chunks
+/// of the earlier versions, newest first. Nothing proves the result, because an interrupted upload leaves the same
+/// traces.
+pub(crate) fn assemble_update(own: &[Piece], bases: &[&[Piece]]) -> Option<Assembly> {
+    let sources = [&[own], bases].concat();
+    let variants = variants(&sources);
+    let chunk_bytes = variants.get(&0)?.first()?.length;
+    let mut pieces: Vec<Piece> = Vec::new();
+    while pieces.last().is_none_or(|last| last.length == chunk_bytes)
+        && let Some(choices) = variants.get(&u32::try_from(pieces.len()).ok()?)
+    {
+        let [piece] = choices.as_slice() else { return None };
+        pieces.push((*piece).clone());
+    }
+    // The digest of a chunk depends on its offset, so the last one cannot come from a version with another chunk size.
+    let last = pieces.last()?;
+    let mut others = sources.iter().copied().flatten().filter(|it| it.version == last.version && it.index < last.index);
+    let fits = others.all(|piece| piece.length == chunk_bytes) && own.iter().map(|it| it.index).max()? <= last.index;
+    Assembly::of(pieces).filter(|_| fits)
+}
+
 #[cfg(test)]
 mod tests {
     use common::digest::ChunkHasher;
@@ -309,6 +332,28 @@ mod tests {
         let found = [1, 2, 3, 4].map(|version| assemble_unnamed(&strays.of(VersionId::new(version)).1));
         assert_eq!(found[0].as_ref().unwrap().digest.bytes(), blake3::hash(&content).as_bytes());
         assert_eq!(found.map(|found| found.map(|it| it.may_be_partial())), [Some(false), Some(true), None, None]);
+    }
+
+    #[test]
+    fn unnamed_update_is_completed_with_the_chunks_of_its_base() {
+        let base = vec![1; 3 * CHUNK + 5];
+        let edit = |index: usize| [&base[..index * CHUNK], &[2], &base[index * CHUNK + 1..]].concat();
+        let cases: [(&str, Vec<u8>, &[u32], bool); 6] = [
+            ("append", vec![1; 4 * CHUNK + 9], &[3, 4], true),
+            ("first chunk", edit(0), &[0], true),
+            ("middle chunk", edit(1), &[1], true),
+            ("truncation", vec![1; CHUNK + 9], &[1], true),
+            ("gap after the base", vec![1; 5 * CHUNK + 9], &[5], false),
+            ("no readable chunk", base.clone(), &[], false),
+        ];
+        for (case, content, written, is_found) in cases {
+            let mut strays = Strays::default();
+            write(&mut strays, 1, &base, &[0, 1, 2, 3]);
+            write(&mut strays, 2, &content, written);
+            let [kept, own] = [1, 2].map(|version| strays.of(VersionId::new(version)).1);
+            let expected = is_found.then(|| Digest::new(blake3::hash(&content).into()));
+            assert_eq!(assemble_update(&own, &[&kept]).map(|found| found.digest), expected, "{case}");
+        }
     }
 
     #[test]

@@ -11,9 +11,10 @@ use rusqlite::{Connection, Params, params};
 use service::row::{self, sql};
 
 use super::replica::{self, ReplicaRow};
+use super::safeguard::{self, Target};
 use super::stripe::lacks_fragments;
 use super::topology::ClusterTopology;
-use super::{chunk, disk, node};
+use super::{chunk, disk};
 use crate::cluster::core::redundancy::has_enough;
 
 /// Why a replica must be dropped.
@@ -35,7 +36,7 @@ pub(crate) fn due(
     now: ClusterTime,
     limit: u32,
 ) -> rusqlite::Result<Vec<ReplicaId>> {
-    if node::is_reclaim_held(tables, Some(node))? {
+    if !safeguard::allows(tables, Target::Replicas(node))? {
         return Ok(Vec::new());
     }
     let disks = disk::of_node(tables, node)?;
@@ -81,7 +82,7 @@ pub(crate) fn unreferenced(
     node: NodeId,
     attempts: &BTreeSet<AttemptId>,
 ) -> rusqlite::Result<Vec<AttemptId>> {
-    if attempts.is_empty() || node::is_reclaim_held(tables, Some(node))? {
+    if attempts.is_empty() || !safeguard::allows(tables, Target::Replicas(node))? {
         return Ok(Vec::new());
     }
     let named = chunk::versions_of(tables, attempts)?;

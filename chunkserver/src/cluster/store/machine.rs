@@ -37,6 +37,8 @@ impl Machine for ClusterMachine {
         match command {
             C::SetRepair(order) if order.scrub_cancel => cluster_levels::SCRUB_CANCEL,
             C::BindNamesGroup(_) => cluster_levels::NAMES_BINDING,
+            C::ConfirmRecovery(it) if !it.examined_disks.is_empty() => cluster_levels::SAFEGUARDS,
+            C::ReopenRecovery(_) => cluster_levels::SAFEGUARDS,
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => cluster_levels::RECOVERY,
             C::PlaceStore(_) => cluster_levels::KV_STORES,
             C::ConvertChunks(_) => cluster_levels::ERASURE,

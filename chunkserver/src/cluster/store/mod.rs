@@ -27,6 +27,7 @@ pub(crate) mod readability;
 pub(crate) mod recovery;
 pub(crate) mod replica;
 pub(crate) mod replica_range;
+pub(crate) mod safeguard;
 pub(crate) mod stripe;
 pub(crate) mod tiering;
 pub(crate) mod topology;

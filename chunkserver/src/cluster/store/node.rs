@@ -108,13 +108,9 @@ pub(crate) fn find_gone_with_disks(tables: &Connection) -> rusqlite::Result<Opti
     row::first(tables, query, [])
 }
 
-/// Whether reclamation is suspended cluster-wide or, if `node` is given, on that node.
-pub(crate) fn is_reclaim_held(tables: &Connection, node: Option<NodeId>) -> rusqlite::Result<bool> {
-    let query = "SELECT node_id FROM nodes WHERE unplanned = 2 AND state != 6 ORDER BY node_id";
-    let reporting: Vec<NodeId> = row::all(tables, query, [])?;
-    Ok(service::recovery::is_reclaim_paused(tables)?
-        || reporting.len() > 1
-        || node.is_some_and(|node| reporting.contains(&node)))
+/// The nodes for which [`NodeRow::holds_reclaim`] is true.
+pub(super) fn with_unplanned_chunks(tables: &Connection) -> rusqlite::Result<Vec<NodeId>> {
+    row::all(tables, "SELECT node_id FROM nodes WHERE unplanned = 2 AND state != 6 ORDER BY node_id", [])
 }
 
 /// Records that `node` stores chunks that this cluster never planned, unless an operator has already accepted them.

@@ -1,5 +1,6 @@
 //! Realigns the tables with the disks and with the supernodes after one of the groups was rebuilt.
 
+use common::ids::VersionId;
 use common::lifecycle::{Replica, ReplicaEvent, Version};
 use consensus::RebuildContext;
 use proto::backup::v1::StoredVersion;
@@ -10,10 +11,12 @@ use service::row::{self, NUMBER_MAX, sql};
 
 use super::replica::{self};
 use super::tiering::objects::{self, ObjectState};
-use super::{chunk, counter, origin, tiering, version};
+use super::{chunk, counter, origin, safeguard, tiering, version};
+use crate::id_list;
 
 pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     recovery::begin(tables, at, &[counter::UPLOAD_NUMBER, counter::GENERATION, counter::KEY])?;
+    safeguard::forget_examined(tables)?;
     // Delete all keys, to invalidate every grant and receipt issued before the rebuild. The first leader creates a new
     // key.
     row::execute(tables, "DELETE FROM keys", [])?;
@@ -34,6 +37,25 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
         }
     }
     Ok(())
+}
+
+pub(super) fn confirm(tables: &Connection, command: &log::ConfirmRecovery) -> rusqlite::Result<()> {
+    for disk in id_list::decode(&command.examined_disks) {
+        safeguard::record_examined(tables, disk)?;
+    }
+    recovery::confirm(tables)
+}
+
+/// The first `limit` versions above `after` that rebuilt supernodes have refused, and that are still whole. A backup
+/// may have caught them between their seal and their publication.
+pub(crate) fn refused_after(
+    tables: &Connection,
+    after: VersionId,
+    limit: u32,
+) -> rusqlite::Result<Vec<(VersionId, u64)>> {
+    let query = "SELECT version, size FROM versions WHERE marking = 1 AND version > ?1 AND version < ?2
+                 AND state = 3 AND marked_to = 0 ORDER BY version LIMIT ?3";
+    row::all(tables, query, (sql(after), sql(counter::NAMES_TIMELINE.get(tables)?), limit))
 }
 
 /// Records the supernodes' timeline, and skips the releases that the supernodes can no longer send. The affected

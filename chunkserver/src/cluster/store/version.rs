@@ -46,6 +46,11 @@ service::row! {
 }
 
 impl VersionRow {
+    /// Whether it was refused, and none of its chunks is marked yet.
+    pub(crate) fn is_refused_but_whole(&self) -> bool {
+        self.state == Version::Refused && self.marking && self.marked_to == 0
+    }
+
     /// Whether it has this size and digest.
     pub(crate) fn matches_content(&self, size: u64, digest: &[u8]) -> bool {
         self.size == size && self.digest.bytes().as_slice() == digest

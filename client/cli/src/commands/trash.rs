@@ -135,12 +135,40 @@ fn print_entry(console: &Console, entry: &TrashEntry, is_first: bool) -> Result<
             None => path,
         };
         let path = if entry.lost { format!("{path}  (lost)") } else { path };
+        let path = match entry.held.as_deref() {
+            Some(reason) => format!("{path}  (held: {})", describe_hold(reason)),
+            None => path,
+        };
         if console.is_screen() {
             let (id, ago) = (item.id.to_string(), format!("{ago} ago"));
             return terminal_row([id.as_str(), size.as_str(), ago.as_str(), left.as_str(), path.as_str()]);
         }
         format!("{:>8}  {size:>10}  deleted {ago} ago, kept for {left}  {path}", item.id)
     })
+}
+
+fn describe_hold(reason: &str) -> &'static str {
+    match reason {
+        "successor" => "the file that replaced it may be lost",
+        _ => "a recovery may need it",
+    }
+}
+
+/// Names the first held items at or below the `paths` that are about to be emptied (P14).
+async fn warn_of_held(console: &Console, client: &Client, paths: &Spool<String>) -> Result<(), Failure> {
+    let mut shown = 0;
+    for path in paths.reader() {
+        let warn = |entry: &TrashEntry| {
+            if let Some(reason) = entry.held.as_deref().filter(|_| shown < SHOWN_MAX) {
+                shown += 1;
+                let name = console.name(entry.item.path.as_str());
+                console.warn(&format!("{name} is held in the trash: {}", describe_hold(reason)));
+            }
+            Ok(if shown < SHOWN_MAX { WalkControl::Skip } else { WalkControl::Stop })
+        };
+        walk(client, &path?.parse()?, warn).await?;
+    }
+    Ok(())
 }
 
 /// Formats a row of the listing for a terminal. The widths are fixed, because items are printed as they arrive.
@@ -399,6 +427,8 @@ async fn empty(context: &Context, what: &[String], dry_run: bool) -> Result<(), 
         }
     }
     let console = &context.console;
+    // A caller may have the right to empty the trash without the right to list it.
+    warn_of_held(console, &connection.client, &chosen).await.ok();
     if dry_run {
         items.iter().try_for_each(|item| console.print_planned(&item.path))?;
         for path in chosen.reader() {

@@ -136,6 +136,8 @@ codes! {
     Digest, Usage, "A request contains an invalid digest. The sender runs an incompatible version.", "";
     DigestMismatch, Integrity, "The content does not match its Content-MD5, or the digests of its chunks. Nothing was \
         stored.", "if it happens again, check the memory of this machine";
+    DiskAbsent, Unavailable, "A recovery cannot be confirmed, because some disks have not reported their chunks.",
+        "start their nodes and mount them; if they are destroyed, confirm with --force";
     DiskBusy, Unavailable, "A disk has too many pending operations. The client tries another node.", "";
     DiskFailed, Unavailable, "A disk failed to read or write, and its node stores no new data on it. Other \
         copies are used.", "`dbfs status` shows the disk; replace it";

@@ -46,8 +46,12 @@ impl Found {
 /// Whether the history that the rebuild lost may have published the version `id`. Any other version without a row was
 /// deleted, and must not reappear.
 pub(in crate::backups) fn is_in_doubt(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
-    Ok(is_unconfirmed(tables)?
-        && (UPLOADS_IN_DOUBT.get(tables)?..TIMELINE.get(tables)?).contains(&id)
+    Ok(is_unconfirmed(tables)? && is_from_lost_history(tables, id)?)
+}
+
+/// Like [`is_in_doubt`], but also after the confirmation.
+pub(in crate::backups) fn is_from_lost_history(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
+    Ok((UPLOADS_IN_DOUBT.get(tables)?..TIMELINE.get(tables)?).contains(&id)
         && version::by_id(tables, VersionId::new(id))?.is_none())
 }
 

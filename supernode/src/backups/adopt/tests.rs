@@ -22,10 +22,14 @@ pub(crate) fn read_tables(tables: &rusqlite::Connection) -> rusqlite::Result<()>
 }
 
 fn roll_back(group: &TestGroup) {
+    rebuild(group, true);
+}
+
+pub(crate) fn rebuild(group: &TestGroup, from_backup: bool) {
     let at = RebuildContext {
         timeline: Timeline::new(TIMELINE),
         now: ClusterTime::from_millis(group.now + 1_000_000),
-        from_backup: true,
+        from_backup,
     };
     recovery::start_timeline(&group.tables, &at).unwrap();
 }
@@ -41,7 +45,7 @@ fn stored(origin: &Origin, size: u64) -> StoredVersion {
     StoredVersion { id, size, digest, published: true, origin: origin.encode_to_vec().into(), ..Default::default() }
 }
 
-fn step(group: &mut TestGroup, cluster: [u8; 16], step: Step) -> Reply {
+pub(crate) fn step(group: &mut TestGroup, cluster: [u8; 16], step: Step) -> Reply {
     group.run(Command::Recovery(log::Recovery { cluster_id: cluster.to_vec().into(), step: Some(step) })).unwrap()
 }
 
@@ -181,4 +185,17 @@ fn origin_names_the_path_the_bucket_and_the_uploader() {
     let id = group.put("ada", "/ada/a");
     let expected = Origin { user_id: id_of(&group, "ada").get(), ..origin_at(&group, id.get(), "/ada/a") };
     assert_eq!(origin::of_upload(&group.tables, id.upload()).unwrap(), expected);
+}
+
+#[test]
+fn copy_that_a_repair_rewrote_replaces_the_listed_one() {
+    let mut group = TestGroup::new();
+    let file = group.put("ada", "/ada/a");
+    roll_back(&group);
+    let original = stored(&Origin { version: file.get(), ..Origin::default() }, 100);
+    let other_content = StoredVersion { id: 300, digest: vec![0xee; 32].into(), ..original.clone() };
+    let [older, newer] = [100, 200].map(|id| StoredVersion { id, ..original.clone() });
+    step(&mut group, ALPHA, Step::AdoptCopies(log::AdoptCopies { versions: vec![newer, older, other_content] }));
+    let places = recovery::version_locations(&group.tables, file).unwrap();
+    assert_eq!(places, [(ClusterNumber::new(1), VersionId::new(200))]);
 }

@@ -1,21 +1,27 @@
 //! Requests that make and list backups. They are restricted to administrators, because a backup holds every secret
 //! (P9).
 
+use common::ids::BucketId;
 use proto::audit::v1::Record;
 use proto::backup::v1 as wire;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1::recovery::Step;
+use rusqlite::Connection;
 use service::backup::stored::parse_shard_group;
 
 use crate::access::api::session::LoginSession;
 use crate::api::serve::Call;
 use crate::backups::backup;
+use crate::buckets::{bucket, settings};
 use crate::core::refusal::Refusal;
 use crate::machine::levels;
 use crate::names_group::group_error;
+use crate::objects::core::expiry::Policy;
+use crate::objects::multipart;
 
 /// Limit on the combined length of the host name, the path and the key id in a backup record.
 const PLACE_BYTES_MAX: usize = 8192;
+const EXPIRING_BUCKETS_MAX: usize = 1000;
 
 /// Checks that the caller is an administrator, and that this is the leader of a group that supports backups.
 pub(super) async fn admit(call: &Call) -> Result<(), RpcError> {
@@ -57,5 +63,27 @@ pub(crate) async fn list(call: Call, _: wire::ListBackupsRequest) -> Result<wire
     let clusters = call.context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
     let (encrypted, key_without_backup) =
         (call.context.group.master_keys().is_some(), call.context.key_without_backup().await?);
-    Ok(wire::ListBackupsReply { backups, clusters, encrypted, key_without_backup })
+    let rolled_back = call.context.read_local(|tables| Ok(service::recovery::is_unconfirmed(tables)?)).await?;
+    let expiring_buckets = match rolled_back && call.context.group.level() >= levels::OBJECTS {
+        true => call.scan(|tables| Ok(find_expiring_buckets(tables)?)).await?,
+        false => Vec::new(),
+    };
+    Ok(wire::ListBackupsReply { backups, clusters, encrypted, key_without_backup, rolled_back, expiring_buckets })
+}
+
+/// The buckets in which timers delete more than the trash.
+fn find_expiring_buckets(tables: &Connection) -> rusqlite::Result<Vec<String>> {
+    let mut names = Vec::new();
+    let mut last = BucketId::new(0);
+    while names.len() < EXPIRING_BUCKETS_MAX
+        && let Some(found) = settings::next_after(tables, last)?
+    {
+        last = found.bucket;
+        let has_schedule = found.settings.0.snapshots.is_some_and(|schedule| schedule.periods().next().is_some());
+        let has_rules = !Policy::new(found.settings.0.history_limits, found.rules.0.lifecycle).is_empty();
+        if has_schedule || has_rules || multipart::next(tables, last, "", 0)?.is_some() {
+            names.extend(bucket::by_id(tables, last)?.map(|bucket| bucket.name));
+        }
+    }
+    Ok(names)
 }

@@ -11,6 +11,9 @@
 
 use common::error::Kind;
 use common::ids::VersionId;
+use common::path::RemotePath;
+use consensus::FeatureLevel;
+use prost::Message;
 use proto::COPIES_DEFAULT;
 use proto::audit::v1::Record;
 use proto::backup::v1::{self as wire, StoredVersion, Versions, cluster_request::Question};
@@ -28,10 +31,12 @@ use crate::backups::adopt::staged;
 use crate::backups::{origin, recovery};
 use crate::buckets::bucket;
 use crate::clusters::cluster::{Cluster, ClusterNumber};
+use crate::files::tree::{self, PathLookup};
 use crate::files::version;
 use crate::machine::error::ApplyError;
 use crate::machine::{counter, levels};
 use crate::names_group::unexpected_reply;
+use crate::objects::extents;
 use crate::replication::location;
 use crate::uploads::session;
 
@@ -63,10 +68,12 @@ async fn reconcile_versions(
     let (context, number, adopts) = (&call.context, cluster.number, reply.examined && !request.discard);
     let stored = context.ask_cluster(cluster, Question::VersionsAfter(request.version_after)).await?.versions;
     request.version_after = stored.last().map_or(request.version_after, |last| last.id);
+    reopen_if_late(call, number, stored.iter().filter(|it| it.published).map(|it| it.id).collect()).await?;
     let (mut recoverable, mut surplus) = call.scan(move |tables| find_unreferenced(tables, number, stored)).await?;
     // A recoverable version with a path is a file of its own, even if another file has the same content.
     let pathless = recoverable.iter().filter(|stored| origin::of_stored(stored).path.is_empty());
-    let versions: Vec<_> = surplus.iter().chain(pathless).map(without_origin).collect();
+    let level = context.group.level();
+    let versions: Vec<_> = surplus.iter().chain(pathless).map(|stored| as_copy(stored, level)).collect();
     if !request.apply && !versions.is_empty() {
         context.commit_recovery(Some(cluster.id), Step::AdoptCopies(AdoptCopies { versions })).await?;
         let all = [recoverable, surplus].concat();
@@ -76,6 +83,7 @@ async fn reconcile_versions(
     reply.unreferenced_bytes = total_bytes(&recoverable).saturating_add(total_bytes(&surplus));
     (reply.deleted_versions, reply.deleted_bytes) = (surplus.len() as u64, total_bytes(&surplus));
     reply.recoverable = recoverable.iter().map(describe).collect();
+    reply.deleted = surplus.iter().map(describe).collect();
     if !request.apply {
         return Ok(());
     }
@@ -97,6 +105,30 @@ async fn reconcile_versions(
     let ids = context.ask_cluster(cluster, Question::FindUnreadable(Versions { ids })).await?.unreadable;
     if !ids.is_empty() {
         context.commit_recovery(Some(cluster.id), Step::CopyAgain(Versions { ids })).await?;
+    }
+    Ok(())
+}
+
+/// Reopens a confirmed recovery if one of the versions `ids` is from its lost history and was never examined. Its
+/// cluster or its disk was absent, and it would otherwise be taken for a deleted file.
+async fn reopen_if_late(call: &Call, cluster: ClusterNumber, ids: Vec<u64>) -> Result<(), RpcError> {
+    let has_late = move |tables: &Connection| {
+        // A cluster that was restored after the confirmation may list files that were adopted and then deleted.
+        if counter::LOCATIONS_IN_DOUBT.get(tables)? > 0 {
+            return Ok(false);
+        }
+        for id in ids.into_iter().map(VersionId::new) {
+            if staged::is_from_lost_history(tables, id.get())?
+                && !recovery::is_referenced(tables, cluster, id)?
+                && !recovery::is_being_released(tables, cluster, id)?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    };
+    if call.context.group.level() >= levels::SAFEGUARDS && call.scan(has_late).await? {
+        call.context.commit_recovery(None, Step::Reopen(Done {})).await?;
     }
     Ok(())
 }
@@ -137,16 +169,21 @@ async fn reconcile_strays(
         listed => listed?,
     };
     reply.examined &= !listed.unexamined;
+    reply.absent = listed.absent;
     let Some(last) = listed.versions.last() else { return Ok(()) };
     request.version_after = last.id;
     let strays = listed.versions.clone();
-    let wanted = call.scan(move |tables| find_wanted(tables, number, &strays)).await?;
-    let order = wire::RebuildManifests { versions: wanted.clone(), dry_run: !request.rebuild };
+    reopen_if_late(call, number, ids_of(&strays).ids).await?;
+    let (wanted, bases) = call
+        .scan(move |tables| Ok((find_wanted(tables, number, &strays)?, find_bases(tables, number, &strays)?)))
+        .await?;
+    let order = wire::RebuildManifests { versions: wanted.clone(), dry_run: !request.rebuild, bases };
     let rebuilt = context.ask_cluster(cluster, Question::Rebuild(order)).await?.versions;
     for stray in listed.versions.iter().filter(|stray| rebuilt.iter().all(|other| other.id != stray.id)) {
         reply.deleted_versions += 1;
         reply.deleted_bytes = reply.deleted_bytes.saturating_add(stray.size);
-        reply.deleted_named += u64::from(wanted.iter().any(|it| it.id == stray.id && !it.digest.is_empty()));
+        reply.deleted_named += u64::from(wanted.iter().any(|it| it.id == stray.id));
+        reply.deleted.push(describe(stray));
     }
     if request.rebuild {
         // Reads of these files are refused while they are recorded as lost.
@@ -183,10 +220,38 @@ fn find_wanted(
     Ok(wanted)
 }
 
-/// Keeps only the fields that every feature level knows.
-fn without_origin(stored: &StoredVersion) -> StoredVersion {
-    let (id, size, published, digest) = (stored.id, stored.size, stored.published, stored.digest.clone());
-    StoredVersion { id, size, published, digest, ..StoredVersion::default() }
+/// Finds the file at the upload path of each stray version. The cluster cannot, if that file was moved there.
+fn find_bases(
+    tables: &Connection,
+    cluster: ClusterNumber,
+    strays: &[StoredVersion],
+) -> rusqlite::Result<Vec<wire::UpdateBase>> {
+    let mut bases = Vec::new();
+    for stray in strays {
+        if let Ok(path) = origin::of_stored(stray).path.parse::<RemotePath>()
+            && let Some(bucket) = bucket::by_name(tables, path.bucket().unwrap_or_default())?
+            && let PathLookup::File { version, .. } = tree::lookup(tables, &bucket, &path)?
+        {
+            let blob = extents::all(tables, version)?.first().map_or(version, |extent| extent.blob);
+            let places = recovery::version_locations(tables, blob)?;
+            let base = places.iter().find(|(other, _)| *other == cluster).map(|(_, stored_as)| stored_as.get());
+            bases.extend(base.map(|base| wire::UpdateBase { version: stray.id, base }));
+        }
+    }
+    Ok(bases)
+}
+
+/// Keeps only the fields that identify a copy at `level`.
+fn as_copy(stored: &StoredVersion, level: FeatureLevel) -> StoredVersion {
+    let version = if level >= levels::SAFEGUARDS { origin::of_stored(stored).version } else { 0 };
+    StoredVersion {
+        id: stored.id,
+        size: stored.size,
+        published: stored.published,
+        digest: stored.digest.clone(),
+        origin: wire::Origin { version, ..wire::Origin::default() }.encode_to_vec().into(),
+        ..StoredVersion::default()
+    }
 }
 
 fn describe(stored: &StoredVersion) -> wire::RecoveredFile {

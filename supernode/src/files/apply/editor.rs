@@ -6,7 +6,6 @@
 //! or in the history.
 
 use common::lifecycle::VersionEvent;
-use service::recovery::is_reclaim_paused;
 use std::time::Duration;
 
 use common::ids::{DirectoryId, UserId, VersionId};
@@ -34,6 +33,7 @@ use crate::objects::history::{self, Record, SelectedVersion};
 use crate::objects::read::below;
 use crate::objects::slot::{self, Slot};
 use crate::objects::{extents, trashed_keys};
+use crate::safeguard::{self, Target};
 use crate::trash::purge;
 use crate::trash::trash_item::{self, Origin, TrashRetention};
 
@@ -292,7 +292,7 @@ impl<'a> Editor<'a> {
     fn release(&self, id: VersionId) -> rusqlite::Result<()> {
         let tables = self.at.tables;
         version::transition(tables, id, VersionEvent::Trash, 0)?;
-        if is_reclaim_paused(tables)? {
+        if !safeguard::allows(tables, Target::Deleted)? {
             return trash_item::schedule_release(tables, self.bucket.id, id);
         }
         release::release(tables, id).map(drop)

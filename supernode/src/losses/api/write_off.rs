@@ -13,6 +13,7 @@ use crate::access::api::session::LoginSession;
 use crate::api::convert;
 use crate::api::serve::Call;
 use crate::core::refusal::Refusal;
+use crate::losses::apply::write_off::unconfirmed_recovery;
 use crate::losses::verify::verify;
 use crate::losses::{loss, references};
 use crate::machine::levels;
@@ -29,6 +30,10 @@ pub(crate) async fn handle(call: Call, request: wire::WriteOffRequest) -> Result
         return Err(
             Refusal::invalid(ErrorCode::TooMany, format!("at most {HOLDERS_MAX} versions in one request")).into()
         );
+    }
+    // Only its reports show that a cluster has reopened its recovery.
+    if context.backup_status().await?.is_some_and(|status| !status.unconfirmed.is_empty()) {
+        return Err(unconfirmed_recovery().into());
     }
     let ids: Vec<u64> = holders.iter().map(|holder| convert::check_number(holder.version)).collect::<Result<_, _>>()?;
     let find_recorded = move |tables: &Connection| {

@@ -8,6 +8,7 @@ use crate::losses::loss::{self, Cause};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::replication::reconcile::StoredFile;
+use crate::safeguard::successors;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RecordLosses) -> Result<log::Done, ApplyError> {
     let tables = at.tables;
@@ -18,7 +19,10 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RecordLosses) -> Result
         };
         let Some(file) = StoredFile::find(tables, id)?.filter(is_current) else { continue };
         match Cause::next(loss::of_blob(tables, id)?, Cause::from_wire(finding.cause())) {
-            Some(cause) => loss::set(tables, id, file.size_bytes, cause)?,
+            Some(cause) => {
+                loss::set(tables, id, file.size_bytes, cause)?;
+                successors::record_unreadable(tables, id)?;
+            }
             None => loss::clear(tables, id)?,
         }
     }

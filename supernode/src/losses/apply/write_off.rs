@@ -20,7 +20,6 @@ use crate::files::{tree, version};
 use crate::losses::loss;
 use crate::losses::references::{self, Name};
 use crate::machine::context::ApplyContext;
-use crate::machine::counter::LOCATIONS_IN_DOUBT;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::caller;
 use crate::mounts::lease;
@@ -28,16 +27,15 @@ use crate::objects::core::attributes;
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::slot::{self, Slot};
 use crate::objects::{extents, multipart};
+use crate::safeguard::{self, Target};
 use crate::snapshots::lost;
 use crate::trash::trash_item::{self, Origin};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::WriteOff) -> Result<log::Worked, ApplyError> {
     let (tables, admin) = (at.tables, caller(at, command.caller)?);
     check(admin, Action::Administer("write off lost content"))?;
-    if LOCATIONS_IN_DOUBT.get(tables)? > 0 {
-        let message = "a recovery is not confirmed yet, and may still bring the content back";
-        let refusal = Refusal::new(ErrorKind::Conflict, ErrorCode::RecoveryUnconfirmed, message);
-        return Err(refusal.hint("review it with `dbfs backup report`, then run `dbfs backup confirm`").into());
+    if !safeguard::allows(tables, Target::LostVersion)? {
+        return Err(unconfirmed_recovery().into());
     }
     let mut expired = Vec::new();
     for holder in &command.holders {
@@ -70,6 +68,12 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::WriteOff) -> Result<log
     Ok(log::Worked { count, more: false, bytes: 0 })
 }
 
+pub(in crate::losses) fn unconfirmed_recovery() -> Refusal {
+    let message = "a recovery is not confirmed yet, and may still bring the content back";
+    Refusal::new(ErrorKind::Conflict, ErrorCode::RecoveryUnconfirmed, message)
+        .hint("review it with `dbfs backup report`, then run `dbfs backup confirm`")
+}
+
 /// Makes the version due for release, or the lost parts of a multipart upload. Returns whether it did.
 fn delete(
     at: ApplyContext<'_>,
@@ -100,7 +104,7 @@ fn delete(
             editor.remove(&slot, &SelectedVersion::from_record(tables, record)?)?;
         }
         Kind::Trash if holder.directory_id == 0 => {
-            trash_item::set_due(tables, version::referenced(tables, id)?.trash_id, at.now)?;
+            trash_item::delete_permanently(tables, version::referenced(tables, id)?.trash_id, at.now)?;
         }
         Kind::Trash => {
             editor.touch(directory)?;

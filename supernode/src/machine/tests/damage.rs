@@ -30,6 +30,7 @@ use crate::replication::tests::World;
 use crate::replication::{backlog, policy};
 use crate::stores::kv_store;
 use crate::tiers::{ownership, tier_table};
+use crate::trash::deadline;
 use crate::trash::{purge, reschedule, trash_item};
 use crate::uploads::{lost, moves, progress, session};
 
@@ -128,6 +129,7 @@ fn populated_group() -> TestGroup {
     fill_object_tables(&mut bench);
     crate::mounts::tests::fill_tables(&mut bench);
     crate::losses::tests::fill_tables(&mut bench);
+    bench.tables.execute("INSERT INTO postponed_trash VALUES (1, 1000)", []).unwrap();
     let mut world = World::new(bench, 2);
     world.set_policy(2, true);
     world.report(1, true, Vec::new());
@@ -205,7 +207,6 @@ fn ids(tables: &Connection, statement: &str) -> Vec<u64> {
 
 /// Reads every row of every table, as requests and commands do.
 fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
-    let now = ClusterTime::from_millis(1);
     for one in user::all(tables, 100)? {
         for owned in bucket::of_owner(tables, one.id)? {
             bucket::details(tables, owned.id)?;
@@ -271,7 +272,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     }
     trash_item::items_of_all(tables, 1000, 100)?;
     trash_item::due(tables, ClusterTime::from_millis(1 << 40))?;
-    trash_item::restorable(tables, 1, now)?;
+    deadline::restorable(tables, 1, ClusterTime::from_millis(1 << 60))?;
     for counter in [counter::USER, counter::BUCKET, counter::DIRECTORY, counter::UPLOAD] {
         counter.get(tables)?;
     }
@@ -345,6 +346,9 @@ fn damaged_rows_fail_their_readers() {
             ("kv_stores", "earlier"),
             ("used_tokens", "expires_millis"),
             ("loss_totals", "cause"),
+            ("unreadable_versions", "inode"),
+            ("unreadable_versions", "last_trash_id"),
+            ("unreadable_versions", "last_snapshot_id"),
             ("path_locks", "is_deep"),
             ("path_locks", "is_shared"),
             ("tier_owners", "tier_id"),

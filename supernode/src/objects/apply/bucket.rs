@@ -8,7 +8,6 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Outcome;
 use proto::rights::Rights;
-use service::recovery::is_reclaim_paused;
 
 use super::request::Request;
 use crate::access::core::permission::Caller;
@@ -23,6 +22,7 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::mounts::{inode, lease};
 use crate::objects::{access, history, multipart};
+use crate::safeguard::{self, Target};
 use crate::stores::kv_store;
 use crate::trash::apply::expire_trash;
 use crate::trash::trash_item::{self, Origin, TrashRetention};
@@ -81,7 +81,7 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
         let message = format!("bucket '{}' still has files or earlier versions", bucket.name);
         return Err(Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, message).into());
     }
-    if is_reclaim_paused(at.tables)? {
+    if !safeguard::allows(at.tables, Target::Deleted)? {
         let message = "buckets cannot be deleted until an administrator confirms the recovery";
         return Err(Refusal::new(Kind::Conflict, ErrorCode::BucketState, message).into());
     }
@@ -109,7 +109,7 @@ fn discard_some(at: ApplyContext<'_>, bucket: &Bucket) -> Result<(), ApplyError>
         }
     }
     for item in trash_item::items(at.tables, bucket.id, service::row::NUMBER_MAX, ROWS_PER_STEP)? {
-        trash_item::set_due(at.tables, item.id, item.due.min(at.now))?;
+        trash_item::delete_permanently(at.tables, item.id, item.due.min(at.now))?;
     }
     expire_trash::apply(at, &log::ExpireTrash { limit: 2 * ROWS_PER_STEP }).map(drop)
 }

@@ -13,6 +13,7 @@ use crate::mounts::lease;
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::multipart;
 use crate::objects::slot::Slot;
+use crate::safeguard::{self, Target, grace};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireObjects) -> Result<log::Worked, ApplyError> {
     let (id, mut worked) = (BucketId::new(command.bucket_id), log::Worked::default());
@@ -21,11 +22,15 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireObjects) -> Resul
         return Ok(worked);
     };
     for upload in &command.multipart_ids {
-        if let Some(upload) = multipart::by_id(at.tables, *upload)?.filter(|upload| upload.bucket == id) {
+        if let Some(upload) = multipart::by_id(at.tables, *upload)?.filter(|upload| upload.bucket == id)
+            && safeguard::allows(at.tables, Target::Upload(upload.id))?
+        {
             upload.abort(at.tables)?;
         }
     }
-    let editor = Editor::new(at, bucket, Principal::NOBODY.user, command.wall_millis, command.trash_keep_millis)?;
+    let mut editor = Editor::new(at, bucket, Principal::NOBODY.user, command.wall_millis, command.trash_keep_millis)?;
+    // A rebuild may have lost a legal hold or a change of the rules.
+    editor.trash.keep = editor.trash.keep.max(grace::remaining(at.tables, at.now)?);
     for expired in &command.versions {
         let slot = Slot::of_key(at.tables, &editor.bucket, &expired.key)?;
         if expire(&editor, &slot, expired)? {
@@ -36,12 +41,20 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireObjects) -> Resul
     Ok(worked)
 }
 
-/// Returns false if the version is gone, locked or leased, or has changed its place among the versions of its key.
+/// Returns false if the version is gone, held, locked or leased, or has changed its place among the versions of its
+/// key.
 fn expire(editor: &Editor<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> rusqlite::Result<bool> {
     let (tables, bucket) = (editor.at.tables, editor.bucket.id);
     let Some(selected) = history::select(tables, bucket, slot, Some(expired.version))? else {
         return Ok(false);
     };
+    let target = match &selected {
+        SelectedVersion::Earlier(_, version) => Target::EarlierVersion { version, current: slot.current },
+        SelectedVersion::Current(_) | SelectedVersion::Marker(_) => Target::LatestVersion,
+    };
+    if !safeguard::allows(tables, target)? {
+        return Ok(false);
+    }
     let is_due = match &selected {
         SelectedVersion::Current(_) if expired.latest && lease::above(tables, &slot.path())?.is_none() => {
             editor.delete(slot)?;

@@ -77,7 +77,7 @@ impl TestGroup {
     }
 
     /// Applies the history limits and lifecycle rules of the bucket `ada` once, as the leader would.
-    fn apply_limits(&mut self) {
+    pub(crate) fn apply_limits(&mut self) {
         let id = bucket::by_name(&self.tables, "ada").unwrap().unwrap().id;
         let found = settings::configuration(&self.tables, id).unwrap();
         let mut next = Some(Scan::new(id, Policy::new(found.settings.0.history_limits, found.rules.0.lifecycle)));

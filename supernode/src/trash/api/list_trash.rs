@@ -74,6 +74,8 @@ fn item_to_wire(listed: ListedItem, now: ClusterTime) -> wire::Item {
         due_in_millis: millis(listed.item.due, now),
         merges: listed.merges,
         lost: listed.is_lost,
+        held: listed.hold.map(|hold| hold.name().to_owned()).unwrap_or_default(),
+        overdue: listed.is_overdue,
         path,
         inside,
     }

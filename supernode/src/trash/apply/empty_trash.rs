@@ -13,6 +13,7 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::authorized_path;
 use crate::mounts::inode;
+use crate::trash::deadline;
 use crate::trash::trash_item::{self, Origin, TrashRetention};
 use crate::trash::trash_part::{self, Part};
 
@@ -24,14 +25,14 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::EmptyTrash) -> Result<l
     let mut count = 0;
     for id in command.trash_ids.iter().take(ITEMS_PER_COMMAND_MAX) {
         // Skip items that have been restored or have expired in the meantime.
-        let Some(item) = trash_item::restorable(at.tables, *id, at.now)? else {
+        let Some(item) = deadline::restorable(at.tables, *id, at.now)? else {
             continue;
         };
         if item.bucket != bucket.id {
             continue;
         }
         if item.was_within(&path)? {
-            trash_item::set_due(at.tables, item.id, at.now)?;
+            trash_item::delete_permanently(at.tables, item.id, at.now)?;
             count += 1;
         } else if command.parts
             && let Some(Part { parent, name, content }) = trash_part::find(at.tables, &item, &path)?

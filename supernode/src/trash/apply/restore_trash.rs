@@ -27,6 +27,7 @@ use crate::mounts::{inode, lease};
 use crate::objects::slot::{self, Slot};
 use crate::objects::{access, real_key, trashed_keys};
 use crate::stores::kv_store;
+use crate::trash::deadline;
 use crate::trash::purge;
 use crate::trash::trash_item::{self};
 use crate::trash::trash_merge::{self, Merge};
@@ -140,7 +141,7 @@ fn visible_item(
     command: &log::RestoreTrash,
 ) -> Result<trash_item::Item, ApplyError> {
     let missing = || Refusal::no_trash(command.trash_id);
-    let item = trash_item::restorable(at.tables, command.trash_id, at.now)?.ok_or_else(missing)?;
+    let item = deadline::restorable(at.tables, command.trash_id, at.now)?.ok_or_else(missing)?;
     let wanted = match parse_path(&command.part) {
         Ok(part) if trash_part::find(at.tables, &item, &part)?.is_some() => part,
         _ => item.original_path()?,

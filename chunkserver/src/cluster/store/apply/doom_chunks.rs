@@ -13,12 +13,13 @@ use service::row::amount;
 use super::ApplyContext;
 use super::{chunk_replicas, convert_chunks};
 use crate::cluster::store::chunk::{self, ChunkRow};
-use crate::cluster::store::{counter, manifest, node, tiering, version};
+use crate::cluster::store::safeguard::{self, Target};
+use crate::cluster::store::{counter, manifest, tiering, version};
 use crate::id_list;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::DoomChunks) -> rusqlite::Result<log::ReclaimedReply> {
     let mut done = log::ReclaimedReply::default();
-    if node::is_reclaim_held(at.tables, None)? {
+    if !safeguard::allows(at.tables, Target::Versions)? {
         return Ok(done);
     }
     let due = at.deadline_after(command.drop_delay_millis);
@@ -29,6 +30,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::DoomChunks) -> rusqlite
         };
         if manifest::is_held(at.tables, &chunk)? {
             spare(at, &chunk, &mut done)?;
+        } else if !safeguard::allows(at.tables, Target::Chunk(attempt))? {
+            // A later deadline keeps the chunk from blocking those after it.
+            chunk::set_state(at.tables, attempt, chunk.state, due)?;
         } else {
             convert_chunks::follow_doom(at, attempt, due)?;
             tiering::chunks::forget(at.tables, attempt, at.now)?;

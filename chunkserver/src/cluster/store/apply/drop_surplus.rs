@@ -9,14 +9,15 @@ use proto::cluster_log::v1 as log;
 use super::ApplyContext;
 use crate::cluster::core::redundancy::{Copy, may_drop};
 use crate::cluster::store::drop_order::Reason;
+use crate::cluster::store::safeguard::{self, Target};
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::{chunk, drop_order, node, replica};
+use crate::cluster::store::{chunk, drop_order, replica};
 use crate::id_list;
 
 /// Returns the number of copies ordered to be dropped.
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::DropSurplus) -> rusqlite::Result<u32> {
     let (node, due) = (NodeId::new(command.node_id), at.deadline_after(command.drop_delay_millis));
-    if node::is_reclaim_held(at.tables, Some(node))? {
+    if !safeguard::allows(at.tables, Target::Replicas(node))? {
         return Ok(0);
     }
     let topology = ClusterTopology::read(at.tables)?;

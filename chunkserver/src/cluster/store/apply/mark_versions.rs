@@ -10,11 +10,12 @@ use service::row::{self, sql};
 
 use super::ApplyContext;
 use super::convert_chunks::follow_mark;
-use crate::cluster::store::{chunk, manifest, node, version};
+use crate::cluster::store::safeguard::{self, Target};
+use crate::cluster::store::{chunk, manifest, version};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::MarkVersions) -> rusqlite::Result<log::ReclaimedReply> {
     let mut done = log::ReclaimedReply::default();
-    if node::is_reclaim_held(at.tables, None)? {
+    if !safeguard::allows(at.tables, Target::Versions)? {
         return Ok(done);
     }
     let deadline = at.deadline_after(command.undo_window_millis);

@@ -21,7 +21,7 @@
 //! | ForgetReplicas | `forget_replicas` | deletes rows of lost replicas; chunk.dropped, version.gone |
 //! | DrainDisk | `../disk` | |
 //! | BindNamesGroup | `../names_group` | |
-//! | FollowNames, ConfirmRecovery | `../recovery` | |
+//! | FollowNames, ConfirmRecovery, ReopenRecovery | `../recovery` | |
 //! | AdoptReplicas | `adopt_replicas` | -> replica stored |
 //! | RebuildVersion | `rebuild_version` | -> version published, replica stored |
 //! | PlaceStore | `../kv_placement` | |
@@ -101,7 +101,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
         C::BindNamesGroup(it) => done(names_group::bind(at.tables, it)?),
         C::FollowNames(it) => done(recovery::follow_names_timeline(at.tables, it)?),
         C::AdoptReplicas(it) => done(adopt_replicas::apply(at, it)?),
-        C::ConfirmRecovery(_) => done(service::recovery::confirm(at.tables)?),
+        C::ConfirmRecovery(it) => done(recovery::confirm(at.tables, it)?),
+        C::ReopenRecovery(_) => done(service::recovery::require_confirmation(at.tables)?),
         C::RebuildVersion(it) => Reply::Rows(rebuild_version::apply(at, it)?.into()),
         C::PlaceStore(it) => done(kv_placement::put(at.tables, it)?),
         C::Tier(it) => tier_step::apply(at, it)?,

@@ -6,10 +6,11 @@ use common::ids::{AttemptId, Digest, DiskId, Generation, NodeId, ReplicaId, Vers
 use common::lifecycle::{Chunk, Replica, Upload, Version};
 use common::time::{ClusterTime, WallTime};
 use common::units::CHUNK_BYTES_MAX;
+use consensus::level_of_tables;
 use proto::cluster_log::v1 as log;
 use rusqlite::Connection;
-use service::recovery;
-use service::row::{NUMBER_MAX, TableRow, amount};
+use service::row::{self, NUMBER_MAX, TableRow, amount, sql};
+use service::{cluster_levels, recovery};
 
 use super::ApplyContext;
 use super::adopt_replicas::adopt;
@@ -33,11 +34,11 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RebuildVersion) -> rusq
     let (tables, id, copies) = (at.tables, VersionId::new(command.version), command.copies);
     let numbers = [command.version, command.size, command.modified_wall_millis, command.chunk_bytes];
     let (Ok(digest), 1..) = (Digest::try_from(command.digest.as_ref()), copies) else { return Ok(false) };
-    if numbers.iter().any(|number| *number > NUMBER_MAX)
-        || !recovery::is_unconfirmed(tables)?
-        || version::find(tables, id)?.is_some()
-    {
+    if numbers.iter().any(|number| *number > NUMBER_MAX) || !recovery::is_unconfirmed(tables)? {
         return Ok(false);
+    }
+    if let Some(known) = version::find(tables, id)? {
+        return withdraw_refusal(tables, &known);
     }
     let (mut entries, mut attempts) = (Vec::new(), BTreeSet::new());
     for (index, chunk) in (0..).zip(&command.chunks) {
@@ -81,6 +82,17 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RebuildVersion) -> rusq
         }
     }
     Ok(true)
+}
+
+/// Rebuilt supernodes refuse an upload whose publication they have lost. Like the rebuild itself, the correction lies
+/// outside the lifecycle of a version.
+fn withdraw_refusal(tables: &Connection, known: &VersionRow) -> rusqlite::Result<bool> {
+    if level_of_tables(tables)? < cluster_levels::SAFEGUARDS || !known.is_refused_but_whole() {
+        return Ok(false);
+    }
+    let statement =
+        "UPDATE versions SET state = ?2, marking = 0, refused_code = '', refused_message = '' WHERE version = ?1";
+    row::execute(tables, statement, (sql(known.version), sql(Version::Published))).map(|()| true)
 }
 
 /// Returns `None` if a manifest may not list the chunk.

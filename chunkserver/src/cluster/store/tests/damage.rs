@@ -130,8 +130,8 @@ fn damaged_rows_fail_their_readers() {
     read_everything(&log.connection).unwrap();
     let blobs = columns(&log.connection, "BLOB");
     assert!(blobs.len() >= 8, "{blobs:?}");
-    // A cluster only stores origins. The supernodes decode them.
-    for (table, column) in blobs.iter().filter(|(table, _)| table != "origins") {
+    // A cluster only stores origins. The supernodes decode them. Examined disks are only compared.
+    for (table, column) in blobs.iter().filter(|(table, _)| table != "origins" && table != "examined_disks") {
         assert_damage_detected(&log, table, column, "x'ff'");
     }
     for (table, column) in columns(&log.connection, "INTEGER") {

@@ -42,7 +42,7 @@ impl Log {
     }
 
     /// Fragment N of the code 2+2 is on node N + 1, for each N below `count`.
-    fn with_fragments(count: u32) -> (Self, Vec<ReplicaId>) {
+    pub(super) fn with_fragments(count: u32) -> (Self, Vec<ReplicaId>) {
         let mut log = Self::with_file();
         log.set_policy("2+2");
         log.convert("begin");
@@ -69,7 +69,7 @@ impl Log {
     }
 
     /// Returns the chunk's next task.
-    fn convert(&mut self, step: &str) -> Option<Task> {
+    pub(super) fn convert(&mut self, step: &str) -> Option<Task> {
         let [begin, finish, revert, release, abort] = ["begin", "finish", "revert", "release", "abort"]
             .map(|it| vec![attempt_bytes(1); 2 * usize::from(it == step)]);
         self.apply(C::ConvertChunks(ConvertChunks { begin, finish, revert, release, abort, ..Default::default() }));

@@ -13,4 +13,5 @@ mod ranges;
 mod reclaim;
 mod repair;
 mod repair_walk;
+mod safeguard;
 mod tiering;

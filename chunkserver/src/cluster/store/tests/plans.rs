@@ -14,7 +14,8 @@ use super::log::{Log, abandon, attempt_bytes, chunk, open, replica_bytes, seal};
 use crate::cluster::store::schema;
 
 /// Tables with one row, or with one row per node, disk, key, counter or key-value store.
-const SMALL: [&str; 10] = [
+const SMALL: [&str; 11] = [
+    "examined_disks",
     "names_group",
     "nodes",
     "disks",

@@ -24,7 +24,7 @@ impl Log {
     }
 
     /// Returns the state of `object` after an attempt to doom it.
-    fn doom_object(&mut self, object: u64) -> ObjectState {
+    pub(super) fn doom_object(&mut self, object: u64) -> ObjectState {
         self.step(Step::Doom(wire::Objects { objects: vec![object] }));
         objects::find(&self.connection, object).unwrap().unwrap().state
     }

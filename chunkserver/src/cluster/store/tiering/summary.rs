@@ -11,7 +11,7 @@ use service::row::{self, Encoded, TableRow, sql};
 use super::chunks::{self, Task};
 use super::{objects, queue};
 use crate::cluster::store::counter::{NAMES_TIMELINE, TIER_POLICY, USES_ERASURE};
-use crate::cluster::store::node;
+use crate::cluster::store::safeguard::{self, Target};
 
 service::row! {
     #[derive(Clone, Default)]
@@ -57,7 +57,7 @@ pub(crate) struct Summary {
 /// Whether the tables may have lost committed changes, for example in a rebuild. While this is true, nothing is moved,
 /// released or deleted (P6).
 pub(crate) fn is_held(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(recovery::is_unconfirmed(tables)? || node::is_reclaim_held(tables, None)?)
+    Ok(!safeguard::allows(tables, Target::RedundantForm)?)
 }
 
 /// Whether this cluster or the names group was rebuilt after the tier `id` was last taken over. The original may still
