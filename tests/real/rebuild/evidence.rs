@@ -8,8 +8,24 @@ use super::*;
 
 const MIB: usize = 1 << 20;
 
-/// Confirms the restore of the servers with `prefix` while two nodes are absent. `directory` receives the later files.
-fn confirm_without_two_nodes(prefix: &str, directory: &str) {
+#[derive(Clone, Copy, PartialEq)]
+enum Absence {
+    NodesStopped,
+    DisksUnmounted,
+}
+
+/// Exchanges the chunk directory of a stopped node with a spare one, which is empty at first.
+fn swap_disk(installation: &Installation, node: &str) {
+    let [disk, spare, moving] =
+        ["data/chunks", "spare", "moving"].map(|name| installation.data().join(node).join(name));
+    std::fs::create_dir_all(&spare).unwrap();
+    for (from, to) in [(&disk, &moving), (&spare, &disk), (&moving, &spare)] {
+        std::fs::rename(from, to).unwrap();
+    }
+}
+
+/// Confirms the restore of the servers with `prefix` while two disks are absent. `directory` receives the later files.
+fn confirm_without_two_disks(prefix: &str, absence: Absence, directory: &str) {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &settings());
     create(&installation);
     let mut names = Vec::new();
@@ -25,12 +41,25 @@ fn confirm_without_two_nodes(prefix: &str, directory: &str) {
     for name in ["supernode-1", "alpha-1"].into_iter().filter(|name| name.starts_with(prefix)) {
         installation.restart(name, &[]);
     }
+    let unmounted: &[&str] = if absence == Absence::DisksUnmounted { &["alpha-2", "alpha-3"] } else { &[] };
+    for node in unmounted {
+        swap_disk(&installation, node);
+        installation.restart(node, &[]);
+    }
+    until("the running nodes to rejoin", || {
+        let nodes = installation.status()?["clusters"][0]["nodes"].take();
+        (nodes.as_array()?.iter().filter(|node| node["state"] == "live").count() == 1 + unmounted.len()).then_some(())
+    });
     let absent = json!(["1 disk of node alpha-2", "1 disk of node alpha-3"]);
     until("the absent disks", || report(&installation)["absent_disks"] == absent);
     let refused = installation.run(["backup", "confirm", "--yes"]);
     assert!(refused.code == 5 && refused.err.contains("E_DISK_ABSENT"), "{refused:?}");
     confirm_with(&installation, &["--force"]);
 
+    for node in unmounted {
+        kill(&mut installation, node);
+        swap_disk(&installation, node);
+    }
     installation.start_missing();
     until("the recovery to reopen", || installation.status()?["backup"]["unconfirmed"].get(0).cloned());
     until("all disks", || report(&installation)["absent_disks"].is_null());
@@ -42,12 +71,12 @@ fn confirm_without_two_nodes(prefix: &str, directory: &str) {
 
 #[test]
 fn disks_that_return_after_a_forced_confirmation_give_files_their_content() {
-    confirm_without_two_nodes("alpha", "/admin");
+    confirm_without_two_disks("alpha", Absence::NodesStopped, "/admin");
 }
 
 #[test]
 fn disks_that_return_after_a_forced_confirmation_give_unknown_files_a_name() {
-    confirm_without_two_nodes("", "/admin/lost+found/admin");
+    confirm_without_two_disks("", Absence::DisksUnmounted, "/admin/lost+found/admin");
 }
 
 /// Changes the local file `name`, and stores the change at `/admin/REMOTE`. Returns the new version.
