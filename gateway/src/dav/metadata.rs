@@ -22,6 +22,8 @@ impl Metadata {
     pub(super) fn new(entry: &Entry, used_bytes: u64) -> Self {
         let stored = entry.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse::<i64>().ok());
         let stored = stored.map(|nanos| Duration::from_nanos(nanos.max(0).cast_unsigned()));
+        // Sync tools then replace a lost file instead of skipping it (P14).
+        let stored = if entry.is_lost() { Some(Duration::ZERO) } else { stored };
         Self {
             is_directory: !entry.is_file(),
             bytes: if entry.is_file() { entry.size().get() } else { used_bytes },

@@ -3,6 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use proto::names::v1::Entry;
 use proto::objects::PAGE_ITEMS_MAX;
 use proto::objects::v1::{self as wire, ListObjectsReply, ListObjectsRequest};
 
@@ -78,8 +79,11 @@ impl<'a> Options<'a> {
     }
 
     fn write_object(&self, xml: &mut Writer, object: wire::Object, detail: Detail) {
-        let (entry, attributes) = (object.entry.unwrap_or_default(), object.attributes.unwrap_or_default());
+        let (mut entry, mut attributes) = (object.entry.unwrap_or_default(), object.attributes.unwrap_or_default());
         let (is_version, has_content) = (detail == Detail::Version, !object.delete_marker);
+        if !is_version && entry.metadata.contains_key(proto::metadata::LOST) {
+            show_as_different(&mut entry, &mut attributes);
+        }
         if has_content {
             xml.open(if is_version { "Version" } else { "Contents" });
             xml.checksum_algorithm_and_type(attributes.digests.as_ref().and_then(|digests| digests.checksum.as_ref()));
@@ -97,6 +101,15 @@ impl<'a> Options<'a> {
         }
         xml.optional("VersionId", is_version.then(|| version_id(entry.version, attributes.versioned))).close();
     }
+}
+
+/// S3 cannot say that an object is lost, so a listing makes it differ from its source in everything that sync tools
+/// compare (P14). Leaving it out would make them delete its last copy elsewhere, and readers never fetch a size of 0.
+fn show_as_different(entry: &mut Entry, attributes: &mut wire::Attributes) {
+    entry.size += 1;
+    entry.modified_wall_millis = 0;
+    attributes.parts = 0;
+    attributes.digests = Some(wire::Digests { md5: vec![0; 16].into(), checksum: None });
 }
 
 /// The optional fields of a listed object. Each variant includes the fields of the one before it.
@@ -205,7 +218,6 @@ pub(super) async fn multipart_uploads(call: &Call) -> Result<Response> {
 
 #[cfg(test)]
 mod tests {
-    use proto::names::v1::Entry;
     use proto::objects::v1::{Attributes, Checksum, ChecksumAlgorithm, Digests};
 
     use super::*;

@@ -86,6 +86,13 @@ fn assert_every_interface_shows_the_loss(site: &Site) {
     assert!(
         site.s3("admin").send("GET", "after/multipart", &[], b"").expect(403).text().contains("InvalidObjectState")
     );
+    let objects = site.s3("admin").get("").text();
+    for (key, is_lost) in [("after/plain", true), ("before/plain", false)] {
+        let listing = objects.split("<Contents>").find(|object| object.contains(&format!("<Key>{key}<"))).unwrap();
+        let size = std::fs::metadata(site.source(&format!("/admin/{key}"))).unwrap().len();
+        assert!(listing.contains(&format!("<Size>{}<", size + u64::from(is_lost))), "{listing}");
+        assert_eq!(listing.contains("<LastModified>1970-"), is_lost, "{listing}");
+    }
     for line in ["cp /admin/after/plain /admin/before/plain", "mv --replace /admin/after/plain /vault/before/versioned"]
     {
         assert_eq!(site.run(line).code, 8, "{line}");
