@@ -62,5 +62,9 @@ pub use settings::{CacheSettings, Limits, Seams, Settings};
 pub use shared_cache::CacheCounts;
 pub use throttle::{BYTES_PER_SECOND_MIN, chunks_at_once};
 
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/library.md")]
+mod library_page {}
+
 #[cfg(test)]
 mod fuzz;

@@ -3,6 +3,7 @@
 //! Every page with commands is in one of the lists below. [`page`] describes how pages are parsed and blocks are
 //! marked.
 
+mod consistency;
 mod machines;
 mod page;
 mod shell;
@@ -10,9 +11,9 @@ mod shell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use dbfs_tests::{S3Server, Shape, Unavailable, own_ports, skip, skip_unavailable, until};
+use dbfs_tests::{Isolation, S3Server, Shape, Unavailable, isolate, own_ports, skip, skip_unavailable, until};
 
-use page::{Block, Command, blocks};
+use page::{Block, Command, blocks, without_section};
 use shell::Shell;
 
 /// Pages that share one installation. The `dbfs up` command in the README starts it.
@@ -30,7 +31,7 @@ const FOR_USERS: [&str; 8] = [
 /// A page that needs an installation and FUSE.
 const MOUNT: &str = "docs/mount.md";
 
-/// A page that starts and deletes its own installation.
+/// A page that starts and deletes its own installation. One section needs FUSE, and one an S3 client.
 const QUICK_START: &str = "docs/quick-start.md";
 
 /// A page that starts and deletes its own installation, and needs Redis clients.
@@ -125,7 +126,20 @@ fn user_examples_work() {
 
 #[test]
 fn quick_start_examples_work() {
-    PageRunner::new(Shape::FULL.processes(), &[]).run_page(QUICK_START);
+    let mut text = read(QUICK_START);
+    if crate::mount::kernel::can_mount() {
+        match isolate("cmp", Shape::FULL.processes()) {
+            Isolation::Inside => {}
+            Isolation::Passed => return,
+            Isolation::Unavailable => return skip("install iproute2, util-linux and diffutils"),
+        }
+    } else {
+        text = without_section(&text, "Mount a bucket");
+    }
+    if !crate::s3::has_clients() {
+        text = without_section(&text, "Use an S3 client");
+    }
+    PageRunner::new(Shape::FULL.processes(), &[]).run_text(QUICK_START, &text);
 }
 
 #[test]
@@ -308,7 +322,12 @@ impl PageRunner {
     /// # Panics
     /// The output or exit code of a command differs from the page.
     fn run_page(&mut self, page: &str) {
-        for block in blocks(&read(page)) {
+        self.run_text(page, &read(page));
+    }
+
+    /// Runs the commands in `text`, which is all or part of `page`.
+    fn run_text(&mut self, page: &str, text: &str) {
+        for block in blocks(text) {
             match block {
                 Block::Run(commands) => {
                     let (others, commands): (Vec<_>, Vec<_>) = commands.into_iter().partition(is_skipped);

@@ -44,6 +44,12 @@ pub(super) fn blocks(page: &str) -> Vec<Block> {
     blocks
 }
 
+/// Removes the section that has the second-level heading `heading`.
+pub(super) fn without_section(page: &str, heading: &str) -> String {
+    let sections = page.split("\n## ").filter(|section| section.lines().next() != Some(heading));
+    sections.collect::<Vec<_>>().join("\n## ")
+}
+
 fn block(comment: &str, mut commands: Vec<Command>) -> Block {
     if let Some(reason) = comment.strip_prefix("not run:") {
         assert!(!reason.trim().is_empty(), "a block that is not run needs a reason");
@@ -121,4 +127,9 @@ fn page_parses_into_commands_and_expected_output() {
             && !status.matches_output("healthy 3 files\n  a1 live\n", 1)
     );
     assert!(command("x", "error[E_X]: ...\n").matches_output("error[E_X]: no\nhint: yes\n", 1));
+}
+
+#[test]
+fn section_is_removed_with_its_subsections() {
+    assert_eq!(without_section("# T\n## A\na\n### B\nb\n## A too\nc\n", "A"), "# T\n## A too\nc\n");
 }
