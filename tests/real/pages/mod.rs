@@ -85,9 +85,11 @@ const NOT_RUN: [(&str, &str); 5] = [
     ("docs/operate/monitoring.md", "needs Prometheus and Grafana; `monitoring.rs` tests the rules with Prometheus"),
 ];
 
-/// Commands that are skipped on every page. They need root, a program that not every machine has, or a non-voting node.
-const LEFT_OUT: [&str; 9] = [
-    "curl",
+/// Commands that are skipped on every page. They need root, a program that not every machine has, a metrics port or a
+/// non-voting node.
+const LEFT_OUT: [&str; 10] = [
+    "curl http://HOST:PORT",
+    "curl -i http://HOST:PORT",
     "dbfs cluster remove-voter GROUP",
     "dmesg",
     "grep -h ERROR LOG",
@@ -116,7 +118,7 @@ fn user_examples_work() {
     let mut reader = PageRunner::new(Shape::FULL.processes(), &[]);
     let has_curl = std::process::Command::new("curl").arg("--version").output().is_ok();
     for page in FOR_USERS {
-        if page == "docs/http.md" && !has_curl {
+        if !has_curl && ["docs/http.md", "docs/sharing.md"].contains(&page) {
             skip("curl is not installed");
             continue;
         }
