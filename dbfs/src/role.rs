@@ -266,10 +266,14 @@ pub(crate) fn role_failure(role: &str, kind: Kind, error: &(dyn Error + 'static)
     if let Some(error) = causes().find_map(|error| error.downcast_ref::<encryption::Error>()) {
         return error.clone().into();
     }
-    if let Some(consensus::Error::Directory { path, reason }) = causes().find_map(|error| error.downcast_ref()) {
+    if let Some(consensus::Error::Directory { path, reason, hint }) = causes().find_map(|error| error.downcast_ref()) {
         let text = format!("cannot use the data directory {}: {reason}", path.display());
         let in_use = reason.starts_with("another process");
-        return Failure::of(if in_use { ErrorCode::DataDirInUse } else { ErrorCode::DataDir }, text);
+        let failure = Failure::of(if in_use { ErrorCode::DataDirInUse } else { ErrorCode::DataDir }, text);
+        return match hint {
+            Some(hint) => failure.hint(*hint),
+            None => failure,
+        };
     }
     if let Some(consensus::Error::Order { code, reason, hint }) = causes().find_map(|error| error.downcast_ref()) {
         return Failure::of(code.clone(), reason.clone()).hint(*hint);

@@ -1,10 +1,11 @@
 //! A process that cannot start reports the reason in one line, exits with an error, and changes no file.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
 
-use dbfs_tests::{Installation, Ran, Shape, dbfs_binary};
+use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, signal, until};
 
 /// Starts a role with `config` in the foreground and waits until it fails.
 fn start(role: &str, config: &Path) -> Ran {
@@ -34,6 +35,46 @@ fn listing(directory: &Path) -> BTreeMap<String, u64> {
         }
     }
     all
+}
+
+#[test]
+fn start_with_damaged_metadata_hints_at_the_remedy() {
+    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    for (role, name, group) in [("chunkserver", "alpha-1", "data/group"), ("supernode", "supernode-1", "data")] {
+        // A clean shutdown leaves no pages in the write-ahead log.
+        signal(installation.process(name).pid.unwrap(), "TERM");
+        until("the server to exit", || installation.process(name).has_exited());
+        let home = installation.data().join(name);
+        let group = home.join(group);
+        let assert_hint = |remedy: &str| {
+            let ran = start(role, &home.join("config.yaml"));
+            assert_one_clear_error(&ran, "E_DATA_DIR");
+            let is_remedy = |line: &str| line.starts_with("hint: ") && line.contains(remedy);
+            assert!(ran.err.lines().any(is_remedy), "expected the hint '{remedy}' in: {}", ran.err);
+        };
+
+        // The quick check of every start does not read this table.
+        damage_table(&group.join("state-1.db"), "consensus_members");
+        assert_hint("start the server again");
+        assert_hint("list another member in `join`");
+
+        for file in ["key.pem", "identity"] {
+            std::fs::write(group.join(file), "damaged").unwrap();
+            assert_hint("dbfs node reset --keep-chunks");
+        }
+        std::fs::remove_file(group.join("identity")).unwrap();
+        assert_hint("dbfs node reset --keep-chunks");
+    }
+}
+
+/// Overwrites the root page of `table`.
+fn damage_table(database: &Path, table: &str) {
+    let connection = rusqlite::Connection::open(database).unwrap();
+    let query = "SELECT (rootpage - 1) * page_size FROM sqlite_schema, pragma_page_size WHERE name = ?";
+    let offset: u32 = connection.query_row(query, [table], |row| row.get(0)).unwrap();
+    connection.close().unwrap();
+    let file = std::fs::File::options().write(true).open(database).unwrap();
+    file.write_all_at(b"damage", offset.into()).unwrap();
 }
 
 #[test]

@@ -69,14 +69,16 @@ pub enum Error {
         /// The message of SQLite.
         reason: String,
     },
-    /// The data directory cannot be used: another process uses it, it belongs to another group, or a file is missing.
-    /// The directory is unchanged.
+    /// The data directory cannot be used: another process uses it, it belongs to another group, or a file is missing
+    /// or damaged. The directory is unchanged.
     #[error("data directory {path}: {reason}")]
     Directory {
         /// The directory.
         path: PathBuf,
-        /// The problem and the remedy.
+        /// The problem.
         reason: String,
+        /// The remedy, if the directory may be damaged.
+        hint: Option<&'static str>,
     },
     /// The key of the encrypted data directory is unavailable. The directory is unchanged.
     #[error("cannot unlock the data directory")]

@@ -110,7 +110,7 @@ codes! {
         "use the console, or authenticate with an access key";
     Damaged, Integrity, "Parts of a file cannot be read from any node. With `--skip-damaged` the readable parts were saved beside the target, with zeros in the missing ranges.", "`dbfs placement PATH` shows the nodes with \
         copies; start those that are down, then run the command again";
-    DataDir, Usage, "The data directory belongs to another installation, cluster or role. Nothing was \
+    DataDir, Usage, "The data directory is damaged, or belongs to another installation, cluster or role. Nothing was \
         changed.", "check data_dir in the configuration: each process needs its own directory";
     DataDirInUse, Conflict, "Another process uses the data directory. This process exited without changing anything.", "stop the other process, or configure another data_dir";
     DataKey, Integrity, "Both copies of an encrypted directory's data key are damaged or missing, so its data cannot be \

@@ -22,6 +22,9 @@ const LOCK: &str = "lock";
 const IDENTITY: &str = "identity";
 /// The marker file that a failed member leaves.
 const MARK: &str = "failed";
+/// The remedy for damage to the files that identify a member, which no other member has.
+pub(crate) const LOST_IDENTITY_HINT: &str = "if this server's own directory is damaged, run `dbfs node reset \
+    --keep-chunks` for a node, or replace a supernode; if the group has no other member, restore a backup";
 /// The file name prefixes of the log and the state machine.
 const STORES: [&str; 4] = ["log.db", "state", "incoming-", "outgoing-"];
 
@@ -119,21 +122,20 @@ impl DataDir {
     /// Reads the member's identity and checks that it belongs to the group `label`. Returns `None` if the directory
     /// is empty.
     pub(crate) fn identity(&self, label: &str) -> Result<Option<Identity>, Error> {
-        let refuse = |reason: String| refusal(&self.path, reason);
+        let damaged = |reason: String| damage_refusal(&self.path, reason, LOST_IDENTITY_HINT);
         let sealed = match std::fs::read(self.path.join(IDENTITY)) {
             Ok(sealed) => sealed,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return match self.find_unexpected_file()? {
                     None => Ok(None),
-                    Some(name) => Err(refuse(format!(
-                        "it holds '{name}' but no identity: it is not a group's directory, or a damaged one; empty \
-                         it to let a new member join"
+                    Some(name) => Err(damaged(format!(
+                        "it holds '{name}' but no identity: it is damaged, or data_dir names the wrong directory"
                     ))),
                 };
             }
-            Err(error) => return Err(refuse(format!("its identity cannot be read: {error}"))),
+            Err(error) => return Err(damaged(format!("its identity cannot be read: {error}"))),
         };
-        let identity = schema::unseal("its identity", &sealed).map_err(|error| refuse(error.to_string()))?;
+        let identity = schema::unseal("its identity", &sealed).map_err(|error| damaged(error.to_string()))?;
         self.check(identity, label).map(Some)
     }
 
@@ -170,6 +172,14 @@ impl DataDir {
         if let Err(error) = std::fs::write(self.path.join(MARK), "") {
             tracing::warn!(%error, "the next start will not check all data of this member");
         }
+    }
+
+    /// Leaves the failure marker after a start could not read the log or the state machine, and returns the error.
+    pub(crate) fn fail_start(&self, reason: impl std::fmt::Display) -> Error {
+        self.write_failure_marker();
+        let hint = "if the metadata is damaged, start the server again: it checks every page, and fetches a new copy \
+                    from the other members";
+        damage_refusal(&self.path, reason, hint)
     }
 
     pub(crate) fn has_failure_marker(&self) -> bool {
@@ -286,7 +296,12 @@ pub(crate) fn greeting(path: &Path) -> Greeting {
 }
 
 pub(crate) fn refusal(path: &Path, reason: impl std::fmt::Display) -> Error {
-    Error::Directory { path: path.to_owned(), reason: reason.to_string() }
+    Error::Directory { path: path.to_owned(), reason: reason.to_string(), hint: None }
+}
+
+/// A [`refusal`] whose cause may be damage, so that the operator must not be sent to the configuration.
+pub(crate) fn damage_refusal(path: &Path, reason: impl std::fmt::Display, hint: &'static str) -> Error {
+    Error::Directory { path: path.to_owned(), reason: reason.to_string(), hint: Some(hint) }
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::error::chain;
 use common::ids::{Digest, NodeId};
 use common::time::Clock;
 use common::tls::Identity;
@@ -18,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::error::Error;
+use crate::member::data_dir::{LOST_IDENTITY_HINT, damage_refusal, refusal};
 use crate::state::{MemberRow, remove_if_exists};
 use crate::status::MemberRecord;
 
@@ -46,7 +48,7 @@ impl OwnKey {
     /// of `current`.
     pub(crate) fn open(directory: &Path, current: &Arc<Identity>) -> Result<Self, Error> {
         let path = directory.join(FILE);
-        let unusable = |error| Error::Directory { path: directory.to_owned(), reason: common::error::chain(&error) };
+        let unusable = |error| damage_refusal(directory, chain(&error), LOST_IDENTITY_HINT);
         let saved = match path.exists() {
             true => Some(current.load_saved(&path).map_err(unusable)?),
             false => None,
@@ -142,8 +144,5 @@ pub(crate) fn remove_saved_key(directory: &Path) -> io::Result<()> {
 }
 
 fn save(identity: &Identity, path: &Path) -> Result<(), Error> {
-    identity.save(path).map_err(|error| Error::Directory {
-        path: path.to_owned(),
-        reason: format!("the member's key cannot be saved: {}", common::error::chain(&error)),
-    })
+    identity.save(path).map_err(|error| refusal(path, format!("the member's key cannot be saved: {}", chain(&error))))
 }

@@ -36,7 +36,7 @@ use crate::cluster_time::Timekeeper;
 use crate::error::Error;
 use crate::log::LogStore;
 use crate::machine::Machine;
-use crate::member::data_dir::{DataDir, refusal};
+use crate::member::data_dir::{DataDir, damage_refusal, refusal};
 use crate::member::duplicate_identity;
 use crate::member::fence;
 use crate::member::founding::{find_group, peer_addresses};
@@ -84,8 +84,7 @@ pub(crate) async fn start<M: Machine>(settings: &Settings, machine: M) -> Result
         read_command: |body| schema::decode_command::<M::Command>(body).map(drop),
         level: machine.level(),
     };
-    let (state, log) = open_stores(settings, machine, &identified, &health)
-        .inspect_err(|_| identified.directory.write_failure_marker())?;
+    let (state, log) = open_stores(settings, machine, &identified, &health)?;
     run(settings, identified, health, state, log, known).await
 }
 
@@ -167,12 +166,8 @@ async fn rejoin(
     damage: &str,
 ) -> Result<Identity, Error> {
     if peer_addresses(settings).next().is_none() {
-        return Err(refusal(
-            directory.path(),
-            format!(
-                "{damage}; give the address of another member to fetch the data from, or restore a backup if there are no other members"
-            ),
-        ));
+        let hint = "list another member in `join` to fetch the data from, or restore a backup if there is none";
+        return Err(damage_refusal(directory.path(), damage, hint));
     }
     tracing::error!(
         node = identity.node,
@@ -361,14 +356,12 @@ fn run(
         // makes the next start check all data.
         let raft = Raft::new(identity.node, config, links, log.clone(), state.clone())
             .await
-            .inspect_err(|_| directory.write_failure_marker())
-            .map_err(|fatal| refusal(directory.path(), fatal))?;
+            .map_err(|fatal| directory.fail_start(fatal))?;
         if last < elects_after {
             tokio::spawn(elect_once_caught_up(raft.clone(), elects_after));
         }
         // By now Raft has applied all entries that this member knows to be committed.
-        let reading = peers.keys.read_log(log.clone()).await;
-        reading.inspect_err(|_| directory.write_failure_marker()).map_err(|error| refusal(directory.path(), error))?;
+        peers.keys.read_log(log.clone()).await.map_err(|error| directory.fail_start(error))?;
         if identity.stage() == Stage::Founding && log.is_pristine() {
             let alone = BTreeMap::from([(identity.node, EmptyNode {})]);
             common::fail::point("raft.founded:before");
@@ -418,7 +411,7 @@ fn open_stores<M: Machine>(
     health: &Health,
 ) -> Result<(StateMachine, LogStore), Error> {
     let IdentifiedMember { directory, identity, .. } = identified;
-    let refuse = |error: std::io::Error| refusal(directory.path(), error);
+    let refuse = |error: std::io::Error| directory.fail_start(error);
     let cluster = cluster_of(directory, identity)?;
     let create = identity.stage() != Stage::Member;
     let durable = Arc::new(AtomicU64::new(0));
