@@ -110,6 +110,25 @@ fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
     }
 }
 
+/// The drain copies nothing, so only the verification reads the remaining replicas.
+#[test]
+fn surplus_replica_repairs_the_remaining_ones_before_it_is_dropped() {
+    let mut installation = start(Shape::ONE_CLUSTER, &[]);
+    let source = installation.scratch().join("source");
+    let digest = write_generated(&source, 200_000, 1);
+    installation.run(["bucket", "set", "admin", "--copies", "3"]).ok();
+    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
+    let names = until("three replicas", || holders(&installation, "/admin/f")?.pop().filter(|names| names.len() == 3));
+    for node in &names[1..] {
+        damage(&installation, node, &std::fs::read(&source).unwrap()[..4096]);
+    }
+    installation.run(["node", "drain", "--wait", &names[0]]).ok();
+    installation.process(&names[0]).kill();
+    let back = installation.scratch().join("back");
+    installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
+    assert_eq!(digest_of(&back), digest);
+}
+
 /// The node comes back while its chunks are being copied.
 #[test]
 #[ignore = "soak"]
@@ -191,7 +210,7 @@ fn a_file_with_three_copies_outlives_two_nodes() {
 }
 
 /// Searches the files below `directory` for the bytes of `page`. Returns the file and the offset.
-fn find(directory: &Path, page: &[u8]) -> Option<(PathBuf, u64)> {
+pub(crate) fn find(directory: &Path, page: &[u8]) -> Option<(PathBuf, u64)> {
     let mut directories = vec![directory.to_owned()];
     while let Some(next) = directories.pop() {
         for entry in std::fs::read_dir(next).unwrap().map(|entry| entry.unwrap().path()) {

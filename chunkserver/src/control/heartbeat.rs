@@ -255,6 +255,8 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
         dropped_replicas: id_list::encode(dropped.into_iter().map(ReplicaId::to_bytes)),
         suspect_replicas: id_list::encode(suspect.map(|replica| replica.to_bytes())),
         verified_replicas: id_list::encode(beat.orders.unreported_verifications().into_iter().map(ReplicaId::to_bytes)),
+        // Read after `verified_replicas`, so that it includes every failure among them.
+        failed_verifications: id_list::encode(beat.orders.failed_verifications().into_iter().map(ReplicaId::to_bytes)),
     }
 }
 

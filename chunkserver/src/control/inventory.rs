@@ -47,7 +47,7 @@ pub(crate) struct Reporter {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) link: Arc<LeaderLink>,
     pub(crate) store: Store,
-    /// Notified while the leader has not compared this node's disks with its log.
+    /// Notified while the leader has not compared this node's disks with its log, or has postponed drops.
     pub(crate) wanted: Arc<Notify>,
 }
 
@@ -223,6 +223,9 @@ async fn report_page(
     };
     if reply.settled == page.items.len() as u64 && reply.missing.is_empty() {
         settled.add(Epoch::new(reply.epoch), page.after, &page.items);
+    }
+    if reply.awaits_verification {
+        reporter.wanted.notify_one();
     }
     if drops.failure.is_none() {
         drops.failure = apply_inventory_reply(reporter, &reply).await.err();

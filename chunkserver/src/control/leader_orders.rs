@@ -13,6 +13,7 @@ use common::ids::{DiskId, Epoch, ReplicaId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::data_plane::server::DataPlane;
 use chunkstore::Store;
 
 #[derive(Clone)]
@@ -20,6 +21,8 @@ pub(crate) struct OrderExecutor(Arc<Inner>);
 
 struct Inner {
     store: Store,
+    /// Throttles verifications under client load. `None`: they run at full speed.
+    plane: Option<DataPlane>,
     /// Guards the work in progress and the results to report.
     state: Mutex<State>,
     /// Notified when there is something to report.
@@ -32,6 +35,8 @@ struct State {
     dropped: BTreeSet<ReplicaId>,
     /// Verified and not reported yet.
     verified: BTreeSet<ReplicaId>,
+    /// Those of `verified` that were not found intact.
+    failed: BTreeSet<ReplicaId>,
     /// Found missing during verification, and not reported yet.
     missing: BTreeSet<ReplicaId>,
     /// Work that has a running task.
@@ -62,8 +67,8 @@ impl Drop for WorkPermit {
 }
 
 impl OrderExecutor {
-    pub(crate) fn new(store: Store) -> Self {
-        Self(Arc::new(Inner { store, state: Mutex::default(), progress: Notify::new() }))
+    pub(crate) fn new(store: Store, plane: Option<DataPlane>) -> Self {
+        Self(Arc::new(Inner { store, plane, state: Mutex::default(), progress: Notify::new() }))
     }
 
     /// Starts to make `epoch` durable, so that a restarted node refuses the orders of earlier leaders.
@@ -89,8 +94,7 @@ impl OrderExecutor {
         }
     }
 
-    /// Starts to verify replicas that readers could not read, sequentially on each disk. The store marks damaged
-    /// records.
+    /// Starts to verify replicas, sequentially on each disk. The store marks damaged records.
     pub(crate) fn verify_replicas(&self, replicas: &[ReplicaId]) {
         let by_disk = self.0.store.split_drops(replicas).by_disk;
         let on_disks: BTreeSet<ReplicaId> = by_disk.values().flatten().copied().collect();
@@ -108,6 +112,11 @@ impl OrderExecutor {
         self.0.state.lock().verified.iter().copied().collect()
     }
 
+    /// Returns the unreported verifications that did not find the replica intact.
+    pub(crate) fn failed_verifications(&self) -> Vec<ReplicaId> {
+        self.0.state.lock().failed.iter().copied().collect()
+    }
+
     /// Takes the replicas that verification found missing.
     pub(crate) fn take_missing(&self) -> BTreeSet<ReplicaId> {
         std::mem::take(&mut self.0.state.lock().missing)
@@ -118,6 +127,7 @@ impl OrderExecutor {
         let mut state = self.0.state.lock();
         for replica in replicas {
             state.verified.remove(replica);
+            state.failed.remove(replica);
         }
     }
 
@@ -166,9 +176,14 @@ async fn verify(permit: WorkPermit, replicas: Vec<ReplicaId>) {
         if inner.state.lock().verified.contains(&replica) {
             continue;
         }
-        let found = inner.store.verify(replica).await;
+        let verifying = inner.store.verify(replica);
+        let found = match &inner.plane {
+            Some(plane) => plane.copy_pace().read_step(plane.clock(), verifying).await,
+            None => verifying.await,
+        };
         if let Err(error) = &found {
-            tracing::warn!(%replica, %error, "verification confirmed the damage that a reader reported");
+            tracing::warn!(%replica, %error, "a replica failed its verification");
+            inner.state.lock().failed.insert(replica);
         }
         let is_missing = found.is_err_and(|error| matches!(error.kind(), Kind::NotFound | Kind::Conflict));
         let mut state = inner.state.lock();

@@ -111,7 +111,7 @@ impl Node {
             copies_wait: waiting,
             inventory_wanted: Arc::clone(&wanted),
             store: store.clone(),
-            orders: leader_orders::OrderExecutor::new(store.clone()),
+            orders: leader_orders::OrderExecutor::new(store.clone(), Some(plane.clone())),
             load: view,
             scrubbed: progress.clone(),
             in_flight_bytes,

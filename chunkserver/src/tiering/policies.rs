@@ -12,9 +12,11 @@ use proto::tier::v1::Rule;
 use proto::tier_log::v1::{self as log, step::Step};
 use rusqlite::Connection;
 
+use crate::cluster::core::verifications::{PlannedDrop, Purpose};
 use crate::cluster::store::apply::may_release;
 use crate::cluster::store::counter::TIER_SCAN;
 use crate::cluster::store::overview::Overview;
+use crate::cluster::store::remaining;
 use crate::cluster::store::tiering::chunks::{self, Task};
 use crate::cluster::store::tiering::queue;
 use crate::cluster::store::version::VersionRow;
@@ -116,11 +118,15 @@ pub(super) async fn release(
     let query = move |tables: &Connection| {
         let (rows, mut ready) = (chunks::with_task(tables, (Task::Release, 0), after, BATCH)?, Vec::new());
         for row in &rows {
-            ready.extend(may_release(tables, &topology, row.attempt)?.then(|| row.attempt.to_bytes()));
+            if may_release(tables, &topology, row.attempt)? {
+                let remaining = remaining::copies(tables, &topology, row.attempt, &[])?;
+                ready.push(PlannedDrop { item: row.attempt.to_bytes(), remaining });
+            }
         }
         Ok((ready, rows.last().filter(|_| rows.len() == BATCH as usize).map(|row| row.attempt)))
     };
     let (ready, next) = cluster.scan_local(query).await?;
+    let ready = leadership.repairs.verifications.lock().confirm(Purpose::Commit, ready, cluster.clock.now());
     if !ready.is_empty() {
         let attempts = id_list::encode(ready);
         cluster.commit_tier_step(leadership, Step::Release(log::Attempts { attempts })).await?;

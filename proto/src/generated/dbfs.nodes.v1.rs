@@ -74,6 +74,9 @@ pub struct HeartbeatRequest {
     /// The node has a master key.
     #[prost(bool, tag = "13")]
     pub encrypted: bool,
+    /// Those of `verified_replicas` that were not found intact, for any reason.
+    #[prost(bytes = "bytes", repeated, tag = "14")]
+    pub failed_verifications: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataPlaneKey {
@@ -110,7 +113,8 @@ pub struct HeartbeatReply {
     /// The leader has not compared the node's disks with the log yet, so the node should send an inventory.
     #[prost(bool, tag = "9")]
     pub compare: bool,
-    /// Replicas that readers could not read: the node verifies them. Repeated until reported as verified.
+    /// Replicas that the node must verify, because a reader could not read them or a drop relies on them. Repeated until
+    /// reported as verified.
     #[prost(bytes = "bytes", repeated, tag = "10")]
     pub verify_replicas: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// Disks of the node that are being drained. The node stores nothing new on them.
@@ -295,6 +299,9 @@ pub struct InventoryReply {
     /// log has no replica between it and the previous range.
     #[prost(uint32, repeated, tag = "6")]
     pub equal_ranges: ::prost::alloc::vec::Vec<u32>,
+    /// Some items can be dropped once the other copies of their chunks are verified. The node lists them again soon.
+    #[prost(bool, tag = "7")]
+    pub awaits_verification: bool,
     /// Only in reply to `complete` or `described`.
     #[prost(message, repeated, tag = "110")]
     pub describe: ::prost::alloc::vec::Vec<RecordQuery>,

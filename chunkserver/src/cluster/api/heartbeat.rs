@@ -19,10 +19,13 @@ use proto::names::v1 as names;
 use proto::nodes::v1 as wire;
 
 use super::report_copies;
+use crate::cluster::core::verifications::Purpose;
 use crate::cluster::leadership::{HeartbeatOrigin, Leadership, NodeReport};
 use crate::cluster::repair::chunk_copies::suspect_copies;
+use crate::cluster::repair::surplus::{record_verifications, verification_orders};
 use crate::cluster::store::drop_order;
 use crate::cluster::store::node::NodeRow;
+use crate::cluster::store::remaining;
 use crate::cluster::store::tiering;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::{Cluster, kv_stores};
@@ -67,6 +70,7 @@ pub(crate) async fn heartbeat(
         commit_node_state(&cluster, &leadership, &member, &disk_ids).await?;
     }
     commit_replica_reports(&cluster, &leadership, &request).await?;
+    record_verifications(&leadership, &topology, &request, cluster.clock.now());
     let directory =
         |_| kv::core::status::directory(&topology.stores, &kv_stores::nodes(&cluster, &leadership, &topology));
     Ok(wire::HeartbeatReply { kv: request.kv.map(directory), ..reply(&cluster, &leadership, node).await? })
@@ -94,7 +98,12 @@ pub(super) fn check_process(leadership: &Leadership, node: NodeId, incarnation: 
 }
 
 fn check_length(request: &wire::HeartbeatRequest) -> Result<(), RpcError> {
-    let reports = [&request.dropped_replicas, &request.suspect_replicas, &request.verified_replicas];
+    let reports = [
+        &request.dropped_replicas,
+        &request.suspect_replicas,
+        &request.verified_replicas,
+        &request.failed_verifications,
+    ];
     let reports = reports.map(Vec::len).into_iter().max().unwrap_or(0);
     if request.disks.len() > DISKS_MAX
         || request.hot_attempts.len() > HOT_CHUNKS_MAX
@@ -239,7 +248,8 @@ async fn due_drops(
     let now = cluster.group.now();
     let overview = cluster.overview.current().await?;
     let working_tiers = leadership.tiers.lock().working(&overview.tiering);
-    cluster
+    let topology = Arc::clone(topology);
+    let drops = cluster
         .read_local(move |connection| {
             let mut orders = Vec::new();
             for replica in drop_order::due(connection, node, surplus.as_deref(), now, ORDERS_PER_REPLY_MAX)? {
@@ -250,16 +260,18 @@ async fn due_drops(
             // Check the replicated state again before ordering a drop (P6).
             let unnamed = drop_order::unreferenced(connection, node, &leftovers)?;
             orders.extend(unnamed.into_iter().map(ReplicaId::first));
-            Ok(orders)
+            remaining::after_orders(connection, &topology, node, orders)
         })
-        .await
+        .await?;
+    Ok(leadership.repairs.verifications.lock().confirm(Purpose::Erase, drops, cluster.clock.now()))
 }
 
 async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Result<wire::HeartbeatReply, RpcError> {
     let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
     let orders = due_drops(cluster, leadership, &topology, node).await?;
     let overview = cluster.overview.current().await?;
-    let verify = report_copies::replicas_to_verify(cluster, leadership, node).await?;
+    let mut verify = report_copies::replicas_to_verify(cluster, leadership, node).await?;
+    verify.extend(verification_orders(leadership, &topology, node, cluster.clock.now()));
     let draining = topology.disks_of(node).filter(|disk| disk.drain_ordered);
     let is_back = topology.nodes.get(&node).is_some_and(|row| row.state == Node::Joining);
     let rival_heard = leadership.take_duplicate_notice(node);

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, DiskId, Epoch, NodeId, ReplicaId, VersionId};
 use common::lifecycle::{Node, Replica};
-use common::time::ClusterTime;
+use common::time::{ClusterTime, Instant};
 use prost::bytes::Bytes;
 use proto::COPIES_DEFAULT;
 use proto::cluster_log::v1::{self as log, command::Command as C};
@@ -35,6 +35,7 @@ use crate::cluster::Cluster;
 use crate::cluster::core::orphans::{self, AttemptVerdict, Item, RecordedUpload};
 use crate::cluster::core::redundancy::has_enough;
 use crate::cluster::core::strays::StrayReplica;
+use crate::cluster::core::verifications::{PlannedDrop, Purpose};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::cluster::store::node::UnplannedChunks;
@@ -43,7 +44,7 @@ use crate::cluster::store::safeguard::{self, Target};
 use crate::cluster::store::stripe::lacks_fragments;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::upload::{self, UploadRow};
-use crate::cluster::store::{chunk, counter, disk};
+use crate::cluster::store::{chunk, counter, disk, remaining};
 use crate::id_list;
 
 /// Limit on items in one request.
@@ -60,12 +61,25 @@ struct InventoryVerdict {
     /// Whether the rebuild was confirmed without these strays.
     has_late_strays: bool,
     dead: Vec<ReplicaId>,
+    /// Unrecorded replicas whose chunks have enough recorded ones.
+    surplus: Vec<PlannedDrop<ReplicaId>>,
     beyond: Vec<ReplicaId>,
     /// Number of replicas that need not be reported again: their chunks are recorded, so only a drop order can remove
     /// them.
     settled: u64,
     /// Replicas that the log records in this range but the node does not list.
     missing: Vec<ReplicaId>,
+}
+
+impl InventoryVerdict {
+    /// Adds the surplus replicas whose remaining copies are verified to the dead ones. Returns whether others wait.
+    fn confirm_surplus(&mut self, leadership: &Leadership, now: Instant) -> bool {
+        let surplus = std::mem::take(&mut self.surplus);
+        let count = surplus.len();
+        let verified = leadership.repairs.verifications.lock().confirm(Purpose::Inventory, surplus, now);
+        self.dead.extend(&verified);
+        verified.len() < count
+    }
 }
 
 /// The range of a disk's replicas that a request lists.
@@ -184,7 +198,8 @@ pub(crate) async fn report_inventory(
     let age = cluster.clock.now().since(leadership.since);
     let is_young = age < cluster.config.timings.mark_undo_window.get();
     let certain_from = if is_young { epoch } else { Epoch::default() };
-    let judged = cluster.read(move |connection| evaluate(connection, &items, &part, before, certain_from)).await?;
+    let mut judged = cluster.read(move |connection| evaluate(connection, &items, &part, before, certain_from)).await?;
+    let awaits_verification = judged.confirm_surplus(&leadership, cluster.clock.now());
     if judged.has_late_strays {
         examination::reopen(&cluster, &leadership).await?;
     }
@@ -210,6 +225,7 @@ pub(crate) async fn report_inventory(
         settled: judged.settled,
         missing: id_list::encode(judged.missing.into_iter().map(ReplicaId::to_bytes)),
         equal_ranges: Vec::new(),
+        awaits_verification,
         describe,
     })
 }
@@ -286,7 +302,8 @@ fn evaluate(
             {
                 let is_old = replica.generation().get().max(epoch.get()) < timeline;
                 if !(part.is_held || is_old && is_unconfirmed) && is_surplus(connection, &topology, attempt)? {
-                    judged.dead.push(*replica);
+                    let remaining = remaining::copies(connection, &topology, attempt, &[])?;
+                    judged.surplus.push(PlannedDrop { item: *replica, remaining });
                 } else if is_old {
                     judged.adopted.push(*replica);
                 }
@@ -304,6 +321,7 @@ fn evaluate(
     let is_doubted = !judged.beyond.is_empty() && row.is_none_or(|row| row.unplanned != UnplannedChunks::Accepted);
     if is_doubted || part.is_reclaim_held || !safeguard::allows(connection, Target::Replicas(part.node))? {
         judged.dead.clear();
+        judged.surplus.clear();
     }
     match recorded {
         Some(recorded) => judged.missing = recorded.missing,

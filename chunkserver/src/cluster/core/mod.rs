@@ -20,3 +20,4 @@ pub(crate) mod readability;
 pub(crate) mod reported_copies;
 pub(crate) mod strays;
 pub(crate) mod stripe;
+pub(crate) mod verifications;

@@ -7,7 +7,7 @@ use std::ops::Deref;
 use common::ids::{AttemptId, Generation, NodeId, ReplicaId};
 use common::lifecycle::Replica;
 use prost::bytes::Bytes;
-use proto::cluster_log::v1::{self as log, DropSurplus, EndCopies, Seal, SealedChunk, SuspectReplicas};
+use proto::cluster_log::v1::{self as log, EndCopies, Seal, SealedChunk, SuspectReplicas};
 use proto::cluster_log::v1::{command::Command, reply::Reply};
 use proto::erasure::{Fragment, chunk_of};
 use proto::error::RpcError;
@@ -50,23 +50,6 @@ pub(crate) async fn end_copies(
     let mut queue = leadership.repairs.queue.lock();
     stored.iter().for_each(|copy| queue.finish_copy(*copy, true, now));
     failed.iter().for_each(|copy| queue.finish_copy(*copy, false, now));
-    Ok(())
-}
-
-/// Orders `node` to drop copies. A copy is skipped if its chunk still needs it when the order is committed.
-pub(crate) async fn drop_surplus(
-    cluster: &Cluster,
-    leadership: &Leadership,
-    node: NodeId,
-    replicas: &[ReplicaId],
-) -> Result<(), RpcError> {
-    let command = DropSurplus {
-        node_id: node.get(),
-        replicas: id_list::encode(replicas.iter().map(|id| id.to_bytes())),
-        drop_delay_millis: cluster.config.timings.drop_delay.as_millis(),
-    };
-    cluster.commit(leadership.epoch, Command::DropSurplus(command)).await?;
-    tracing::info!(%node, replicas = replicas.len(), "ordered the node to drop surplus copies");
     Ok(())
 }
 

@@ -31,5 +31,6 @@ pub(crate) mod drain_obstacles;
 pub(crate) mod hot_copies;
 pub(crate) mod misplaced;
 pub(crate) mod rebalance;
+pub(crate) mod surplus;
 pub(crate) mod survey;
 pub(crate) mod tolerance;

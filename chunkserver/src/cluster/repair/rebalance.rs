@@ -17,7 +17,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::{AttemptId, NodeId, ReplicaId};
+use common::ids::AttemptId;
 use common::lifecycle::Replica;
 use common::time::Instant;
 use proto::erasure::chunk_of;
@@ -25,9 +25,10 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
 
-use super::chunk_copies::{drop_surplus, read_with_copies};
+use super::chunk_copies::read_with_copies;
 use super::misplaced::{self, Scan};
 use super::moves::{BalanceSummary, Move};
+use super::surplus::{Surplus, drop_verified};
 use super::survey::{Page, ScanCursor, read_page};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::{self, Balance, ChunkCopies, DiskUse};
@@ -227,25 +228,21 @@ async fn advance_moves(
     };
     let found = cluster.scan_local(copies_of).await?;
     let now = cluster.clock.now();
-    let mut surplus: BTreeMap<NodeId, Vec<ReplicaId>> = BTreeMap::new();
+    let mut surplus = Vec::new();
     let mut ended = Vec::new();
     for (attempt, planned) in planned {
         let copies = found.get(&attempt).map_or(&[][..], Vec::as_slice);
         match progress(copies, &planned) {
             Progress::Waits if !is_paused && now.since(planned.since) < PATIENCE => continue,
             Progress::Copying => continue,
-            Progress::Copied(old) => {
-                surplus.entry(old.node).or_default().push(ReplicaId::new(attempt, old.generation));
-            }
+            Progress::Copied(old) => surplus.push(Surplus { attempt, copies: vec![old] }),
             Progress::Waits | Progress::Ended => {}
         }
         ended.push(attempt);
     }
-    for (node, replicas) in surplus {
-        drop_surplus(cluster, leadership, node, &replicas).await?;
-    }
+    let unverified = drop_verified(cluster, leadership, topology, surplus).await?;
     let planned = &mut leadership.repairs.moves.lock().planned;
-    planned.retain(|attempt, _| !ended.contains(attempt));
+    planned.retain(|attempt, _| !ended.contains(attempt) || unverified.contains(attempt));
     Ok(!planned.is_empty())
 }
 

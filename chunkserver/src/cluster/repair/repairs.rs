@@ -15,6 +15,7 @@ use super::moves::Moves;
 use super::queue::{RepairQueue, ReplicaDeficit};
 use crate::cluster::core::drain::Obstacle;
 use crate::cluster::core::spread::Domains;
+use crate::cluster::core::verifications::Verifications;
 
 /// Soft state of a leader.
 #[derive(Debug, Default)]
@@ -29,6 +30,8 @@ pub(crate) struct Repairs {
     pub(crate) hot: Mutex<HotChunks>,
     /// Guards the planned fragments and the state of erasure coding.
     pub(crate) conversions: Mutex<Conversions>,
+    /// Guards the verifications that drops wait for.
+    pub(crate) verifications: Mutex<Verifications>,
     /// Held while a node picks its work, so that no two nodes pick the same chunk.
     pub(crate) picking: tokio::sync::Mutex<()>,
     /// Guards each node's position in its search of the queue.

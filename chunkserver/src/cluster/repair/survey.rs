@@ -17,8 +17,9 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
 
-use super::chunk_copies::{LiveChunk, drop_surplus, end_copies, read_with_copies};
+use super::chunk_copies::{LiveChunk, end_copies, read_with_copies};
 use super::queue::{RepairQueue, ReplicaDeficit};
+use super::surplus::{Surplus, drop_verified};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::free_share;
 use crate::cluster::core::copy_sets::count_siblings;
@@ -89,6 +90,8 @@ struct Survey {
     short_since: Instant,
     /// Chunks that may have copies to drop.
     surplus: ScanSequence,
+    /// Chunks whose surplus copies wait for the verification of the remaining ones.
+    unverified: BTreeSet<AttemptId>,
     /// When the last scan for surplus copies began.
     surplus_since: Instant,
     /// Whether copies were missing at the previous step.
@@ -164,6 +167,7 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
         short: ScanSequence::under_replicated(),
         short_since: cluster.clock.now(),
         surplus: ScanSequence::through([ScanKind::Surplus, ScanKind::Damaged]),
+        unverified: BTreeSet::new(),
         surplus_since: cluster.clock.now(),
         was_short: false,
         refreshed: (None, cluster.clock.now()),
@@ -366,38 +370,45 @@ impl Survey {
         leadership: &Leadership,
         topology: &Arc<ClusterTopology>,
     ) -> Result<Step, RpcError> {
-        let Some((kind, after, pass)) = self.surplus.current() else {
-            return Ok(Step::Idle);
-        };
         // Drop nothing until all disks are compared with the log, because a chunk's other copies may have vanished.
         if !leadership.is_all_compared(topology) {
             return Ok(Step::Idle);
         }
+        if !self.unverified.is_empty() {
+            let attempts = self.unverified.iter().copied().collect();
+            let page = read_page(cluster, topology, move |_| Ok(attempts)).await?;
+            let surplus = choose_surplus(leadership, topology, &page);
+            self.unverified = drop_verified(cluster, leadership, topology, surplus).await?;
+        }
+        let Some((kind, after, pass)) = self.surplus.current().filter(|_| self.unverified.len() < PAGE as usize) else {
+            return Ok(Step::Idle);
+        };
         let page = read_page(cluster, topology, move |tables| kind.page(tables, after)).await?;
-        let uses = leadership.disk_uses(topology);
-        let mut surplus: BTreeMap<NodeId, Vec<ReplicaId>> = BTreeMap::new();
-        for (chunk, copies) in &page.chunks {
-            let domain = |node| topology.nodes.get(&node).map(domain);
-            // A fragment stays in the failure domains that have the fewest siblings once their drops are done.
-            let mut siblings = chunk.siblings.clone();
-            let is_sibling = |it: &ReplicaId| chunk_of(it.attempt()) == chunk_of(chunk.attempt);
-            siblings.retain(|it| !surplus.get(&it.node).is_some_and(|dropped| dropped.iter().any(is_sibling)));
-            let siblings_near = |disk| Some(count_siblings(&domain(topology.disks.get(&disk)?.node)?, &siblings));
-            let merit = |disk| (Reverse(siblings_near(disk)), uses.get(&disk).map_or(0, free_share));
-            let wanted = topology.attainable_copies(chunk.copies);
-            let is_hot = leadership.repairs.hot.lock().contains(chunk.attempt);
-            let goes = |copy: &Copy| !is_hot || !copy.counts();
-            for copy in redundancy::surplus(copies, wanted, domain, merit).into_iter().filter(goes) {
-                let replica = ReplicaId::new(chunk.attempt, copy.generation);
-                surplus.entry(copy.node).or_default().push(replica);
-            }
-        }
-        for (node, replicas) in surplus {
-            drop_surplus(cluster, leadership, node, &replicas).await?;
-        }
+        let surplus = choose_surplus(leadership, topology, &page);
+        self.unverified.extend(drop_verified(cluster, leadership, topology, surplus).await?);
         *pass = page.next;
         Ok(Step::More)
     }
+}
+
+fn choose_surplus(leadership: &Leadership, topology: &ClusterTopology, page: &Page) -> Vec<Surplus> {
+    let uses = leadership.disk_uses(topology);
+    let mut surplus = Vec::new();
+    let mut vacated = BTreeSet::new();
+    for (chunk, copies) in &page.chunks {
+        let domain = |node| topology.nodes.get(&node).map(domain);
+        // A fragment stays in the failure domains that have the fewest siblings once their drops are done.
+        let mut siblings = chunk.siblings.clone();
+        siblings.retain(|it| !vacated.contains(&(chunk_of(chunk.attempt), it.node)));
+        let siblings_near = |disk| Some(count_siblings(&domain(topology.disks.get(&disk)?.node)?, &siblings));
+        let merit = |disk| (Reverse(siblings_near(disk)), uses.get(&disk).map_or(0, free_share));
+        let is_hot = leadership.repairs.hot.lock().contains(chunk.attempt);
+        let mut copies = redundancy::surplus(copies, topology.attainable_copies(chunk.copies), domain, merit);
+        copies.retain(|copy| !is_hot || !copy.counts());
+        vacated.extend(copies.iter().map(|copy| (chunk_of(chunk.attempt), copy.node)));
+        surplus.push(Surplus { attempt: chunk.attempt, copies });
+    }
+    surplus
 }
 
 /// Finds the versions that contain unreadable chunks. Runs after the scan for under-replicated chunks is complete.

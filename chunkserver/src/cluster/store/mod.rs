@@ -25,6 +25,7 @@ pub(crate) mod origin;
 pub(crate) mod overview;
 pub(crate) mod readability;
 pub(crate) mod recovery;
+pub(crate) mod remaining;
 pub(crate) mod replica;
 pub(crate) mod replica_range;
 pub(crate) mod safeguard;

@@ -47,6 +47,11 @@ impl ClusterTopology {
         Self { doubtful, stores: Arc::clone(&self.stores), ..same }
     }
 
+    /// Whether the disk is failing or has just returned, even if it is also draining.
+    pub(crate) fn is_doubtful(&self, disk: i64) -> bool {
+        self.doubtful.contains(&disk)
+    }
+
     pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
         Ok(Self { stores: Arc::new(kv_placement::all(tables)?), ..Self::new(node::all(tables)?, disk::all(tables)?) })
     }

@@ -52,7 +52,7 @@ fn heartbeat_sender(member: &Member, store: &Store) -> HeartbeatSender {
         store: store.clone(),
         kv: None,
         cache: None,
-        orders: OrderExecutor::new(store.clone()),
+        orders: OrderExecutor::new(store.clone(), None),
         load: LoadView::default(),
         scrubbed: ScrubProgress::default(),
         in_flight_bytes: prometheus::IntGauge::new("in_flight", "test").unwrap(),

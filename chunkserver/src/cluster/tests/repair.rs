@@ -1,16 +1,17 @@
 //! Tests the leader's scan for under-replicated chunks (the survey), and an administrator's controls for repair and
 //! scrubbing.
 
-use common::ids::{AttemptId, ReplicaId};
+use common::ids::{AttemptId, ClusterUploadSeq, Generation, ReplicaId, VersionId};
 use dbfs_tests::eventually;
+use prost::bytes::Bytes;
 use proto::bulk::grant::{self, Grant};
 use proto::files::v1::seal_reply::Outcome;
-use proto::nodes::v1::{LeaseCopiesRequest, PlannedCopy};
+use proto::nodes::v1::{HeartbeatRequest, InventoryRequest, LeaseCopiesRequest, PlannedCopy};
 use proto::registry::v1::{ClusterOrder, RepairOrder, cluster_order::Order};
 
 use super::support::{self, DISK, Member};
 use crate::cluster::admin_orders;
-use crate::cluster::repair::chunk_copies::suspect_copies;
+use crate::cluster::repair::chunk_copies::{end_copies, suspect_copies};
 use crate::data_plane::copy;
 use crate::id_list;
 
@@ -100,4 +101,65 @@ async fn cancelled_scrub_order_is_sent_to_nodes() {
     order(&member, RepairOrder { scrub_cancel: true, ..RepairOrder::default() }).await;
     let reply = member.send_heartbeat().await;
     assert_eq!((reply.scrub_ordered_millis, reply.scrub_paused), (0, false));
+}
+
+/// Waits for the order to verify `replica`, and reports the result. No drop may be ordered until then.
+async fn verify(member: &Member, replica: &Bytes, is_intact: bool) {
+    eventually("the order to verify the replica", async || {
+        let reply = member.send_heartbeat().await;
+        assert!(reply.drop_replicas.is_empty());
+        reply.verify_replicas.contains(replica)
+    })
+    .await;
+    let request = HeartbeatRequest {
+        verified_replicas: vec![replica.clone()],
+        failed_verifications: Vec::from_iter((!is_intact).then(|| replica.clone())),
+        ..member.heartbeat_request(&[DISK], &[])
+    };
+    member.nodes().heartbeat(request).await.unwrap();
+}
+
+/// Starts a member whose disk is compared with the log, and whose chunks need one replica.
+async fn start_compared() -> Member {
+    let member = Member::start().await;
+    member.names.set_copies(1);
+    member.send_heartbeat().await;
+    let HeartbeatRequest { cluster_id, node_id, incarnation, .. } = member.heartbeat_request(&[DISK], &[]);
+    let disk_ids = id_list::encode([*DISK.bytes()]);
+    let request = InventoryRequest { cluster_id, node_id, incarnation, disk_ids, complete: true, ..Default::default() };
+    member.nodes().report_inventory(request).await.unwrap();
+    member
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replacement_is_verified_before_the_commit_and_again_before_the_damaged_copy_is_erased() {
+    let member = start_compared().await;
+    let encoded = lease_a_copy(&member).await.replica;
+    let new = ReplicaId::try_from(encoded.as_ref()).unwrap();
+    let cluster = &member.cluster;
+    end_copies(cluster, &cluster.require_leadership().unwrap(), cluster.node_id(), &[new], &[]).await.unwrap();
+    for _ in 0..2 {
+        verify(&member, &encoded, true).await;
+    }
+    assert_eq!(
+        id_list::decode::<ReplicaId>(&member.send_heartbeat().await.drop_replicas),
+        [ReplicaId::first(new.attempt())]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unrecorded_copy_is_dropped_only_if_the_recorded_one_is_intact() {
+    let member = start_compared().await;
+    for (upload, is_intact) in [(1, false), (2, true)] {
+        let request = member.store(upload, b"stored twice").await;
+        let receipt = request.receipts[0].clone();
+        assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+        let attempt = AttemptId::try_from(receipt.attempt.as_ref()).unwrap();
+        let unrecorded = ReplicaId::new(attempt, Generation::new(99));
+        let items = [(unrecorded, ClusterUploadSeq::new(receipt.upload_number), VersionId::new(receipt.version))];
+        assert!(member.inventory(&items).await.drop_replicas.is_empty());
+        verify(&member, &ReplicaId::first(attempt).to_bytes().to_vec().into(), is_intact).await;
+        let reply = member.inventory(&items).await;
+        assert_eq!((reply.drop_replicas.len(), reply.awaits_verification), (is_intact.into(), !is_intact));
+    }
 }

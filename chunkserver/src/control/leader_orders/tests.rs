@@ -88,7 +88,7 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
     let lab = Fixture::open(2).await;
     let replicas = lab.fill().await;
     let parts = lab.store.split_drops(&replicas).by_disk;
-    let orders = OrderExecutor::new(lab.store.clone());
+    let orders = OrderExecutor::new(lab.store.clone(), None);
     orders.persist_epoch(EPOCH);
     eventually("the epoch is durable", async || lab.store.epoch() == EPOCH).await;
     lab.hang(0);
@@ -116,7 +116,7 @@ async fn hung_disk_does_not_block_verification_of_other_disks() {
     let replicas = lab.fill().await;
     let unknown = ReplicaId::first(AttemptId::new(EPOCH, 1_000));
     let parts = lab.store.split_drops(&replicas).by_disk;
-    let orders = OrderExecutor::new(lab.store.clone());
+    let orders = OrderExecutor::new(lab.store.clone(), None);
     lab.hang(0);
     let hung = lab.store.usage()[0].disk;
     let expected: Vec<ReplicaId> =
@@ -127,12 +127,13 @@ async fn hung_disk_does_not_block_verification_of_other_disks() {
     eventually("all replicas are verified", async || orders.unreported_verifications() == replicas).await;
     orders.verify_replicas(&[unknown]);
     eventually("the unknown replica is missing", async || orders.take_missing().contains(&unknown)).await;
+    assert_eq!(orders.failed_verifications(), [unknown]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_epoch_is_durable_once_one_disk_has_it() {
     let lab = Fixture::open(2).await;
-    let orders = OrderExecutor::new(lab.store.clone());
+    let orders = OrderExecutor::new(lab.store.clone(), None);
     let durable = || lab.store.epoch();
     lab.hang(1);
     orders.persist_epoch(Epoch::new(4));
@@ -149,7 +150,7 @@ async fn an_epoch_is_durable_once_one_disk_has_it() {
 #[tokio::test]
 async fn panicking_task_releases_its_permit() {
     let lab = Fixture::open(1).await;
-    let orders = OrderExecutor::new(lab.store.clone());
+    let orders = OrderExecutor::new(lab.store.clone(), None);
     for work in [Work::PersistEpoch, Work::DropOn(lab.store.usage()[0].disk)] {
         let permit = orders.0.try_acquire(work).unwrap();
         assert!(orders.0.try_acquire(work).is_none(), "one task at a time");
