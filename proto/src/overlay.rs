@@ -24,6 +24,11 @@ impl v1::CacheRead {
         Self { tier_grant: sealed.into(), decode: true, ..Self::default() }.to_grant()
     }
 
+    /// Wraps a sealed grant, so that the node returns the chunk's block checksums.
+    pub fn checksums_grant(sealed: Vec<u8>) -> Vec<u8> {
+        Self { checksums_grant: sealed.into(), ..Self::default() }.to_grant()
+    }
+
     /// Decodes the `grant` field of a get. Returns `None` if it holds anything else.
     pub fn from_grant(grant: &[u8]) -> Option<Self> {
         Self::decode(grant.strip_prefix(&[CACHE_READ_TAG])?).ok()

@@ -1,9 +1,12 @@
 //! Tests that no data is lost if every replica of a chunk is damaged, as long as each block is intact in some replica.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
 use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
 use serde_json::Value;
 
-use crate::repair::{damage, holders};
+use crate::repair::{damage, find, holders};
 use crate::settings::{SCRUB_SOON, SMALL_CHUNKS, SMALL_SEGMENTS};
 
 /// For each test file: its path, its length, and the distance between its damaged blocks. Each file has one chunk.
@@ -19,6 +22,33 @@ fn two_damaged_copies_on_two_nodes_are_combined() {
 #[ignore = "soak"]
 fn three_damaged_copies_on_three_nodes_are_combined() {
     damage_every_copy(3);
+}
+
+#[test]
+fn block_without_a_checksum_is_verified_with_that_of_the_other_replica() {
+    let shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
+    let installation = Installation::start_with(shape, &[SMALL_CHUNKS, SMALL_SEGMENTS].concat());
+    let source = installation.scratch().join("source");
+    let back = installation.scratch().join("back");
+    installation.run(["heal", "pause"]).ok();
+    for (path, length, _) in FILES {
+        let digest = write_generated(&source, length, length);
+        installation.run(["upload", source.to_str().unwrap(), path]).ok();
+        let first_page = &std::fs::read(&source).unwrap()[..4096];
+        // One replica loses its first block, and the other its whole trailer.
+        damage(&installation, "alpha-1", first_page);
+        let (segment, payload_at) = find(&installation.data().join("alpha-2"), first_page).unwrap();
+        let segment = File::options().write(true).open(segment).unwrap();
+        segment.write_all_at(&[0; 4096], payload_at + length.next_multiple_of(4096)).unwrap();
+
+        installation.run(["download", path, back.to_str().unwrap()]).ok();
+        assert_eq!(digest_of(&back), digest);
+        std::fs::remove_file(&back).unwrap();
+    }
+    installation.run(["scrub", "start"]).ok();
+    wait_for_findings(&installation, 2 * FILES.len(), "waiting");
+    installation.run(["heal", "start"]).ok();
+    wait_for_findings(&installation, 2 * FILES.len(), "repaired");
 }
 
 fn damage_every_copy(nodes: u32) {

@@ -11,7 +11,7 @@
 //! and sent all fragments, a conversion would transfer less, but would need its own leases, grants and throttling.
 //! Keeping short chunks replicated would let M failures destroy the end of almost any file.
 
-mod source;
+pub(crate) mod source;
 
 pub(crate) mod compute;
 pub(crate) mod decode;

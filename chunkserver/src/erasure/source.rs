@@ -3,7 +3,7 @@
 //! Invariant (P3, P5): every block is verified against its checksum. After a corrupt block, the next MiB is read
 //! block by block, so more than M fragments may be damaged if the damage is in different places.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,11 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::{AttemptId, NodeId};
 use common::units::BLOCK_BYTES;
+use futures::future::join_all;
 use prost::bytes::Bytes;
 use proto::bulk::grant::{self, Grant, Operation};
 use proto::bulk::message::{Failure, GetRequest};
-use proto::erasure::{CELL_BYTES_MAX, Fragment, Layout, StripeReader};
+use proto::erasure::{CELL_BYTES_MAX, Fragment, Layout, StripeReader, chunk_of};
 use proto::error::{ErrorCode, RpcError};
 use proto::overlay::v1::CacheRead;
 use proto::ticket::Principal;
@@ -32,6 +33,8 @@ pub(super) const BLOCK: u64 = BLOCK_BYTES as u64;
 const USER_PATIENCE: Duration = Duration::from_millis(500);
 /// The same for background work, which its sources throttle.
 const BACKGROUND_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a read of a damaged record waits for the checksums of another node.
+const CHECKSUMS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The stored forms of one chunk.
 pub(super) struct Sources {
@@ -115,7 +118,7 @@ impl Sources {
         Err(self.summarize(failures))
     }
 
-    /// Every get has a new grant, which `wrap` may redirect to a tier.
+    /// Every get has a new grant, which `wrap` may redirect to a tier or to the checksums.
     async fn get(
         &self,
         node: NodeId,
@@ -163,6 +166,25 @@ impl Sources {
     pub(super) fn mismatch(&self) -> Failure {
         Failure::new(self.plane.me(), Kind::Corrupt, ErrorCode::BlockCorrupt, "the chunk does not match its digest")
     }
+}
+
+/// Collects the block checksums of a chunk or a fragment from all of its copies that respond.
+pub(crate) async fn fetch_checksums(cluster: Arc<Cluster>, plane: DataPlane, attempt: AttemptId) -> Vec<u64> {
+    let Ok(sources) = Sources::find(&cluster, &plane, chunk_of(attempt), Principal::NOBODY).await else {
+        return Vec::new();
+    };
+    let copies = match Fragment::from_id(attempt) {
+        Some(fragment) => sources.fragments.get(fragment.number as usize),
+        None => Some(&sources.whole),
+    };
+    let nodes: BTreeSet<NodeId> = copies.into_iter().flatten().map(|copy| copy.node).collect();
+    let ask = |node| {
+        let getting = Box::pin(sources.get(node, attempt, 0..BLOCK, CacheRead::checksums_grant));
+        cluster.clock.timeout(CHECKSUMS_TIMEOUT, getting)
+    };
+    let blocks = join_all(nodes.into_iter().map(ask)).await;
+    let encoded = blocks.iter().flatten().flatten().flat_map(|block| block.as_chunks().0);
+    encoded.copied().map(u64::from_be_bytes).collect()
 }
 
 fn no_source(plane: &DataPlane) -> Failure {

@@ -21,7 +21,7 @@ use crate::cluster::{Cluster, ClusterMachine};
 use crate::control::{LeaderLink, copies, heartbeat, inventory, leader_orders, load, replication, scrub, small_files};
 use crate::credentials::Credentials;
 use crate::data_plane::server::{DataPlane, Parts, counters::DataPlaneCounters, serve};
-use crate::erasure::{self, decode::DecodedChunk};
+use crate::erasure::{self, decode::DecodedChunk, source::fetch_checksums};
 use crate::metric_sources::NodeSources;
 use crate::overlay::node::Overlay;
 use crate::tiering::{self, node::Tiering};
@@ -189,6 +189,10 @@ impl Node {
         let tiering = Tiering::new(Arc::clone(&self.cluster), Arc::clone(&self.overlay.cache), network, tls);
         let cluster = Arc::clone(&self.cluster);
         plane.enable_decoding(Box::new(move |plane, grant| DecodedChunk::open(&cluster, plane, grant)));
+        let cluster = Arc::clone(&self.cluster);
+        plane.enable_checksum_fetching(Box::new(move |plane, attempt| {
+            Box::pin(fetch_checksums(Arc::clone(&cluster), plane.clone(), attempt))
+        }));
         let (converting, ending) =
             (erasure::lead::run(Arc::clone(&self.cluster), plane.clone()), process.ending.clone());
         process.run_on(&self.data, "erasure coding", async move {

@@ -187,6 +187,12 @@ impl Store {
         self.0.open_read(attempt, range).await
     }
 
+    /// Returns the block checksums in all records of `attempt`, for [`Reader::add_checksums`]. Some may be damaged.
+    /// Errors: those of [`Store::stored`].
+    pub async fn block_checksums(&self, attempt: AttemptId) -> Result<Vec<u64>, Error> {
+        self.0.block_checksums(attempt).await.map(Vec::from_iter)
+    }
+
     /// Reads the whole record of one replica from the medium, bypassing the page cache, and verifies it. For the
     /// scrubber.
     ///

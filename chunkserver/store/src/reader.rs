@@ -6,8 +6,10 @@
 //! the record, the reader checks whether the replica was dropped during the read: a punched hole is not damage.
 //!
 //! Damage makes only the affected blocks unreadable. A suspect record still serves its other blocks, because it may
-//! hold their only intact copy. A read returns every block before the damage, and then fails.
+//! hold their only intact copy. A read returns every block before the damage, and then fails. If a record has lost
+//! checksums, those of other replicas can verify its blocks ([`Reader::add_checksums`]).
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -50,6 +52,8 @@ pub struct Reader {
     /// The blocks before this index are read one at a time, because one of them is known or suspected to be damaged.
     singly_until: u32,
     from: ReadFrom,
+    /// Whether a record that was tried has a damaged trailer.
+    lacks_checksums: bool,
 }
 
 impl std::fmt::Debug for Reader {
@@ -68,6 +72,9 @@ struct Record {
     entry: Entry,
     handle: DiskHandle,
     trailer: Arc<Trailer>,
+    has_damaged_trailer: bool,
+    /// The checksums of other replicas. A checksum depends on the index of its block, so their order does not matter.
+    other_checksums: BTreeSet<u64>,
 }
 
 /// Which records may be opened.
@@ -91,6 +98,17 @@ impl Reader {
         self.from = ReadFrom::Medium;
     }
 
+    /// Whether a block that has failed may be intact, because its checksum may be the damaged part.
+    pub const fn lacks_checksums(&self) -> bool {
+        self.lacks_checksums
+    }
+
+    /// Also accepts the blocks that match `checksums`, which come from other replicas of the attempt. They need not be
+    /// intact: a wrong checksum matches no block. [`Reader::next`] then tries a failed block again.
+    pub fn add_checksums(&mut self, checksums: Vec<u64>) {
+        self.record.other_checksums.extend(checksums);
+    }
+
     /// Returns the next blocks, at most [`BLOCKS_PER_PART_MAX`], or `None` at the end of the range. Waits while all
     /// read buffers are in use.
     /// Errors: [`Error::Corrupt`] if the very next block is damaged (the record is then marked suspect),
@@ -112,8 +130,8 @@ impl Reader {
                 Err(_) => self.switch_record(start).await?,
             };
             self.skip();
-            let checksums = self.record.trailer.checksums.get(start as usize..end as usize).unwrap_or_default();
-            return Ok(Some(Part { first_block: start, bytes, checksums: checksums.to_vec() }));
+            let checksums = self.record.checksums(start..end, &bytes);
+            return Ok(Some(Part { first_block: start, bytes, checksums }));
         }
     }
 
@@ -123,9 +141,11 @@ impl Reader {
         let mut failure = Error::Corrupt { attempt: damaged.attempt(), block };
         let replicas = self.inner.index.find_readable(damaged.attempt())?;
         for replica in replicas.into_iter().filter(|replica| *replica != damaged) {
-            let Ok(record) = self.inner.open_blocks(replica).await else {
+            let Ok(mut record) = self.inner.open_blocks(replica).await else {
                 continue;
             };
+            self.lacks_checksums |= record.has_damaged_trailer;
+            record.other_checksums.clone_from(&self.record.other_checksums);
             let read = self.inner.read_blocks(&record, block, 1, self.from).await;
             match read {
                 Ok(bytes) => {
@@ -153,6 +173,19 @@ impl Reader {
 }
 
 impl Record {
+    const fn new(replica: ReplicaId, entry: Entry, handle: DiskHandle, trailer: Arc<Trailer>) -> Self {
+        Self { replica, entry, handle, trailer, has_damaged_trailer: false, other_checksums: BTreeSet::new() }
+    }
+
+    /// The checksums of `blocks`, whose verified content is `bytes`.
+    fn checksums(&self, blocks: Range<u32>, bytes: &[u8]) -> Vec<u64> {
+        if self.other_checksums.is_empty() {
+            return self.trailer.checksums.get(blocks.start as usize..blocks.end as usize).unwrap_or_default().to_vec();
+        }
+        let attempt = self.replica.attempt();
+        blocks.zip(bytes.chunks(BLOCK_BYTES)).map(|(index, block)| block_checksum(attempt, index, block)).collect()
+    }
+
     fn stored(&self) -> Stored {
         Stored {
             replica: self.replica,
@@ -202,12 +235,24 @@ impl StoreState {
         let singly_until = if record.entry.state == State::Suspect { next_block + 1 } else { 0 };
         Ok(Reader {
             inner: Arc::clone(self),
+            lacks_checksums: record.has_damaged_trailer,
             record,
             next_block,
             singly_until,
             end_block: range.end.div_ceil(BLOCK) as u32,
             from: ReadFrom::Cache,
         })
+    }
+
+    pub(super) async fn block_checksums(&self, attempt: AttemptId) -> Result<BTreeSet<u64>, Error> {
+        self.check_open()?;
+        let mut checksums = BTreeSet::new();
+        for replica in self.index.find_readable(attempt)? {
+            if let Ok(record) = self.open_blocks(replica).await {
+                checksums.extend(&record.trailer.checksums);
+            }
+        }
+        Ok(checksums)
     }
 
     /// Reads header, trailer and all blocks of a record from the medium and verifies them.
@@ -265,22 +310,23 @@ impl StoreState {
     /// still used to verify blocks.
     async fn open_blocks(&self, replica: ReplicaId) -> Result<Record, Error> {
         let entry = self.index.find_stored_or_suspect(replica)?;
-        let damage = match self.open_entry(replica, entry, ReadFrom::Cache).await {
+        match self.open_entry(replica, entry, ReadFrom::Cache).await {
             // Recovery records a length of 0 if it cannot locate the trailer.
-            Err(damage @ Error::Damaged { .. }) if entry.length > 0 => damage,
+            Err(Error::Damaged { .. }) if entry.length > 0 => {}
             opened => return opened,
-        };
+        }
         let handle = self.handle(entry.disk)?.clone();
         let bytes = match self.read_trailer_bytes(&handle, &entry, ReadFrom::Medium).await {
             Ok(bytes) => bytes,
-            Err(error) => return Err(if is_medium_error(&error) { damage } else { error }),
+            Err(error) if is_medium_error(&error) => Vec::new(),
+            Err(error) => return Err(error),
         };
         let Entry { layout, upload, version, index, .. } = entry;
         let length = u64::from(entry.length);
         let checksums = Trailer::unverified_checksums(&bytes, length.div_ceil(BLOCK) as usize);
         let digest = Digest::new([0; 32]);
         let trailer = Arc::new(Trailer { layout, replica, upload, version, index, length, digest, checksums });
-        Ok(Record { replica, entry, handle, trailer })
+        Ok(Record { has_damaged_trailer: true, ..Record::new(replica, entry, handle, trailer) })
     }
 
     async fn open_entry(&self, replica: ReplicaId, entry: Entry, from: ReadFrom) -> Result<Record, Error> {
@@ -288,7 +334,7 @@ impl StoreState {
         if from == ReadFrom::Cache
             && let Some(trailer) = self.trailers.get(&replica)
         {
-            return Ok(Record { replica, entry, handle, trailer });
+            return Ok(Record::new(replica, entry, handle, trailer));
         }
         let found = match self.read_trailer(&handle, &entry, from).await {
             Err(Error::Disk(_)) | Ok(None) => self.read_trailer(&handle, &entry, ReadFrom::Medium).await,
@@ -301,7 +347,7 @@ impl StoreState {
         };
         let trailer = Arc::new(trailer);
         self.trailers.insert(replica, Arc::clone(&trailer));
-        Ok(Record { replica, entry, handle, trailer })
+        Ok(Record::new(replica, entry, handle, trailer))
     }
 
     /// Returns `None` if the trailer is damaged.
@@ -372,7 +418,8 @@ impl StoreState {
         let attempt = record.replica.attempt();
         let bad = bytes.chunks(BLOCK_BYTES).zip(first..).find(|(block, index)| {
             let stated = record.trailer.checksums.get(*index as usize);
-            stated != Some(&block_checksum(attempt, *index, block))
+            let actual = block_checksum(attempt, *index, block);
+            stated != Some(&actual) && !record.other_checksums.contains(&actual)
         });
         let bad = bad.map(|(_, index)| index);
         Ok((bytes, bad))

@@ -86,6 +86,10 @@ pub struct CacheRead {
     /// With `tier_grant`: the node reads the chunk from its fragments instead.
     #[prost(bool, tag = "5")]
     pub decode: bool,
+    /// A node's grant to copy a chunk. In place of the chunk, the get returns one block with the block checksums that the
+    /// asked node has stored for it: 8 bytes each, big-endian, then zeros. The other fields are then unused.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub checksums_grant: ::prost::bytes::Bytes,
 }
 crate::control::unary_service! {
     "dbfs.overlay.v1.Overlay", overlay_client::OverlayClient, overlay_server::{Overlay, OverlayServer};

@@ -9,6 +9,7 @@
 //! cache, with the reader's ticket in place of a grant.
 
 pub(crate) mod cached;
+mod checksums;
 pub(crate) mod heat;
 pub(crate) mod hot_cache;
 
@@ -16,6 +17,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chunkstore::reader::{BLOCKS_PER_PART_MAX, Part, Reader};
+use common::error::Kind;
 use common::ids::{AttemptId, NodeId};
 use common::units::BLOCK_BYTES;
 use proto::bulk::frame::RequestNumber;
@@ -29,6 +31,7 @@ use tracing::Span;
 
 use crate::data_plane::server::{BlocksOfGet, DataPlane, Peer, ResponseWriter, failure};
 use cached::CachedChunk;
+use checksums::StoredChecksums;
 
 const PART_BYTES_MAX: u64 = BLOCKS_PER_PART_MAX as u64 * BLOCK_BYTES as u64;
 
@@ -41,7 +44,7 @@ pub(crate) struct AdmittedGet {
 
 enum Source {
     Store(StoredGet),
-    /// A get from the read cache. The grant is present only if the chunk comes from a tier or from fragments.
+    /// A get from the read cache. The grant is present only for tiers, fragments and checksums.
     Cache(Box<dyn CachedChunk>, Option<Grant>),
 }
 
@@ -54,6 +57,13 @@ struct StoredGet {
 pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<AdmittedGet, Failure> {
     let range = get.offset..get.offset.saturating_add(get.length);
     let source = match CacheRead::from_grant(&get.grant).and_then(|read| Some((read, plane.read_cache()?))) {
+        Some((read, _)) if !read.checksums_grant.is_empty() => {
+            let grant = admit_stored(plane, peer, &read.checksums_grant, get, range.end)?.grant;
+            if grant.operation == Operation::Read || range != (0..BLOCK_BYTES as u64) {
+                return Err(failure::not_permitted(plane.me()));
+            }
+            Source::Cache(Box::new(StoredChecksums { plane: plane.clone(), grant }), Some(grant))
+        }
         Some((read, (clusters, _))) if read.tier_grant.is_empty() => {
             Source::Cache(clusters.open(read, get.attempt)?, None)
         }
@@ -197,6 +207,7 @@ impl StoredGet {
         let begun = plane.clock().now();
         let mut reader = plane.store().open_read(self.attempt(), self.offset..self.end).await.map_err(failed)?;
         let mut sent = 0;
+        let mut has_asked_peers = false;
         let is_copy = self.grant.principal == Principal::NOBODY;
         let is_hot = plane.heat().is_hot(self.attempt());
         if is_copy {
@@ -213,6 +224,16 @@ impl StoredGet {
                 false if is_hot => self.next_hot_part(plane, &mut reader).await,
                 false => reader.next().await,
             };
+            if next.as_ref().is_err_and(|error| error.kind() == Kind::Corrupt)
+                && reader.lacks_checksums()
+                && !has_asked_peers
+            {
+                drop(memory);
+                let _waiting = answers.request_progress().mark_queued();
+                reader.add_checksums(plane.fetch_checksums(self.attempt()).await);
+                has_asked_peers = true;
+                continue;
+            }
             let Some(part) = next.map_err(failed)? else { break };
             plane.check_grant(&self.grant)?;
             // Counts this part as well, although the reader has not received it yet.

@@ -11,6 +11,7 @@ use common::random::Random;
 use common::time::Clock;
 use common::tls::{self, Reloadable, Role};
 use common::units::ByteCount;
+use futures::future::BoxFuture;
 use prometheus::Registry;
 use proto::bulk::dial::{Deadlines, Dialer, Target};
 use proto::bulk::grant::{self, Grant, Operation};
@@ -51,6 +52,9 @@ type NodeCheck = Arc<dyn Fn(NodeId, Option<Digest>, &str) -> bool + Send + Sync>
 
 /// Starts a get of a coded chunk with a verified grant. Does no I/O.
 type Decoder = Box<dyn Fn(&DataPlane, Grant) -> Box<dyn CachedChunk> + Send + Sync>;
+
+/// Collects the block checksums of a chunk or a fragment from the nodes that store it.
+type ChecksumFetcher = Box<dyn Fn(&DataPlane, AttemptId) -> BoxFuture<'static, Vec<u64>> + Send + Sync>;
 
 pub struct Parts {
     pub store: Store,
@@ -96,6 +100,7 @@ struct Inner {
     hot_cache: HotCache,
     read_cache: OnceLock<CacheOrigins>,
     decoder: OnceLock<Decoder>,
+    checksum_fetcher: OnceLock<ChecksumFetcher>,
     slots: ConnectionCounts,
 }
 
@@ -139,6 +144,7 @@ impl DataPlane {
             hot_cache: HotCache::new(settings.hot_cache_bytes_max),
             read_cache: OnceLock::new(),
             decoder: OnceLock::new(),
+            checksum_fetcher: OnceLock::new(),
             slots: ConnectionCounts::default(),
             store,
             context,
@@ -214,6 +220,18 @@ impl DataPlane {
 
     pub(crate) fn decode(&self, grant: Grant) -> Result<Box<dyn CachedChunk>, Failure> {
         self.0.decoder.get().map(|open| open(self, grant)).ok_or_else(|| failure::not_permitted(self.me()))
+    }
+
+    /// Lets the data plane also serve blocks whose checksums only other nodes have. Only the first call has an effect.
+    pub(crate) fn enable_checksum_fetching(&self, fetcher: ChecksumFetcher) {
+        let _ = self.0.checksum_fetcher.set(fetcher);
+    }
+
+    pub(crate) async fn fetch_checksums(&self, attempt: AttemptId) -> Vec<u64> {
+        match self.0.checksum_fetcher.get() {
+            Some(fetch) => fetch(self, attempt).await,
+            None => Vec::new(),
+        }
     }
 
     pub(crate) fn read_cache(&self) -> Option<CacheOrigins> {

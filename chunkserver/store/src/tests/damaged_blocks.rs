@@ -112,3 +112,28 @@ async fn a_changed_byte_in_the_last_record_is_not_mistaken_for_a_torn_write() {
     assert_eq!((reports[0].suspects, reports[0].torn), (1, 0));
     assert_eq!(unreadable_blocks(&store).await, [6]);
 }
+
+#[tokio::test]
+async fn checksums_of_another_replica_verify_only_the_intact_blocks() {
+    for is_unreadable in [false, true] {
+        let [lab, other_lab] = [25, 26].map(|seed| Lab::simulated(seed, 1));
+        let (store, _) = lab.open().await;
+        let (other, _) = other_lab.open().await;
+        write(&store, 0, LENGTH as usize).await.unwrap();
+        write(&other, 0, LENGTH as usize).await.unwrap();
+        [CHECKSUMS_AT + 7 * 8, PAGE + 8 * BLOCK].into_iter().for_each(|offset| flip(&lab, 0, offset));
+        if is_unreadable {
+            let (name, start) = place(&lab, 0);
+            lab.disk().set_faults(Faults { unreadable: vec![(name, start + PAGE + LENGTH)], ..Faults::default() });
+        }
+        let mut reader = store.open_read(attempt(0), 7 * BLOCK..LENGTH).await.unwrap();
+        assert!(matches!(reader.next().await, Err(Error::Corrupt { block: 7, .. })) && reader.lacks_checksums());
+
+        reader.add_checksums(other.block_checksums(attempt(0)).await.unwrap());
+        let part = reader.next().await.unwrap().unwrap();
+        let mut intact = other.open_read(attempt(0), 7 * BLOCK..8 * BLOCK).await.unwrap();
+        let expected = intact.next().await.unwrap().unwrap();
+        assert!(part.bytes == expected.bytes && part.checksums == expected.checksums);
+        assert!(matches!(reader.next().await, Err(Error::Corrupt { block: 8, .. })));
+    }
+}
