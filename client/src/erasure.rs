@@ -87,7 +87,7 @@ pub struct ErasureStatus {
     pub tolerance: Option<Tolerance>,
 }
 
-/// How many more failures of each kind every coded chunk survives. The cluster also needs a majority of its voters.
+/// How many more failures of each kind every coded chunk survives. Uploads also need a majority of the voters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Tolerance {

@@ -16,9 +16,10 @@ use proto::error::RpcError;
 use server::background::Step;
 
 use super::compute;
-use super::plan::{Plan, Planner};
+use super::plan::{Cursors, Plan, Planner};
 use crate::cluster::core::balance::DiskUse;
 use crate::cluster::core::stripe::Target;
+use crate::cluster::core::verifications::Purpose;
 use crate::cluster::store::overview::Overview;
 use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::{Cluster, Leadership};
@@ -40,7 +41,7 @@ const FAILURES: &str = "some chunks cannot be converted; `dbfs heal status --fil
 struct Converter {
     cluster: Arc<Cluster>,
     plane: DataPlane,
-    released_to: Option<AttemptId>,
+    cursors: Cursors,
     /// A failure is reported until its conversion has been tried again.
     failing_until: Instant,
 }
@@ -48,7 +49,7 @@ struct Converter {
 /// Never returns.
 pub(crate) async fn run(cluster: Arc<Cluster>, plane: DataPlane) {
     let mut pace = cluster.periodic_loop("erasure", PERIOD);
-    let mut converter = Converter { cluster, plane, released_to: None, failing_until: Instant::default() };
+    let mut converter = Converter { cluster, plane, cursors: Cursors::default(), failing_until: Instant::default() };
     loop {
         pace.pause(Box::pin(converter.step()).await, std::future::pending()).await;
     }
@@ -60,16 +61,19 @@ impl Converter {
         let repairs = &leadership.repairs;
         repairs.conversions.lock().begin_planning();
         let (plan, now) = (self.plan(&leadership).await?, self.cluster.clock.now());
-        let [begin, revert, release, abort] = [&plan.begin, &plan.revert, &plan.release, &plan.abort]
+        let [release, abort] =
+            [plan.release, plan.abort].map(|drops| repairs.verifications.lock().confirm(Purpose::Commit, drops, now));
+        let [begin, revert, release, abort] = [&plan.begin, &plan.revert, &release, &abort]
             .map(|attempts| id_list::encode(attempts.iter().map(|attempt| attempt.to_bytes())));
         self.commit(&leadership, ConvertChunks { begin, revert, release, abort, ..ConvertChunks::default() }).await?;
-        self.released_to = plan.released_to;
+        self.cursors = plan.cursors;
         if plan.has_failures {
             self.failing_until = now + RETRY_AFTER + 4 * PERIOD;
         }
         {
             let mut shared = repairs.conversions.lock();
             let held_because = plan.held_because.or_else(|| (now < self.failing_until).then(|| FAILURES.to_owned()));
+            let held_because = held_because.or(plan.needs_acceptance);
             if held_because.is_some() && held_because != shared.held_because {
                 tracing::warn!(reason = held_because, "erasure coding is suspended");
             }
@@ -99,7 +103,7 @@ impl Converter {
         }
         let working_tiers = leadership.tiers.lock().working(&overview.tiering);
         let targets = targets(leadership, &topology, cluster.clock.now());
-        let plan = Plan { released_to: self.released_to, ..Plan::default() };
+        let plan = Plan { cursors: self.cursors.clone(), ..Plan::default() };
         let leases = repairs.conversions.lock().leases.clone();
         let is_repairing = !repairs.queue.lock().is_empty();
         let planner = Planner { overview, topology, targets, now, leases, is_repairing, working_tiers, plan };

@@ -1,6 +1,7 @@
 //! Plans the next step of the conversions from the tables and the disks' free space. Changes nothing.
 //!
 //! Invariant (P10, P11): a bounded amount of data is stored in both forms, and no conversion fills a disk.
+//! A conversion that would lower the tolerance of its chunk is skipped (`store/tolerance.rs`), and delays no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,16 +10,18 @@ use common::ids::{AttemptId, NodeId};
 use common::lifecycle::Replica;
 use common::time::ClusterTime;
 use proto::COPIES_DEFAULT;
+use proto::erasure::v1::Tolerance;
 use proto::erasure::{Code, Fragment, Layout};
 use rusqlite::Connection;
 
 use crate::cluster::core::redundancy::Copy;
 use crate::cluster::core::stripe::{Target, place};
+use crate::cluster::core::verifications::PlannedDrop;
 use crate::cluster::store::apply::may_release_fragments;
 use crate::cluster::store::overview::Overview;
 use crate::cluster::store::stripe::{self, Stripe, StripeRow, Task};
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::{replica, tiering};
+use crate::cluster::store::{chunk, manifest, origin, remaining, replica, tiering, tolerance};
 
 /// Limit on the chunks that are converted in one direction at once.
 const CHUNKS_MAX: u32 = 256;
@@ -36,17 +39,28 @@ pub(crate) struct Plan {
     /// These can be finished once they are verified.
     pub(crate) complete: Vec<(AttemptId, Code)>,
     pub(crate) revert: Vec<AttemptId>,
-    pub(crate) release: Vec<AttemptId>,
-    pub(crate) abort: Vec<AttemptId>,
+    pub(crate) release: Vec<PlannedDrop<AttemptId>>,
+    pub(crate) abort: Vec<PlannedDrop<AttemptId>>,
     /// Whether some conversion is aborted for another reason than a lack of nodes or space.
     pub(crate) has_failures: bool,
     /// The node and the disk for each fragment that is yet to be written.
     pub(crate) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
-    /// The chunks whose coding had begun, and continues.
+    /// The chunks whose coding had begun, and continues or waits to be aborted.
     pub(crate) continued: BTreeSet<AttemptId>,
-    /// Where the next search for fragments to release continues.
-    pub(crate) released_to: Option<AttemptId>,
+    pub(crate) cursors: Cursors,
     pub(crate) held_because: Option<String>,
+    /// Why the chunk [`Cursors::unaccepted`] is not converted, and how to accept that.
+    pub(crate) needs_acceptance: Option<String>,
+}
+
+/// Where the next plan continues its searches.
+#[derive(Clone, Default)]
+pub(crate) struct Cursors {
+    begin: BTreeMap<Code, StripeRow>,
+    revert: Option<AttemptId>,
+    release: Option<AttemptId>,
+    /// A chunk whose conversion needs acceptance. Every plan examines it, so that the hold is reported without gaps.
+    unaccepted: Option<AttemptId>,
 }
 
 pub(crate) struct Planner {
@@ -65,6 +79,11 @@ pub(crate) struct Planner {
 
 impl Planner {
     pub(crate) fn plan(mut self, tables: &Connection) -> rusqlite::Result<Plan> {
+        if let Some(attempt) = self.plan.cursors.unaccepted.take()
+            && let Some(row) = stripe::find(tables, attempt)?
+        {
+            self.check_tolerance(tables, row)?;
+        }
         self.continue_coding(tables)?;
         self.release(tables)?;
         self.begin(tables)?;
@@ -81,11 +100,14 @@ impl Planner {
             let (code, leases) = (stripe.code, self.leases.get(&row.attempt).copied().unwrap_or(0));
             let has_failed = leases > TRIES_MAX * code.width() || !stripe.has_source();
             self.plan.has_failures |= has_failed;
-            let continues = !has_failed && self.place(row, code, &stripe.fragments);
-            if continues {
+            let continues =
+                !has_failed && self.check_tolerance(tables, row)? && self.place(row, code, &stripe.fragments);
+            let aborts = !continues && may_release_fragments(tables, &self.topology, row.attempt)?;
+            if continues || aborts {
                 self.plan.continued.insert(row.attempt);
-            } else if may_release_fragments(tables, &self.topology, row.attempt)? {
-                self.plan.abort.push(row.attempt);
+            }
+            if aborts {
+                self.plan.abort.push(self.plan_drop(tables, row)?);
             }
             if continues && stripe.has_enough(code.width()) && verified_bytes < VERIFIED_BYTES_MAX {
                 verified_bytes += row.length;
@@ -103,20 +125,31 @@ impl Planner {
                 self.plan.held_because = Some("a node or a disk is being drained".to_owned());
                 break;
             }
-            for row in stripe::waiting(tables, code, CHUNKS_MAX)? {
-                if row.due > self.now || chunks >= CHUNKS_MAX.into() || bytes >= BYTES_MAX {
+            let mut rows = stripe::waiting(tables, code, self.plan.cursors.begin.get(&code).copied(), CHUNKS_MAX)?;
+            rows.retain(|row| row.due <= self.now);
+            let last = rows.last().copied().filter(|_| rows.len() < CHUNKS_MAX as usize);
+            if rows.is_empty() {
+                self.plan.cursors.begin.remove(&code);
+            }
+            for row in rows {
+                if chunks >= CHUNKS_MAX.into() || bytes >= BYTES_MAX {
                     break;
                 }
                 if !self.topology.copies(&replica::of_attempt(tables, row.attempt)?).iter().any(Copy::is_good) {
                     // Repair may be about to fetch the chunk from its tier.
                     self.plan.has_failures |= tiering::chunks::find_with_record(tables, row.attempt)?.is_none();
-                    self.plan.abort.push(row.attempt);
-                } else if self.place(row, code, &[]) {
+                    self.plan.abort.push(self.plan_drop(tables, row)?);
+                } else if self.check_tolerance(tables, row)? {
+                    if !self.place(row, code, &[]) {
+                        break;
+                    }
                     self.plan.begin.push(row.attempt);
                     (chunks, bytes) = (chunks + 1, bytes + row.length);
-                } else {
-                    break;
                 }
+                match last == Some(row) {
+                    true => self.plan.cursors.begin.remove(&code),
+                    false => self.plan.cursors.begin.insert(code, row),
+                };
             }
         }
         Ok(())
@@ -147,6 +180,55 @@ impl Planner {
         true
     }
 
+    /// Returns false if the chunk's task needs acceptance, and records the first such chunk in the plan.
+    fn check_tolerance(&mut self, tables: &Connection, row: StripeRow) -> rusqlite::Result<bool> {
+        let Some(reduction) = self.find_reduction(tables, row)? else { return Ok(true) };
+        if self.plan.needs_acceptance.is_none() {
+            self.plan.cursors.unaccepted = Some(row.attempt);
+            self.plan.needs_acceptance = Some(describe_hold(tables, row, &reduction)?);
+        }
+        Ok(false)
+    }
+
+    /// Returns `None` also if the task cannot be carried out yet.
+    fn find_reduction(&self, tables: &Connection, row: StripeRow) -> rusqlite::Result<Option<String>> {
+        let topology = &self.topology;
+        let is_complete = |stripe: Stripe| stripe.copies(topology).has_enough(stripe.code.width());
+        match row.task {
+            Task::Begin => {
+                self.planned_tolerance(row).map_or(Ok(None), |it| tolerance::reduction(tables, topology, row, it))
+            }
+            Task::Revert => {
+                // On its way to another code, the chunk relies on replicas alone.
+                let replicas = tolerance::of_replication_factor(topology, row.replaced_copies);
+                let after = self.planned_tolerance(row).map_or(replicas, |coded| coded.lowest(replicas));
+                tolerance::reduction(tables, topology, row, after)
+            }
+            Task::Finish if Stripe::read(tables, row.attempt)?.is_some_and(is_complete) => {
+                tolerance::reduction_as_stored(tables, topology, row)
+            }
+            Task::Release if may_release_fragments(tables, topology, row.attempt)? => {
+                tolerance::reduction_as_stored(tables, topology, row)
+            }
+            Task::None | Task::Finish | Task::Release => Ok(None),
+        }
+    }
+
+    /// The tolerance of the wanted code on the nodes that would be chosen now. `None` if there are too few.
+    fn planned_tolerance(&self, row: StripeRow) -> Option<Tolerance> {
+        let code = row.wanted.0?;
+        let length = Layout { code, length: row.length }.fragment_bytes();
+        let mut targets = self.targets.clone();
+        let mut siblings = Vec::new();
+        let nodes = (0..code.width()).map(|_| Some(place(&mut targets, &mut siblings, length)?.0));
+        Some(tolerance::of_fragments(&self.topology, code, &nodes.collect::<Option<Vec<_>>>()?))
+    }
+
+    /// Plans to drop the fragments of a chunk once its replicas are verified.
+    fn plan_drop(&self, tables: &Connection, row: StripeRow) -> rusqlite::Result<PlannedDrop<AttemptId>> {
+        Ok(PlannedDrop { item: row.attempt, remaining: remaining::copies(tables, &self.topology, row.attempt, &[])? })
+    }
+
     fn hold(&mut self, subject: &str, needed: u32) {
         let live = BTreeSet::from_iter(self.targets.iter().map(|target| target.domain.node)).len();
         self.plan.held_because = Some(match live < needed as usize {
@@ -158,7 +240,10 @@ impl Planner {
     }
 
     fn revert(&mut self, tables: &Connection) -> rusqlite::Result<()> {
-        for row in stripe::with_task(tables, Task::Revert, AttemptId::MIN, CHUNKS_MAX)? {
+        for row in next_page(tables, Task::Revert, &mut self.plan.cursors.revert)? {
+            if !self.check_tolerance(tables, row)? {
+                continue;
+            }
             // Repair chooses the nodes, so this only estimates whether the replicas fit.
             let (copies, mut chosen) = (row.replaced_copies.min(COPIES_DEFAULT), Vec::new());
             let length = row.length * u64::from(row.replaced_copies) / u64::from(copies);
@@ -172,14 +257,13 @@ impl Planner {
     }
 
     fn release(&mut self, tables: &Connection) -> rusqlite::Result<()> {
-        let rows =
-            stripe::with_task(tables, Task::Release, self.plan.released_to.unwrap_or(AttemptId::MIN), CHUNKS_MAX)?;
-        self.plan.released_to = rows.last().filter(|_| rows.len() == CHUNKS_MAX as usize).map(|row| row.attempt);
-        for row in rows {
+        for row in next_page(tables, Task::Release, &mut self.plan.cursors.release)? {
             let record = tiering::chunks::find(tables, row.attempt)?.filter(|record| record.moved);
             let is_due = record.is_none_or(|record| row.due <= self.now && self.working_tiers.contains(&record.tier));
             if is_due && may_release_fragments(tables, &self.topology, row.attempt)? {
-                self.plan.release.push(row.attempt);
+                if self.check_tolerance(tables, row)? {
+                    self.plan.release.push(self.plan_drop(tables, row)?);
+                }
             } else if record.is_some_and(|record| !self.working_tiers.contains(&record.tier)) {
                 self.plan.held_because =
                     Some("chunks keep their fragments while their tier is failing or read-only".to_owned());
@@ -190,4 +274,31 @@ impl Planner {
         }
         Ok(())
     }
+}
+
+/// Returns the next chunks that need `task`, and advances `cursor`. After the last page, the search starts again.
+fn next_page(tables: &Connection, task: Task, cursor: &mut Option<AttemptId>) -> rusqlite::Result<Vec<StripeRow>> {
+    let rows = stripe::with_task(tables, task, cursor.unwrap_or(AttemptId::MIN), CHUNKS_MAX)?;
+    *cursor = rows.last().filter(|_| rows.len() == CHUNKS_MAX as usize).map(|row| row.attempt);
+    Ok(rows)
+}
+
+fn describe_hold(tables: &Connection, row: StripeRow, reduction: &str) -> rusqlite::Result<String> {
+    let goal = match (row.task, row.wanted.0) {
+        (_, None) => "replicas".to_owned(),
+        (Task::Begin | Task::Finish, Some(code)) => code.to_string(),
+        (_, Some(code)) => format!("replicas and then to {code}"),
+    };
+    let path = match chunk::find(tables, row.attempt)? {
+        Some(chunk) => origin::path_of(tables, manifest::newest_holder(tables, &chunk)?)?,
+        None => String::new(),
+    };
+    // A cluster knows only the bucket to which a file was uploaded.
+    let bucket = path.split('/').nth(1);
+    let files = bucket.map_or_else(|| "some files".to_owned(), |name| format!("files uploaded to bucket {name}"));
+    Ok(format!(
+        "converted to {goal}, {files} would survive the loss of {reduction}; to accept that, run \
+         `dbfs bucket set {} --accept-lower-tolerance on`",
+        bucket.unwrap_or("BUCKET")
+    ))
 }

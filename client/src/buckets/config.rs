@@ -46,6 +46,9 @@ pub struct BucketConfig {
     pub erasure: Option<Erasure>,
     /// The age of a file at which it is coded. Only with a code; initially 1 hour.
     pub erasure_after: Option<Duration>,
+    /// Whether files are converted even if fewer nodes, hosts or zones may then fail. Changing the code without this
+    /// setting resets it to false.
+    pub accept_lower_tolerance: Option<bool>,
     /// [`Versioning::Off`] suspends versioning if the bucket has ever had it.
     pub versioning: Option<Versioning>,
     /// How many earlier versions of each file are kept.
@@ -97,6 +100,12 @@ impl BucketConfig {
             Some(true) if self.versioning != Some(Versioning::On) => self.versioning,
             _ => differing(self.versioning, current.versioning.as_ref()).filter(|_| !stays_suspended),
         };
+        let erasure = differing(self.erasure, current.erasure.as_ref());
+        // A new code resets the acceptance.
+        let accept_lower_tolerance = differing(
+            self.accept_lower_tolerance,
+            current.accept_lower_tolerance.as_ref().filter(|accepted| !**accepted || erasure.is_none()),
+        );
         Self {
             owner: differing(self.owner, current.owner.as_ref()),
             quota: differing(self.quota, current.quota.as_ref()),
@@ -109,7 +118,8 @@ impl BucketConfig {
             tier: differing(self.tier, current.tier.as_ref()),
             tier_mode: differing(self.tier_mode, current.tier_mode.as_ref()),
             tier_after: differing(self.tier_after, current.tier_after.as_ref()),
-            erasure: differing(self.erasure, current.erasure.as_ref()),
+            erasure,
+            accept_lower_tolerance,
             erasure_after: differing(self.erasure_after, current.erasure_after.as_ref()),
             versioning,
             keep_versions: differing(self.keep_versions, current.keep_versions.as_ref()),
@@ -147,6 +157,7 @@ impl From<BucketConfig> for wire::BucketConfig {
             tier_after_millis: config.tier_after.map(millis),
             erasure: config.erasure.map(|erasure| erasure.code().map(Into::into).unwrap_or_default()),
             erasure_after_millis: config.erasure_after.map(millis),
+            accept_lower_tolerance: config.accept_lower_tolerance,
             versioning: versioning.map(Into::into),
             keep_versions: config.keep_versions.map(|limit| limit.map(u64::from).into()),
             keep_versions_millis: config.keep_versions_for.map(|limit| limit.map(millis).into()),

@@ -49,6 +49,9 @@ pub struct BucketDetails {
     /// The age of a file at which it is coded; `None` without a code.
     #[serde(rename = "erasure_after_millis", serialize_with = "json::millis")]
     pub erasure_after: Option<Duration>,
+    /// Whether files are converted even if fewer nodes, hosts or zones may then fail. `None` if the supernodes do not
+    /// support the setting.
+    pub accept_lower_tolerance: Option<bool>,
     /// Versioning, its limits and object lock.
     #[serde(flatten)]
     pub history: HistorySettings,
@@ -139,6 +142,7 @@ impl BucketDetails {
             snapshots: self.snapshots,
             erasure: self.erasure,
             erasure_after: self.erasure_after,
+            accept_lower_tolerance: self.accept_lower_tolerance,
         }
     }
 }
@@ -163,6 +167,7 @@ impl From<wire::Bucket> for BucketDetails {
             snapshot_count: wire.snapshot_count,
             erasure: config.and_then(|config| config.erasure).and_then(Erasure::from_wire),
             erasure_after: config.and_then(|config| config.erasure_after_millis).map(Duration::from_millis),
+            accept_lower_tolerance: config.and_then(|config| config.accept_lower_tolerance),
             usage: wire.usage.and_then(|usage| usage.breakdown).map(UsageBreakdown::from),
             ..names::Bucket::from(wire).into()
         }
@@ -191,6 +196,7 @@ impl From<names::Bucket> for BucketDetails {
             snapshot_count: 0,
             erasure: None,
             erasure_after: None,
+            accept_lower_tolerance: None,
             usage: None,
             bucket: wire.into(),
         }

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::human::count;
+use proto::COPIES_DEFAULT;
 use proto::erasure::{Code, v1 as wire};
 
-use crate::erasure::ErasureStatus;
+use crate::buckets::BucketConfig;
+use crate::erasure::{Erasure, ErasureStatus};
 use crate::names::{ClusterState, NodeState, Report};
 
 impl Report {
@@ -21,6 +23,57 @@ impl Report {
         let reporting = self.installation.clusters.iter().filter(|cluster| cluster.report_age.is_some());
         reporting.flat_map(|cluster| codes.iter().flat_map(|code| warnings(cluster, *code))).collect()
     }
+
+    /// One sentence for each cluster that will hold the conversion of `bucket`, if its `current` settings get `change`.
+    /// This is an estimate: the clusters decide by the placement of each chunk.
+    pub fn predict_erasure_holds(&self, bucket: &str, current: &BucketConfig, change: &BucketConfig) -> Vec<String> {
+        let from = current.erasure.and_then(Erasure::code);
+        let to = change.erasure.map_or(from, Erasure::code);
+        if change.accept_lower_tolerance.or(current.accept_lower_tolerance.filter(|_| from == to)) == Some(true) {
+            return Vec::new();
+        }
+        let copies = change.copies.or(current.copies).unwrap_or(COPIES_DEFAULT);
+        let predict = |cluster: &ClusterState| {
+            let coded = |code: Option<Code>| best_tolerance(cluster, code?.data(), code?.width());
+            let replicated = best_tolerance(cluster, 1, copies)?;
+            // A change of the code goes through replicas.
+            let reverts = from != to && self.erasure_of(&cluster.name).coded_chunks > 0;
+            let reverting = coded(from).filter(|_| reverts).and_then(|it| it.describe_reduction(replicated));
+            let (goal, reduction) = match reverting {
+                Some(reduction) => ("replicas".to_owned(), reduction),
+                None => (to?.to_string(), replicated.describe_reduction(coded(to)?)?),
+            };
+            Some(format!(
+                "conversion in cluster {} is on hold: converted to {goal}, the files would survive the loss of \
+                 {reduction}; to accept that, run `dbfs bucket set {bucket} --accept-lower-tolerance on`",
+                cluster.name
+            ))
+        };
+        self.installation.clusters.iter().filter_map(predict).collect()
+    }
+}
+
+/// The tolerance of `width` evenly spread pieces, of which a reader needs `needed`. `None` if there are too few nodes.
+fn best_tolerance(cluster: &ClusterState, needed: u32, width: u32) -> Option<wire::Tolerance> {
+    let staying = || cluster.nodes.iter().filter(|node| !matches!(node.state, NodeState::Drained | NodeState::Gone));
+    let spare = width.checked_sub(needed).filter(|_| staying().count() >= width as usize)?;
+    let tolerated = |domains: Vec<&String>| {
+        let mut pieces = BTreeMap::<&String, u32>::new();
+        domains.iter().for_each(|domain| *pieces.entry(domain).or_default() += 1);
+        // Start with one piece per node, and take the excess from the largest domains.
+        for _ in width as usize..domains.len() {
+            *pieces.values_mut().max()? -= 1;
+        }
+        let mut sizes: Vec<u32> = pieces.into_values().collect();
+        sizes.sort_unstable();
+        let lost = |failures: &u32| sizes.iter().rev().take(*failures as usize).sum::<u32>();
+        (0..=spare).rfind(|failures| lost(failures) <= spare)
+    };
+    Some(wire::Tolerance {
+        nodes: spare,
+        hosts: tolerated(staying().map(|node| &node.member.host).collect())?,
+        zones: tolerated(staying().map(|node| &node.member.zone).collect())?,
+    })
 }
 
 fn warnings(cluster: &ClusterState, code: Code) -> Vec<String> {
@@ -39,7 +92,7 @@ fn warnings(cluster: &ClusterState, code: Code) -> Vec<String> {
     let (voters, wanted) = (cluster.nodes.iter().filter(|node| node.member.voter).count() as u64, 2 * parity + 1);
     if voters < wanted {
         found.push(format!(
-            "{code} survives the loss of {}, but cluster {name} needs {wanted} voters to stay available then, and has \
+            "{code} survives the loss of {}, but cluster {name} needs {wanted} voters to accept uploads then, and has \
              {voters} (`chunkserver.voters`, at most 5)",
             count(parity, "node")
         ));

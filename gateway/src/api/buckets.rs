@@ -63,6 +63,10 @@ pub(super) struct Bucket {
     /// The age of a file at which it is coded. Null without a code.
     #[schema(required)]
     erasure_after_millis: Option<u64>,
+    /// Whether files are converted even if fewer nodes, hosts or zones may then fail. Null until all supernodes
+    /// support it.
+    #[schema(required)]
+    accept_lower_tolerance: Option<bool>,
     versioning: Versioning,
     /// How many earlier versions of each file are kept.
     #[schema(required)]
@@ -135,6 +139,7 @@ impl From<BucketDetails> for Bucket {
             tier: details.tier,
             erasure: details.erasure.map(|erasure| erasure.to_string()),
             erasure_after_millis: details.erasure_after.map(millis),
+            accept_lower_tolerance: details.accept_lower_tolerance,
             versioning: history.versioning.into(),
             keep_versions: history.keep_versions,
             keep_versions_for_millis: history.keep_versions_for.map(millis),
@@ -192,6 +197,8 @@ macro_rules! body_with_settings {
             erasure: Option<String>,
             /// The age of a file at which it is coded. Only with a code; initially 1 hour.
             erasure_after_millis: Option<u64>,
+            /// Converts files even if fewer nodes, hosts or zones may then fail. Each change of `erasure` resets it.
+            accept_lower_tolerance: Option<bool>,
             #[schema(example = true)]
             audit_reads: Option<bool>,
             #[serde(default, deserialize_with = "nullable")]
@@ -236,6 +243,7 @@ macro_rules! body_with_settings {
                 config.tier_after = self.tier_after_millis.map(Duration::from_millis);
                 config.erasure = self.erasure.as_deref().map(str::parse).transpose().map_err(Problem::invalid)?;
                 config.erasure_after = self.erasure_after_millis.map(Duration::from_millis);
+                config.accept_lower_tolerance = self.accept_lower_tolerance;
                 config.audit_reads = self.audit_reads;
                 config.max_file_bytes = self.max_file_bytes;
                 config.allowed_extensions.clone_from(&self.allowed_extensions);

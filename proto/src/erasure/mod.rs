@@ -13,6 +13,7 @@ mod decoder;
 mod label;
 mod layout;
 mod reader;
+mod tolerance;
 
 #[cfg(test)]
 mod tests;

@@ -78,6 +78,10 @@ pub struct BucketConfig {
     /// The age at which files are coded; at most 100 years. Only with a code. Default: 1 hour.
     #[prost(uint64, optional, tag = "23")]
     pub erasure_after_millis: ::core::option::Option<u64>,
+    /// Whether chunks are converted even if fewer nodes, hosts or zones may then fail. A request that changes the code
+    /// without this field resets it. Needs feature level 20; replies omit it below that.
+    #[prost(bool, optional, tag = "24")]
+    pub accept_lower_tolerance: ::core::option::Option<bool>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Limit {

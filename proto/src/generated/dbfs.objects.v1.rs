@@ -162,6 +162,9 @@ pub struct BucketSettings {
     /// Since feature level 19. Absent: no erasure coding.
     #[prost(message, optional, tag = "11")]
     pub erasure: ::core::option::Option<super::super::erasure::v1::Policy>,
+    /// Since feature level 20. As in `BucketConfig`.
+    #[prost(bool, tag = "12")]
+    pub accept_lower_tolerance: bool,
 }
 /// How many snapshots of each period are kept; at most 500 in all. With 0, none is taken and the earlier ones stay.
 /// Periods begin in UTC, and weeks on Monday.

@@ -301,6 +301,9 @@ pub struct Rule {
     /// Absent: no erasure coding.
     #[prost(message, optional, tag = "3")]
     pub erasure: ::core::option::Option<super::super::erasure::v1::Policy>,
+    /// As in `BucketConfig`.
+    #[prost(bool, tag = "4")]
+    pub accept_lower_tolerance: bool,
 }
 crate::control::unary_service! {
     "dbfs.tier.v1.Tiers", tiers_client::TiersClient, tiers_server::{Tiers, TiersServer};

@@ -61,6 +61,9 @@ pub struct Assignment {
     /// Its `after_millis` counts from now. Absent: no erasure coding. Feature level 9.
     #[prost(message, optional, tag = "4")]
     pub erasure: ::core::option::Option<super::super::erasure::v1::Policy>,
+    /// As in `BucketConfig`. Feature level 10.
+    #[prost(bool, tag = "5")]
+    pub accept_lower_tolerance: bool,
 }
 /// Records an object that was read back. Either `begin_object` announced the object, or it was written on a timeline
 /// that was lost in a rebuild.

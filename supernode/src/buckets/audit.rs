@@ -42,7 +42,11 @@ pub(crate) fn details(config: &BucketConfig) -> Vec<String> {
             choice("tier_mode", config.tier_moves, "move", "mirror"),
             config.tier_after_millis.map(|millis| format!("tier_after={millis}ms")),
         ],
-        vec![erasure, config.erasure_after_millis.map(|millis| format!("erasure_after={millis}ms"))],
+        vec![
+            erasure,
+            config.erasure_after_millis.map(|millis| format!("erasure_after={millis}ms")),
+            choice("accept_lower_tolerance", config.accept_lower_tolerance, "on", "off"),
+        ],
         vec![versioning],
         vec![limit("keep_versions", config.keep_versions), limit("keep_versions_millis", config.keep_versions_millis)],
         vec![choice("object_lock", config.object_lock, "on", "off")],

@@ -73,6 +73,8 @@ pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
         erasure: (level_of_tables(tables)? >= levels::ERASURE)
             .then(|| settings.erasure.and_then(|policy| policy.code).unwrap_or_default()),
         erasure_after_millis: settings.erasure.map(|policy| policy.after_millis),
+        accept_lower_tolerance: (level_of_tables(tables)? >= levels::SAFEGUARDS)
+            .then_some(settings.accept_lower_tolerance),
         owner: Some(owner.name),
         quota_bytes: usage.map(|_| details.quota_bytes.into()),
         audit_reads: Some(details.audit_reads),

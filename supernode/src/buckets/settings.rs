@@ -71,6 +71,9 @@ pub(crate) fn shown(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Bu
 
 pub(super) fn store(tables: &Connection, changed: Configuration) -> rusqlite::Result<()> {
     record_erasure_policy(tables, changed.bucket, changed.settings.0.erasure)?;
+    if of_bucket(tables, changed.bucket)?.accept_lower_tolerance != changed.settings.0.accept_lower_tolerance {
+        TIER_POLICY.next(tables)?;
+    }
     row::execute(tables, "DELETE FROM bucket_settings WHERE bucket_id = ?1", [sql(changed.bucket)])?;
     Configuration { revision: changed.revision + 1, ..changed }.insert(tables)
 }

@@ -194,7 +194,14 @@ impl Update {
         }
         let after = config.erasure_after_millis.or(current.map(|policy| policy.after_millis));
         let policy = erasure::Policy { code, after_millis: after.unwrap_or(ERASURE_AFTER_MILLIS_DEFAULT) };
-        self.edit_settings(tables, |it| it.settings.0.erasure = code.map(|_| policy))
+        let keeps_code = code == current.and_then(|it| it.code);
+        self.edit_settings(tables, |it| {
+            let settings = &mut it.settings.0;
+            settings.erasure = code.map(|_| policy);
+            // An administrator accepts one conversion, and not those to later codes.
+            settings.accept_lower_tolerance =
+                config.accept_lower_tolerance.unwrap_or(settings.accept_lower_tolerance && keeps_code);
+        })
     }
 
     pub(super) fn set_trash_and_sharing(

@@ -96,6 +96,28 @@ fn only_changes_raise_the_revision_and_the_last_bucket_ends_the_use() {
 }
 
 #[test]
+fn acceptance_reaches_the_clusters_and_ends_with_the_code() {
+    let mut group = TestGroup::new();
+    let id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    for (erasure, accept_lower_tolerance, expected) in [
+        (WIDE, None, (false, true)),
+        (None, Some(true), (true, true)),
+        (WIDE, None, (true, false)),
+        (NARROW, None, (false, true)),
+        (OFF, Some(true), (true, true)),
+        (None, Some(false), (false, true)),
+    ] {
+        let before = Policies::read(&group.tables).unwrap().revision;
+        let config = Some(BucketConfig { erasure, accept_lower_tolerance, ..BucketConfig::default() });
+        let caller = Some(group.caller("root"));
+        let command = log::ConfigureBucket { caller, name: "ada".into(), config, ..Default::default() };
+        assert_eq!(group.code(Command::ConfigureBucket(command)), "ok");
+        let is_announced = Policies::read(&group.tables).unwrap().revision > before;
+        assert_eq!((settings::of_bucket(&group.tables, id).unwrap().accept_lower_tolerance, is_announced), expected);
+    }
+}
+
+#[test]
 fn every_kind_of_stored_version_gets_the_policy_of_its_bucket() {
     let mut group = TestGroup::new();
     let in_snapshot = group.put("ada", "/ada/a");

@@ -224,6 +224,9 @@ fn level_of_access(change: &Change) -> FeatureLevel {
 
 /// The lowest level that knows every setting of `config`.
 pub(crate) const fn level_of_config(config: &BucketConfig) -> FeatureLevel {
+    if config.accept_lower_tolerance.is_some() {
+        return SAFEGUARDS;
+    }
     if config.erasure.is_some() || config.erasure_after_millis.is_some() {
         return ERASURE;
     }

@@ -216,9 +216,11 @@ pub(crate) fn rule(tables: &Connection, stored_as: VersionId) -> rusqlite::Resul
         return Ok(wire::Rule::default());
     };
     let policy = tier_table::policy(tables, file.bucket)?;
+    let settings = settings::of_bucket(tables, file.bucket)?;
     Ok(wire::Rule {
         tier_id: Some(policy.map_or(0, |policy| policy.tier)),
         move_after_millis: policy.filter(|policy| policy.moves).map(|policy| policy.after_millis),
-        erasure: settings::of_bucket(tables, file.bucket)?.erasure,
+        erasure: settings.erasure,
+        accept_lower_tolerance: settings.accept_lower_tolerance,
     })
 }

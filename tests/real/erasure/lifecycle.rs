@@ -49,6 +49,34 @@ fn coded_bucket_needs_less_space_and_survives_two_destroyed_nodes() {
 }
 
 #[test]
+fn conversion_that_lowers_the_tolerance_is_held_until_it_is_accepted() {
+    const ACCEPT: &str = "bucket set admin --accept-lower-tolerance on";
+    let mut coded = ErasureFixture::start(4, &[]);
+    coded.installation.restart("alpha-4", &[("DBFS__CHUNKSERVER__HOST", "second")]);
+    until("the second host", || coded.retry("node info --json alpha-4").json()["host"] == "second");
+    coded.installation.wait_until_healthy();
+    coded.upload(FILE, 70_000);
+    for (from, to, options, reduction) in
+        [("off", "2+2", "--erasure-after 0s", "0 instead of 1 hosts"), ("2+2", "off", "", "1 instead of 2 nodes")]
+    {
+        let explains = |text: &str| ["on hold", reduction, ACCEPT].iter().all(|part| text.contains(part));
+        let set = coded.retry(&format!("bucket set admin --erasure {to} {options}"));
+        assert!(explains(&set.err), "{set:?}");
+        for command in ["status", "heal status", "erasure status"] {
+            until(command, || {
+                let shown = coded.run(command);
+                if explains(&shown.out) { Ok(()) } else { Err(shown) }
+            });
+        }
+        coded.wait_until_stored_as(from);
+        assert!(!coded.run(ACCEPT).ok().err.contains("on hold"));
+        coded.wait_until_stored_as(to);
+        coded.wait_for_status("the end of the hold", |status| status["held_because"].is_null());
+        coded.assert_readable();
+    }
+}
+
+#[test]
 #[ignore = "soak"]
 fn chunks_follow_every_change_of_the_policy_and_deletion_frees_them() {
     let mut coded = ErasureFixture::start(4, &[]);
@@ -66,6 +94,7 @@ fn chunks_follow_every_change_of_the_policy_and_deletion_frees_them() {
     // Each change arrives before the replaced records of the previous one are dropped.
     for code in ["2+2", "off", "2+2"] {
         coded.set_policy(code);
+        coded.run("bucket set admin --accept-lower-tolerance on").ok();
         until("the conversion", || coded.check_placement(code));
     }
     assert_eq!(coded.upload("/admin/later", 1)["durability"]["copies"], 2);

@@ -13,9 +13,8 @@ use server::background::Step;
 use super::misplaced::Scan;
 use crate::cluster::Cluster;
 use crate::cluster::core::redundancy::{Copy, ReplicaAvailability};
-use crate::cluster::core::stripe::tolerated_failures;
 use crate::cluster::leadership::Leadership;
-use crate::cluster::store::stripe;
+use crate::cluster::store::{stripe, tolerance};
 
 const PERIOD: Duration = Duration::from_millis(500);
 const PAGE_PAUSE: Duration = Duration::from_millis(100);
@@ -56,31 +55,16 @@ impl Search {
         }
         let Some(page) = self.scan.page_of(cluster, &topology, stripe::page).await? else { return Ok(Step::Idle) };
         let coded = page.chunks.iter().filter_map(|(chunk, _)| chunk.stripe.as_ref().filter(|it| it.is_coded));
-        let found = coded.map(|stripe| {
-            let (code, holders, row) = (stripe.code, stripe.holders(Copy::is_good), |node| topology.nodes.get(&node));
-            Tolerance {
-                nodes: tolerated_failures(code, &holders, |node| node),
-                hosts: tolerated_failures(code, &holders, |node| row(node).map(|it| &it.host)),
-                zones: tolerated_failures(code, &holders, |node| row(node).map(|it| &it.zone)),
-            }
-        });
-        self.lowest = found.chain(self.lowest).reduce(lower);
+        let found = coded.map(|it| tolerance::of_fragments(&topology, it.code, &it.holders(Copy::is_good)));
+        self.lowest = found.chain(self.lowest).reduce(Tolerance::lowest);
         self.scan.advance(page.next, cluster.clock.now());
         // A partial result can only lower the previous one.
         let previous = conversions.lock().tolerance;
         conversions.lock().tolerance = match self.scan.is_done() {
             true => self.lowest,
-            false => previous.map(|previous| self.lowest.into_iter().fold(previous, lower)),
+            false => previous.map(|previous| self.lowest.into_iter().fold(previous, Tolerance::lowest)),
         };
         cluster.clock.sleep(PAGE_PAUSE).await;
         Ok(Step::More)
-    }
-}
-
-fn lower(one: Tolerance, other: Tolerance) -> Tolerance {
-    Tolerance {
-        nodes: one.nodes.min(other.nodes),
-        hosts: one.hosts.min(other.hosts),
-        zones: one.zones.min(other.zones),
     }
 }

@@ -42,6 +42,11 @@ impl Machine for ClusterMachine {
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => cluster_levels::RECOVERY,
             C::PlaceStore(_) => cluster_levels::KV_STORES,
             C::ConvertChunks(_) => cluster_levels::ERASURE,
+            C::Tier(TierStep { step: Some(Step::Assign(it)) })
+                if it.versions.iter().any(|it| it.accept_lower_tolerance) =>
+            {
+                cluster_levels::SAFEGUARDS
+            }
             C::Tier(TierStep { step: Some(Step::Define(it)) }) if it.uses_erasure => cluster_levels::ERASURE,
             C::Tier(TierStep { step: Some(Step::Assign(it)) }) if it.versions.iter().any(|it| it.erasure.is_some()) => {
                 cluster_levels::ERASURE

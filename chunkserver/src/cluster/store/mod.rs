@@ -31,6 +31,7 @@ pub(crate) mod replica_range;
 pub(crate) mod safeguard;
 pub(crate) mod stripe;
 pub(crate) mod tiering;
+pub(crate) mod tolerance;
 pub(crate) mod topology;
 pub(crate) mod upload;
 pub(crate) mod version;

@@ -180,7 +180,7 @@ const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
     // ERASURE
     include_str!("stripe.sql"),
     // SAFEGUARDS
-    include_str!("safeguard.sql"),
+    concat!(include_str!("safeguard.sql"), include_str!("tolerance.sql")),
 ];
 
 /// Migrates the tables from the level below `to` to the level `to`.

@@ -98,7 +98,7 @@ pub(super) fn set(tables: &Connection, row: StripeRow) -> rusqlite::Result<()> {
     let is_in_tier = tiering::chunks::find(tables, row.attempt)?.is_some_and(|it| it.moved);
     let goal = row.wanted.0.filter(|_| !is_in_tier);
     let task = match (row.code.0, row.code.0 == goal, row.is_coded()) {
-        (None, ..) if row.wanted.0.is_none() => return Ok(()),
+        (None, ..) if row.wanted.0.is_none() => return set_accepted(tables, row.attempt, false),
         (None, true, _) | (Some(_), true, true) => Task::None,
         (None, false, _) => Task::Begin,
         (Some(_), true, false) => Task::Finish,
@@ -108,10 +108,36 @@ pub(super) fn set(tables: &Connection, row: StripeRow) -> rusqlite::Result<()> {
     StripeRow { task, ..row }.insert(tables)
 }
 
-/// The chunks that wait to be coded with `code`, the earliest first.
-pub(crate) fn waiting(tables: &Connection, code: Code, limit: u32) -> rusqlite::Result<Vec<StripeRow>> {
-    let query = "SELECT * FROM stripes WHERE task = 1 AND wanted = ?1 ORDER BY due_millis LIMIT ?2";
-    row::all(tables, query, (sql(StoredCode(Some(code))), limit))
+/// Whether an administrator has accepted that converting the chunk lowers its tolerance. Works at every feature level.
+pub(super) fn is_accepted(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<bool> {
+    Ok(level_of_tables(tables)? >= cluster_levels::SAFEGUARDS
+        && tables.prepare_cached("SELECT 1 FROM accepted_conversions WHERE attempt = ?1")?.exists([sql(attempt)])?)
+}
+
+/// Call this before [`set`], which removes the acceptance of a chunk that gets no row.
+pub(super) fn set_accepted(tables: &Connection, attempt: AttemptId, is_accepted: bool) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? < cluster_levels::SAFEGUARDS {
+        return Ok(());
+    }
+    let statement = match is_accepted {
+        true => "INSERT OR IGNORE INTO accepted_conversions (attempt) VALUES (?1)",
+        false => "DELETE FROM accepted_conversions WHERE attempt = ?1",
+    };
+    row::execute(tables, statement, [sql(attempt)])
+}
+
+/// The chunks after `after` that wait to be coded with `code`, the earliest first.
+pub(crate) fn waiting(
+    tables: &Connection,
+    code: Code,
+    after: Option<StripeRow>,
+    limit: u32,
+) -> rusqlite::Result<Vec<StripeRow>> {
+    let query = "SELECT * FROM stripes WHERE task = 1 AND wanted = ?1 AND (due_millis, attempt) > (?2, ?3)
+                 ORDER BY due_millis, attempt LIMIT ?4";
+    let due = after.map(|row| row.due).unwrap_or_default();
+    let attempt = after.map_or(AttemptId::MIN, |row| row.attempt);
+    row::all(tables, query, (sql(StoredCode(Some(code))), sql(due), sql(attempt), limit))
 }
 
 /// The first chunks after `after` that have fragments and need `task`.
@@ -208,7 +234,7 @@ impl StripeSummary {
         }
         let (totals, mut next_due) = (row::all::<Total>(tables, "SELECT * FROM stripe_totals", [])?, Vec::new());
         for code in totals.iter().filter(|total| total.task == Task::Begin).filter_map(|total| total.wanted.0) {
-            next_due.extend(waiting(tables, code, 1)?.first().map(|row| (code, row.due)));
+            next_due.extend(waiting(tables, code, None, 1)?.first().map(|row| (code, row.due)));
         }
         let settles = ClusterTime::from_millis(counter::CONVERSION_SETTLES.get(tables)?);
         Ok(Self { has_policies: counter::USES_ERASURE.get(tables)? > 0, totals, next_due, settles })

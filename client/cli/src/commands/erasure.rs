@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::Client;
-use client::erasure::{Erasure, ErasureStatus};
+use client::buckets::BucketConfig;
+use client::erasure::ErasureStatus;
 use client::names::Report;
 use common::units::ByteCount;
 use proto::error::ErrorCode;
@@ -16,7 +17,6 @@ use tokio::sync::watch;
 
 use crate::commands::preflight;
 use crate::context::Context;
-use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::progress::{ProgressDisplay, Reading};
@@ -65,14 +65,20 @@ pub(crate) async fn run(context: &Context, Args { verb: Verb::Status { wait } }:
     Ok(())
 }
 
-/// Warns if the clusters do not suit the codes in `settings`. Errors are ignored, because the settings are valid.
-pub(super) async fn warn_about_clusters(console: &Console, client: &Client, settings: &[Erasure]) {
-    let codes = Vec::from_iter(settings.iter().filter_map(|setting| setting.code()));
-    if !codes.is_empty()
-        && let Ok(report) = client.report().await
-    {
-        report.erasure_warnings(codes).iter().for_each(|warning| console.warn(&human::plain(warning)));
+/// Returns the warnings for `changes` to buckets, by name, that are yet to be made. Errors are ignored, because the
+/// changes report their own.
+pub(super) async fn warnings_for(client: &Client, mut changes: BTreeMap<&str, BucketConfig>) -> Vec<String> {
+    changes.retain(|_, it| it.erasure.is_some() || it.copies.is_some() || it.accept_lower_tolerance.is_some());
+    if changes.is_empty() {
+        return Vec::new();
     }
+    let Ok(report) = client.report().await else { return Vec::new() };
+    let mut warnings = report.erasure_warnings(changes.values().filter_map(|change| change.erasure?.code()));
+    for (name, change) in changes.iter().filter(|(_, it)| it.erasure.is_some() || !report.erasure.is_empty()) {
+        let current = client.find_bucket(name).await.ok().flatten().map(|bucket| bucket.config());
+        warnings.extend(report.predict_erasure_holds(name, &current.unwrap_or_default(), change));
+    }
+    warnings.iter().map(|warning| human::plain(warning)).collect()
 }
 
 async fn wait_until_settled(context: &Context, client: &Client) -> Result<Report, Failure> {

@@ -89,14 +89,19 @@ async fn report(context: &Context) -> Result<Report, Failure> {
 fn print_status(console: &Console, report: &Report) -> Result<(), Failure> {
     report.installation.clusters.iter().try_for_each(|cluster| {
         let safety = report.safety_of(&cluster.name);
+        let erasure = report.erasure_of(&cluster.name);
         let found = json!({
             "cluster": cluster.name,
             "under_replicated_chunks": cluster.under_replicated_chunks,
             "misplaced_chunks": safety.misplaced_chunks,
             "unreadable_unknown_because": safety.unreadable_unknown_because,
             "repair": cluster.repair,
+            "erasure_held_because": erasure.held_because,
         });
-        console.item(&found, || line(&console.name_out(&cluster.name), cluster))
+        console.item(&found, || {
+            let hold = erasure.describe_hold().map(|hold| format!("\n  {}", human::plain(&hold)));
+            line(&console.name_out(&cluster.name), cluster) + &hold.unwrap_or_default()
+        })
     })
 }
 

@@ -112,8 +112,9 @@ impl<'a> Requests<'a> {
             snapshots,
             erasure,
             erasure_after,
+            accept_lower_tolerance,
         } = config;
-        if erasure.is_some() || erasure_after.is_some() {
+        if erasure.is_some() || erasure_after.is_some() || accept_lower_tolerance.is_some() {
             let message = "erasure coding needs feature level 19 of the supernodes, and level 9 of the clusters";
             return Err(refuse(Kind::Invalid, ErrorCode::FeatureLevel, message.to_owned()));
         }

@@ -186,14 +186,20 @@ function erasureFields(bucket) {
   const code = input({ value: erasureCode(bucket), placeholder: "Off" });
   const value = (bucket.erasure_after_millis ?? HOUR_MILLIS) / HOUR_MILLIS;
   const hours = input({ type: "number", min: 0, step: "any", required: true, value });
+  const accept = checkbox(bucket.accept_lower_tolerance ?? false);
   const fields = [
     field("Erasure code", code, "For example, 4+2 needs 6 nodes and survives the loss of 2."),
     field("Hours until files are coded", hours),
+    checkField(accept, "Convert even if fewer nodes, hosts or zones may then fail"),
   ];
   function values() {
     const erasure = code.value.trim().toLowerCase() || "off";
     const after = Math.round(hours.valueAsNumber * HOUR_MILLIS);
-    return { erasure, erasure_after_millis: erasure === "off" ? undefined : after };
+    return {
+      erasure,
+      erasure_after_millis: erasure === "off" ? undefined : after,
+      accept_lower_tolerance: accept.checked,
+    };
   }
   return { fields, values };
 }

@@ -28,6 +28,7 @@ export interface components {
             user: string;
         };
         Bucket: {
+            accept_lower_tolerance: boolean | null;
             allowed_extensions: string[];
             audit_reads: boolean;
             bucket_quota_bytes: number | null;
@@ -58,6 +59,7 @@ export interface components {
             versioning: components["schemas"]["Versioning"];
         };
         BucketChange: {
+            accept_lower_tolerance?: boolean | null;
             allowed_extensions?: string[] | null;
             audit_reads?: boolean | null;
             bucket_quota_bytes?: number | null;
@@ -292,6 +294,7 @@ export interface components {
             term: number;
         };
         NewBucket: {
+            accept_lower_tolerance?: boolean | null;
             allowed_extensions?: string[] | null;
             audit_reads?: boolean | null;
             bucket_quota_bytes?: number | null;
@@ -402,6 +405,7 @@ export interface components {
         };
         Page_Bucket: {
             items: {
+                accept_lower_tolerance: boolean | null;
                 allowed_extensions: string[];
                 audit_reads: boolean;
                 bucket_quota_bytes: number | null;

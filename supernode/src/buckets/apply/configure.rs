@@ -64,7 +64,7 @@ pub(crate) fn validate(
     if config.tier.is_some() || config.tier_moves.is_some() || config.tier_after_millis.is_some() {
         update.set_tier(at.tables, config)?;
     }
-    if config.erasure.is_some() || config.erasure_after_millis.is_some() {
+    if config.erasure.is_some() || config.erasure_after_millis.is_some() || config.accept_lower_tolerance.is_some() {
         update.set_erasure(at.tables, config)?;
     }
     if *config != admin_settings(config) {

@@ -78,6 +78,7 @@ fn everything() -> BucketConfig {
         snapshots: Some("daily=3".parse().unwrap()),
         erasure: Some(Code { data: 4, parity: 2 }),
         erasure_after_millis: Some(50),
+        accept_lower_tolerance: Some(true),
     }
 }
 
@@ -188,6 +189,7 @@ fn older_commands_write_the_same_rows_and_audit_records() {
         snapshots: None,
         erasure: None,
         erasure_after_millis: None,
+        accept_lower_tolerance: None,
         ..everything()
     };
     assert_eq!(create(&mut new, "root", "lab", older), "ok");
@@ -252,6 +254,7 @@ fn each_setting_needs_its_own_permission() {
         only!(tier: "warm"),
         only!(erasure: Code::default()),
         only!(erasure_after_millis: 1_u64),
+        only!(accept_lower_tolerance: true),
     ] {
         let mixed = BucketConfig { keep_versions: Some(None.into()), ..config };
         assert_eq!(

@@ -8,11 +8,13 @@ use std::collections::BTreeSet;
 use common::ids::{AttemptId, VersionId};
 use common::lifecycle::Chunk;
 use common::time::ClusterTime;
+use consensus::level_of_tables;
 use prost::bytes::Bytes;
 use proto::cluster_log::v1 as log;
-use proto::erasure::v1::Policy;
 use proto::erasure::{Code, Fragment, Layout};
+use proto::tier_log::v1::Assignment;
 use rusqlite::Connection;
+use service::cluster_levels;
 use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use super::{ApplyContext, chunk_replicas};
@@ -20,7 +22,7 @@ use crate::cluster::store::chunk::{self, ChunkRow};
 use crate::cluster::store::stripe::{self, StoredCode, Stripe, StripeRow, Task};
 use crate::cluster::store::tiering::{self, summary};
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::{counter, manifest};
+use crate::cluster::store::{counter, manifest, tolerance};
 use crate::id_list;
 
 /// The deadline of fragments. A marked fragment is doomed with its chunk, never by itself.
@@ -37,7 +39,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ConvertChunks) -> rusql
         row.wanted.0.map_or(Ok(()), |code| add_fragments(tables, row, code))?;
     }
     for row in with_task(tables, &command.finish, &[Task::Finish])? {
-        if Stripe::read(tables, row.attempt)?.is_some_and(|it| it.copies(&topology).has_enough(it.code.width())) {
+        if Stripe::read(tables, row.attempt)?.is_some_and(|it| it.copies(&topology).has_enough(it.code.width()))
+            && keeps_tolerance(tables, &topology, row)?
+        {
             rely_on_fragments(tables, row, drop_at)?;
             settle_at(drop_at)?;
         }
@@ -52,12 +56,20 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ConvertChunks) -> rusql
         settle_at(due)?;
     }
     for row in unwanted {
-        if may_release_fragments(tables, &topology, row.attempt)? {
+        let is_aborted = row.task != Task::Release;
+        if may_release_fragments(tables, &topology, row.attempt)?
+            && (is_aborted || keeps_tolerance(tables, &topology, row)?)
+        {
             doom_fragments(at, row, drop_at)?;
             settle_at(drop_at)?;
         }
     }
     Ok(())
+}
+
+fn keeps_tolerance(tables: &Connection, topology: &ClusterTopology, row: StripeRow) -> rusqlite::Result<bool> {
+    Ok(level_of_tables(tables)? < cluster_levels::SAFEGUARDS
+        || tolerance::reduction_as_stored(tables, topology, row)?.is_none())
 }
 
 /// Returns the listed chunks that need one of `tasks`, without duplicates.
@@ -120,14 +132,11 @@ pub(super) fn rely_on_replicas(tables: &Connection, row: StripeRow) -> rusqlite:
     stripe::set(tables, StripeRow { replaced_copies: 0, ..row })
 }
 
-/// Applies the erasure policy of `version` to one of its chunks.
-pub(super) fn assign(
-    at: ApplyContext<'_>,
-    version: VersionId,
-    attempt: AttemptId,
-    policy: Option<Policy>,
-) -> rusqlite::Result<()> {
-    let (known, policy) = (stripe::find(at.tables, attempt)?, policy.unwrap_or_default());
+/// Applies the erasure policy of a version to one of its chunks.
+pub(super) fn assign(at: ApplyContext<'_>, attempt: AttemptId, assignment: &Assignment) -> rusqlite::Result<()> {
+    let version = VersionId::new(assignment.version);
+    let known = stripe::find(at.tables, attempt)?;
+    let policy = assignment.erasure.unwrap_or_default();
     let wanted = StoredCode(policy.code.and_then(|code| code.try_into().ok()).filter(|_| Fragment::fits(attempt)));
     if (known.is_some() || wanted.0.is_some())
         && let Some(chunk) = chunk::find(at.tables, attempt)?.filter(|chunk| chunk.state == Chunk::Live)
@@ -135,6 +144,7 @@ pub(super) fn assign(
         // An update does not make the chunks that it keeps younger, and a chunk with fragments is old enough.
         let earlier = known.filter(|row| row.code.0.is_some() || row.wanted == wanted && chunk.version != version);
         let due = at.deadline_after(policy.after_millis).min(earlier.map_or(NEVER, |row| row.due));
+        stripe::set_accepted(at.tables, attempt, assignment.accept_lower_tolerance)?;
         stripe::set(at.tables, StripeRow { wanted, due, ..known.unwrap_or(StripeRow::replicated(&chunk)) })?;
     }
     Ok(())

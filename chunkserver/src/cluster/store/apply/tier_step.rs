@@ -96,7 +96,7 @@ fn assign(at: ApplyContext<'_>, assignment: &log::Assignment) -> rusqlite::Resul
     }
     let move_at = assignment.move_in_millis.map(|millis| at.deadline_after(millis));
     for (_, attempt) in manifest::attempts(tables, version, 0, u32::MAX)? {
-        convert_chunks::assign(at, version, attempt, assignment.erasure)?;
+        convert_chunks::assign(at, attempt, assignment)?;
         let known = chunks::find(tables, attempt)?;
         if (known.is_some() || wanted != 0)
             && let Some(chunk) = chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named())

@@ -1,6 +1,8 @@
 //! Tests that a chunk keeps its replicas or its fragments through every step of a conversion (P6), and that no
 //! fragment outlives its use (P8).
 
+mod tolerance;
+
 use common::ids::{AttemptId, Generation, NodeId, ReplicaId, VersionId};
 use common::time::ClusterTime;
 use proptest::{prop_assert, prop_assert_eq, proptest};
@@ -22,8 +24,8 @@ use crate::cluster::store::overview::Overview;
 use crate::cluster::store::readability::{self, Evidence};
 use crate::cluster::store::stripe::{self, Task};
 use crate::cluster::store::topology::{ClusterTopology, domain};
-use crate::cluster::store::{counter, disk};
-use crate::erasure::plan::{Plan, Planner};
+use crate::cluster::store::{counter, disk, remaining};
+use crate::erasure::plan::{Cursors, Plan, Planner};
 use crate::id_list;
 
 const NODES: u64 = 5;
@@ -57,14 +59,15 @@ impl Log {
         (log, stored)
     }
 
+    /// Also accepts a lower tolerance.
     fn set_policy(&mut self, code: &str) {
-        self.assign(code, None);
+        self.assign(code, None, true);
     }
 
-    fn assign(&mut self, code: &str, move_to: Option<u64>) {
+    fn assign(&mut self, code: &str, move_to: Option<u64>, accept_lower_tolerance: bool) {
         let (tier_id, move_in_millis) = (move_to.or(Some(0)), move_to.map(|_| 0));
         let erasure = code.parse::<Code>().ok().map(|code| Policy { code: Some(code.into()), after_millis: 0 });
-        let versions = vec![tier::Assignment { version: 1, tier_id, move_in_millis, erasure }];
+        let versions = vec![tier::Assignment { version: 1, tier_id, move_in_millis, erasure, accept_lower_tolerance }];
         self.apply(C::Tier(tier::Step { step: Some(Step::Assign(tier::Assign { versions })) }));
     }
 
@@ -112,6 +115,10 @@ impl Log {
 
     /// Plans with room on the `targets`, which are nodes, and with no working tier.
     fn plan(&self, topology: ClusterTopology, targets: &[u64]) -> Plan {
+        self.plan_from(Cursors::default(), topology, targets)
+    }
+
+    fn plan_from(&self, cursors: Cursors, topology: ClusterTopology, targets: &[u64]) -> Plan {
         let target = |node: NodeId| {
             let usage = DiskUse { disk: 99, node, bytes: 0, room: 1 << 40, takes_writes: true };
             Target { domain: domain(&topology.nodes[&node]), usage, spare_bytes: 1 << 40, has_failed: false }
@@ -124,7 +131,7 @@ impl Log {
             leases: [].into(),
             is_repairing: false,
             working_tiers: [].into(),
-            plan: Plan::default(),
+            plan: Plan { cursors, ..Plan::default() },
         };
         planner.plan(&self.connection).unwrap()
     }
@@ -181,6 +188,20 @@ fn fragments_stay_until_the_replicas_are_back() {
 }
 
 #[test]
+fn each_form_is_dropped_only_after_the_other_is_verified() {
+    let (mut log, fragments) = Log::with_fragments(4);
+    log.convert("finish");
+    let topology = ClusterTopology::read(&log.connection).unwrap();
+    let orders = remaining::after_orders(&log.connection, &topology, NodeId::new(1), log.drop_orders(1)).unwrap();
+    assert_eq!(Vec::from_iter(orders[0].remaining.iter().map(|it| it.replica)), fragments);
+
+    log.set_policy("off");
+    log.convert("revert");
+    let replicas = [3, 4].map(|node| log.store(node, attempt(1)).unwrap());
+    assert_eq!(Vec::from_iter(log.plan(topology, &[]).release[0].remaining.iter().map(|it| it.replica)), replicas);
+}
+
+#[test]
 fn abort_keeps_the_fragments_of_a_chunk_that_has_lost_a_replica() {
     let (mut log, _) = Log::with_fragments(2);
     log.damage(1, replica(1));
@@ -220,14 +241,14 @@ fn new_fragment_on_a_failing_disk_goes_to_another_node_or_aborts_the_conversion(
     let (log, stored) = Log::with_fragments(4);
     let topology = ClusterTopology::read(&log.connection).unwrap();
     let failing = || topology.with_doubtful(topology.disks_of(NodeId::new(4)).map(|row| row.disk).collect());
-    assert_eq!(log.plan(failing(), &[4]).abort, [attempt(1)]);
+    assert_eq!(log.plan(failing(), &[4]).abort[0].item, attempt(1));
     assert_eq!(log.plan(failing(), &[4, 5]).waiting[&stored[3].attempt()].0, NodeId::new(5));
 }
 
 #[test]
 fn fragments_stay_while_the_tier_of_their_chunk_fails_and_the_plan_says_so() {
     let mut log = log_with_pending_move();
-    log.assign("2+1", Some(TIER));
+    log.assign("2+1", Some(TIER), false);
     log.convert("begin");
     log.end_object(1, false);
     let plan = log.plan(ClusterTopology::read(&log.connection).unwrap(), &[]);
@@ -288,7 +309,7 @@ proptest! {
         log.doom(&[1]);
         log.now += 1000;
         log.drop_all_due();
-        for table in ["chunks", "replicas", "drops", "stripes", "stripe_totals", "manifest"] {
+        for table in ["chunks", "replicas", "drops", "stripes", "stripe_totals", "accepted_conversions", "manifest"] {
             let rows: u64 = row::one(&log.connection, &format!("SELECT count(*) FROM {table}"), []).unwrap();
             prop_assert_eq!(rows, 0, "{}", table);
         }

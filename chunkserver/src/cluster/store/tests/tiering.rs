@@ -52,7 +52,8 @@ pub(super) fn log_with_pending_move() -> Log {
     log.step(Step::Define(Definitions { tiers, policy_revision: 1, uses_erasure: false }));
     log.open_and_seal(1, &[1]);
     log.record_outcome(1, true);
-    let versions = vec![wire::Assignment { version: 1, tier_id: Some(TIER), move_in_millis: Some(0), erasure: None }];
+    let versions =
+        vec![wire::Assignment { version: 1, tier_id: Some(TIER), move_in_millis: Some(0), ..Default::default() }];
     log.step(Step::Assign(wire::Assign { versions }));
     assert_eq!(log.step(Step::BeginObject(TIER)), Reply::Object(1));
     log
@@ -148,7 +149,7 @@ fn newest_version_decides_when_a_shared_chunk_moves() {
         version,
         tier_id: Some(TIER),
         move_in_millis: Some(millis),
-        erasure: None,
+        ..Default::default()
     };
     log.step(Step::Assign(wire::Assign { versions: [(2, 60_000), (1, 0)].map(assign).to_vec() }));
     log.end_object(1, false);

@@ -52,6 +52,7 @@ An example file with every key:
       tier_after: 30d                # only for move
       erasure: 4+2                   # or off
       erasure_after: 1h              # only with a code
+      accept_lower_tolerance: off    # on: convert even if fewer nodes, hosts or zones may then fail
       audit_reads: true
       max_file_size: 100MiB          # or none
       allowed_extensions: [pdf, txt] # or any
@@ -116,8 +117,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let secrets = keys::read_secrets(context, &desired, &mut current, &label, directory).await?;
     let steps = plan(&desired, &label, &current, &caller.name)?;
     check_buckets(client, &desired, &label, &steps).await?;
-    let codes = Vec::from_iter(desired.buckets.iter().filter_map(|bucket| bucket.config().erasure));
-    super::erasure::warn_about_clusters(console, client, &codes).await;
+    let changes = desired.buckets.iter().map(|bucket| (bucket.name.value.as_str(), bucket.config())).collect();
+    super::erasure::warnings_for(client, changes).await.iter().for_each(|warning| console.warn(warning));
     let mut passwords = passwords::read(console, &desired, &label, &steps, directory)?;
     if args.dry_run {
         return steps.iter().try_for_each(|step| print(context, step, true));

@@ -12,7 +12,7 @@ use common::path::RemotePath;
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
 
-use crate::commands::erasure::warn_about_clusters;
+use crate::commands::erasure::warnings_for;
 use crate::commands::preflight::{self, print_planned};
 use crate::commands::public::PublicPaths;
 use crate::context::Context;
@@ -99,9 +99,10 @@ async fn configure(
 ) -> Result<(), Failure> {
     let (name, config, is_new) = (&args.bucket.name.value, args.bucket.config(), mode == ConfigureMode::Create);
     let (console, settings) = (&context.console, setting::list(&config));
+    let warnings = warnings_for(client, [(name.as_str(), config.clone())].into()).await;
     if args.dry_run {
         client.check_bucket_config(name, &config, mode).await?;
-        warn_about_clusters(console, client, config.erasure.as_slice()).await;
+        warnings.iter().for_each(|warning| console.warn(warning));
         let options: Vec<_> = settings.iter().map(|it| format!("{} {}", it.key.replace('_', "-"), it.text)).collect();
         let (verb, colon) = (if is_new { "create" } else { "change" }, if options.is_empty() { "" } else { ": " });
         return print_planned(console, name, &format!("{verb} bucket {name}{colon}{}", options.join(", ")));
@@ -110,7 +111,7 @@ async fn configure(
     if !console.is_json() {
         notes(&config, &bucket, is_new).for_each(|note| console.note(note));
     }
-    warn_about_clusters(console, client, config.erasure.as_slice()).await;
+    warnings.iter().for_each(|warning| console.warn(warning));
     if config.public == Some(true) && !is_new {
         let path = RemotePath::root().join(&bucket.bucket.name)?;
         match PublicPaths::fetch(context, client, &path).await.describe(&path) {

@@ -60,6 +60,9 @@ pub(crate) struct BucketOptions {
     /// With an erasure code, keep the replicas until the file is this old. Initially 1h
     #[arg(long, value_name = "AGE")]
     erasure_after: Option<Span>,
+    /// Convert files even if fewer nodes, hosts or zones may then fail (on). Each change of --erasure resets it to off
+    #[arg(long, value_name = "STATE")]
+    accept_lower_tolerance: Option<Switch>,
     /// Record downloads in the audit log: true or false
     #[arg(long, value_name = "BOOL", hide_possible_values = true)]
     audit_reads: Option<bool>,
@@ -119,6 +122,7 @@ impl BucketOptions {
         config.tier_after = self.tier_after.map(Span::get);
         config.erasure = self.erasure;
         config.erasure_after = self.erasure_after.map(Span::get);
+        config.accept_lower_tolerance = self.accept_lower_tolerance.map(|switch| switch.0);
         config.audit_reads = self.audit_reads;
         config.max_file_bytes = self.max_file_size.map(|size| size.0.map(ByteCount::get));
         config.allowed_extensions = self.allowed_extensions.clone().map(|list| list.0);
@@ -301,7 +305,8 @@ mod tests {
         let line = "b --owner ada --quota 1KiB --copies 3 --clusters 2 --cluster-ack sync --tier cold --tier-mode move \
                     --tier-after 2d --audit-reads true --max-file-size 9 --allowed-extensions .PDF,txt --versioning on \
                     --keep-versions 0 --keep-versions-for 2m --object-lock --trash off --trash-strict on --links off \
-                    --link-max-age 3d --public off --snapshots daily=30,hourly=24 --erasure 4+2 --erasure-after 0s";
+                    --link-max-age 3d --public off --snapshots daily=30,hourly=24 --erasure 4+2 --erasure-after 0s \
+                    --accept-lower-tolerance on";
         let config = from_options(line).unwrap();
         let settings = setting::list(&config);
         let keys: Vec<_> = settings.iter().map(|it| format!("{}: '{}'", it.key, it.text)).collect();

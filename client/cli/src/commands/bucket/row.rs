@@ -64,6 +64,7 @@ pub(super) fn cells(console: &Console, details: &BucketDetails) -> Vec<String> {
         Duration::ZERO => format!("erasure {code}"),
         _ => format!("erasure {code} after {}", span(after)),
     }));
+    row.extend((details.accept_lower_tolerance == Some(true)).then(|| "lower tolerance accepted".to_owned()));
     row.extend(details.audit_reads.then(|| "reads audited".to_owned()));
     row.extend(details.max_file_bytes.map(|bytes| format!("files up to {}", ByteCount::new(bytes))));
     row.extend(

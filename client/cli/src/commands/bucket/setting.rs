@@ -41,6 +41,7 @@ pub(crate) fn list(config: &BucketConfig) -> Vec<Setting> {
         config.tier_after.map(|it| age("tier_after", "tier_after_millis", Some(it))),
         config.erasure.map(|it| plain("erasure", it, it.to_string())),
         config.erasure_after.map(|it| age("erasure_after", "erasure_after_millis", Some(it))),
+        config.accept_lower_tolerance.map(|it| switch("accept_lower_tolerance", it)),
         config.audit_reads.map(|it| plain("audit_reads", it, it)),
         config.max_file_bytes.map(|it| size("max_file_size", "max_file_bytes", it)),
         config.allowed_extensions.as_ref().map(|it| plain("allowed_extensions", extensions(it), it)),
