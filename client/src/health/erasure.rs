@@ -24,7 +24,7 @@ impl Report {
         reporting.flat_map(|cluster| codes.iter().flat_map(|code| warnings(cluster, *code))).collect()
     }
 
-    /// One sentence for each cluster that will hold the conversion of `bucket`, if its `current` settings get `change`.
+    /// One sentence for each cluster in which `change` to the `current` settings of `bucket` lowers the tolerance.
     /// This is an estimate: the clusters decide by the placement of each chunk.
     pub fn predict_erasure_holds(&self, bucket: &str, current: &BucketConfig, change: &BucketConfig) -> Vec<String> {
         let from = current.erasure.and_then(Erasure::code);
@@ -39,6 +39,9 @@ impl Report {
             // A change of the code goes through replicas.
             let reverts = from != to && self.erasure_of(&cluster.name).coded_chunks > 0;
             let reverting = coded(from).filter(|_| reverts).and_then(|it| it.describe_reduction(replicated));
+            if to.is_none() {
+                return Some(format!("as replicas, the files in cluster {} survive the loss of {}", cluster.name, reverting?));
+            }
             let (goal, reduction) = match reverting {
                 Some(reduction) => ("replicas".to_owned(), reduction),
                 None => (to?.to_string(), replicated.describe_reduction(coded(to)?)?),

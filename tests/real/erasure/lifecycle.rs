@@ -57,7 +57,7 @@ fn conversion_that_lowers_the_tolerance_is_held_until_it_is_accepted() {
     coded.installation.wait_until_healthy();
     coded.upload(FILE, 70_000);
     for (from, to, options, reduction) in
-        [("off", "2+2", "--erasure-after 0s", "0 instead of 1 hosts"), ("2+2", "off", "", "1 instead of 2 nodes")]
+        [("off", "2+2", "--erasure-after 0s", "0 instead of 1 hosts"), ("2+2", "2+1", "", "1 instead of 2 nodes")]
     {
         let explains = |text: &str| ["on hold", reduction, ACCEPT].iter().all(|part| text.contains(part));
         let set = coded.retry(&format!("bucket set admin --erasure {to} {options}"));
@@ -94,7 +94,6 @@ fn chunks_follow_every_change_of_the_policy_and_deletion_frees_them() {
     // Each change arrives before the replaced records of the previous one are dropped.
     for code in ["2+2", "off", "2+2"] {
         coded.set_policy(code);
-        coded.run("bucket set admin --accept-lower-tolerance on").ok();
         until("the conversion", || coded.check_placement(code));
     }
     assert_eq!(coded.upload("/admin/later", 1)["durability"]["copies"], 2);

@@ -72,14 +72,14 @@ fn replicas_stay_if_the_fragments_turn_out_to_share_a_host() {
 }
 
 #[test]
-fn coded_chunk_keeps_its_code_if_replicas_or_the_next_code_survive_less() {
-    for (code, expected) in [("off", "1 instead of 2 nodes"), ("3+2", "1 instead of 2 nodes and 0 instead of 1 hosts")]
+fn coded_chunk_keeps_its_code_if_the_next_code_survives_less_unless_coding_is_off() {
+    for (code, expected) in [("off", ""), ("3+2", "1 instead of 2 nodes and 0 instead of 1 hosts")]
     {
         let (mut log, _) = Log::coded();
         log.label("ababa", "xxxxx");
         log.assign(code, None, false);
         let plan = log.plan_on(&ALL);
-        assert_eq!((reduction(&plan), plan.revert.len()), (expected, 0));
+        assert_eq!((reduction(&plan), plan.revert.len()), (expected, usize::from(expected.is_empty())));
         log.set_policy(code);
         assert_eq!(log.plan_on(&ALL).revert, [attempt(1)]);
     }
@@ -90,7 +90,7 @@ fn damaged_stripe_gets_replicas_but_keeps_its_fragments_until_acceptance() {
     let (mut log, stored) = Log::coded();
     log.label("aaaaa", "xxxxx");
     log.damage(4, stored[3]);
-    log.assign("off", None, false);
+    log.assign("2+1", None, false);
     assert_eq!(log.plan_on(&ALL).revert, [attempt(1)]);
     log.convert("revert");
     for node in [1, 2] {
