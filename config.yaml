@@ -334,6 +334,8 @@ chunkserver:
     repack_after: 1d
     # How often the leader lists a tier to find missing and leftover objects.
     audit_period: 1d
+    # The time in which the leader downloads and verifies every object once. 0s turns this off.
+    scrub_period: 90d
   # The port that serves key-value stores through the Redis protocol.
   kv:
     # host:port, bound once the cluster has a store. Empty: a free port on the host of listen.control, which the node

@@ -65,6 +65,7 @@
         - {title: Written to tiers, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_tier_written_bytes_total{@}[5m]))'}}
         - {title: Read from tiers, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_tier_read_bytes_total{@}[5m]))'}}
         - {title: Failed tier reads, unit: ops, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_tier_read_failures_total{@}[5m]))'}}
+        - {title: Objects verified in the background, unit: ops, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_tier_scrubbed_objects_total{@}[5m]))'}}
     - row: Erasure coding
       panels:
         - {title: Coded data and space saved, unit: bytes, queries: {'{{cluster}} coded': 'max by (namespace, cluster) (dbfs_erasure_coded_bytes{@namespace})', '{{cluster}} saved': 'max by (namespace, cluster) (dbfs_erasure_saved_bytes{@namespace})'}}

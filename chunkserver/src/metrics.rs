@@ -44,6 +44,8 @@ server::metrics! {
         tier_written_bytes: IntCounter = "dbfs_tier_written_bytes_total",
         /// Bytes of chunks that this node has read from tiers, not counting verification.
         tier_read_bytes: IntCounter = "dbfs_tier_read_bytes_total",
+        /// Objects of tiers that this node has verified in the background, as leader.
+        tier_scrubbed_objects: IntCounter = "dbfs_tier_scrubbed_objects_total",
         /// Failed reads of a chunk from a tier's S3 bucket.
         tier_read_failures: IntCounter = "dbfs_tier_read_failures_total",
         /// Bytes of coded chunks that this node has read from their fragments for other readers, such as older clients.

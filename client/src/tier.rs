@@ -151,6 +151,8 @@ pub struct Takeover {
     pub bytes: u64,
     /// Examples of objects that another installation has written since the restore.
     pub foreign_writes: Vec<String>,
+    /// The objects with data that the recovery has not examined. They may hold the only copies of later files.
+    pub unexamined_objects: u64,
 }
 
 impl From<wire::TierStatus> for TierStatus {
@@ -270,7 +272,12 @@ impl Client {
         }
         let change = Change::TakeOver(wire::TakeOver { name: name.to_owned(), force });
         let found = self.request_tier_change(change, dry_run).await?.takeover;
-        Ok(found.map(|wire::Takeover { objects, bytes, foreign_writes }| Takeover { objects, bytes, foreign_writes }))
+        Ok(found.map(|wire::Takeover { objects, bytes, foreign_writes, unexamined_objects }| Takeover {
+            objects,
+            bytes,
+            foreign_writes,
+            unexamined_objects,
+        }))
     }
 
     pub(crate) async fn change_tiers(&self, change: Change, dry_run: bool) -> Result<(), Error> {

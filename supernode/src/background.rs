@@ -41,6 +41,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     let loss_watch = every(second, "loss_watch").or_on_notify(&context.losses.watch_due);
     loops.start(loss_watch, |it| run_as_leader(it, losses::background::watch));
     loops.start(every(second, "watch_tiers"), |it| run_as_leader(it, tiers::background::watch));
+    loops.start(every(second, "tier_secrets"), |it| run_as_leader(it, tiers::secrets::maintain));
     loops.start(every(second, "backup"), |it| run_as_leader(it, backups::background::write_if_due));
     loops.start(every(tidy, "backup_status"), |it| run_as_leader(it, backups::background::refresh_metrics));
     let lifecycle = every(context.config.timings.lifecycle_period.get(), "lifecycle").or_on_notify(&context.expiry_due);

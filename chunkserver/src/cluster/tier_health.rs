@@ -7,6 +7,7 @@ use common::time::Instant;
 use proto::tier::v1::Survey;
 use tier::deletion::Retained;
 
+use super::core::replica_bucket::Unreplicated;
 use super::store::tiering::summary::Summary;
 
 /// The limit on the objects in one [`SuspectObjects`].
@@ -31,6 +32,10 @@ pub(crate) struct TierHealth {
     /// For each tier that is read-only and audited.
     pub(crate) surveys: BTreeMap<u64, Survey>,
     pub(crate) suspects: SuspectObjects,
+    /// The objects of each tier that must be written again, because their header or labels are damaged.
+    pub(crate) rewrites: BTreeMap<u64, SuspectObjects>,
+    /// For each tier that has a replica bucket.
+    pub(crate) unreplicated: BTreeMap<u64, Unreplicated>,
     /// When and why each tier's bucket last kept the data of a deleted object.
     pub(crate) retained: BTreeMap<u64, (Instant, Retained)>,
     /// The numbers of each tier's objects that the provider has archived.
@@ -59,19 +64,36 @@ impl TierHealth {
         self.archived.get(&tier).map_or(0, |archived| archived.len() as u64)
     }
 
-    /// The tiers that are audited and writable, and have no problem and no archived object.
+    pub(crate) fn count_replica_faults(&self, tier: u64) -> u64 {
+        self.unreplicated.get(&tier).map_or(0, Unreplicated::count_faults)
+    }
+
+    pub(crate) fn rewrites_of(&self, tier: u64) -> Vec<u64> {
+        self.rewrites.get(&tier).map(SuspectObjects::numbers).unwrap_or_default()
+    }
+
+    /// Forgets all findings about a deleted object.
+    pub(crate) fn forget_object(&mut self, tier: u64, object: u64) {
+        self.set_archived(tier, object, false);
+        self.rewrites.entry(tier).and_modify(|objects| objects.remove(object));
+        self.unreplicated.entry(tier).and_modify(|objects| objects.remove(object));
+    }
+
+    /// The tiers for which replicas may be dropped: they are audited and writable, and have no problem, no archived
+    /// object and no fault in their replica bucket. There are none while a recovery is unconfirmed.
     pub(crate) fn working(&self, summary: &Summary) -> BTreeSet<u64> {
         self.audited
             .iter()
             .copied()
             .filter(|tier| self.problem(*tier).is_none() && self.count_archived(*tier) == 0)
-            .filter(|tier| !summary.read_only.contains(tier))
+            .filter(|tier| self.count_replica_faults(*tier) == 0)
+            .filter(|tier| !summary.is_held && !summary.read_only.contains(tier))
             .collect()
     }
 }
 
-/// The objects, identified by number, that must be verified because a read has failed. Objects beyond the limit are
-/// ignored: the next failed read reports them again.
+/// The objects, identified by number, in which a read has failed. Objects beyond the limit are ignored: the
+/// next failed read reports them again.
 #[derive(Default)]
 pub(crate) struct SuspectObjects(BTreeSet<u64>);
 

@@ -58,16 +58,27 @@ pub(super) async fn commit_definitions(
 /// `None` if there are no tiers.
 pub(super) fn report(cluster: &Cluster, leadership: &Leadership, summary: &Summary) -> Option<wire::ClusterReport> {
     let (health, encrypts) = (leadership.tiers.lock(), cluster.encrypts_tiers());
+    let warning = |id: u64| match health.unreplicated.get(&id).map(|objects| objects.count()) {
+        Some(1..) if summary.has_moves_due(id, cluster.group.now()) => {
+            "chunks keep their replicas until the provider has copied their objects to the replica bucket".to_owned()
+        }
+        _ => health.retained.get(&id).map(|(_, retained)| retained.to_string()).unwrap_or_default(),
+    };
     let of_tier = |tier: &TierRow| wire::TierReport {
         id: tier.id,
         removing: tier.definition.0.removing,
-        usage: Some(wire::Usage { archived_objects: health.count_archived(tier.id), ..summary.usage(tier) }),
+        usage: Some(wire::Usage {
+            archived_objects: health.count_archived(tier.id),
+            unreplicated_objects: health.count_replica_faults(tier.id),
+            ..summary.usage(tier)
+        }),
         unused: summary.is_unused(tier),
         moving: summary.has_moves_due(tier.id, cluster.group.now())
+            || !health.rewrites_of(tier.id).is_empty()
             || encrypts && summary.unencrypted.contains(&tier.id),
         problem: health.problem(tier.id).cloned().unwrap_or_default(),
         survey: health.surveys.get(&tier.id).copied(),
-        warning: health.retained.get(&tier.id).map(|(_, retained)| retained.to_string()).unwrap_or_default(),
+        warning: warning(tier.id),
     };
     let recalls = summary.tiers_with(Task::Recall).chain(summary.tiers_with(Task::Release)).next().is_some();
     (!summary.tiers.is_empty()).then(|| wire::ClusterReport {

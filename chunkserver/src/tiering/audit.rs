@@ -13,11 +13,12 @@ use proto::tier::v1::{Location, Verification};
 use proto::tier_log::v1::{EndVerification, step::Step};
 use rusqlite::Connection;
 use tier::listing::ListedObject;
-use tier::object::file_name;
+use tier::object::{file_name, object_number};
 
-use super::node::{Tier, object_number};
+use super::node::Tier;
 use super::sweep::Sweep;
 use super::verify::{Condition, Round};
+use super::{recovery, replica_bucket};
 use crate::cluster::Cluster;
 use crate::cluster::store::tiering::objects::{self, ObjectRow, StrayReason};
 
@@ -39,6 +40,8 @@ pub(super) struct Audit {
     bucket: (Option<Location>, bool),
     /// The time after which the S3 server is no longer expected to complete an abandoned upload.
     late_write: Option<Instant>,
+    /// The number of [unexamined](recovery) objects in the last complete pass.
+    pub(super) unexamined: u64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -46,6 +49,7 @@ struct Pass {
     began: Instant,
     /// The last object that was compared.
     after: u64,
+    unexamined: u64,
     /// Present if the audit was ordered by an administrator.
     result: Option<Verification>,
 }
@@ -74,8 +78,8 @@ impl Audit {
             self.observe_bucket(&round.tier);
         }
         if finished != Some(order) && running != Some(order) {
-            self.pass =
-                Some(Pass { began: now, after: 0, result: Some(Verification { order, ..Verification::default() }) });
+            let result = Some(Verification { order, ..Verification::default() });
+            self.pass = Some(Pass { began: now, result, ..Pass::default() });
         } else if self.pass.is_none() && (self.late_write.take_if(|at| *at <= now).is_some() || self.next_due <= now) {
             self.pass = Some(Pass { began: now, ..Pass::default() });
         }
@@ -92,6 +96,7 @@ impl Audit {
         if pass.result.is_some() {
             round.commit(Step::EndVerification(EndVerification { tier_id, result: pass.result })).await?;
         }
+        self.unexamined = pass.unexamined;
         round.leadership.tiers.lock().audited.insert(tier_id);
         (self.pass, self.next_due) = (None, now + cluster.config.tier.audit_period.get());
         self.sweep = Some(Sweep::new(pass.began));
@@ -115,11 +120,13 @@ async fn compare_page(round: &Round<'_>, pass: &mut Pass) -> Result<bool, RpcErr
     let end = ends.into_iter().filter_map(|(count, last)| last.filter(|_| count == limit as usize)).min();
     listed.retain(|number, _| end.is_none_or(|end| *number <= end));
     rows.retain(|row| row.chunks > 0 && end.is_none_or(|end| row.number <= end));
+    Box::pin(replica_bucket::compare(round, &rows, after)).await;
 
     let (listed_objects, reads_all) = (&listed, pass.result.is_some());
     let checks = stream::iter(rows).map(|row| check(round, row, listed_objects.get(&row.number), reads_all));
     let found: Vec<Condition> = checks.buffer_unordered(round.transfers_max()).try_collect().await?;
-    handle_strays(round, listed.into_iter().map(|(number, object)| (number, object.size)).collect()).await?;
+    handle_strays(round, listed.iter().map(|(number, object)| (*number, object.size)).collect()).await?;
+    pass.unexamined += Box::pin(recovery::search(round, listed.into_keys().collect())).await?;
     if let Some(result) = &mut pass.result {
         let count = |condition| found.iter().filter(|it| **it == condition).count() as u64;
         result.objects += found.len() as u64;
@@ -160,9 +167,8 @@ async fn handle_strays(round: &Round<'_>, listed: BTreeMap<u64, u64>) -> Result<
     for (number, size, stray) in round.cluster().scan_local(query).await? {
         match stray {
             StrayReason::Lost => round.adopt(number, size).await?,
-            StrayReason::Deleted if round.is_read_only => {}
-            StrayReason::Deleted => round.delete(number).await?,
-            StrayReason::Foreign => {}
+            StrayReason::Deleted if round.may_destroy().await? => round.delete(number).await?,
+            StrayReason::Deleted | StrayReason::Foreign => {}
         }
     }
     Ok(())

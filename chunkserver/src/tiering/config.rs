@@ -17,5 +17,7 @@ common::settings! {
         pub repack_after: Span = Span::seconds(86_400),
         /// How often the leader lists a tier to find missing and leftover objects.
         pub audit_period: Span = Span::seconds(86_400),
+        /// The time in which the leader downloads and verifies every object once. 0s turns this off.
+        pub scrub_period: Span = Span::seconds(90 * 86_400),
     }
 }

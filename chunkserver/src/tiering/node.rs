@@ -16,7 +16,8 @@ use proto::error::{ErrorCode, RpcError};
 use proto::tier::v1::Definition;
 use rusqlite::Connection;
 use rustls::ClientConfig;
-use tier::bucket::Buckets;
+use tier::bucket::{Bucket, Buckets};
+use tier::contents::Contents;
 use tier::object::file_name;
 
 use crate::cache::ReadCache;
@@ -91,16 +92,22 @@ impl Tier {
         is_encrypted.then_some(&self.key)
     }
 
+    /// Reads the header and the labels of an object with `bytes` bytes. `None` if it has no intact header.
+    pub(super) async fn contents(
+        &self,
+        bucket: &Bucket,
+        number: u64,
+        bytes: u64,
+    ) -> Result<Option<Contents>, tier::Error> {
+        match Box::pin(Contents::read(bucket, &self.object_name(number), bytes, &self.key)).await {
+            Err(error) if error.is_loss() => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
     pub(super) fn object_name(&self, number: u64) -> String {
         format!("{}/{}", self.directory, file_name(number))
     }
-}
-
-/// The inverse of [`file_name`].
-pub(super) fn object_number(name: &str) -> Option<u64> {
-    u64::from_str_radix(name, 16)
-        .ok()
-        .filter(|number| file_name(*number) == name && *number <= service::row::NUMBER_MAX)
 }
 
 /// Everything needed to read and verify one chunk.

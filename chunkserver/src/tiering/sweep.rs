@@ -8,8 +8,8 @@ use common::time::Instant;
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::error::RpcError;
 use rusqlite::Connection;
+use tier::object::object_number;
 
-use super::node::object_number;
 use super::verify::Round;
 use crate::cluster::store::tiering::objects::{self, StrayReason};
 
@@ -28,7 +28,7 @@ impl Sweep {
     /// Handles the next page. Returns whether there are more pages.
     pub(super) async fn step(&mut self, round: &Round<'_>) -> Result<bool, RpcError> {
         let (cluster, tier) = (round.cluster(), &round.tier);
-        if round.is_read_only || cluster.overview.current().await?.tiering.is_held {
+        if !round.may_destroy().await? {
             return Ok(false);
         }
         let page = tier.buckets.primary.list_hidden(&tier.directory, &self.after).await?;

@@ -10,20 +10,23 @@ use bytes::Bytes;
 use common::ids::AttemptId;
 use common::time::{ClusterTime, Instant};
 use futures::{StreamExt, TryStreamExt, stream};
+use proto::bulk::receipt::Statement;
 use proto::cluster_log::v1::reply::Reply;
 use proto::error::RpcError;
 use proto::ticket::Principal;
 use proto::tier_log::v1::{EndObject, step::Step};
 use rusqlite::Connection;
+use service::cluster_levels;
+use tier::contents::{Label, write_labels};
 use tier::object::{Header, RECORDS_MAX, RecordWriter};
 
 use super::node::{ChunkDescriptor, retryable_error};
 use super::verify::{Condition, Round};
 use crate::cluster::api::locations::Locator;
-use crate::cluster::store::chunk;
-use crate::cluster::store::manifest::PlacedChunk;
+use crate::cluster::store::manifest::{self, PlacedChunk};
 use crate::cluster::store::tiering::chunks::{self, Task};
 use crate::cluster::store::tiering::objects;
+use crate::cluster::store::{chunk, origin};
 use crate::peers::reader::{ChunkReader, LocatedChunk, Sources};
 
 /// Chunks of up to this length are packed together into shared objects.
@@ -61,8 +64,12 @@ impl Uploads {
         self.skipped.retain(|_, failed| now.since(*failed) < SKIPPED_PERIODS * config.period.get());
         let shrunk_by = cluster.group.now().as_millis().checked_sub(config.repack_after.as_millis());
         let (shrunk_by, encrypts) = (shrunk_by.map(ClusterTime::from_millis), cluster.encrypts_tiers());
-        let query =
-            move |tables: &Connection| select(tables, id, after, &objects_to_rewrite(tables, id, shrunk_by, encrypts)?);
+        let undescribed = round.leadership.tiers.lock().rewrites_of(id);
+        let query = move |tables: &Connection| {
+            let mut rewritten = objects_to_rewrite(tables, id, shrunk_by, encrypts)?;
+            rewritten.extend(undescribed.into_iter().take(STEP_REPACKS_MAX as usize));
+            select(tables, id, after, &rewritten)
+        };
         let Selection { mut chunks, next, has_more_repacks } = cluster.scan_local(query).await?;
         chunks.retain(|described| !self.skipped.contains_key(&described.chunk.attempt));
         let selected = chunks.len();
@@ -140,9 +147,11 @@ async fn upload(round: &Round<'_>, chunks: Vec<ChunkDescriptor>) -> Result<Vec<A
         |described: ChunkDescriptor| async move { (described, Box::pin(encode(round, described, encrypted)).await) };
     let mut records = stream::iter(chunks).map(read).buffered(READS_MAX);
     let (mut included, mut parts, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
+    let mut labels = Vec::new();
     while let Some((described, record)) = records.next().await {
         match record {
-            Ok(record) => {
+            Ok((record, label)) => {
+                labels.push(label);
                 included.push(described);
                 parts.extend(record);
             }
@@ -157,6 +166,10 @@ async fn upload(round: &Round<'_>, chunks: Vec<ChunkDescriptor>) -> Result<Vec<A
     }
     let header = Header::new(encrypted, &Vec::from_iter(included.iter().map(|it| (it.chunk.attempt, it.chunk.length))));
     parts.insert(0, header.encode());
+    // Below this level, no command could record the files that a recovery finds through the labels.
+    if round.cluster().group.level() >= cluster_levels::SAFEGUARDS {
+        parts.extend(write_labels(&labels, tier.key(encrypted)));
+    }
     let bytes = parts.iter().map(|part| part.len() as u64).sum();
     // A tier that is being removed or is read-only accepts no object.
     let Reply::Object(number @ 1..) = round.commit(Step::BeginObject(tier.definition.id)).await? else {
@@ -166,8 +179,8 @@ async fn upload(round: &Round<'_>, chunks: Vec<ChunkDescriptor>) -> Result<Vec<A
     tier.buckets.primary.put(&tier.object_name(number), parts).await?;
     common::fail::point("tier.uploaded");
     let expected = Vec::from_iter(included.into_iter().zip(header.records.iter().map(|record| record.position)));
-    let (condition, verified) = Box::pin(round.read_back(number, encrypted, &expected)).await?;
-    if condition != Condition::Intact {
+    let (condition, verified) = Box::pin(round.read_back(&tier.buckets.primary, number, encrypted, &expected)).await?;
+    if condition != Condition::Intact || !round.is_described(&tier.buckets.primary, number, bytes).await? {
         return Err(retryable_error(format!(
             "object {} does not read back as it was written",
             tier.object_name(number)
@@ -177,12 +190,17 @@ async fn upload(round: &Round<'_>, chunks: Vec<ChunkDescriptor>) -> Result<Vec<A
     let end = EndObject { tier_id: tier.definition.id, bytes, encrypted, verified: Some(verified) };
     round.commit(Step::EndObject(end)).await?;
     common::fail::point("tier.recorded");
+    round.expect_in_replica(number);
     round.cluster().metrics.tier_written_bytes.inc_by(bytes);
     Ok(unreadable)
 }
 
-/// Reads a chunk, and returns its record.
-async fn encode(round: &Round<'_>, described: ChunkDescriptor, is_encrypted: bool) -> Result<Vec<Bytes>, RpcError> {
+/// Reads a chunk, and returns its record and its label.
+async fn encode(
+    round: &Round<'_>,
+    described: ChunkDescriptor,
+    is_encrypted: bool,
+) -> Result<(Vec<Bytes>, Label), RpcError> {
     let sources = OwnCluster { round, described, is_tried: false };
     let (mut reader, mut frame) = (ChunkReader::new(sources, 0..described.chunk.length, None), Vec::new());
     let mut writer = RecordWriter::new(described.chunk.attempt, round.tier.key(is_encrypted));
@@ -197,11 +215,19 @@ async fn encode(round: &Round<'_>, described: ChunkDescriptor, is_encrypted: boo
     }
     // Without this check, one bad chunk would make its whole object fail verification, and the tier would be blamed for
     // the damage.
-    if hasher.finish() == described.chunk.digest {
-        Ok(writer.finish())
-    } else {
-        Err(retryable_error("it has a wrong digest"))
+    let Statement { attempt, version, index, digest, .. } = described.chunk;
+    if hasher.finish() != digest {
+        return Err(retryable_error("it has a wrong digest"));
     }
+    let file_digest = (index == 0).then(|| hasher.finish_single());
+    let path = round.cluster().read_local(move |tables| upload_path(tables, attempt)).await?;
+    Ok((writer.finish(), Label { attempt, version, index, digest, file_digest, path }))
+}
+
+/// The path of a file that holds the chunk; empty if it is unknown.
+fn upload_path(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<String> {
+    let Some(row) = chunk::find(tables, attempt)? else { return Ok(String::new()) };
+    origin::path_of(tables, manifest::newest_holder(tables, &row)?)
 }
 
 /// Locates a chunk in this cluster.

@@ -4,20 +4,29 @@
 //! An archived object is neither intact nor damaged.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::ids::AttemptId;
 use proto::cluster_log::v1::reply::Reply;
 use proto::error::RpcError;
 use proto::tier_log::v1::{self as log, step::Step};
 use rusqlite::Connection;
+use service::cluster_levels;
 use tier::Error;
 use tier::body::Body;
+use tier::bucket::Bucket;
+use tier::contents::Labels;
 use tier::deletion::Retained;
 use tier::object::{Header, Record, RecordReader};
 
 use super::node::{ChunkDescriptor, Tier, Tiering};
-use crate::cluster::store::tiering::{chunks, objects};
+use crate::cluster::store::tiering::chunks;
+use crate::cluster::store::tiering::objects::{self, ObjectRow};
+use crate::cluster::tier_health::Activity;
 use crate::cluster::{Cluster, Leadership};
+
+/// How long the provider may take to copy an object to the replica bucket, as a multiple of `tier.period`.
+const REPLICA_LAG_PERIODS: u32 = 720;
 
 /// The context of one round of a tier's worker.
 pub(super) struct Round<'a> {
@@ -52,11 +61,50 @@ impl Round<'_> {
         self.cluster().commit_tier_step(self.leadership, step).await
     }
 
+    /// Whether objects may be deleted, and replicas given up (P6).
+    pub(super) async fn may_destroy(&self) -> Result<bool, RpcError> {
+        Ok(!self.is_read_only && !self.cluster().overview.current().await?.tiering.is_held)
+    }
+
+    /// The replica bucket, if there is one and it has passed its last probe.
+    pub(super) fn reachable_replica(&self) -> Option<&Bucket> {
+        let probe = (self.tier.definition.id, Activity::ReplicaProbe);
+        self.tier.buckets.replica.as_ref().filter(|_| !self.leadership.tiers.lock().problems.contains_key(&probe))
+    }
+
+    /// Schedules a check of the object `number` in the replica bucket, if there is one.
+    pub(super) fn expect_in_replica(&self, number: u64) {
+        if self.tier.buckets.replica.is_some() {
+            let now = self.cluster().clock.now();
+            self.leadership.tiers.lock().unreplicated.entry(self.tier.definition.id).or_default().add(number, now);
+        }
+    }
+
+    /// Records the condition of the object `number` in the replica bucket.
+    pub(super) fn record_replica(&self, number: u64, condition: Condition) {
+        let mut health = self.leadership.tiers.lock();
+        let unreplicated = health.unreplicated.entry(self.tier.definition.id).or_default();
+        let lag_max = match condition {
+            Condition::Intact => return unreplicated.remove(number),
+            Condition::Missing => REPLICA_LAG_PERIODS * self.cluster().config.tier.period.get(),
+            Condition::Damaged | Condition::Archived => Duration::ZERO,
+        };
+        if unreplicated.record_failure(number, self.cluster().clock.now(), lag_max) {
+            let object = self.tier.object_name(number);
+            tracing::error!(
+                tier = self.tier.definition.name,
+                object,
+                ?condition,
+                "the replica bucket has no intact copy"
+            );
+        }
+    }
+
     /// Deletes the object `number` from the S3 bucket.
     pub(super) async fn delete(&self, number: u64) -> Result<(), Error> {
         let retained = Box::pin(self.tier.buckets.primary.delete(&self.tier.object_name(number))).await?;
         self.record_retained(retained);
-        self.set_archived(number, false);
+        self.leadership.tiers.lock().forget_object(self.tier.definition.id, number);
         Ok(())
     }
 
@@ -72,14 +120,15 @@ impl Round<'_> {
         self.leadership.tiers.lock().set_archived(self.tier.definition.id, number, is_archived);
     }
 
-    /// Reads the object `number` and verifies the records in `expected`, which must be sorted by position.
+    /// Reads the object `number` and verifies the records in `expected`, which must be sorted by position. If the
+    /// tier has a replica bucket, the result does not allow a move, because it covers only one bucket.
     pub(super) async fn read_back(
         &self,
+        bucket: &Bucket,
         number: u64,
         is_encrypted: bool,
         expected: &[ExpectedRecord],
     ) -> Result<(Condition, log::Verified), Error> {
-        let bucket = &self.tier.buckets.primary;
         let mut body = match bucket.get(&self.tier.object_name(number), None).await {
             // An S3 server also answers 404 if the whole bucket is missing, which may be only a configuration mistake.
             // Probe the bucket before treating the object as lost.
@@ -106,7 +155,39 @@ impl Round<'_> {
             Some(_) => Condition::Intact,
         };
         let drop_delay_millis = self.cluster().config.timings.drop_delay.as_millis();
-        Ok((condition, log::Verified { object: number, records, drop_delay_millis }))
+        let keeps_replicas =
+            self.tier.buckets.replica.is_some() && self.cluster().group.level() >= cluster_levels::SAFEGUARDS;
+        Ok((condition, log::Verified { object: number, records, drop_delay_millis, keeps_replicas }))
+    }
+
+    /// Whether the header and the labels of an object are intact. Only a recovery needs them.
+    pub(super) async fn is_described(&self, bucket: &Bucket, number: u64, bytes: u64) -> Result<bool, Error> {
+        Ok(self.tier.contents(bucket, number, bytes).await?.is_some_and(|it| it.labels != Labels::Unreadable))
+    }
+
+    /// Verifies an object in the replica bucket, if there is one. An unreadable object counts as missing, so that a
+    /// failure of that bucket does not stop the work on the primary bucket.
+    async fn verify_replica(&self, object: ObjectRow, expected: &[ExpectedRecord]) -> Condition {
+        if self.tier.buckets.replica.is_none() {
+            return Condition::Intact;
+        }
+        let name = self.tier.object_name(object.number);
+        let read = async {
+            let Some(bucket) = self.reachable_replica() else { return Ok(Condition::Missing) };
+            match self.read_back(bucket, object.number, object.encrypted, expected).await?.0 {
+                Condition::Intact if self.is_described(bucket, object.number, object.bytes).await? => {
+                    Ok(Condition::Intact)
+                }
+                Condition::Missing => Err(Error::Missing(name)),
+                _ => Ok(Condition::Damaged),
+            }
+        };
+        let condition = Box::pin(read).await.unwrap_or_else(|error| {
+            tracing::warn!(tier = self.tier.definition.name, %error, "cannot verify an object in the replica bucket");
+            Condition::Missing
+        });
+        self.record_replica(object.number, condition);
+        condition
     }
 
     async fn matches(
@@ -126,24 +207,34 @@ impl Round<'_> {
         Ok(hasher.finish() == expected.chunk.digest)
     }
 
-    /// Verifies an object that the cluster's tables list, and commits the result if it changes anything.
+    /// Verifies an object that the cluster's tables list, and commits the result if it changes anything. Returns its
+    /// condition in the primary bucket or, if it is intact there, in the replica bucket.
     pub(super) async fn verify_stored(&self, number: u64) -> Result<Condition, RpcError> {
         let query = move |tables: &Connection| {
             let rows = chunks::in_object(tables, number)?;
             let expected = describe(tables, rows.iter().map(|row| (row.attempt, row.position)))?;
-            Ok((objects::find(tables, number)?, rows, expected))
+            Ok((objects::find(tables, number)?.filter(|object| object.chunks > 0), rows, expected))
         };
         let (Some(object), rows, expected) = self.cluster().scan_local(query).await? else {
+            self.leadership.tiers.lock().forget_object(self.tier.definition.id, number);
             return Ok(Condition::Intact);
         };
-        let (condition, verified) = match Box::pin(self.read_back(number, object.encrypted, &expected)).await {
-            Err(Error::Archived(_)) => {
-                self.set_archived(number, true);
-                return Ok(Condition::Archived);
-            }
-            outcome => outcome?,
-        };
+        let primary = &self.tier.buckets.primary;
+        let (mut condition, mut verified) =
+            match Box::pin(self.read_back(primary, number, object.encrypted, &expected)).await {
+                Err(Error::Archived(_)) => {
+                    self.set_archived(number, true);
+                    return Ok(Condition::Archived);
+                }
+                outcome => outcome?,
+            };
         self.set_archived(number, false);
+        if condition == Condition::Intact && !self.is_described(primary, number, object.bytes).await? {
+            self.leadership.tiers.lock().rewrites.entry(object.tier).or_default().add(&[number]);
+            condition = Condition::Damaged;
+        }
+        let in_replica = self.verify_replica(object, &expected).await;
+        verified.keeps_replicas &= in_replica != Condition::Intact;
         let now = self.cluster().group.now();
         let changes = |row: &chunks::TierChunk| row.damaged || !row.moved && row.move_at.is_some_and(|at| at <= now);
         if condition != Condition::Intact || rows.iter().any(changes) {
@@ -155,7 +246,7 @@ impl Round<'_> {
             tracing::error!(tier = self.tier.definition.name, object, ?condition, "an object has failed verification");
             self.leadership.repairs.changed.notify_one();
         }
-        Ok(condition)
+        Ok(if condition == Condition::Intact { in_replica } else { condition })
     }
 
     /// Restores an object's row that was lost when the cluster was rebuilt. Records only those chunks of the object
@@ -172,7 +263,8 @@ impl Round<'_> {
         let (encrypted, records) = (header.is_encrypted, header.records);
         let query = move |tables: &Connection| describe(tables, records.iter().map(|it| (it.attempt, it.position)));
         let expected = self.cluster().scan_local(query).await?;
-        let verified = Some(Box::pin(self.read_back(number, encrypted, &expected)).await?.1);
+        let verified =
+            Some(Box::pin(self.read_back(&self.tier.buckets.primary, number, encrypted, &expected)).await?.1);
         self.commit(Step::EndObject(log::EndObject { tier_id: self.tier.definition.id, bytes, encrypted, verified }))
             .await?;
         self.leadership.repairs.changed.notify_one();

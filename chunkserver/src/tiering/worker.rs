@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::error::RpcError;
+use proto::tier::v1::Survey;
 use proto::tier_log::v1::{Objects, step::Step as TierStep};
 use rusqlite::Connection;
 use server::background::Step;
@@ -15,6 +16,7 @@ use super::audit::Audit;
 use super::node::{Tier, Tiering, retryable_error};
 use super::upload::Uploads;
 use super::verify::Round;
+use super::{replica_bucket, scrub};
 use crate::cluster::Leadership;
 use crate::cluster::store::tiering::chunks;
 use crate::cluster::store::tiering::objects::{self, ObjectState};
@@ -99,9 +101,11 @@ impl Worker {
             Box::pin(delete_empty(&round, audit)).await,
             Box::pin(verify_suspects(&round)).await.map(|()| false),
             Box::pin(uploads.step(&round)).await,
+            Box::pin(replica_bucket::check_arrivals(&round)).await,
             Box::pin(move_due(&round)).await,
             Box::pin(audit.step(&round)).await,
-            Box::pin(survey(&round)).await.map(|()| false),
+            Box::pin(scrub::step(&round)).await,
+            Box::pin(survey(&round, audit)).await.map(|()| false),
         ];
         let has_more = outcomes.into_iter().collect::<Result<Vec<bool>, _>>()?.contains(&true);
         Ok(if has_more { Step::More } else { Step::Idle })
@@ -113,7 +117,7 @@ async fn delete_empty(round: &Round<'_>, audit: &mut Audit) -> Result<bool, RpcE
     let (cluster, id) = (round.cluster(), round.tier.definition.id);
     let query = move |tables: &Connection| objects::unreferenced(tables, id, DELETIONS_MAX);
     let empty = cluster.read_local(query).await?;
-    if empty.is_empty() || round.is_read_only || cluster.overview.current().await?.tiering.is_held {
+    if empty.is_empty() || !round.may_destroy().await? {
         return Ok(false);
     }
     if empty.iter().any(|object| object.state == ObjectState::Writing) {
@@ -136,12 +140,12 @@ async fn delete_empty(round: &Round<'_>, audit: &mut Audit) -> Result<bool, RpcE
 }
 
 /// Counts the objects that a takeover of the tier would delete.
-async fn survey(round: &Round<'_>) -> Result<(), RpcError> {
+async fn survey(round: &Round<'_>, audit: &Audit) -> Result<(), RpcError> {
     let (id, health) = (round.tier.definition.id, &round.leadership.tiers);
     let is_audited = health.lock().audited.contains(&id);
     if round.is_read_only && is_audited {
         let survey = round.cluster().scan_local(move |tables| objects::survey(tables, id)).await?;
-        health.lock().surveys.insert(id, survey);
+        health.lock().surveys.insert(id, Survey { unexamined_objects: audit.unexamined, ..survey });
     } else {
         health.lock().surveys.remove(&id);
     }
@@ -166,7 +170,7 @@ async fn verify_suspects(round: &Round<'_>) -> Result<(), RpcError> {
 async fn move_due(round: &Round<'_>) -> Result<bool, RpcError> {
     let (cluster, id) = (round.cluster(), round.tier.definition.id);
     let (overview, now) = (cluster.overview.current().await?, cluster.group.now());
-    if !overview.tiering.has_moves_due(id, now) || overview.tiering.is_held || round.is_read_only {
+    if !overview.tiering.has_moves_due(id, now) || !round.may_destroy().await? {
         return Ok(false);
     }
     // The rule that has archived some objects would make the moved chunks unreadable too.
@@ -175,6 +179,10 @@ async fn move_due(round: &Round<'_>) -> Result<bool, RpcError> {
     }
     let mut due = cluster.read_local(move |tables| chunks::pending_moves(tables, id, MOVES_MAX)).await?;
     due.retain(|chunk| chunk.move_at <= Some(now));
+    // An object that is expected in the replica bucket is verified when it arrives there.
+    if let Some(unreplicated) = round.leadership.tiers.lock().unreplicated.get(&id) {
+        due.retain(|chunk| !unreplicated.may_contain(chunk.object));
+    }
     let numbers = std::collections::BTreeSet::from_iter(due.iter().map(|chunk| chunk.object));
     let checks = stream::iter(numbers).map(|number| round.verify_stored(number));
     checks.buffer_unordered(round.transfers_max()).try_collect::<Vec<_>>().await?;

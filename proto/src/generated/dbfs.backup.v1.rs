@@ -223,6 +223,9 @@ pub struct ClusterRequest {
     pub names_timeline: u64,
     #[prost(uint64, tag = "3")]
     pub cluster_timeline: u64,
+    /// The ids of all tiers. While a recovery is unconfirmed, the cluster must search them before it answers.
+    #[prost(uint64, repeated, tag = "151")]
+    pub tiers: ::prost::alloc::vec::Vec<u64>,
     #[prost(oneof = "cluster_request::Question", tags = "4, 5, 6, 7, 110, 111, 130")]
     pub question: ::core::option::Option<cluster_request::Question>,
 }

@@ -235,6 +235,11 @@ pub struct RebuiltChunk {
     /// Ignored if the chunk has a row.
     #[prost(message, repeated, tag = "5")]
     pub replicas: ::prost::alloc::vec::Vec<RebuiltReplica>,
+    /// The tier object that holds the chunk, and the offset in it; 0 if there is none. Feature level 10.
+    #[prost(uint64, tag = "6")]
+    pub tier_object: u64,
+    #[prost(uint64, tag = "7")]
+    pub tier_position: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RebuiltReplica {

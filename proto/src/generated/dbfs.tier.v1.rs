@@ -65,7 +65,7 @@ pub mod change {
 pub struct TakeOver {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Proceeds even if the tier was written to after the rebuild.
+    /// Proceeds even if the tier was written to after the rebuild, or has unexamined objects.
     #[prost(bool, tag = "2")]
     pub force: bool,
 }
@@ -112,6 +112,9 @@ pub struct Takeover {
     /// Names of objects that were written after the rebuild, and so by another installation. At most one per group.
     #[prost(string, repeated, tag = "3")]
     pub foreign_writes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in Survey.
+    #[prost(uint64, tag = "4")]
+    pub unexamined_objects: u64,
 }
 /// How a bucket uses a tier.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -190,6 +193,9 @@ pub struct Usage {
     /// Objects that cannot be read until the provider restores them.
     #[prost(uint64, tag = "150")]
     pub archived_objects: u64,
+    /// Objects that are damaged in the replica bucket, or overdue there.
+    #[prost(uint64, tag = "151")]
+    pub unreplicated_objects: u64,
 }
 /// The result of the last verification that an administrator ordered. The counts are numbers of objects.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -273,7 +279,7 @@ pub struct TierReport {
     /// Present while the tier is read-only, once the cluster has compared it with its tables.
     #[prost(message, optional, tag = "120")]
     pub survey: ::core::option::Option<Survey>,
-    /// Why the S3 bucket keeps deleted data; may be empty.
+    /// Why moves wait, or why the S3 bucket keeps deleted data; may be empty.
     #[prost(string, tag = "150")]
     pub warning: ::prost::alloc::string::String,
 }
@@ -288,6 +294,9 @@ pub struct Survey {
     /// The highest object number that the cluster knows.
     #[prost(uint64, tag = "3")]
     pub last_object: u64,
+    /// The objects with unknown chunks that the confirmation of the recovery has not examined.
+    #[prost(uint64, tag = "4")]
+    pub unexamined_objects: u64,
 }
 /// The policy for one version.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

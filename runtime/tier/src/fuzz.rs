@@ -4,16 +4,18 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use common::checksum::{block_checksum, crc64};
-use common::encryption::DataKey;
-use common::ids::{AttemptId, Epoch};
+use common::encryption::{DataKey, MasterKeys};
+use common::ids::{AttemptId, Digest, Epoch, VersionId};
 use common::time::Clock;
 use dbfs_tests::fuzz::{Target, run};
 use futures::StreamExt;
 
 use crate::body::Body;
+use crate::contents::{self, Label};
 use crate::failure::Failure;
 use crate::listing::{ObjectPage, VersionPage, parse};
 use crate::object::{Header, RECORDS_MAX, RecordReader, RecordWriter};
+use crate::secret::SecretCopy;
 use crate::{Error, location};
 
 #[derive(Debug, PartialEq)]
@@ -85,6 +87,30 @@ fn mutated_objects_decode_unchanged_or_are_refused() {
     let chunk = |number: u8, length| (AttemptId::new(Epoch::new(1), number.into()), vec![number; length]);
     let examples = [false, true].map(|is_encrypted| Object { is_encrypted, chunks: vec![chunk(1, 1), chunk(2, 40)] });
     run(&[Target::protected("tier object", examples, write, move |bytes| runtime.block_on(read(bytes)).ok(), reseal)]);
+}
+
+#[test]
+fn labels_are_refused_or_encode_to_the_same_bytes() {
+    let label = |index| Label {
+        attempt: AttemptId::new(Epoch::new(1), 2),
+        version: VersionId::new(3),
+        index,
+        digest: Digest::new([4; 32]),
+        file_digest: (index == 0).then(|| Digest::new([5; 32])),
+        path: "/a/b".to_owned(),
+    };
+    run(&[Target::parser("tier labels", [contents::encode(&[label(0), label(1)])], |bytes| {
+        contents::decode(bytes).inspect(|labels| assert_eq!(contents::encode(labels), bytes)).is_some()
+    })]);
+}
+
+#[test]
+fn mutated_copy_of_a_secret_opens_unchanged_or_is_refused() {
+    let keys = MasterKeys::read("07".repeat(32).as_bytes()).unwrap();
+    run(&[Target::parser("tier secret", [SecretCopy::seal(&[9; 32], &keys).encode()], move |bytes| {
+        let opened = SecretCopy::decode(bytes).and_then(|copy| copy.open(&keys));
+        opened.inspect(|secret| assert_eq!(*secret, [9; 32])).is_some()
+    })]);
 }
 
 #[test]

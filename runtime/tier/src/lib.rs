@@ -1,7 +1,7 @@
 //! Access to the S3 buckets of a tier.
 //!
 //! **Owns**: the S3 client with its timeouts, the format of the objects that hold chunks, and the copies of metadata
-//! backups. The supernodes call their identity provider over the same connections ([`web`]).
+//! backups and of the tier's secret. The supernodes call their identity provider over the same connections ([`web`]).
 //!
 //! **Never knows**: which chunks belong in a tier, and when an object may be deleted. The cluster's log decides that.
 //!
@@ -23,6 +23,9 @@ pub mod web;
 
 pub mod backups;
 pub mod object;
+
+pub mod contents;
+pub mod secret;
 
 pub use error::Error;
 

@@ -13,6 +13,7 @@
 //! | 16, 8 per record | attempt id and chunk length |
 //! | 8 | `crc64` of the fields above |
 //! | | the records, in the same order |
+//! | | optionally, the [labels](crate::contents) of the chunks |
 //!
 //! An unencrypted record is the chunk's blocks, each followed by its block checksum (8). An encrypted record has the
 //! format of [`common::encryption::object`], with the attempt id in 32 hexadecimal digits as its name. Its data key is
@@ -56,6 +57,19 @@ pub fn file_name(number: u64) -> String {
     format!("{number:016x}")
 }
 
+/// The inverse of [`file_name`].
+pub fn object_number(name: &str) -> Option<u64> {
+    u64::from_str_radix(name, 16).ok().filter(|number| file_name(*number) == name && i64::try_from(*number).is_ok())
+}
+
+/// The length of the record of a chunk with `length` bytes.
+const fn stored_bytes(is_encrypted: bool, length: u64) -> u64 {
+    match is_encrypted {
+        true => SALT_BYTES as u64 + length + (length / BLOCK + 1) * TAG_BYTES as u64,
+        false => length + length.div_ceil(BLOCK) * CHECKSUM_BYTES as u64,
+    }
+}
+
 /// Where a chunk is in its object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
@@ -72,18 +86,22 @@ pub struct Header {
 }
 
 impl Header {
+    pub(crate) const BYTES_MAX: u64 = (START_BYTES + RECORDS_MAX * ENTRY_BYTES + CHECKSUM_BYTES) as u64;
+
     /// Lays out chunks with the given lengths, in order.
     pub fn new(is_encrypted: bool, chunks: &[(AttemptId, u64)]) -> Self {
         let mut next = (START_BYTES + chunks.len() * ENTRY_BYTES + CHECKSUM_BYTES) as u64;
         let place = |&(attempt, length): &(AttemptId, u64)| {
-            let stored = match is_encrypted {
-                true => SALT_BYTES as u64 + length + (length / BLOCK + 1) * TAG_BYTES as u64,
-                false => length + length.div_ceil(BLOCK) * CHECKSUM_BYTES as u64,
-            };
+            let stored = stored_bytes(is_encrypted, length);
             next += stored;
             Record { attempt, length, position: next - stored }
         };
         Self { is_encrypted, records: chunks.iter().map(place).collect() }
+    }
+
+    /// The position after the last record.
+    pub(crate) fn end(&self) -> Option<u64> {
+        self.records.last().map(|last| last.position + stored_bytes(self.is_encrypted, last.length))
     }
 
     pub fn encode(&self) -> Bytes {

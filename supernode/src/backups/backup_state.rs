@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::ids::ClusterId;
+use common::time::Instant;
 use parking_lot::Mutex;
 use proto::backup::v1::BackupStatus;
 use proto::control::RemoteGroup;
+use proto::tier::v1::Location;
 use service::backup::exports::Exports;
 
 #[derive(Default)]
@@ -22,6 +24,16 @@ pub(crate) struct BackupState {
     pub(crate) stranded_stores: Mutex<BTreeMap<String, bool>>,
     /// The warnings from the last pruning of the backups in the tier.
     pub(crate) tier_warnings: Mutex<Vec<String>>,
+    /// Guards the last check of each tier's secret, by tier id.
+    pub(crate) tier_secrets: Mutex<BTreeMap<u64, SecretCheck>>,
     /// Guards the status that the metrics show.
     pub(crate) last_status: Mutex<Option<BackupStatus>>,
+}
+
+/// A check that a tier's S3 bucket has a copy of the tier's secret.
+pub(crate) struct SecretCheck {
+    pub(crate) location: Location,
+    /// The time of the next check.
+    pub(crate) due: Instant,
+    pub(crate) problem: Option<String>,
 }

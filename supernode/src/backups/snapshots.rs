@@ -23,6 +23,7 @@ use crate::machine::counter::LOCATIONS_IN_DOUBT;
 use crate::machine::levels;
 use crate::names_group::unexpected_reply;
 use crate::stores::kv_store::{self, KvStore};
+use crate::tiers::tier_table;
 
 const PATIENCE: Patience = Patience::of(Duration::from_secs(5));
 
@@ -97,6 +98,7 @@ impl Context {
             cluster_id: cluster.id.bytes().to_vec().into(),
             names_timeline: self.group.timeline().get(),
             cluster_timeline: self.read_local(move |tables| Ok(recovery::cluster_timeline(tables, number)?)).await?,
+            tiers: self.read_local(|tables| Ok(tier_table::all(tables)?.iter().map(|tier| tier.id).collect())).await?,
             question: Some(question),
         };
         let group = Arc::clone(self.backups.clusters.lock().entry(cluster.id).or_insert_with(|| remote_group(cluster)));

@@ -18,7 +18,7 @@ use tier::deletion::Retained;
 use super::apply::validate as validate_tier_change;
 use super::ownership::{self, GroupTimeline};
 use super::tier_table::Tier;
-use super::{takeover, tier_status, tier_table};
+use super::{secrets, takeover, tier_status, tier_table};
 use crate::access::api::session::LoginSession;
 use crate::api::convert;
 use crate::api::serve::Call;
@@ -63,6 +63,11 @@ pub(crate) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Res
             command.is_empty = known.is_none() && !rebuilt.is_empty() && is_empty(context, &buckets).await?;
             if command.is_empty {
                 retained = check_access(context, &buckets, request.dry_run).await?;
+            }
+            if known.is_none()
+                && let Some(secret) = Box::pin(secrets::recover(context, &buckets)).await?
+            {
+                command.secret = secret.to_vec().into();
             }
             reply.warnings.extend(retained.map(|retained| retained.to_string()));
             check_objects_remain(&call, &add.name, &buckets).await?;
@@ -125,6 +130,12 @@ async fn prepare_takeover(
     if let Some(object) = found.foreign_writes.first().filter(|_| !dry_run && !wanted.force) {
         let message = format!("another installation wrote {object} to tier {} after the restore", known.name);
         let hint = "the original would lose its files; if it is now permanently stopped, use --force";
+        return Err(RpcError::new(Kind::Conflict, ErrorCode::TierReadOnly, message).hint(hint));
+    }
+    if found.unexamined_objects > 0 && !dry_run && !wanted.force {
+        let objects = common::human::count(found.unexamined_objects, "object");
+        let message = format!("tier {} has {objects} with data that the recovery has not examined", known.name);
+        let hint = "restore the latest backup again, and add the tier before you confirm; --force deletes the data";
         return Err(RpcError::new(Kind::Conflict, ErrorCode::TierReadOnly, message).hint(hint));
     }
     check_access(context, &buckets, dry_run).await?;

@@ -3,6 +3,7 @@
 //! Read `tier_table.rs` first, then `apply.rs`.
 
 pub(crate) mod ownership;
+pub(crate) mod secrets;
 mod takeover;
 pub(crate) mod tier_status;
 pub(crate) mod tier_table;

@@ -48,6 +48,7 @@ pub(super) async fn examine(
         })?;
         found.objects = found.objects.saturating_add(survey.unused_objects);
         found.bytes = found.bytes.saturating_add(survey.unused_bytes);
+        found.unexamined_objects = found.unexamined_objects.saturating_add(survey.unexamined_objects);
         // A cluster that was not rebuilt has written its newest objects itself.
         let Some(timeline) = timeline else { continue };
         let (directory, last) = (directory(cluster.id), file_name(survey.last_object));

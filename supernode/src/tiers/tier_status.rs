@@ -91,6 +91,15 @@ impl Rows {
                     tier.name
                 ));
             }
+            if let Some(unreplicated @ 1..) = status.usage.map(|usage| usage.unreplicated_objects) {
+                status.problems.push(format!(
+                    "the replica bucket has no intact copy of {}; repair the provider's replication, and run `dbfs \
+                     tier verify {}`",
+                    common::human::count(unreplicated, "object"),
+                    tier.name
+                ));
+            }
+            status.problems.extend(context.backups.tier_secrets.lock().get(&tier.id).and_then(|it| it.problem.clone()));
             status
         };
         self.tiers.iter().map(of_tier).collect()
@@ -148,6 +157,7 @@ fn add_usage(total: &mut wire::Usage, part: &wire::Usage) {
         (&mut total.moved_bytes, part.moved_bytes),
         (&mut total.damaged_chunks, part.damaged_chunks),
         (&mut total.archived_objects, part.archived_objects),
+        (&mut total.unreplicated_objects, part.unreplicated_objects),
     ] {
         *total = total.saturating_add(part);
     }

@@ -42,7 +42,7 @@ impl Tier {
     /// Builds the tier definition to send to `cluster`. The encryption key in the definition cannot decrypt the objects
     /// of other clusters (P9).
     fn definition(self, cluster: ClusterId, owner: Option<wire::Owner>) -> wire::Definition {
-        let key = blake3::derive_key("dbfs tier key 1", &[self.secret.as_slice(), cluster.bytes()].concat());
+        let key = tier::secret::cluster_key(&self.secret, cluster);
         let Self { id, name, location, removing, verify_order, .. } = self;
         wire::Definition {
             id,

@@ -10,6 +10,7 @@ use crate::repair::{damage, holders};
 use crate::settings::{Overrides, SCRUB_SOON};
 
 const FILE: &str = "/admin/file";
+const SCRUB_TIER_SOON: Overrides = &[("DBFS__CHUNKSERVER__TIER__SCRUB_PERIOD", "2s")];
 const SHORT_TIMEOUT: Overrides = &[("DBFS__CHUNKSERVER__TIER__TIMEOUT", "3s")];
 
 #[test]
@@ -109,6 +110,47 @@ fn missing_and_damaged_objects_are_found_and_replaced() {
 }
 
 #[test]
+fn damaged_records_and_labels_are_found_and_replaced_in_the_background() {
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[SCRUB_TIER_SOON]) else { return };
+    tiered.upload(FILE, LENGTH);
+    tiered.set_mode("mirror");
+    let mut objects = tiered.objects.read_all("chunks");
+    tiered.objects.put_damaged(&objects[0].0, &objects[0].1);
+    *objects[1].1.last_mut().unwrap() ^= 1;
+    tiered.objects.put(&objects[1].0, &objects[1].1);
+    until("the two damaged objects to be replaced", || {
+        let listed = tiered.objects.list("chunks");
+        listed.len() == 3 && listed[0].0 == objects[2].0
+    });
+    tiered.run_with_timeout("tier verify cold").ok();
+}
+
+#[test]
+fn chunks_keep_their_replicas_until_the_replica_bucket_has_intact_copies() {
+    let Some(mut tiered) = TierFixture::start_without_tier(ONE_NODE, &[]) else { return };
+    let replica = Objects::open(&tiered.server, S3Server::SECOND_BUCKET);
+    tiered.add_tier("--replica-bucket second").ok();
+    tiered.upload(FILE, 2 * CHUNK);
+    tiered.run("bucket set admin --tier cold --tier-mode move").ok();
+    let status = tiered.wait_for_status("the uploads", |it| it["objects"] == 2 && it["waiting_chunks"] == 0);
+    assert_eq!(status["moved_bytes"], 0);
+
+    let objects = tiered.objects.read_all("chunks");
+    replica.put_damaged(&objects[0].0, &objects[0].1);
+    let status = tiered.wait_for_status("a problem", |it| it["problems"].to_string().contains("replica bucket"));
+    assert!(status["warnings"].to_string().contains("keep their replicas"), "{status}");
+    let ran = tiered.run_with_timeout("tier verify cold --json");
+    assert_eq!((ran.code, ran.json()), (8, json!({ "objects": 2, "missing": 1, "damaged": 1 })));
+    assert!(tiered.has_replicas(FILE, 1));
+
+    objects.iter().for_each(|(name, content)| replica.put(name, content));
+    tiered.wait_for_status("the move", |it| it["moved_bytes"] == 2 * CHUNK && it["problems"] == json!([]));
+    replica.put_damaged(&objects[1].0, &objects[1].1);
+    tiered.installation.restart("alpha-1", SCRUB_TIER_SOON);
+    tiered.wait_for_status("the later damage", |it| it["problems"].to_string().contains("no intact copy of 1 object"));
+}
+
+#[test]
 #[ignore = "soak"]
 fn moved_file_is_read_and_repaired_from_the_replica_bucket() {
     let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON, SHORT_TIMEOUT]) else { return };
@@ -137,6 +179,7 @@ fn moved_file_is_read_and_repaired_from_the_replica_bucket() {
         tiered.objects.list("chunks").iter().all(|(name, _)| objects.iter().all(|(old, _)| old != name))
     });
     objects.iter().for_each(|(name, _)| replica.delete(name));
+    tiered.objects.read_all("chunks").iter().for_each(|(name, content)| replica.put(name, content));
     tiered.wait_until_dropped();
     tiered.assert_readable();
 }

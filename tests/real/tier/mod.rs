@@ -24,6 +24,9 @@ const CHUNK: u64 = 2 << 20;
 const LENGTH: u64 = 2 * CHUNK + 70_001;
 
 const ONE_NODE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+/// The servers of [`ONE_NODE`].
+const SERVERS: [&str; 2] = ["supernode-1", "alpha-1"];
+const KEY_FILE: &str = "DBFS__ENCRYPTION__KEY_FILE";
 const THREE_NODES: Shape = Shape { nodes: 3, ..ONE_NODE };
 
 /// The cache is off, so that every read of a moved chunk goes to S3.
@@ -58,14 +61,18 @@ struct TierFixture {
 impl TierFixture {
     /// Returns `None` if the test is skipped.
     fn start(shape: Shape, overrides: &[&[(&str, &str)]]) -> Option<Self> {
+        let tiered = Self::start_without_tier(shape, overrides)?;
+        tiered.add_tier("").ok();
+        Some(tiered)
+    }
+
+    fn start_without_tier(shape: Shape, overrides: &[&[(&str, &str)]]) -> Option<Self> {
         let _admitted = reserve(shape.processes() + 1);
         let server = S3Server::start()?;
         let start = if shape.nodes < 3 { Installation::start_with } else { Installation::with_one_supernode };
         let installation = start(shape, &[DEFAULTS, SMALL_SEGMENTS, &overrides.concat()].concat());
         let (proxy, objects) = (Proxy::start("127.0.0.1", &server), Objects::open(&server, S3Server::BUCKET));
-        let tiered = Self { installation, server, proxy, objects, files: BTreeMap::new(), seed: 0 };
-        tiered.add_tier("").ok();
-        Some(tiered)
+        Some(Self { installation, server, proxy, objects, files: BTreeMap::new(), seed: 0 })
     }
 
     fn run(&self, line: &str) -> Ran {
@@ -75,6 +82,18 @@ impl TierFixture {
     fn add_tier(&self, flags: &str) -> Ran {
         let (endpoint, file) = (self.proxy.endpoint(), self.server.credentials_file());
         self.run(&format!("tier add cold --endpoint {endpoint} --bucket archive --credentials-file {file} {flags}"))
+    }
+
+    /// Restarts all servers with a new master key, and returns the path of its file.
+    fn encrypt(&mut self) -> String {
+        let key = self.installation.scratch().join("key").display().to_string();
+        self.run(&format!("encryption create-key {key}")).ok();
+        self.installation.kill_all();
+        SERVERS.iter().for_each(|name| self.installation.restart(name, &[(KEY_FILE, &key)]));
+        until("the cluster to accept files", || {
+            self.installation.status().is_some_and(|status| status["clusters"][0]["accepts_files"] == true)
+        });
+        key
     }
 
     /// Makes the bucket `admin` use the tier, and waits until its files follow the new policy.

@@ -4,16 +4,18 @@ use dbfs_tests::{Ran, S3Server, until};
 use serde_json::json;
 
 use super::proxy::Fault;
-use super::{LENGTH, ONE_NODE, RECLAIM_SOON, TierFixture, WITH_CACHE};
+use super::{KEY_FILE, LENGTH, ONE_NODE, RECLAIM_SOON, SERVERS, TierFixture, WITH_CACHE};
 use crate::encryption::{MARKER, files_with_markers};
-
-const SERVERS: [&str; 2] = ["supernode-1", "alpha-1"];
 
 /// Deletes the data directories of all servers, chunks included, and restores the metadata from `backups`.
 fn lose_everything_and_restore(tiered: &mut TierFixture, backups: &str, environment: &[(&str, &str)]) {
+    lose_and_restore(tiered, &SERVERS, backups, environment);
+}
+
+fn lose_and_restore(tiered: &mut TierFixture, lost: &[&str], backups: &str, environment: &[(&str, &str)]) {
     tiered.installation.kill_all();
     let data = tiered.installation.data();
-    for name in SERVERS {
+    for name in lost {
         std::fs::remove_dir_all(data.join(name).join("data")).unwrap();
     }
     let mut restore = tiered.installation.command();
@@ -32,7 +34,7 @@ fn converted_installation_shows_no_markers_in_s3_and_is_restored_from_it() {
     let [key, source, fetched] =
         ["key", "source", "fetched"].map(|name| tiered.installation.scratch().join(name).display().to_string());
     tiered.run(&format!("encryption create-key {key}")).ok();
-    let encrypted = &[("DBFS__ENCRYPTION__KEY_FILE", key.as_str())];
+    let encrypted = &[(KEY_FILE, key.as_str())];
     for repeats in [10, 200_000] {
         let (path, content) = (format!("/admin/{MARKER}-{repeats}"), MARKER.repeat(repeats));
         std::fs::write(&source, &content).unwrap();
@@ -121,7 +123,7 @@ fn restored_installation_leaves_the_tier_alone_until_it_is_taken_over() {
     lose_everything_and_restore(&mut tiered, &backups, &schedule);
     until("the report", || tiered.installation.try_run(["backup", "report"]));
     assert!(tiered.run("tier take-over cold --yes").err.contains("not confirmed"));
-    assert!(tiered.run("backup confirm --force --yes").ok().err.contains("dbfs tier take-over cold"));
+    assert!(tiered.run("backup confirm --discard --yes").ok().err.contains("dbfs tier take-over cold"));
     tiered.upload("/admin/new", LENGTH);
     tiered.wait_for_status("the new chunks to wait", |status| status["waiting_chunks"] == 3);
     until("a scheduled backup", || {
@@ -154,6 +156,76 @@ fn restored_installation_leaves_the_tier_alone_until_it_is_taken_over() {
     wait_for_backup(&tiered);
     tiered.assert_readable();
     assert!(tiered.run("audit").ok().out.contains("tier.take-over"));
+}
+
+/// Retries until the cluster has searched the tier.
+fn confirm(tiered: &TierFixture) {
+    until("the report", || tiered.installation.try_run(["backup", "report"]));
+    tiered.run("backup confirm --force --yes").ok();
+}
+
+fn preview_takeover(tiered: &TierFixture) -> Option<serde_json::Value> {
+    tiered.installation.try_run(["tier", "take-over", "cold", "-n", "--json"]).map(|ran| ran.json())
+}
+
+#[test]
+fn restored_cluster_recovers_files_that_were_written_and_moved_after_the_backup() {
+    let Some(mut tiered) = TierFixture::start_without_tier(ONE_NODE, &[]) else { return };
+    let [backups, source] =
+        ["backups", "source"].map(|it| tiered.installation.scratch().join(it).display().to_string());
+    tiered.upload("/admin/updated", LENGTH);
+    tiered.run(&format!("backup create {backups}")).ok();
+    let updated = tiered.files.get_mut("/admin/updated").unwrap();
+    updated.extend(b"more");
+    std::fs::write(&source, updated).unwrap();
+    tiered.run(&format!("update {source} /admin/updated")).ok();
+    tiered.upload("/admin/large", LENGTH);
+    tiered.upload("/admin/short", 70_000);
+    tiered.add_tier("").ok();
+    let moved = tiered.set_mode("move")["moved_bytes"].clone();
+    let objects = tiered.objects.list("chunks");
+
+    lose_and_restore(&mut tiered, &["alpha-1"], &backups, &[]);
+    // The second leader must search the objects again, although the first has recorded them.
+    until("the report", || tiered.installation.try_run(["backup", "report"]));
+    tiered.installation.restart("alpha-1", &[]);
+    confirm(&tiered);
+    tiered.assert_readable();
+    until("all objects to be in use", || preview_takeover(&tiered).filter(|found| found["objects"] == 0));
+    tiered.run("tier take-over cold --yes").ok();
+    tiered.wait_for_status("the chunks to be moved again", |status| status["moved_bytes"] == moved);
+    tiered.run_with_timeout("tier verify cold").ok();
+    assert_eq!(tiered.objects.list("chunks"), objects);
+}
+
+#[test]
+fn encrypted_tier_that_the_backup_lacks_is_readable_once_it_is_added_again() {
+    let Some(mut tiered) = TierFixture::start_without_tier(ONE_NODE, &[]) else { return };
+    let backups = tiered.installation.scratch().join("backups").display().to_string();
+    tiered.upload("/admin/before", 70_000);
+    tiered.run(&format!("backup create {backups}")).ok();
+    let key = tiered.encrypt();
+    tiered.add_tier("").ok();
+    tiered.upload("/admin/after", LENGTH);
+    tiered.set_mode("move");
+    let after = tiered.files.remove("/admin/after").unwrap();
+    until("the copy of the key", || tiered.objects.list("keys").len() == 1);
+
+    // The tier is added only after the confirmation, and at first without the master key.
+    lose_everything_and_restore(&mut tiered, &backups, &[]);
+    confirm(&tiered);
+    assert!(tiered.add_tier("").err.contains("E_MASTER_KEY"));
+    SERVERS.iter().for_each(|name| tiered.installation.restart(name, &[(KEY_FILE, &key)]));
+    until("the tier to be added", || tiered.add_tier("").code == 0);
+    assert_eq!(until("the preview", || preview_takeover(&tiered))["unexamined_objects"], 3);
+    assert!(tiered.run("tier take-over cold --yes").err.contains("has not examined"));
+
+    lose_everything_and_restore(&mut tiered, &backups, &[(KEY_FILE, &key)]);
+    until("the tier to be added", || tiered.add_tier("").code == 0);
+    confirm(&tiered);
+    tiered.files.insert("/admin/lost+found/admin/after".to_owned(), after);
+    tiered.run("tier take-over cold --yes").ok();
+    tiered.assert_readable();
 }
 
 #[test]

@@ -55,6 +55,10 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
     if let Some(tier) = unaudited.filter(|_| !is_snapshot && overview.recovery_unconfirmed) {
         return Err(busy(&format!("the cluster is still comparing tier {} with its metadata", tier.definition.0.name)));
     }
+    let lacks_tier = request.tiers.iter().any(|id| overview.tiering.tier(*id).is_none());
+    if lacks_tier && !is_snapshot && overview.recovery_unconfirmed {
+        return Err(busy("the cluster has yet to search a tier that was added after the backup"));
+    }
     let mut reply = ClusterReply::default();
     match request.question {
         Some(Question::Snapshot(asked)) => {

@@ -253,7 +253,8 @@ async fn due_drops(
         .read_local(move |connection| {
             let mut orders = Vec::new();
             for replica in drop_order::due(connection, node, surplus.as_deref(), now, ORDERS_PER_REPLY_MAX)? {
-                // A chunk that was moved to a tier keeps its last replicas while that tier is failing or read-only.
+                // A chunk that was moved to a tier keeps its last replicas while that tier is failing or read-only, or
+                // a recovery is unconfirmed.
                 let record = tiering::chunks::find_with_record(connection, replica.attempt())?;
                 orders.extend(record.is_none_or(|it| !it.moved || working_tiers.contains(&it.tier)).then_some(replica));
             }

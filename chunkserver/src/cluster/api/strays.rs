@@ -176,6 +176,7 @@ fn pieces_of(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<Pi
         digest: Some(chunk.digest),
         file_digest: None,
         replicas: Default::default(),
+        in_tier: None,
     });
     Ok(pieces.collect())
 }
@@ -187,6 +188,8 @@ fn to_command(found: &Assembly) -> log::RebuildVersion {
         length: piece.length,
         digest: piece.digest.map(|digest| digest.bytes().to_vec()).unwrap_or_default().into(),
         version: piece.version.get(),
+        tier_object: piece.in_tier.map_or(0, |record| record.object),
+        tier_position: piece.in_tier.map_or(0, |record| record.position),
         replicas: Vec::from_iter(piece.replicas.iter().map(|((node, replica), disk)| log::RebuiltReplica {
             node_id: node.get(),
             disk_id: disk.bytes().to_vec().into(),

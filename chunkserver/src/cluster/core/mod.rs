@@ -17,6 +17,7 @@ pub(crate) mod orphans;
 pub(crate) mod outage;
 pub(crate) mod presence;
 pub(crate) mod readability;
+pub(crate) mod replica_bucket;
 pub(crate) mod reported_copies;
 pub(crate) mod strays;
 pub(crate) mod stripe;

@@ -1,6 +1,7 @@
 //! Finds the files among the *stray* chunks: those whose seals were lost when the cluster's group was rebuilt.
 //!
 //! The inventories list the stray replicas, and the nodes then read the digests and path hints from their records.
+//! The labels of tier objects describe the chunks that are in a tier.
 //!
 //! Invariant (P3): the chunks of a file with a name must match its size and digest. Without a name there is no digest
 //! to compare, so each index must have exactly one content, and a file with inferred chunks is marked as uncertain.
@@ -34,15 +35,24 @@ pub(crate) struct Piece {
     pub(crate) file_digest: Option<Digest>,
     /// Its replicas, and those of its fragments.
     pub(crate) replicas: BTreeMap<(NodeId, ReplicaId), DiskId>,
+    pub(crate) in_tier: Option<TierRecord>,
+}
+
+/// Where a tier holds a chunk.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct TierRecord {
+    pub(crate) object: u64,
+    pub(crate) position: u64,
 }
 
 impl Piece {
-    /// Whether the chunk is described, and has a replica or K fragments of one code.
+    /// Whether the chunk is described, and has a replica, a record in a tier, or K fragments of one code.
     fn is_readable(&self) -> bool {
         let ids: BTreeSet<AttemptId> = self.replicas.keys().map(|(_, replica)| replica.attempt()).collect();
         let codes = || ids.iter().filter_map(|id| Some(Fragment::from_id(*id)?.code));
         let is_decodable = codes().any(|code| codes().filter(|it| *it == code).count() >= code.data() as usize);
-        self.digest.is_some() && (ids.contains(&self.attempt) || is_decodable && self.length > 0)
+        self.digest.is_some()
+            && (ids.contains(&self.attempt) || self.in_tier.is_some() || is_decodable && self.length > 0)
     }
 }
 
@@ -89,7 +99,7 @@ impl Strays {
         let (attempt, replicas) = (chunk_of(replica.attempt()), BTreeMap::new());
         // The length of a coded chunk is in the labels of its fragments.
         let length = if attempt == replica.attempt() { length } else { 0 };
-        let piece = Piece { attempt, version, index, length, digest: None, file_digest: None, replicas };
+        let piece = Piece { attempt, version, index, length, digest: None, file_digest: None, replicas, in_tier: None };
         let piece = self.versions.entry(version).or_default().pieces.entry(attempt).or_insert(piece);
         // A damaged record may be listed without its length.
         piece.length = piece.length.max(length);
@@ -97,12 +107,33 @@ impl Strays {
             self.replicas += 1;
             self.pending.entry(node).or_default().insert(replica, version);
         }
+        self.enforce_limit();
+    }
+
+    /// Adds a described chunk without replicas. Of several records, the newest counts, because it may have replaced a
+    /// damaged one.
+    pub(crate) fn add_from_tier(&mut self, found: Piece, path_hint: String) {
+        if self.ceiling.is_some_and(|ceiling| found.version >= ceiling) {
+            return;
+        }
+        let stray = self.versions.entry(found.version).or_default();
+        if path_hint.starts_with('/') {
+            stray.path_hint = path_hint;
+        }
+        let piece = stray.pieces.entry(found.attempt).or_insert_with(|| Piece { in_tier: None, ..found.clone() });
+        self.replicas += usize::from(piece.in_tier.is_none());
+        let replicas = std::mem::take(&mut piece.replicas);
+        *piece = Piece { replicas, in_tier: piece.in_tier.max(found.in_tier), ..found };
+        self.enforce_limit();
+    }
+
+    fn enforce_limit(&mut self) {
         while self.replicas > REPLICAS_MAX
             && let Some((newest, left_out)) = self.versions.pop_last()
         {
             self.ceiling = Some(newest);
             for piece in left_out.pieces.values() {
-                self.replicas -= piece.replicas.len();
+                self.replicas -= piece.replicas.len() + usize::from(piece.in_tier.is_some());
                 for (node, replica) in piece.replicas.keys() {
                     self.pending.entry(*node).or_default().remove(replica);
                 }
@@ -214,7 +245,7 @@ fn variants<'a>(sources: &[&'a [Piece]]) -> BTreeMap<u32, Vec<&'a Piece>> {
     for source in sources {
         let taken: BTreeSet<u32> = all.keys().copied().collect();
         let mut pieces: Vec<&Piece> = source.iter().filter(|piece| !taken.contains(&piece.index)).collect();
-        pieces.sort_by_key(|piece| std::cmp::Reverse(piece.replicas.len()));
+        pieces.sort_by_key(|piece| std::cmp::Reverse((piece.in_tier.is_some(), piece.replicas.len())));
         for piece in pieces {
             let known = all.entry(piece.index).or_default();
             if known.iter().all(|other| other.digest != piece.digest) {

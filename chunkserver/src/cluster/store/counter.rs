@@ -28,6 +28,10 @@ pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
 pub(crate) const TIER_SCAN: Counter = Counter("tier_scan");
 /// The highest assigned number of a tier object.
 pub(crate) const TIER_OBJECT: Counter = Counter("tier_object");
+/// The value of [`TIER_OBJECT`] at the last rebuild. Later objects may hold chunks that the tables lack.
+pub(crate) const TIER_OBJECT_AT_REBUILD: Counter = Counter("tier_object_at_rebuild");
+/// The highest number of a tier object that was adopted only after the confirmation of a rebuild.
+pub(crate) const TIER_OBJECT_ADOPTED_LATE: Counter = Counter("tier_object_adopted_late");
 /// 1 while any bucket has an erasure policy.
 pub(crate) const USES_ERASURE: Counter = Counter("uses_erasure");
 /// When the last drop or retry that a conversion has ordered is due.

@@ -3,7 +3,7 @@
 use consensus::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::command::Command as C;
-use proto::tier_log::v1::{Step as TierStep, step::Step};
+use proto::tier_log::v1::{EndObject, Step as TierStep, step::Step};
 use rusqlite::Transaction;
 use service::cluster_levels;
 
@@ -41,6 +41,11 @@ impl Machine for ClusterMachine {
             C::ReopenRecovery(_) => cluster_levels::SAFEGUARDS,
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => cluster_levels::RECOVERY,
             C::PlaceStore(_) => cluster_levels::KV_STORES,
+            C::Tier(TierStep { step: Some(Step::Scrubbed(_)) }) => cluster_levels::SAFEGUARDS,
+            C::Tier(TierStep {
+                step: Some(Step::Verified(it) | Step::EndObject(EndObject { verified: Some(it), .. })),
+            }) if it.keeps_replicas => cluster_levels::SAFEGUARDS,
+            C::RebuildVersion(it) if it.chunks.iter().any(|it| it.tier_object != 0) => cluster_levels::SAFEGUARDS,
             C::ConvertChunks(_) => cluster_levels::ERASURE,
             C::Tier(TierStep { step: Some(Step::Assign(it)) })
                 if it.versions.iter().any(|it| it.accept_lower_tolerance) =>

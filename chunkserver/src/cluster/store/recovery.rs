@@ -27,6 +27,8 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
             chunk::transition_replica(tables, copy, ReplicaEvent::Store)?;
         }
     }
+    counter::TIER_OBJECT_AT_REBUILD.set(tables, counter::TIER_OBJECT.get(tables)?)?;
+    counter::TIER_OBJECT_ADOPTED_LATE.set(tables, 0)?;
     // Likewise, an unfinished tier object may have been completed, and may hold the only copies of its chunks. Delete
     // its row, so that the audit of the tier finds the object and records it again.
     for tier in tiering::summary::Summary::read(tables)?.tiers {

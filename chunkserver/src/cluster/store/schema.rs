@@ -180,7 +180,7 @@ const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
     // ERASURE
     include_str!("stripe.sql"),
     // SAFEGUARDS
-    concat!(include_str!("safeguard.sql"), include_str!("tolerance.sql")),
+    concat!(include_str!("safeguard.sql"), include_str!("tolerance.sql"), include_str!("tiering/scrub.sql")),
 ];
 
 /// Migrates the tables from the level below `to` to the level `to`.

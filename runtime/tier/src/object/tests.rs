@@ -1,8 +1,9 @@
 //! Tests of the object format on a bucket in memory.
 
-use common::ids::Epoch;
+use common::ids::{Digest, Epoch, VersionId};
 
 use super::*;
+use crate::contents::{Contents, Label, Labels, write_labels};
 
 const LENGTHS: [u64; 4] = [1, BLOCK, 2 * BLOCK + 5, 2 * BLOCK + 5];
 
@@ -78,6 +79,31 @@ async fn any_changed_byte_of_a_header_is_detected() {
         let mut changed = object.clone();
         changed[at] ^= 0x80;
         assert!(Header::read(&mut store(&changed).await.get("object", None).await.unwrap()).await.is_err(), "{at}");
+    }
+}
+
+#[tokio::test]
+async fn labels_are_optional_and_protected_like_records() {
+    let tier_key = DataKey::generate();
+    for key in [None, Some(&tier_key)] {
+        let (header, mut object) = encode(key);
+        let read_labels = async |object: &[u8]| {
+            Contents::read(&store(object).await, "object", object.len() as u64, &tier_key).await.unwrap().labels
+        };
+        assert_eq!(read_labels(&object).await, Labels::Absent);
+        let labels = Vec::from_iter(header.records.iter().zip(0..).map(|(record, index)| Label {
+            attempt: record.attempt,
+            version: VersionId::new(7),
+            index,
+            digest: Digest::new([1; 32]),
+            file_digest: (index == 0).then(|| Digest::new([2; 32])),
+            path: "/private".to_owned(),
+        }));
+        object.extend(write_labels(&labels, key).concat());
+        assert_eq!(read_labels(&object).await, Labels::Intact(labels));
+        assert_eq!(object.windows(8).any(|window| window == b"/private"), key.is_none());
+        *object.last_mut().unwrap() ^= 1;
+        assert_eq!(read_labels(&object).await, Labels::Unreadable);
     }
 }
 

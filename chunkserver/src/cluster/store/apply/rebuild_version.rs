@@ -19,7 +19,7 @@ use crate::cluster::store::manifest::ManifestRow;
 use crate::cluster::store::replica::{self, ReplicaRow, Role};
 use crate::cluster::store::upload::{self, UploadRow};
 use crate::cluster::store::version::{self, VersionRow};
-use crate::cluster::store::{counter, disk, origin};
+use crate::cluster::store::{counter, disk, origin, tiering};
 
 /// A chunk of the manifest.
 struct Entry {
@@ -76,6 +76,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RebuildVersion) -> rusq
     row.insert(tables)?;
     origin::set(tables, id, &command.origin)?;
     entries.iter().try_for_each(|entry| insert(tables, &row, entry))?;
+    for (entry, found) in entries.iter().zip(&command.chunks).filter(|(entry, _)| entry.is_new) {
+        tiering::chunks::adopt(tables, &entry.chunk, found.tier_object, found.tier_position.min(NUMBER_MAX))?;
+    }
     for copy in command.chunks.iter().flat_map(|chunk| &chunk.replicas) {
         if let Ok(fragment) = AttemptId::try_from(copy.fragment.as_ref()) {
             adopt(at, copy.node_id, &copy.disk_id, ReplicaId::new(fragment, Generation::new(copy.generation)))?;
@@ -133,7 +136,8 @@ fn resolve(tables: &Connection, index: u32, found: &log::RebuiltChunk, copies: u
         deadline: ClusterTime::default(),
     };
     let has_fragments = found.replicas.iter().any(|copy| !copy.fragment.is_empty());
-    Ok((has_fragments || !replicas.is_empty()).then_some(Entry { chunk, is_new: true, replicas }))
+    let is_in_tier = tiering::objects::find_stored(tables, found.tier_object)?.is_some();
+    Ok((has_fragments || is_in_tier || !replicas.is_empty()).then_some(Entry { chunk, is_new: true, replicas }))
 }
 
 fn insert(tables: &Connection, row: &VersionRow, Entry { chunk, is_new, replicas }: &Entry) -> rusqlite::Result<()> {

@@ -11,13 +11,14 @@ use proto::tier::v1::Definitions;
 use proto::tier_log::v1 as log;
 use proto::tier_log::v1::step::Step;
 use rusqlite::Connection;
-use service::cluster_levels;
 use service::row::{Encoded, NUMBER_MAX};
+use service::{cluster_levels, recovery};
 
 use super::{ApplyContext, chunk_replicas, convert_chunks};
 use crate::cluster::store::tiering::chunks::{self, Task, TierChunk};
 use crate::cluster::store::tiering::objects::{self, ObjectRow, ObjectState, StrayReason};
 use crate::cluster::store::tiering::queue;
+use crate::cluster::store::tiering::scrub::{self, ScrubRow};
 use crate::cluster::store::tiering::summary::{self, Summary, TierRow};
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, counter, manifest, stripe};
@@ -57,6 +58,12 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Step) -> rusqlite::Resu
                 objects::delete(tables, object.number)?;
             }
         }
+        Some(Step::Scrubbed(it)) => {
+            let [tier, below, until_millis] = [it.tier_id, it.below, it.until_millis].map(|it| it.min(NUMBER_MAX));
+            if summary::find(tables, tier)?.is_some() {
+                scrub::set(tables, ScrubRow { tier, below, until_millis })?;
+            }
+        }
         Some(Step::EndVerification(it)) => {
             if let Some(tier) = summary::find(tables, it.tier_id)? {
                 summary::set(tables, &TierRow { verification: Encoded(it.result.unwrap_or_default()), ..tier })?;
@@ -71,6 +78,7 @@ fn define_tiers(tables: &Connection, definitions: &Definitions) -> rusqlite::Res
     for tier in known.tiers.iter().filter(|tier| known.is_unused(tier)) {
         if definitions.tiers.iter().all(|definition| definition.id != tier.id) {
             summary::delete(tables, tier.id)?;
+            scrub::delete(tables, tier.id)?;
         }
     }
     for definition in definitions.tiers.iter().filter(|definition| (1..=NUMBER_MAX).contains(&definition.id)) {
@@ -119,6 +127,9 @@ fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Resul
     if summary::find(tables, tier)?.is_none() || !(is_lost || objects::find(tables, *number)?.is_some_and(is_begun)) {
         return Ok(());
     }
+    if is_lost && !recovery::is_unconfirmed(tables)? && level_of_tables(tables)? >= cluster_levels::SAFEGUARDS {
+        counter::TIER_OBJECT_ADOPTED_LATE.raise(tables, *number)?;
+    }
     let mut count = 0;
     for record in &read.records {
         let Ok(attempt) = AttemptId::try_from(record.attempt.as_ref()) else { continue };
@@ -146,7 +157,8 @@ fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Resul
 }
 
 fn record_verification(at: ApplyContext<'_>, command: &log::Verified) -> rusqlite::Result<()> {
-    let (tables, is_held) = (at.tables, summary::is_held(at.tables)?);
+    let tables = at.tables;
+    let is_held = command.keeps_replicas || summary::is_held(tables)?;
     for record in &command.records {
         let Ok(attempt) = AttemptId::try_from(record.attempt.as_ref()) else { continue };
         let Some(row) = chunks::find_with_record(tables, attempt)?.filter(|row| row.object == command.object) else {

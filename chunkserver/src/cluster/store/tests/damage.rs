@@ -44,6 +44,7 @@ fn populated_log() -> Log {
     log.now += 1_000;
     log.doom(&[3]);
     let tier = "INSERT INTO tiers VALUES (1, x'', x'', 0, 0);
+                INSERT INTO tier_scrubs VALUES (1, 2, 5);
                 INSERT INTO tier_objects VALUES (1, 1, 1, 0, 100, 1, 5);
                 INSERT INTO tier_chunks VALUES (zeroblob(16), 10, 1, 5, 1, 1, 48, 0, 0, 0);
                 INSERT INTO stripes VALUES (zeroblob(16), 10, 513, 5, 513, 2, 0)";
@@ -75,6 +76,7 @@ fn read_everything(connection: &Connection) -> rusqlite::Result<()> {
     }
     key::all(connection)?;
     tiering::summary::Summary::read(connection)?;
+    tiering::scrub::find(connection, 1)?.ok_or_else(missing)?;
     tiering::objects::find(connection, 1)?.ok_or_else(missing)?;
     tiering::chunks::in_object(connection, 1)?.first().ok_or_else(missing)?;
     stripe::StripeSummary::read(connection)?;

@@ -8,7 +8,9 @@ use service::recovery;
 use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, seal_with_copies};
 use crate::cluster::store::tiering::chunks::{self, TierChunk};
 use crate::cluster::store::tiering::objects::{self, ObjectState};
+use crate::cluster::store::tiering::summary::Summary;
 use crate::cluster::store::{chunk, counter};
+use crate::cluster::tier_health::TierHealth;
 use crate::tiering::node::ChunkDescriptor;
 
 pub(super) const TIER: u64 = 7;
@@ -42,7 +44,7 @@ impl Log {
 
 fn verified(object: u64, damaged: bool) -> wire::Verified {
     let records = vec![wire::Record { attempt: attempt_bytes(1), position: 48, damaged }];
-    wire::Verified { object, records, drop_delay_millis: 0 }
+    wire::Verified { object, records, drop_delay_millis: 0, keeps_replicas: false }
 }
 
 /// Returns a log in which one chunk is due to be moved, and the upload of object 1 has begun.
@@ -84,6 +86,17 @@ fn unconfirmed_recovery_dooms_no_object_and_moves_no_chunk() {
     recovery::confirm(&log.connection).unwrap();
     log.step(Step::Verified(verified(1, false)));
     assert_eq!((log.doom_object(2), log.tier_chunk().moved), (ObjectState::Doomed, true));
+}
+
+#[test]
+fn unconfirmed_recovery_withholds_the_drops_of_earlier_moves() {
+    let log = log_with_pending_move();
+    let mut health = TierHealth::default();
+    health.audited.insert(TIER);
+    let allows_drops = || health.working(&Summary::read(&log.connection).unwrap()).contains(&TIER);
+    assert!(allows_drops());
+    recovery::pause_reclaim(&log.connection).unwrap();
+    assert!(!allows_drops());
 }
 
 #[test]

@@ -121,6 +121,22 @@ pub(in crate::cluster::store) fn set(tables: &Connection, chunk: TierChunk) -> r
     TierChunk { task: chunk.next_task(), ..chunk }.insert(tables)
 }
 
+/// Gives a rebuilt chunk its record at `position` in the object `number`, if that object is stored. The chunk stays in
+/// the object's tier until its policy has been fetched.
+pub(in crate::cluster::store) fn adopt(
+    tables: &Connection,
+    chunk: &ChunkRow,
+    number: u64,
+    position: u64,
+) -> rusqlite::Result<()> {
+    let Some(object) = objects::find_stored(tables, number)? else { return Ok(()) };
+    objects::set(tables, objects::ObjectRow { chunks: object.chunks + 1, ..object })?;
+    set(
+        tables,
+        TierChunk { wanted: object.tier, tier: object.tier, object: number, position, ..TierChunk::untiered(chunk) },
+    )
+}
+
 /// Deletes the chunk's row, and with it the reference to its object. Safe to call at any feature level, even before the
 /// tier tables exist.
 pub(in crate::cluster::store) fn forget(

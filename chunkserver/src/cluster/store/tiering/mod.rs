@@ -12,4 +12,5 @@
 pub(crate) mod chunks;
 pub(crate) mod objects;
 pub(crate) mod queue;
+pub(crate) mod scrub;
 pub(crate) mod summary;

@@ -49,6 +49,14 @@ pub(crate) fn find(tables: &Connection, number: u64) -> rusqlite::Result<Option<
     row::first(tables, "SELECT * FROM tier_objects WHERE object = ?1", [sql(number)])
 }
 
+/// Returns the object if chunks may refer to it. Accepts any number, and reads no table for the number 0.
+pub(crate) fn find_stored(tables: &Connection, number: u64) -> rusqlite::Result<Option<ObjectRow>> {
+    if !(1..=row::NUMBER_MAX).contains(&number) {
+        return Ok(None);
+    }
+    Ok(find(tables, number)?.filter(|object| object.state == ObjectState::Stored))
+}
+
 /// Returns `None` if the object has a row.
 pub(crate) fn classify_stray(tables: &Connection, number: u64) -> rusqlite::Result<Option<StrayReason>> {
     let timeline = TIMELINE.get(tables)?;
@@ -68,6 +76,12 @@ pub(crate) fn page(tables: &Connection, tier: u64, after: u64, limit: u32) -> ru
     row::all(tables, query, (sql(tier), sql(after), limit))
 }
 
+/// The numbers of the objects of `tier` below the number `below`, the highest first.
+pub(crate) fn numbers_below(tables: &Connection, tier: u64, below: u64, limit: u32) -> rusqlite::Result<Vec<u64>> {
+    let query = "SELECT object FROM tier_objects WHERE tier = ?1 AND object < ?2 ORDER BY object DESC LIMIT ?3";
+    row::all(tables, query, (sql(tier), sql(below), limit))
+}
+
 /// The objects of `tier` that no chunk refers to, in any state.
 pub(crate) fn unreferenced(tables: &Connection, tier: u64, limit: u32) -> rusqlite::Result<Vec<ObjectRow>> {
     let query = "SELECT * FROM tier_objects WHERE tier = ?1 AND chunks = 0 ORDER BY object LIMIT ?2";
@@ -78,7 +92,8 @@ pub(crate) fn survey(tables: &Connection, tier: u64) -> rusqlite::Result<Survey>
     let unused = "SELECT count(*), coalesce(sum(bytes), 0) FROM tier_objects WHERE tier = ?1 AND chunks = 0";
     let (unused_objects, unused_bytes) = row::one(tables, unused, [sql(tier)])?;
     let last = "SELECT object FROM tier_objects WHERE tier = ?1 ORDER BY object DESC LIMIT 1";
-    Ok(Survey { unused_objects, unused_bytes, last_object: row::first(tables, last, [sql(tier)])?.unwrap_or(0) })
+    let last_object = row::first(tables, last, [sql(tier)])?.unwrap_or(0);
+    Ok(Survey { unused_objects, unused_bytes, last_object, ..Survey::default() })
 }
 
 /// The objects of `tier` that have had unused records since `time` or earlier.

@@ -154,8 +154,9 @@ impl Summary {
             moved_bytes,
             damaged_chunks: sum(&|total| total.tier == tier.id && total.damaged).0,
             verification: Some(tier.verification.0),
-            // Only the leader knows this.
+            // Only the leader knows these.
             archived_objects: 0,
+            unreplicated_objects: 0,
         }
     }
 }

@@ -61,7 +61,8 @@ installation may still use them. Run this after `dbfs backup confirm`, and never
         /// The name of the tier
         #[arg(value_parser = parse_name)]
         name: String,
-        /// Proceed even if another installation has written to the tier since the restore
+        /// Proceed even if another installation has written to the tier since the restore, or if the recovery has not
+        /// examined some objects
         #[arg(long)]
         force: bool,
         /// Print what would be deleted
@@ -209,6 +210,12 @@ async fn verify(context: &Context, client: &Client, name: &str) -> Result<(), Fa
     if missing == 0 && damaged == 0 {
         let failure = || Failure::of(ErrorCode::Tier, format!("tier {name}: {}", tier.problems.join("; ")));
         return if archived.is_some() { Err(failure()) } else { Ok(()) };
+    }
+    if tier.replica_url.is_some() {
+        context.console.message(
+            "The counts include the replica bucket, which only the provider repairs, and which the newest objects may \
+             not have reached yet. The log of each cluster's leader names the objects.",
+        );
     }
     Err(Failure::of(ErrorCode::Corrupt, format!("tier {name} has missing or damaged objects"))
         .hint("their chunks are uploaded again; `dbfs heal status --files` lists files without another copy"))

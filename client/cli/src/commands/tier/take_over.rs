@@ -23,6 +23,10 @@ pub(super) async fn run(
             let object = human::plain(object);
             console.warn(&format!("the original seems to be running: {object} was written after the restore"));
         }
+        if preview.unexamined_objects > 0 {
+            let objects = human::count(preview.unexamined_objects, "object");
+            console.warn(&format!("{objects} may hold files that were written after the backup and not recovered"));
+        }
         if !dry_run {
             context.confirm(format!("Take over tier {name}, and permanently delete {}?", deletions(preview))).await?;
             // If the reply was lost, the retry finds the tier taken over.
@@ -31,10 +35,10 @@ pub(super) async fn run(
             console.message("If the original installation still runs, it loses the files in these objects.");
         }
     }
-    let Takeover { objects, bytes, foreign_writes, .. } = found.clone().unwrap_or_default();
+    let Takeover { objects, bytes, foreign_writes, unexamined_objects, .. } = found.clone().unwrap_or_default();
     let json = json!({
         "name": name, "was_read_only": found.is_some(), "objects": objects, "bytes": bytes,
-        "foreign_writes": foreign_writes, "dry_run": dry_run,
+        "foreign_writes": foreign_writes, "unexamined_objects": unexamined_objects, "dry_run": dry_run,
     });
     console.answer(&json, || match &found {
         None => format!("tier {name} is not read-only"),
