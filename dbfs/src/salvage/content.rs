@@ -1,5 +1,5 @@
 //! Assembles a file from the replicas of its chunks, taking each block from any replica in which it is intact, or
-//! else from fragments.
+//! else from fragments or from a tier.
 //!
 //! Invariant (P3): a [`Reader`] reports the end of the file only if all its bytes match the file's digest.
 //!
@@ -18,6 +18,7 @@ use common::units::BLOCK_BYTES;
 use super::chunks::Replica;
 use super::fragments::Fragments;
 use super::report::damaged;
+use super::tier_reader::TierReader;
 
 /// A chunk has several variants if its write attempts stored different bytes. Choosing one variant for each chunk gives
 /// a combination. At most `COMBINATIONS_MAX` combinations are considered, and at most `TRIALS_MAX` of them are read.
@@ -145,6 +146,7 @@ pub(super) struct Reader {
     /// The open segments that hold the first chunk in `chunks`. `block` is the next block of that chunk.
     files: Vec<(SegmentFile, Replica)>,
     block: u32,
+    tier: TierReader,
     hasher: Box<blake3::Hasher>,
     expected: Option<Digest>,
     shutdown: Shutdown,
@@ -180,9 +182,9 @@ impl Reader {
             return Ok(None);
         };
         if block == 0 {
-            let open =
-                |replica: &Replica| Some((SegmentFile::open(&replica.segment, &replica.cipher).ok()?, replica.clone()));
+            let open = |replica: &Replica| Some((replica.open_segment()?, replica.clone()));
             self.files = chunk.replicas.iter().filter_map(open).collect();
+            self.tier = TierReader::default();
         }
         let left = chunk.length as usize - block as usize * BLOCK_BYTES;
         let is_intact = |bytes: &Vec<u8>| {
@@ -199,7 +201,13 @@ impl Reader {
             Fragments { files: &self.files, chunk_bytes: chunk.length, has_checksums: chunk.digest.is_some() };
         let start = chunk.length - left as u64;
         let decode = || fragments.read(start..start + left.min(BLOCK_BYTES) as u64);
-        let bytes = copies.find(is_intact).or_else(decode).ok_or_else(lost)?;
+        let bytes = match copies.find(is_intact).or_else(decode) {
+            Some(bytes) => bytes,
+            None => {
+                let in_tiers = chunk.replicas.iter().filter_map(Replica::in_tier);
+                self.tier.read_block(in_tiers, start).map_err(damaged)?.ok_or_else(lost)?
+            }
+        };
         self.block += 1;
         if left <= BLOCK_BYTES {
             self.chunks.pop_front();

@@ -11,6 +11,7 @@ use proto::objects::is_name;
 
 use super::directory::LocalDirectory;
 use super::installation::Installation;
+use super::locks::Lock;
 use super::report::{Outcome, Report};
 use super::tree::{Entry, Visit};
 
@@ -99,6 +100,23 @@ impl Copier<'_> {
                 Outcome::Salvaged
             }
         };
+        self.carry_lock(entry, &to)?;
         self.report.add_file(entry.path.as_str(), entry.origin, content.size(), outcome)
+    }
+
+    fn carry_lock(self, entry: &Entry, to: &RemotePath) -> Result<(), Failure> {
+        let Some(lock) = Lock::of(&entry.attributes, entry.origin, self.report.began) else { return Ok(()) };
+        let console = &self.report.console;
+        match self.target {
+            Target::Directory(_) => {
+                console.warn(&format!("a directory cannot keep the {lock} of {}", console.name(to.as_str())));
+                Ok(())
+            }
+            Target::Installation(_) if self.report.is_dry_run => Ok(()),
+            Target::Installation(installation) => installation.lock(to, entry, lock).map_err(|mut failure| {
+                failure.message = format!("its content is copied, but not its {lock}: {}", failure.message);
+                failure
+            }),
+        }
     }
 }

@@ -18,7 +18,8 @@ use common::shutdown::Shutdown;
 use proto::error::ErrorCode;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{
-    Attributes, ByPath, Change, CompleteMultipart, Description, Digests, GetObjectRequest, Pair, Write,
+    Attributes, ByPath, Change, CompleteMultipart, Description, Digests, GetObjectRequest, Pair, Retention,
+    SetRetention, Write,
 };
 use proto::objects::{KEY_BYTES_MAX, key_of_path, path_of_key};
 use tokio::io::{AsyncRead, ReadBuf};
@@ -26,6 +27,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::file::{FileContent, FileReader};
+use super::locks::Lock;
 use super::tree::Entry;
 
 /// The largest file that is buffered in memory for its upload. Larger files are streamed.
@@ -130,6 +132,31 @@ impl Installation {
             metadata.extend([Write { attributes, by_path: Some(ByPath::default()), ..Write::default() }.to_metadata()]);
         }
         self.upload(&path, metadata, Condition::Absent, content).map(drop)
+    }
+
+    /// Locks the file that `entry` has become at `path`. Never weakens a lock that the file already has.
+    pub(super) fn lock(&self, path: &RemotePath, entry: &Entry, lock: Lock) -> Result<(), Failure> {
+        let bucket = path.bucket().unwrap_or_default().to_owned();
+        let key = key_of(path, entry);
+        let request = GetObjectRequest { bucket: bucket.clone(), key: key.clone(), ..Default::default() };
+        let found = self.wait(self.client.objects().get(request))?.object.and_then(|object| object.attributes);
+        let present = found.unwrap_or_default();
+        let earlier = Retention { until_millis: 0, ..present.retention.unwrap_or_default() };
+        let stronger = |wanted: Retention| Retention {
+            compliance: wanted.compliance || earlier.compliance,
+            until_wall_millis: wanted.until_wall_millis.max(earlier.until_wall_millis),
+            until_millis: 0,
+        };
+        let retention = lock.retention.map(stronger).filter(|retention| *retention != earlier);
+        let actions = [
+            (lock.legal_hold && !present.legal_hold).then_some(Action::SetLegalHold(true)),
+            retention.is_some().then_some(Action::SetRetention(SetRetention { retention })),
+        ];
+        for action in actions.into_iter().flatten() {
+            let change = Change { bucket: bucket.clone(), key: key.clone(), action: Some(action), ..Change::default() };
+            self.wait(self.client.objects().change(change))?;
+        }
+        Ok(())
     }
 
     /// Repeats a multipart upload, because its ETag depends on the parts.

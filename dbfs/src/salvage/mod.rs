@@ -5,9 +5,9 @@
 //! - A file appears in the target only when it is complete and verified (P3).
 //! - No file in the target is replaced, so a second run adds only the files that are still missing.
 //!
-//! Paths and digests come from the supernodes' tables, and content from the self-describing records in the segments.
-//! The clusters' tables are needed only for files that have lost their names, and for the chunks that updates reused
-//! from earlier versions. The work is synchronous, on its own threads.
+//! Paths and digests come from the supernodes' tables, and content from the self-describing records in the segments and
+//! tiers. The clusters' tables are needed only for files that have lost their names, for the chunks that updates reused
+//! from earlier versions, and for tier objects without labels. The work is synchronous, on its own threads.
 
 mod ciphers;
 mod sources;
@@ -19,7 +19,10 @@ mod chunks;
 mod content;
 mod file;
 mod fragments;
+mod locks;
 mod snapshots;
+mod tier_reader;
+mod tiers;
 mod tree;
 mod unnamed;
 
@@ -35,6 +38,7 @@ mod report;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cli::commands::tier::location::credentials;
 use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::output::progress::ProgressDisplay;
@@ -48,6 +52,7 @@ use directory::LocalDirectory;
 use installation::Installation;
 use report::{Origin, Report};
 use sources::Sources;
+use tiers::{TierAccess, Tiers};
 use tree::Tree;
 
 /// Copies the files out of a stopped installation's data directories, without a quorum.
@@ -56,7 +61,8 @@ use tree::Tree;
 The data directories are not changed, and no file in the target is replaced. Files that cannot be verified are listed, \
 and the command then exits with status 9.
 
-Files that a snapshot has and its bucket lacks go to BUCKET@NAME/PATH, or to the trash of an installation.
+Files that a snapshot has and its bucket lacks go to BUCKET@NAME/PATH, or to the trash of an installation. In an \
+installation, files keep their object locks, and locked versions that are not current go to BUCKET/.dbfs-locked.
 
 Examples:
   dbfs salvage /var/lib/dbfs /mnt/disk1 --to rescued   write rescued/BUCKET/PATH
@@ -69,12 +75,18 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TARGET")]
     to: PathBuf,
     /// Also write the trash and earlier versions to a local TARGET, as .trash/ID/BUCKET/PATH and
-    /// .history/VERSION/BUCKET/PATH. If TARGET is an installation, both always go to its trash
+    /// .history/VERSION/BUCKET/PATH. If TARGET is an installation, both are always copied
     #[arg(long)]
     trash: bool,
     /// The file with the master keys of encrypted directories. Default: master.key in the directory of `dbfs up`
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    /// Do not contact the installation's S3 tiers
+    #[arg(long)]
+    no_tiers: bool,
+    /// Credentials for tiers that refuse the stored ones, in the format of `dbfs tier add`
+    #[arg(long, value_name = "FILE", conflicts_with = "no_tiers")]
+    credentials_file: Option<PathBuf>,
     /// Verify all files and list those that cannot be salvaged, but write nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -84,11 +96,17 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     context.console.only_reports();
     let keys = ciphers::master_keys(args.key_file.as_deref(), &args.directories)?;
     let sources = Sources::find(&args.directories, keys.as_ref(), &context.console)?;
+    let access = TierAccess {
+        is_enabled: !args.no_tiers,
+        credentials: args.credentials_file.as_deref().map(credentials).transpose()?,
+        clock: context.seams.clock.clone(),
+        runtime: tokio::runtime::Handle::current(),
+    };
     let target = open_target(context, &args.to, &sources).await?;
     let report = Arc::new(Report::new(context, args.dry_run));
     let (shown, filled) = (Arc::clone(&report), Arc::clone(&report));
     let display = ProgressDisplay::start(&context.console, &context.seams.clock, move || shown.progress());
-    let work = tokio::task::spawn_blocking(move || salvage(&sources, &target, &filled, args.trash));
+    let work = tokio::task::spawn_blocking(move || salvage(&sources, &access, &target, &filled, args.trash));
     work.await.map_err(client::Error::of_task)??;
     drop(display);
     report.finish()
@@ -108,7 +126,13 @@ async fn open_target(context: &Context, to: &Path, sources: &Sources) -> Result<
     Installation::connect(context, profile).await.map(Target::Installation)
 }
 
-fn salvage(sources: &Sources, target: &Target, report: &Report, with_trash: bool) -> Result<(), Failure> {
+fn salvage(
+    sources: &Sources,
+    access: &TierAccess,
+    target: &Target,
+    report: &Report,
+    with_trash: bool,
+) -> Result<(), Failure> {
     let scratch = sources::Scratch::new()?;
     let names = names::load(sources, &scratch, report)?;
     for store in names.stores() {
@@ -117,7 +141,7 @@ fn salvage(sources: &Sources, target: &Target, report: &Report, with_trash: bool
             report.console.name(&store)
         ));
     }
-    let index = ChunkIndex::build(sources, &scratch, report)?;
+    let index = ChunkIndex::build(sources, Tiers::open(access, &names, report), &scratch, report)?;
     let mut tree = Tree::new(&names, &index, report);
     let copier = Copier { target, report };
     report.begin_copying(tree.total_bytes());
@@ -130,14 +154,17 @@ fn salvage(sources: &Sources, target: &Target, report: &Report, with_trash: bool
             let held = snapshots::files(&tree, None)?;
             copier
                 .copy(&|path| Ok(path.clone()), |send| held.iter().try_for_each(|item| tree.walk_item(item, send)))?;
-            let (items, history) = (tree.trash()?, tree.history()?);
+            locks::report_snapshots(&tree);
+            let items = tree.trash()?;
+            let (locked, history): (Vec<_>, Vec<_>) =
+                tree.history()?.into_iter().partition(|item| locks::is_locked(&tree, item));
             if !with_trash && !items.is_empty() {
                 report.console.note("the trash is not written; --trash includes it");
             }
             if !with_trash && !history.is_empty() {
                 report.console.note("earlier versions are not written; --trash includes them");
             }
-            for item in items.iter().chain(&history).filter(|_| with_trash) {
+            for item in items.iter().chain(&history).filter(|_| with_trash).chain(&locked) {
                 let top = if item.origin == Origin::Trash { ".trash" } else { ".history" };
                 let place = |path: &RemotePath| format!("/{top}/{}{path}", item.id).parse();
                 copier.copy(&place, |send| tree.walk_item(item, send))?;
@@ -149,7 +176,16 @@ fn salvage(sources: &Sources, target: &Target, report: &Report, with_trash: bool
             let accounts = Accounts::read(&names, installation, report)?;
             accounts.create()?;
             // The trash comes first, because each item must briefly occupy its original path.
-            trash::recreate(&mut tree, installation, copier)?;
+            let locked = trash::recreate(&mut tree, installation, copier)?;
+            accounts.enable_object_lock()?;
+            if !locked.is_empty() {
+                report
+                    .console
+                    .warn(&format!("locked versions that are not current go to /BUCKET/{}", locks::DIRECTORY));
+            }
+            for item in &locked {
+                copier.copy(&|path| locks::place(path, item.id), |send| tree.walk_item(item, send))?;
+            }
             copier.copy(&|path| Ok(path.clone()), |send| tree.walk_buckets(send))?;
             let place = |path: &RemotePath| format!("/{}{path}", installation.user).parse();
             copier.copy(&place, |send| unnamed::walk(&mut tree, sources, &scratch, send))?;

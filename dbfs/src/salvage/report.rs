@@ -7,6 +7,7 @@ use cli::output::human;
 use cli::output::progress::Reading;
 use common::ids::VersionId;
 use common::shutdown::Shutdown;
+use common::time::WallTime;
 use common::units::ByteCount;
 use parking_lot::Mutex;
 use proto::error::ErrorCode;
@@ -60,6 +61,7 @@ pub(super) struct Report {
     pub(super) console: Console,
     pub(super) shutdown: Shutdown,
     pub(super) is_dry_run: bool,
+    pub(super) began: WallTime,
     totals: Mutex<Totals>,
     stage: Mutex<Reading>,
 }
@@ -68,7 +70,7 @@ impl Report {
     pub(super) fn new(context: &Context, is_dry_run: bool) -> Self {
         let stage = Mutex::new(Reading { name: "reading the metadata".to_owned(), ..Reading::default() });
         let (console, shutdown) = (context.console.clone(), context.shutdown.clone());
-        Self { console, shutdown, is_dry_run, totals: Mutex::default(), stage }
+        Self { console, shutdown, is_dry_run, began: context.seams.clock.wall(), totals: Mutex::default(), stage }
     }
 
     pub(super) fn check_interrupt(&self) -> Result<(), Failure> {

@@ -42,7 +42,7 @@ struct Walk<'a> {
 
 /// Returns the files under `/BUCKET@NAME/PATH`. If they will join the items `trash` in the trash of an installation,
 /// returns those that are not among these items, under `/BUCKET/PATH`.
-pub(super) fn files(tree: &Tree<'_>, trash: Option<&[Item]>) -> Result<Vec<Item>, Failure> {
+pub(super) fn files(tree: &Tree<'_>, trash: Option<&[&Item]>) -> Result<Vec<Item>, Failure> {
     let query = "SELECT snapshot_id, s.name, b.name, directory_id FROM snapshots s JOIN buckets b USING (bucket_id)
                  WHERE s.name IS NOT NULL ORDER BY snapshot_id";
     let (snapshots, is_complete) = tree.names.readable_rows::<Snapshot>(query, ());

@@ -1,5 +1,6 @@
 //! Recreates the trash in a running installation: each item is uploaded to a staging directory, moved to its original
-//! path and deleted. Earlier versions from the history and from snapshots become items of the trash too.
+//! path and deleted. Earlier versions from the history and from snapshots become items of the trash too, unless they
+//! are locked.
 //!
 //! Invariant (P6): salvage deletes only the item that it uploaded. The move fails if the path is taken, and the item is
 //! then deleted from the staging directory instead. That directory's metadata records the progress, so that a later run
@@ -15,28 +16,35 @@ use common::units::ByteCount;
 use super::copy::Copier;
 use super::installation::Installation;
 use super::report::Origin;
-use super::snapshots;
 use super::tree::{Item, Tree};
+use super::{locks, snapshots};
 
 /// Metadata keys of a staging directory. `UPLOADED` holds the [`identify`] value of the item once its upload is
 /// complete. `NEW_PARENTS` holds the number of parent directories that the move to the original path creates.
 const UPLOADED: &str = "uploaded";
 const NEW_PARENTS: &str = "new-parents";
 
-pub(super) fn recreate(tree: &mut Tree<'_>, target: &Installation, copier: Copier<'_>) -> Result<(), Failure> {
+/// Returns the versions that must not go to the trash, because they or a snapshot of their bucket are locked.
+pub(super) fn recreate(tree: &mut Tree<'_>, target: &Installation, copier: Copier<'_>) -> Result<Vec<Item>, Failure> {
     // The trash shows no digests, so the items of an earlier run are recognized by path and size.
     let mut present: BTreeMap<(String, Option<u64>), u64> = BTreeMap::new();
     for item in target.wait(target.client.trash(&RemotePath::root()).all())? {
         *present.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default() += 1;
     }
-    let history = tree.history()?;
+    let (mut locked, history): (Vec<_>, Vec<_>) =
+        tree.history()?.into_iter().partition(|item| locks::is_locked(tree, item));
     if !history.is_empty() {
         let warning =
             "earlier versions go to the trash and expire there; to keep them, salvage to a directory with --trash";
         copier.report.console.warn(warning);
     }
     let items: Vec<Item> = tree.trash()?.into_iter().chain(history).collect();
-    let held = snapshots::files(tree, Some(&items))?;
+    let frozen_buckets = locks::report_snapshots(tree);
+    let is_frozen = |item: &Item| item.path.bucket().is_some_and(|bucket| frozen_buckets.contains(bucket));
+    // An item in the trash expires, so it cannot stand in for the file of a locked snapshot.
+    let covered = Vec::from_iter(items.iter().filter(|item| !is_frozen(item)).chain(&locked));
+    let mut held = snapshots::files(tree, Some(&covered))?;
+    locked.extend(held.extract_if(.., |item| is_frozen(item) || locks::is_locked(tree, item)));
     if !held.is_empty() {
         let warning =
             "files that only snapshots have go to the trash and expire there; to keep them, salvage to a directory";
@@ -57,7 +65,7 @@ pub(super) fn recreate(tree: &mut Tree<'_>, target: &Installation, copier: Copie
             copier.report.record_lost_entry(item.path.as_str(), item.origin, failure)?;
         }
     }
-    Ok(())
+    Ok(locked)
 }
 
 struct Staging<'a> {

@@ -3,6 +3,7 @@
 mod damage;
 mod erasure;
 mod history;
+mod locks;
 mod migration;
 mod stopped;
 
@@ -51,11 +52,12 @@ fn salvage_fixtures(archives: &[PathBuf]) {
         expected.extend(held.map(|digest| (HELD[1..].to_owned(), digest)));
         let coded = std::fs::read_to_string(stopped.path("data").join(CODED_DIGEST_FILE));
         expected.extend(coded.map(|digest| (CODED[1..].to_owned(), digest)));
-        // Salvage reads only disks, so a file that was moved to a tier is reported as not salvaged.
+        // The fixture's S3 server no longer exists, so its moved file is reported as not salvaged.
         let has_tier = stopped.path("data").join(OBJECTS).exists();
         if has_tier {
             expected.insert(CACHED[1..].to_owned(), digest(CACHED_BYTES, 1));
-            assert!(stopped.run("salvage -n data --to out").out.contains(MOVED));
+            let ran = stopped.run("salvage -n data --no-tiers --to out");
+            assert!(ran.out.contains(&format!("{MOVED}: tier cold is not available")), "{name}: {ran:?}");
         }
         let code = if has_tier { 9 } else { 0 };
         assert_eq!(stopped.salvage(code).0, expected, "{name}");

@@ -79,7 +79,7 @@ impl StoppedInstallation {
     #[track_caller]
     pub(super) fn salvage(&self, code: i32) -> (Files, Ran) {
         let target = tempfile::tempdir().unwrap();
-        let ran = self.run(&format!("salvage data --to {}", target.path().display()));
+        let ran = self.run(&format!("salvage data --no-tiers --to {}", target.path().display()));
         assert_eq!(ran.code, code, "{}{}", ran.out, ran.err);
         (files_in(target.path()), ran)
     }

@@ -8,6 +8,7 @@ mod objects;
 mod providers;
 mod proxy;
 mod recovery;
+mod salvage;
 
 use std::collections::BTreeMap;
 

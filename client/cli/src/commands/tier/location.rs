@@ -99,7 +99,8 @@ fn read(file: &Path) -> Result<String, Failure> {
     Ok(common::text::normalize(&text.map_err(|error| Failure::local("cannot read", file, &error))?))
 }
 
-fn credentials(file: &Path) -> Result<(String, String), Failure> {
+/// Reads an access key id and its secret.
+pub fn credentials(file: &Path) -> Result<(String, String), Failure> {
     let text = read(file)?;
     check_private(file)?;
     parse_credentials(&text).map_err(|reason| {

@@ -1,0 +1,73 @@
+//! Finds the object locks and snapshot locks that are still in force.
+//!
+//! Invariant (P14): locked content is never left out or put where it expires, and each lock is carried over or
+//! reported.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use cli::output::human;
+use common::ids::VersionId;
+use common::path::{self, RemotePath};
+use common::time::WallTime;
+use proto::names_log::v1::MetadataList;
+use proto::objects::v1::{Attributes, Retention};
+use service::row::{self, Encoded, sql};
+
+use super::report::Origin;
+use super::tree::{Item, Tree};
+
+/// The directory in each bucket of an installation for locked versions that are not current.
+pub(super) const DIRECTORY: &str = ".dbfs-locked";
+
+/// A retention, a legal hold, or both.
+#[derive(Clone, Copy)]
+pub(super) struct Lock {
+    pub(super) retention: Option<Retention>,
+    pub(super) legal_hold: bool,
+}
+
+impl Lock {
+    /// A version in the trash has no lock, because it can get there only if its retention was bypassed.
+    pub(super) fn of(attributes: &Attributes, origin: Origin, now: WallTime) -> Option<Self> {
+        let retention = attributes.retention.filter(|retention| retention.until_wall_millis > now.as_millis());
+        let legal_hold = attributes.legal_hold;
+        (origin != Origin::Trash && (legal_hold || retention.is_some())).then_some(Self { retention, legal_hold })
+    }
+}
+
+impl fmt::Display for Lock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let retention = self.retention.map(|retention| {
+            let mode = if retention.compliance { "compliance" } else { "governance" };
+            format!("{mode} retention until {}", human::date(WallTime::from_millis(retention.until_wall_millis)))
+        });
+        let hold = self.legal_hold.then(|| "legal hold".to_owned());
+        f.write_str(&Vec::from_iter(retention.into_iter().chain(hold)).join(" and "))
+    }
+}
+
+pub(super) fn is_locked(tree: &Tree<'_>, item: &Item) -> bool {
+    let query = "SELECT metadata FROM versions WHERE version_id = ?1";
+    let metadata = row::one::<Encoded<MetadataList>>(tree.names.tables(), query, [sql(VersionId::new(item.target))]);
+    let attributes = metadata.unwrap_or_default().0.attributes.unwrap_or_default();
+    Lock::of(&attributes, item.origin, tree.report.began).is_some()
+}
+
+/// Reports each locked snapshot, and returns the names of their buckets.
+pub(super) fn report_snapshots(tree: &Tree<'_>) -> BTreeSet<String> {
+    let query = "SELECT b.name, s.name, locked_until_wall_millis FROM snapshots s JOIN buckets b USING (bucket_id)
+                 WHERE s.name IS NOT NULL AND locked_until_wall_millis > ?1 ORDER BY snapshot_id";
+    let locked = tree.names.readable_rows::<(String, String, u64)>(query, [sql(tree.report.began.as_millis())]).0;
+    for (bucket, name, until) in &locked {
+        let until = human::date(WallTime::from_millis(*until));
+        tree.report.console.warn(&format!("the lock of snapshot {bucket}@{name} until {until} is not carried over"));
+    }
+    locked.into_iter().map(|(bucket, ..)| bucket).collect()
+}
+
+/// Maps `/BUCKET/PATH` to the place of the locked version `id` in an installation.
+pub(super) fn place(path: &RemotePath, id: u64) -> Result<RemotePath, path::Error> {
+    let top = format!("/{}", path.bucket().unwrap_or_default());
+    path.as_str().replacen(&top, &format!("{top}/{DIRECTORY}/{id}"), 1).parse()
+}
