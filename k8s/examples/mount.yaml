@@ -2,6 +2,7 @@
 # containers, and these objects:
 #   kubectl create secret generic dbfs-mount --from-env-file=key.env     # the output of `dbfs key create`
 #   kubectl create configmap dbfs-ca --from-file=ca.pem
+# Replace the image of the container `mount` with the one that you built.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -18,7 +19,7 @@ spec:
         - {name: dbfs, mountPath: /dbfs}
     # A sidecar: it starts before the application, and stops after it.
     - name: mount
-      image: dbfs
+      image: registry.example.org/dbfs:0.2.0
       imagePullPolicy: IfNotPresent
       restartPolicy: Always
       args: [mount, /admin, /dbfs/files, --allow-other, --state-dir=/state, "--metrics=0.0.0.0:9100"]
@@ -45,7 +46,9 @@ spec:
         - {name: dbfs, mountPath: /dbfs, mountPropagation: HostToContainer}
   restartPolicy: Never
   volumes:
-    - {name: dbfs, emptyDir: {}}
+    # Keep `medium: Memory`. The kubelet deletes a disk volume recursively, and so would delete every file in DBFS
+    # through a mount that is still there. It must unmount a memory volume first, which fails while the mount exists.
+    - {name: dbfs, emptyDir: {medium: Memory}}
     # Unsaved files are deleted with the pod. Use a persistent volume to keep them.
     - {name: state, emptyDir: {}}
     - {name: ca, configMap: {name: dbfs-ca}}

@@ -35,6 +35,19 @@ fn mount_example_is_valid_and_understands_its_arguments() {
     validate(&all, OLDEST_WITH_SIDECARS);
 }
 
+#[test]
+fn mount_example_mounts_into_memory_and_names_its_registry() {
+    let all = documents(&std::fs::read_to_string(repository().join("k8s/examples/mount.yaml")).unwrap());
+    let pod = &all[0]["spec"];
+    let sidecar = &pod["initContainers"][1];
+    let shared =
+        sidecar["volumeMounts"].as_array().unwrap().iter().find(|it| it["mountPropagation"] == "Bidirectional");
+    let volume = pod["volumes"].as_array().unwrap().iter().find(|it| it["name"] == shared.unwrap()["name"]);
+    assert_eq!(volume.unwrap()["emptyDir"]["medium"], "Memory", "the kubelet would delete files through the mount");
+    // A name without a registry would run whatever a public registry has under it, with privileges.
+    assert_eq!(sidecar["image"], concat!("registry.example.org/dbfs:", env!("CARGO_PKG_VERSION")));
+}
+
 fn validate(objects: &[Value], oldest: u32) {
     let Ok(version) = Command::new("kubernetes-validate").arg("--version").output() else {
         skip("kubernetes-validate is not installed: pip install kubernetes-validate");
