@@ -14,7 +14,7 @@ use common::shutdown::Shutdown;
 use common::units::ByteCount;
 use futures::future::{BoxFuture, Either};
 use futures::{FutureExt, TryFutureExt};
-use proto::metadata::for_copy;
+use proto::metadata::{EXECUTABLE, MODE, OF_ACCESS, for_copy};
 use proto::names::v1 as names;
 use proto::objects::v1::{self as wire, change::Action};
 use proto::objects::{alias, is_name, key_of_copy, path_of_key, remainder_of_alias};
@@ -174,7 +174,7 @@ impl Client {
     /// `NotFound` if the caller may not read both files.
     pub fn has_attributes_of<'a>(&'a self, target: &'a Entry, source: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
         Box::pin(async move {
-            if for_copy(source.metadata.clone()) != for_copy(target.metadata.clone()) {
+            if !has_metadata_of(target, source) {
                 return Ok(false);
             }
             let object = |file: &'a Entry| describe(&self.0, &file.path, file.version());
@@ -306,6 +306,16 @@ impl Client {
             }
         }
     }
+}
+
+/// Ignores the mode and the owner that a copy keeps from the file that it replaces.
+fn has_metadata_of(target: &Entry, source: &Entry) -> bool {
+    let wanted = for_copy(source.metadata.clone());
+    let mut found = for_copy(target.metadata.clone());
+    let keeps_mode = found.contains_key(MODE) && !wanted.contains_key(MODE);
+    let is_kept = |key: &str| OF_ACCESS.contains(&key) || (keeps_mode && key == EXECUTABLE);
+    found.retain(|key, _| wanted.contains_key(key) || !is_kept(key));
+    found == wanted
 }
 
 /// Carries the key and the attributes of `source` to its copy. Returns `None` if the path alone says everything.

@@ -47,12 +47,15 @@ impl<'a> Mounts<'a> {
     }
 
     /// Registers, renews or removes a mount.
-    pub fn register(self, request: wire::RegisterRequest) -> Reply<'a, wire::RegisterReply> {
+    pub fn register(self, mut request: wire::RegisterRequest) -> Reply<'a, wire::RegisterReply> {
         let spec = CallSpec::leader("register mount", self.0.0.supernodes());
         Box::pin(async move {
             // An older supernode would register a mount instead of the lock.
             if request.mount.as_ref().is_some_and(|mount| mount.lock.is_some()) {
                 self.0.0.require_level(levels::BROWSING, PATH_LOCKS).await?;
+            }
+            if !self.0.0.has_level(levels::SAFEGUARDS).await? {
+                request.mount.iter_mut().for_each(|mount| mount.unsaved = None);
             }
             match request.step() {
                 // A renewal is idempotent. With a key, the supernodes would store a reply for each one.
@@ -109,6 +112,11 @@ impl<'a> Mounts<'a> {
             };
             Ok(outcomes.into_iter().map(to_result).collect())
         })
+    }
+
+    /// Whether the supernodes accept `Target.seen`, as of the last [registration](Mounts::register).
+    pub fn merges_metadata(self) -> bool {
+        self.0.0.feature_level() >= levels::SAFEGUARDS
     }
 
     /// The size limit of files that the supernodes store inline, as last reported.

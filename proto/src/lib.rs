@@ -89,6 +89,8 @@ pub mod mounts {
     pub const ROOT_NUMBER: u64 = 1;
     /// The lowest inode number that a mount may choose. The highest is twice this number, minus 1.
     pub const CHOSEN_NUMBER_MIN: u64 = 1 << 62;
+    /// The most paths in [`v1::UnsavedFiles`].
+    pub const UNSAVED_PATHS_MAX: usize = 10;
     /// The size limit of a `ChangeFilesRequest`.
     pub const REQUEST_BYTES_MAX: usize = 512 << 10;
 

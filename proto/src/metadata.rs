@@ -38,6 +38,12 @@ pub const OF_CONTENT: [&str; 4] = [S3_MODIFIED, S3_MD5, "s3cmd-attrs", "mc-attrs
 pub const POSIX_PREFIX: &str = "posix.";
 /// The permission bits, in octal.
 pub const MODE: &str = "posix.mode";
+/// The id of the owner, in decimal.
+pub const UID: &str = "posix.uid";
+/// The id of the group, in decimal.
+pub const GID: &str = "posix.gid";
+/// The keys that decide who may use a file in a mount. New content keeps them, unless its writer sets them (P15).
+pub const OF_ACCESS: [&str; 3] = [MODE, UID, GID];
 /// The type of a file that is not a regular one.
 pub const TYPE: &str = "posix.type";
 /// The value of [`TYPE`] for a symbolic link. The file's content is the link's target.
@@ -70,6 +76,22 @@ pub fn format_seconds(nanos: i64) -> String {
     let (sign, size) = (if nanos < 0 { "-" } else { "" }, nanos.unsigned_abs());
     let text = format!("{sign}{}.{:09}", size / NANOS_PER_SECOND, size % NANOS_PER_SECOND);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+/// Whether the entry `key` is wrong for a file that has received new, regular content.
+pub fn describes_content(key: &str) -> bool {
+    key == TYPE || key == DEVICE || OF_CONTENT.contains(&key)
+}
+
+/// Whether the writer has recorded if the file is executable. The `dbfs` command records that together with the time,
+/// whereas S3 clients store only a time.
+pub fn has_executable_bit(metadata: &BTreeMap<String, String>) -> bool {
+    metadata.contains_key(EXECUTABLE) || (metadata.contains_key(MODIFIED_NANOS) && !metadata.contains_key(S3_MODIFIED))
+}
+
+/// If `is_executable`, sets the execute bit wherever `mode` has the read bit. Otherwise, clears all execute bits.
+pub const fn with_executable(mode: u32, is_executable: bool) -> u32 {
+    if is_executable { mode | ((mode & 0o444) >> 2) } else { mode & !0o111 }
 }
 
 /// The metadata to store with a copy of an entry: all of `shown`, except what the supernodes derive.

@@ -152,6 +152,12 @@ impl v1::Write {
     pub fn is_update(&self) -> bool {
         self.by_path.as_ref().is_some_and(|by_path| by_path.update)
     }
+
+    /// The metadata from which the writer has derived that of the new version.
+    pub fn seen_metadata(&self) -> Option<&crate::mounts::v1::SeenMetadata> {
+        let of_mount = self.mount.as_ref().and_then(|mount| mount.target.as_ref()?.seen.as_ref());
+        of_mount.or_else(|| self.by_path.as_ref()?.seen.as_ref())
+    }
 }
 
 impl v1::Pair {

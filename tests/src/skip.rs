@@ -11,8 +11,6 @@ pub enum Unavailable {
     ContainerRegistry,
     /// systemd as the init process.
     RunningSystemd,
-    /// `/dev/fuse`, and the privilege to mount it.
-    Fuse,
     /// A second build, with the feature `otlp`.
     OtlpBuild,
     /// A person who runs the commands that the documentation marks as manual.

@@ -81,7 +81,7 @@ impl SmallFileMover {
     async fn store(&self, file: &registry::Move) -> Result<(), RpcError> {
         let (upload_id, size) = (file.upload_id, file.content.len() as u64);
         let chunk = files::ChunkRequest { index: 0, length_hint: Some(size), avoid_nodes: Vec::new() };
-        let request = files::PlanChunksRequest { ticket: Bytes::new(), upload_id, chunks: vec![chunk] };
+        let request = files::PlanChunksRequest { ticket: Bytes::new(), upload_id, chunks: vec![chunk], hold: false };
         let plan = plan_chunks(Arc::clone(&self.cluster), request, self.ticket(file)).await?.plans.pop();
         let mut hasher = ChunkHasher::new(0);
         hasher.update(&file.content);

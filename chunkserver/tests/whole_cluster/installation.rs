@@ -321,6 +321,7 @@ impl Installation {
             ticket: self.names.upload_ticket(self.cluster_id(), upload, CHUNK as u64),
             upload_id: upload,
             chunks: vec![wire::ChunkRequest { index, length_hint: None, avoid_nodes: avoid.to_vec() }],
+            hold: false,
         };
         let reply = self.call_any_node(|mut files| {
             let request = request.clone();

@@ -10,15 +10,13 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use proto::metadata::{
-    BYTES_MAX, DEVICE, ENTRIES_MAX, EXECUTABLE, KEY_BYTES_MAX, MODE, MODIFIED_NANOS, OF_CONTENT, POSIX_PREFIX, PREFIX,
-    S3_MODIFIED, SYMLINK, TRUE, TYPE, WEBDAV_PREFIX,
+    BYTES_MAX, DEVICE, ENTRIES_MAX, EXECUTABLE, GID, KEY_BYTES_MAX, MODE, MODIFIED_NANOS, OF_CONTENT, POSIX_PREFIX,
+    PREFIX, S3_MODIFIED, SYMLINK, TRUE, TYPE, UID, WEBDAV_PREFIX,
 };
-use proto::mounts::v1::Pair;
+use proto::mounts::v1::{Pair, SeenMetadata};
 
 use crate::errno::{Errno, Result};
 
-const UID: &str = "posix.uid";
-const GID: &str = "posix.gid";
 const ACCESSED_NANOS: &str = "posix.accessed-nanos";
 /// Precedes the name of an extended attribute that is stored in base64.
 const ENCODED_XATTR: &str = "posix.xattr.";
@@ -121,6 +119,8 @@ pub(crate) type Edit = BTreeMap<String, Option<String>>;
 pub(crate) struct Properties {
     /// Without the keys that the supernodes derive, and without the modification time.
     entries: BTreeMap<String, String>,
+    /// The stored entries, while `entries` has changes that wait for the content.
+    seen: Option<Vec<Pair>>,
     pub(crate) modified: i64,
     pub(crate) changed: i64,
 }
@@ -131,7 +131,7 @@ impl Properties {
         let mut entries: BTreeMap<String, String> = shown.into_iter().collect();
         let modified = entries.get(MODIFIED_NANOS).and_then(|text| text.parse().ok()).unwrap_or(modified);
         entries.retain(|key, _| !key.starts_with(PREFIX) || key == EXECUTABLE);
-        Self { entries, modified, changed }
+        Self { entries, seen: None, modified, changed }
     }
 
     /// An owner equal to `default` is not stored, so that a user owns their files on machines where they have another
@@ -198,7 +198,35 @@ impl Properties {
         kept.map(|(key, value)| Pair { key: key.clone(), value: value.clone() }).chain([time]).collect()
     }
 
+    /// The stored metadata from which [`Properties::to_pairs`] is derived.
+    pub(crate) fn to_seen(&self) -> SeenMetadata {
+        SeenMetadata { entries: self.seen.clone().unwrap_or_else(|| self.to_pairs()) }
+    }
+
+    /// Applies an edit that the supernodes do not have yet.
+    pub(crate) fn apply_unsent(&mut self, edit: &Edit, now: i64) {
+        let seen = self.to_seen().entries;
+        self.apply(edit, now);
+        self.seen = Some(seen);
+    }
+
+    /// Records that the supernodes have received `sent`, an earlier result of [`Properties::to_pairs`].
+    pub(crate) fn mark_sent(&mut self, sent: &[Pair]) {
+        self.seen = (self.seen.is_some() && self.to_pairs() != sent).then(|| sent.to_vec());
+    }
+
+    /// Takes over the entries of `stored`, unless some are changed here. The times stay.
+    pub(crate) fn follow_entries(&mut self, stored: Self) {
+        if self.seen.is_none() {
+            self.entries = stored.entries;
+        }
+    }
+
     pub(crate) fn apply(&mut self, edit: &Edit, now: i64) {
+        if let Some(seen) = &mut self.seen {
+            seen.retain(|pair| !edit.contains_key(&pair.key));
+            seen.extend(pairs_set_by(edit));
+        }
         for (key, value) in edit {
             match value {
                 Some(value) if key == MODIFIED_NANOS => self.modified = value.parse().unwrap_or(now),
@@ -269,6 +297,15 @@ impl AttributeChange {
         }
         edit
     }
+}
+
+pub(crate) fn pairs_set_by(edit: &Edit) -> impl Iterator<Item = Pair> {
+    edit.iter().filter_map(|(key, value)| Some(Pair { key: key.clone(), value: value.clone()? }))
+}
+
+/// Whether `edit` changes nothing but times.
+pub(crate) fn sets_only_times(edit: &Edit) -> bool {
+    edit.keys().all(|key| [MODIFIED_NANOS, S3_MODIFIED, ACCESSED_NANOS].contains(&key.as_str()))
 }
 
 fn mode_entries(kind: Kind, mode: u32) -> [(String, Option<String>); 2] {

@@ -58,6 +58,8 @@ pub struct Shared {
     pub(crate) spilling: tokio::sync::Mutex<()>,
     /// Held while files are copied to the recovery directory.
     pub(crate) rescuing: tokio::sync::Mutex<()>,
+    /// Wakes the task that renews the registration, so that `dbfs status` shows a rescued file at once.
+    pub(crate) rescued: Notify,
     /// Wakes the task that sends the queue.
     pub(crate) queued: Notify,
     /// The number of the last round that has ended.
@@ -90,7 +92,10 @@ impl Filesystem {
 
     /// Like [`Filesystem::working_state`], for a call that changes something.
     pub(crate) fn writable_state(&self) -> Result<MutexGuard<'_, State>> {
-        if self.options.read_only { Err(Errno::ROFS) } else { self.working_state() }
+        if self.options.read_only {
+            return Err(Errno::ROFS);
+        }
+        Some(self.working_state()?).filter(|state| !state.is_closed).ok_or(Errno::IO)
     }
 
     /// Like [`Filesystem::writable_state`], for a call that begins a change of the node `id` or of its entries.
@@ -148,7 +153,8 @@ impl Filesystem {
     }
 
     pub(crate) async fn ask(&self, place: &wire::Place, with_content: bool) -> Result<wire::LookupReply> {
-        let request = || wire::LookupRequest { place: Some(place.clone()), with_content, locks_except_mount: 0 };
+        let request =
+            || wire::LookupRequest { place: Some(place.clone()), with_content, locks_except_mount: 0, write: None };
         self.call(|| self.client.mounts().lookup(request())).await
     }
 

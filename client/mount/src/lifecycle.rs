@@ -20,7 +20,8 @@ use crate::errno::{Errno, Result};
 use crate::filesystem::{Filesystem, Shared};
 use crate::options::Options;
 use crate::publish::chunks::CHUNK_MIB_MAX;
-use crate::report::{Report, Space, Statistics};
+use crate::publish::rescue::list_unsaved;
+use crate::report::{Report, Space, Statistics, printable};
 use crate::state::State;
 use crate::state::absorb::Found;
 use crate::state::node::NodeId;
@@ -31,6 +32,8 @@ const EXCLUSIVE_TTL: Duration = Duration::from_secs(60);
 const RENEWALS_PER_LEASE: u32 = 6;
 const NODES_MAX: usize = 250_000;
 const PRUNE_PERIOD: Duration = Duration::from_secs(1);
+/// How often a rescue is repeated while the local disk refuses it.
+const RESCUE_PERIOD: Duration = Duration::from_secs(10);
 const BASE_BYTES_MAX: usize = 32 << 20;
 /// How long a mount that ends waits for the supernodes to remove it. Its lease expires otherwise.
 const END_WAIT: Duration = Duration::from_secs(5);
@@ -44,7 +47,8 @@ impl Filesystem {
         Box::pin(async move {
             let (clock, random) = (Clock::real(), Random::system());
             let id = (random.number() >> 1).max(1);
-            let reply = client.mounts().register(registration(id, &options, wire::Step::Begin, 0)).await?;
+            let unsaved = list_unsaved(options.recovery_directory.clone()).await;
+            let reply = client.mounts().register(registration(id, &options, wire::Step::Begin, 0, unsaved)).await?;
             let root = Found::from(reply.root.unwrap_or_default()).into_node(clock.now());
             let queues = options.exclusive && !reply.has_rules;
             let ttl = if options.exclusive { EXCLUSIVE_TTL } else { options.cache_ttl };
@@ -53,7 +57,9 @@ impl Filesystem {
                 handles: Default::default(),
                 queue: Default::default(),
                 locks: HashMap::new(),
-                repeated_opens: HashMap::new(),
+                contended: HashMap::new(),
+                refused: Vec::new(),
+                is_closed: false,
                 prefetched: Default::default(),
                 space: Space::default(),
                 failure: None,
@@ -77,6 +83,7 @@ impl Filesystem {
                 base_memory: Arc::new(Semaphore::new(BASE_BYTES_MAX)),
                 spilling: tokio::sync::Mutex::default(),
                 rescuing: tokio::sync::Mutex::default(),
+                rescued: Notify::new(),
                 queued: Notify::new(),
                 rounds: watch::Sender::new(0),
                 tasks: watch::Sender::new(0),
@@ -90,18 +97,27 @@ impl Filesystem {
     }
 
     async fn run(self, renewal_period: Duration) {
-        let loops = async { tokio::join!(self.renew(renewal_period), self.prune(), self.send_rounds()) };
+        let loops =
+            async { tokio::join!(self.renew(renewal_period), self.prune(), self.repeat_rescues(), self.send_rounds()) };
         self.shutdown.guard(Box::pin(loops)).await;
     }
 
     async fn renew(&self, period: Duration) {
         while self.working_state().is_ok() {
-            self.clock.sleep(period).await;
+            self.clock.timeout(period, self.rescued.notified()).await;
+            let unsaved = list_unsaved(self.options.recovery_directory.clone()).await;
             let staged_bytes = self.staging.memory_bytes() + self.staging.disk_bytes();
-            let request = || registration(self.id, &self.options, wire::Step::Renew, staged_bytes);
+            let request = || registration(self.id, &self.options, wire::Step::Renew, staged_bytes, unsaved.clone());
             if self.call(|| self.client.mounts().register(request())).await.is_ok() {
                 self.refresh_space().await;
             }
+        }
+    }
+
+    async fn repeat_rescues(&self) {
+        loop {
+            self.clock.sleep(RESCUE_PERIOD).await;
+            self.write_copies().await;
         }
     }
 
@@ -110,7 +126,7 @@ impl Filesystem {
             self.clock.sleep(PRUNE_PERIOD).await;
             let names = {
                 let (state, now) = (&mut *self.state.lock(), self.now());
-                state.repeated_opens.retain(|_, (_, refused)| now.since(*refused) < PRUNE_PERIOD);
+                state.contended.retain(|_, until| now < *until);
                 if state.tree.len() > NODES_MAX { state.tree.prune(NODES_MAX / 10 * 9) } else { Vec::new() }
             };
             if !names.is_empty() {
@@ -196,16 +212,20 @@ impl Filesystem {
                     .failure
                     .get_or_insert_with(|| "the servers did not accept the last changes".to_owned());
             }
+            // After a lazy unmount, programs may still be writing.
+            self.state.lock().is_closed = true;
             self.rescue_all().await;
             self.shutdown.trigger();
-            let request = registration(self.id, &self.options, wire::Step::End, 0);
+            let request = registration(self.id, &self.options, wire::Step::End, 0, None);
             self.clock.timeout(END_WAIT, self.client.mounts().register(request)).await;
             self.client.finish_reports().await;
             let state = self.state.lock();
             let unsaved_files = state.counts.unsaved_files;
             let recovery_directory = (unsaved_files > 0).then(|| self.options.recovery_directory.clone());
+            let lost = (!state.refused.is_empty())
+                .then(|| format!("{} of them could not be written to that directory either", state.refused.len()));
             Report {
-                failure: state.failure.clone(),
+                failure: lost.or_else(|| state.failure.clone()),
                 has_lost_lease: state.has_lost_lease,
                 unsaved_files,
                 recovery_directory,
@@ -234,8 +254,13 @@ impl Filesystem {
     }
 }
 
-fn registration(mount_id: u64, options: &Options, step: wire::Step, staged_bytes: u64) -> wire::RegisterRequest {
-    let printable = |text: &str| text.replace(char::is_control, "?");
+fn registration(
+    mount_id: u64,
+    options: &Options,
+    step: wire::Step,
+    staged_bytes: u64,
+    unsaved: Option<wire::UnsavedFiles>,
+) -> wire::RegisterRequest {
     let mount = wire::MountDescription {
         path: options.path.to_string(),
         exclusive: options.exclusive,
@@ -243,6 +268,7 @@ fn registration(mount_id: u64, options: &Options, step: wire::Step, staged_bytes
         host: printable(&options.host),
         directory: printable(&options.directory.to_string_lossy()),
         staged_bytes,
+        unsaved,
         ..Default::default()
     };
     wire::RegisterRequest { mount_id, step: step.into(), mount: Some(mount) }

@@ -43,3 +43,8 @@ pub struct Statistics {
 
 /// The answer to `statfs`.
 pub type Space = proto::mounts::v1::Space;
+
+/// `text` as the supernodes accept it in the description of a mount.
+pub(crate) fn printable(text: &str) -> String {
+    text.replace(char::is_control, "?")
+}

@@ -11,15 +11,22 @@ use crate::error::Error;
 pub(crate) const PUBLIC_READ: u32 = 16;
 /// Sorted listings, details, the options of searches, links with a password, and WebDAV locks.
 pub(crate) const BROWSING: u32 = 17;
+/// Writes that merge metadata, and the unsaved files of mounts.
+pub(crate) const SAFEGUARDS: u32 = 20;
 
 impl Router {
-    /// Fails with `E_FEATURE_LEVEL` below `level`. `features` is a plural subject for the message.
-    pub(crate) async fn require_level(&self, level: u32, features: &str) -> Result<(), Error> {
+    /// Whether the supernodes have reached `level`.
+    pub(crate) async fn has_level(&self, level: u32) -> Result<bool, Error> {
         // The level never falls, but it may have risen since it was last reported.
         if self.feature_level() < level {
             Box::pin(self.hello()).await?;
         }
-        if self.feature_level() >= level {
+        Ok(self.feature_level() >= level)
+    }
+
+    /// Fails with `E_FEATURE_LEVEL` below `level`. `features` is a plural subject for the message.
+    pub(crate) async fn require_level(&self, level: u32, features: &str) -> Result<(), Error> {
+        if self.has_level(level).await? {
             return Ok(());
         }
         let message = format!("{features} need feature level {level} of the supernodes");

@@ -29,6 +29,7 @@ mod receipt;
 mod resend;
 mod resume;
 mod seal;
+mod seen;
 mod send;
 mod session;
 mod source;
@@ -42,7 +43,6 @@ use futures::future::BoxFuture;
 use proto::ASKED_CHUNK_BYTES_MIN;
 use proto::bulk::receipt::Receipt;
 use proto::error::ErrorCode;
-use proto::objects::WRITE_KEY;
 
 pub use checkpoint::{Checkpoint, ResumeState};
 pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, RESUMABLE_CHUNKS_MAX, StoredChunk};
@@ -110,8 +110,12 @@ pub(crate) async fn run(
             Some(key) => key,
             None => new_key(router).await?,
         };
-        let is_update = scope == SendScope::Changes && !options.metadata.contains_key(WRITE_KEY);
-        let update = if is_update { Box::pin(update::announce(router, path, input.repeatable())).await? } else { None };
+        let is_update = scope == SendScope::Changes;
+        let update = if is_update {
+            Box::pin(update::announce(router, path, &options.metadata, input.repeatable())).await?
+        } else {
+            None
+        };
         Ok((input, key, update))
     };
     let begin = options.shutdown.guard(beginning).await.unwrap_or(Err(Error::Interrupted));

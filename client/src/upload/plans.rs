@@ -216,7 +216,7 @@ async fn send(
     give_up_after: Option<Duration>,
 ) -> Result<Vec<Plan>, Error> {
     let upload_id = session.upload.get();
-    let message = |ticket| files::PlanChunksRequest { ticket, upload_id, chunks: chunks.to_vec() };
+    let message = |ticket| files::PlanChunksRequest { ticket, upload_id, chunks: chunks.to_vec(), hold: false };
     let spec = CallSpec { give_up_after, ..CallSpec::leader("plan chunks", &session.cluster.group) };
     let reply = match session.try_batch(message).await {
         Some(reply) => reply,
@@ -230,4 +230,11 @@ async fn send(
 /// Registers the upload at the cluster, even if it has no chunks.
 pub(super) async fn register(session: &Arc<OpenedUpload>) -> Result<(), Error> {
     request_plans(Arc::clone(session), Vec::new()).await.1.map(drop)
+}
+
+/// Asks the cluster not to abandon the upload if the client falls silent.
+pub(super) async fn hold(session: &OpenedUpload) -> Result<(), Error> {
+    let upload_id = session.upload.get();
+    let message = |ticket| files::PlanChunksRequest { ticket, upload_id, chunks: Vec::new(), hold: true };
+    session.ask(CallSpec::leader("hold upload", &session.cluster.group), message).await.map(drop)
 }

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::error::Kind;
 use common::ids::{ClusterId, UploadId};
 use common::path::RemotePath;
 use common::units::CHUNK_BYTES_MAX;
 use futures::future::BoxFuture;
 use proto::BATCHED_FILE_BYTES_MAX;
 use proto::control::Rpc;
-use proto::error::ErrorCode;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
 
 use super::{Condition, UploadKey, UploadOptions};
@@ -210,6 +211,12 @@ impl OpenedUpload {
     async fn request_ticket(&self) -> Result<Ticket, Error> {
         let wire = send_open(&self.router, &self.request).await?;
         if wire.upload_id == self.upload.get() {
+            // An aborted upload gets no ticket, which the cluster would report as a missing right.
+            if wire.status.as_ref().is_some_and(|status| status.state() == names::UploadState::Aborted) {
+                let message = format!("upload {} was aborted", self.upload);
+                let source = Box::new(RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message));
+                return Err(Error::Call { call: "renew the ticket", source });
+            }
             if let Some(location) = &wire.cluster {
                 self.router.cluster(location)?;
             }

@@ -3,6 +3,7 @@
 //! The supernodes copy the headers and tags when they publish the update. Only the client can compute the new MD5, with
 //! which S3 clients detect the change.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::error::Kind;
@@ -22,19 +23,25 @@ use crate::task::run_blocking;
 /// The bytes that are hashed between two chances to cancel the upload.
 const HASH_STEP_BYTES: u64 = 32 << 20;
 
-/// The metadata entry that announces an update of the file at `path`. Returns `None` if there is no file that the
-/// caller can read, or if the supernodes do not know the entry.
+/// The metadata entry that announces an update of the file at `path`. Returns `None` if `metadata` describes another
+/// kind of write, if there is no file that the caller can read, or if the supernodes do not know the entry.
 pub(super) async fn announce(
     router: &Router,
     path: &RemotePath,
+    metadata: &BTreeMap<String, String>,
     source: Option<Arc<SeekableSource>>,
 ) -> Result<Option<(String, String)>, Error> {
+    let given = metadata.get(WRITE_KEY);
+    let seen = given.and_then(|text| Write::from_metadata(text)?.by_path?.seen);
+    if given.is_some() && seen.is_none() {
+        return Ok(None);
+    }
     let current = match describe(router, path, None).await {
         Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Denied | Kind::Conflict) => None,
         described => described?,
     };
     let Some(current) = current else { return Ok(None) };
-    let (mut attributes, mut by_path) = (Attributes::default(), ByPath { update: true, ..ByPath::default() });
+    let (mut attributes, mut by_path) = (Attributes::default(), ByPath { update: true, seen, ..ByPath::default() });
     if let Some(source) = source.filter(|_| has_md5(&current)) {
         let (md5, blake3) = hash(source).await?;
         attributes.digests = Some(Digests { md5: md5.finalize().to_vec().into(), checksum: None });

@@ -13,6 +13,7 @@ use client::upload::Condition;
 use common::path::RemotePath;
 use futures::FutureExt;
 use proto::error::ErrorCode;
+use proto::metadata::CONTENT_TYPE;
 use proto::mounts::v1::Step;
 
 use super::locks::Lock;
@@ -48,6 +49,12 @@ pub(super) async fn put(target: &Target, mut body: RequestBody) -> Result<Respon
     }
     let time = target.header("x-oc-mtime")?.and_then(proto::metadata::parse_seconds);
     let mut kept = entry.as_ref().map(dead_properties::stored).unwrap_or_default();
+    if let Some(entry) = entry {
+        // The request may replace the content type. The file keeps all other entries.
+        let mut seen = kept.clone();
+        seen.extend(entry.metadata.get(CONTENT_TYPE).map(|value| (CONTENT_TYPE.to_owned(), value.clone())));
+        caller.base_metadata_on(&mut kept, seen).await?;
+    }
     kept.extend(time.into_iter().flat_map(metadata::time_entries));
     let storing = upload::put_with_metadata(caller, path, target.condition().await?, &request.headers, kept, body);
     let receipt = storing.boxed().await.map_err(conditions::map_precondition_error).map_err(map_missing_parent)?;

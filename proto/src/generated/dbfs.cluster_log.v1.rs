@@ -132,6 +132,9 @@ pub struct OpenUpload {
 pub struct TouchUploads {
     #[prost(uint64, repeated, tag = "1")]
     pub upload_ids: ::prost::alloc::vec::Vec<u64>,
+    /// The clients count as active for this much longer. Since feature level 10.
+    #[prost(uint64, tag = "2")]
+    pub hold_millis: u64,
 }
 /// Finalizes the content of an open upload.
 #[derive(Clone, PartialEq, ::prost::Message)]

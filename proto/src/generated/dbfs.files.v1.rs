@@ -20,6 +20,10 @@ pub struct PlanChunksRequest {
     /// At most 64.
     #[prost(message, repeated, tag = "3")]
     pub chunks: ::prost::alloc::vec::Vec<ChunkRequest>,
+    /// The client is about to drop its own copy of the stored chunks. For a week, the cluster does not abandon the upload
+    /// because of silence. The supernodes still abort it after `session_idle_max`. Ignored below feature level 10.
+    #[prost(bool, tag = "4")]
+    pub hold: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeAddress {

@@ -43,7 +43,14 @@ pub struct Pair {
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+/// The metadata of a file as a writer saw it. The supernodes apply only the writer's differences from it to the file's
+/// current metadata, so that new content undoes no change of another client. Needs feature level 20.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SeenMetadata {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<Pair>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LookupRequest {
     /// The name may be empty.
     #[prost(message, optional, tag = "1")]
@@ -54,6 +61,9 @@ pub struct LookupRequest {
     /// If not 0, also sets `lock` as this mount sees it.
     #[prost(uint64, tag = "3")]
     pub locks_except_mount: u64,
+    /// If set, the reply has only `limits`, and the call fails as this write to `place` would.
+    #[prost(message, optional, tag = "4")]
+    pub write: ::core::option::Option<MountWrite>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LookupReply {
@@ -66,6 +76,18 @@ pub struct LookupReply {
     /// The strongest unexpired lock of another mount on the file. A lease above the file counts as an exclusive lock.
     #[prost(enumeration = "LockMode", tag = "3")]
     pub lock: i32,
+    #[prost(message, optional, tag = "4")]
+    pub limits: ::core::option::Option<SizeLimits>,
+}
+/// The sizes above which a version would be refused. Absent: no limit.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SizeLimits {
+    /// With E_QUOTA. The whole quota, if the caller may not see its usage.
+    #[prost(uint64, optional, tag = "1")]
+    pub quota_bytes: ::core::option::Option<u64>,
+    /// With E_FILE_TOO_LARGE.
+    #[prost(uint64, optional, tag = "2")]
+    pub file_bytes: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadDirectoryRequest {
@@ -149,7 +171,7 @@ pub mod change {
     }
 }
 /// Where and on which conditions a mount publishes a version. Missing directories are not created.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Target {
     #[prost(message, optional, tag = "1")]
     pub place: ::core::option::Option<Place>,
@@ -159,8 +181,7 @@ pub struct Target {
     /// The name must be unused, or the version is refused with E_EXISTS.
     #[prost(bool, tag = "3")]
     pub if_absent: bool,
-    /// If not empty, the file at `place` must have the number of `inode`, and either this digest or that of the new
-    /// content. Otherwise there is a conflict.
+    /// If not empty, the file at `place` must have the number of `inode`, and this digest. Otherwise there is a conflict.
     #[prost(bytes = "bytes", tag = "4")]
     pub if_digest: ::prost::bytes::Bytes,
     /// There is also a conflict if the mount has no lock on the file.
@@ -172,12 +193,16 @@ pub struct Target {
     pub conflict_path: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "7")]
     pub replaced: ::core::option::Option<Disposal>,
+    /// If absent, the new metadata replaces the old.
+    #[prost(message, optional, tag = "8")]
+    pub seen: ::core::option::Option<SeenMetadata>,
 }
 /// What becomes of a version that is replaced or deleted. By default it goes to the trash or the history.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Disposal {
     /// If the version has this id, it is released at once. Ignored under object lock, if another user wrote the version,
-    /// or if the caller lacks the right `delete`.
+    /// or if the caller lacks the right `delete`. If another mount may be changing the version, it stays in the trash for
+    /// an hour.
     #[prost(uint64, tag = "1")]
     pub discard_version: u64,
     /// A program still has the file open. The version stays in the trash for at least a day.
@@ -186,7 +211,7 @@ pub struct Disposal {
 }
 /// Part of the `Write` of an upload by a mount. The upload's path serves only to open the upload: the version is
 /// published at the target, which must be in the same bucket. The target may be absent until SetTarget supplies it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MountWrite {
     /// As in ChangeFilesRequest.
     #[prost(uint64, tag = "1")]
@@ -332,6 +357,21 @@ pub struct MountDescription {
     /// Makes the registration a WebDAV lock on `path` instead of a mount. Needs feature level 17.
     #[prost(message, optional, tag = "7")]
     pub lock: ::core::option::Option<PathLock>,
+    /// Absent if the recovery directory is empty. Needs feature level 20.
+    #[prost(message, optional, tag = "8")]
+    pub unsaved: ::core::option::Option<UnsavedFiles>,
+}
+/// The files that a mount could not store, and has copied to its recovery directory.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnsavedFiles {
+    /// The recovery directory. This and each path have at most 4096 bytes, without control characters.
+    #[prost(string, tag = "1")]
+    pub directory: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// At most 10 of the copies. Each path is relative to `directory`, and begins with a slash.
+    #[prost(string, repeated, tag = "3")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A lock on a path, which need not exist. STEP_BEGIN takes it, and needs the right `write`. It is refused with E_LEASED
 /// if it conflicts with another such lock, or with the lease or a lock of a mount. STEP_RENEW extends a lock that has

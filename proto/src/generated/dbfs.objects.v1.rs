@@ -94,7 +94,7 @@ pub struct Write {
     #[prost(bool, optional, tag = "7")]
     pub assumes_versioning: ::core::option::Option<bool>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ByPath {
     /// The new version keeps the content type, the headers and the tags of the file that it replaces.
     #[prost(bool, tag = "1")]
@@ -102,6 +102,9 @@ pub struct ByPath {
     /// If not empty, the S3 digests are stored only if the content has this BLAKE3 digest.
     #[prost(bytes = "bytes", tag = "2")]
     pub digest: ::prost::bytes::Bytes,
+    /// Only for an update.
+    #[prost(message, optional, tag = "3")]
+    pub seen: ::core::option::Option<super::super::mounts::v1::SeenMetadata>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DefaultRetention {

@@ -4,6 +4,7 @@
 
 use consensus::FeatureLevel;
 use proto::buckets::v1::BucketConfig;
+use proto::mounts::v1 as mounts;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
@@ -120,6 +121,15 @@ pub(crate) const LATEST: FeatureLevel = SAFEGUARDS;
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.seen_metadata().is_some()) => {
+            SAFEGUARDS
+        }
+        Command::ChangeFiles(it) if it.request.iter().flat_map(|it| &it.changes).any(has_seen_metadata) => SAFEGUARDS,
+        Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
+            if it.mount.as_ref().is_some_and(|mount| mount.unsaved.is_some()) =>
+        {
+            SAFEGUARDS
+        }
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.assumes_versioning.is_some()) => {
             OBJECT_BATCHES
         }
@@ -195,6 +205,16 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         | Command::RetireCluster(_)
         | Command::SettleRetired(_)
         | Command::RotateSigningKey(_) => FeatureLevel::FIRST,
+    }
+}
+
+fn has_seen_metadata(change: &mounts::Change) -> bool {
+    match &change.action {
+        Some(
+            mounts::change::Action::Put(mounts::Put { target: Some(target), .. })
+            | mounts::change::Action::SetTarget(mounts::SetTarget { target: Some(target), .. }),
+        ) => target.seen.is_some(),
+        _ => false,
     }
 }
 

@@ -1,5 +1,7 @@
 //! Rows of registered mounts. A row holds the mount's lease, and its locks end with the row.
 
+use std::time::Duration;
+
 use common::error::Kind;
 use common::ids::UserId;
 use common::path::RemotePath;
@@ -17,6 +19,9 @@ use crate::core::refusal::Refusal;
 use crate::machine::context::{ApplyContext, MountContext};
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
+
+/// How many mounts one change examines.
+const WRITERS_EXAMINED_MAX: u32 = 256;
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -122,6 +127,26 @@ pub(crate) fn remove_all(tables: &Connection) -> rusqlite::Result<()> {
 /// The mounts of `user`, most recently renewed first.
 pub(super) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec<Mount>> {
     row::all(tables, "SELECT * FROM mounts WHERE user_id = ?1 ORDER BY renewed_millis DESC", [sql(user)])
+}
+
+/// Whether a shared mount other than the caller's may write at `path`, and was renewed within `period`. Also true if
+/// there are too many mounts to examine.
+pub(super) fn has_other_writer(at: ApplyContext<'_>, path: &RemotePath, period: Duration) -> rusqlite::Result<bool> {
+    let query = "SELECT * FROM mounts WHERE renewed_millis >= ?1 ORDER BY renewed_millis LIMIT ?2";
+    let since = at.now.as_millis().saturating_sub(period.as_millis() as u64);
+    let recent: Vec<Mount> = row::all(at.tables, query, (sql(since), WRITERS_EXAMINED_MAX))?;
+    for mount in recent.iter().filter(|mount| Some(mount.id) != at.mount.id && !mount.is_path_lock()) {
+        let MountDescription { path: root, exclusive, read_only, .. } = &mount.description.0;
+        if !exclusive
+            && !read_only
+            && root.parse().is_ok_and(|root: RemotePath| root.contains(path))
+            && let Some(user) = user::by_id(at.tables, mount.user)?
+            && rules::rights(at.tables, user.unrestricted_caller(), path)?.contains(Rights::WRITE)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(recent.len() == WRITERS_EXAMINED_MAX as usize)
 }
 
 /// Up to `limit` mounts that have not been renewed for `millis`.

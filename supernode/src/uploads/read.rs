@@ -4,17 +4,20 @@ use common::ids::{UploadId, UserId};
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
 use consensus::level_of_tables;
+use proto::metadata::{EXECUTABLE, OF_ACCESS};
 use proto::ticket::Principal;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
 use super::apply::forget::may_be_forgotten;
 use super::session::{self, UploadSession};
-use crate::access::user::TokenHolder;
+use crate::access::rules;
+use crate::access::user::{self, TokenHolder};
 use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
 use crate::files::read::entry::{Entry, of_version};
 use crate::machine::error::ApplyError;
+use crate::machine::fields::parse_path;
 use crate::machine::levels;
 use crate::replication::{backlog, held};
 use crate::snapshots::snapshot::View;
@@ -40,11 +43,23 @@ pub(crate) fn get(connection: &Connection, holder: impl Into<TokenHolder>, id: U
     let found = session::by_id(connection, id)?;
     holder.into().check_upload(id, found.as_ref().map(UploadSession::opener))?;
     let session = found.ok_or_else(|| Refusal::no_upload(id))?;
-    let entry = match session.state {
+    let mut entry = match session.state {
         State::Published => of_version(connection, View::LIVE, session.path.clone(), id.version())?,
         State::Open | State::Refused | State::Aborted => None,
     };
+    // The version may have these entries from a file that its writer may not see (P9).
+    if let Some(entry) = entry.as_mut().filter(|it| it.metadata.iter().any(|it| OF_ACCESS.contains(&it.key.as_str())))
+        && !writer_sees_entry(connection, &session)?
+    {
+        entry.metadata.retain(|it| !OF_ACCESS.contains(&it.key.as_str()) && it.key != EXECUTABLE);
+    }
     Ok(Upload { session, entry, held: held::find(connection, id)?.is_some() })
+}
+
+fn writer_sees_entry(connection: &Connection, session: &UploadSession) -> Result<bool, ApplyError> {
+    let Some(writer) = user::by_id(connection, session.user)? else { return Ok(false) };
+    let caller = writer.caller(connection, session.login)?;
+    Ok(rules::rules(connection, caller, &parse_path(&session.path)?)?.1.may_see_entry(caller))
 }
 
 /// Returns the sessions that can be deleted once idempotency keys created before `refused_before` are refused. Checks

@@ -158,7 +158,11 @@ impl Bucket {
     /// Returns false if the quota refused the content.
     fn write_in_mount(&self, path: &str, file: &File) -> bool {
         let open = self.mount.open(path, REPLACE).unwrap();
-        open.write_at(0, &file.content()).unwrap();
+        if let Err(errno) = open.write_at(0, &file.content()) {
+            assert_eq!(errno, Errno::DQUOT);
+            open.close().ok();
+            return false;
+        }
         let modified = file.modified_seconds.map(|seconds| Time::At(seconds.cast_signed() * 1_000_000_000));
         open.set_attributes(AttributeChange { modified, ..AttributeChange::default() }).unwrap();
         open.close().inspect_err(|errno| assert_eq!(*errno, Errno::DQUOT)).is_ok()

@@ -5,6 +5,7 @@
 //! it to the caller to pass entries of the right kind.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -53,7 +54,7 @@ pub(crate) struct Driver {
     /// The references of names that were replaced or removed.
     unnamed: Mutex<Vec<NodeId>>,
     is_closed: bool,
-    _state: TempDir,
+    state: TempDir,
 }
 
 impl Driver {
@@ -67,9 +68,11 @@ impl Driver {
         let state = tempfile::tempdir().unwrap();
         let mut options = Options::new(path, "/mnt/test".into(), state.path().to_owned());
         (options.exclusive, options.owner) = (mode == Mode::Exclusive, OWNER);
+        // On a busy machine, a write must still wait for the answer about its limits.
+        options.outage_timeout *= 3;
         configure(&mut options);
         let filesystem = block_on(Filesystem::attach(client.clone(), options))?;
-        Ok(Self { filesystem, names: Mutex::default(), unnamed: Mutex::default(), is_closed: false, _state: state })
+        Ok(Self { filesystem, names: Mutex::default(), unnamed: Mutex::default(), is_closed: false, state })
     }
 
     /// Ends the mount. The recovery directory stays until the driver is dropped.
@@ -82,6 +85,21 @@ impl Driver {
     #[track_caller]
     pub(crate) fn unmount(mut self) {
         assert_eq!(self.close(), Report::default());
+    }
+
+    /// Ends the mount, and returns the names and the contents of the files in its recovery directory.
+    pub(super) fn unmount_and_read_unsaved(mut self) -> Vec<(String, Vec<u8>)> {
+        let report = self.close();
+        let all = walkdir::WalkDir::new(self.recovery_directory()).sort_by_file_name().into_iter().flatten();
+        let read =
+            |it: walkdir::DirEntry| (it.file_name().to_str().unwrap().to_owned(), std::fs::read(it.path()).unwrap());
+        let files: Vec<_> = all.filter(|it| it.file_type().is_file()).map(read).collect();
+        assert_eq!((report.failure, report.unsaved_files), (None, files.len() as u64));
+        files
+    }
+
+    pub(super) fn recovery_directory(&self) -> PathBuf {
+        self.state.path().join("unsaved")
     }
 
     /// Forgets all nodes, as the kernel does under memory pressure.
@@ -116,8 +134,12 @@ impl Driver {
         if let Some(id) = self.names.lock().get(&(parent, name.to_owned())) {
             return Ok(Some(*id));
         }
-        let id = self.run(self.filesystem.lookup(parent, name))?.map(|(id, _)| id);
+        let found = self.run(self.filesystem.lookup(parent, name))?;
+        let id = found.map(|(id, _)| id);
         self.set_name((parent, name), id);
+        if found.is_some_and(|(_, attributes)| attributes.valid_for.is_zero()) {
+            self.set_name((parent, name), None);
+        }
         Ok(id)
     }
 
@@ -209,17 +231,20 @@ impl Driver {
         let handle = self.run(async { self.filesystem.open_directory(directory) })?;
         loop {
             let mut reply = Vec::new();
-            self.run(self.filesystem.read_directory(handle, position, |next, name, id, _| {
+            self.run(self.filesystem.read_directory(handle, position, |next, name, id, attributes| {
                 let fits = reply.len() < REPLY_ENTRIES;
-                reply.extend(fits.then(|| (next, name.to_owned(), id)));
+                reply.extend(fits.then(|| (next, name.to_owned(), id, attributes.valid_for)));
                 fits
             }))?;
             if reply.is_empty() {
                 self.filesystem.release_directory(handle);
                 return Ok(names);
             }
-            for (next, name, id) in reply {
+            for (next, name, id, valid_for) in reply {
                 self.set_name((directory, &name), Some(id));
+                if valid_for.is_zero() {
+                    self.set_name((directory, &name), None);
+                }
                 visit(&name);
                 names.push(name);
                 position = next;
@@ -254,7 +279,7 @@ impl Driver {
     }
 
     fn open_node(&self, id: NodeId, mode: OpenMode, process: u64) -> Result<OpenFile> {
-        let handle = self.run(self.filesystem.open(id, mode, process as u32))?;
+        let handle = self.run(self.filesystem.open(id, mode))?;
         Ok(OpenFile { filesystem: self.filesystem.clone(), id, handle, process })
     }
 
@@ -315,8 +340,10 @@ impl OpenFile {
     fn write(&self, offset: Option<usize>, bytes: &[u8]) -> Result<()> {
         run(&self.filesystem, async {
             for (index, part) in bytes.chunks(REQUEST_BYTES).enumerate() {
+                let offset = offset.map(|it| (it + index * REQUEST_BYTES) as u64);
+                self.filesystem.check_write(self.handle, offset, part.len() as u64).await?;
                 self.filesystem.wait_for_room(self.handle).await?;
-                self.filesystem.write(self.handle, offset.map(|it| (it + index * REQUEST_BYTES) as u64), part)?;
+                self.filesystem.write(self.handle, offset, part)?;
             }
             Ok(())
         })
@@ -336,6 +363,13 @@ impl OpenFile {
 
     pub(crate) fn fsync(&self) -> Result<()> {
         run(&self.filesystem, self.filesystem.fsync(self.handle))
+    }
+
+    /// An `fsync` whose caller gives up after `wait`.
+    pub(super) fn interrupt_fsync(&self, wait: std::time::Duration) {
+        block_on(async {
+            common::time::Clock::real().timeout(wait, Box::pin(self.filesystem.fsync(self.handle))).await
+        });
     }
 
     /// `F_SETLK` on the whole file.

@@ -4,6 +4,8 @@
 pub(crate) mod driver;
 pub(crate) mod kernel;
 
+mod accepted_writes;
+mod attributes;
 mod history;
 mod large_files;
 mod leases;

@@ -1,10 +1,13 @@
 //! A refusal arrives as the right error number, at the latest from `close`, and leaves the mount usable (P11).
+//! Bytes that `write` has accepted go to the recovery directory (P15).
 
 use client::upload::{Source, UploadOptions};
+use common::units::ByteCount;
+use dbfs_tests::until;
 use mount::{AttributeChange, Errno};
 
-use super::driver::{Driver, REPLACE, block_on};
-use super::{Mode, User, random_bytes};
+use super::driver::{APPEND, Driver, REPLACE, block_on};
+use super::{Mode, SIZES, User, random_bytes};
 
 #[test]
 fn quota_shows_in_statfs_and_refuses_with_edquot() {
@@ -20,14 +23,76 @@ fn quota_shows_in_statfs_and_refuses_with_edquot() {
         assert_eq!((space.total_bytes, space.free_bytes), (QUOTA, QUOTA - 60_000));
 
         let file = mount.create("second", REPLACE).unwrap();
-        file.write_at(0, &content).unwrap();
-        assert_eq!(file.fsync(), Err(Errno::DQUOT));
+        assert_eq!(file.write_at(0, &content), Err(Errno::DQUOT));
         mount.remove("first").unwrap();
+        file.write_at(0, &content).unwrap();
+        user.set_bucket("--quota 1000");
+        assert_eq!(file.fsync(), Err(Errno::DQUOT));
+        user.set_bucket(&format!("--quota {QUOTA}"));
         file.fsync().unwrap();
         file.close().unwrap();
         mount.unmount();
         user.assert_stored("second", &content);
     });
+}
+
+#[test]
+fn content_that_a_refused_write_cuts_short_is_rescued_and_shown_in_status() {
+    User::in_each_mode("cut-short", |user, mode| {
+        user.set_bucket("--quota 100000");
+        user.upload("f", b"original");
+        let mount = user.mount(mode);
+        let file = mount.open("f", REPLACE).unwrap();
+        file.append(b"accepted").unwrap();
+        assert_eq!([file.append(&vec![0; 100_000]), file.close()], [Err(Errno::DQUOT); 2]);
+        user.assert_stored("f", b"original");
+
+        let status = || user.tenant.run(["--json", "status"]).ok().json()["mounts"][0].clone();
+        let row =
+            until("the rescued file", || Some(status()).filter(|it| it["unsaved_paths"][0] == user.path("f").as_str()));
+        let directory = mount.recovery_directory().display().to_string();
+        assert!(row["unsaved_files"] == 1 && row["recovery_directory"] == directory, "{row}");
+        let text = user.tenant.run(["status"]).ok().out;
+        assert!(text.contains("1 unsaved file") && text.contains(&directory), "{text}");
+        assert_eq!(mount.unmount_and_read_unsaved(), [("f".to_owned(), b"accepted".to_vec())]);
+    });
+}
+
+#[test]
+fn unforeseen_refusal_rescues_whole_files() {
+    let user = User::new("rescue");
+    let mount = user.mount_with(Mode::Shared, |it| {
+        it.memory_bytes_max = ByteCount::mib(2);
+        it.staging_bytes_max = ByteCount::mib(4);
+    });
+    let mut expected = Vec::new();
+    let mut files = Vec::new();
+    // The last file exceeds the staging space, so that only the servers have a part of it.
+    for (stored, appended) in SIZES.map(|size| (size, 10)).into_iter().chain([(0, 10 << 20)]) {
+        let name = files.len().to_string();
+        let content = random_bytes(stored + appended, 1);
+        user.upload(&name, &content[..stored]);
+        let file = mount.open(&name, APPEND).unwrap();
+        file.append(&content[stored..]).unwrap();
+        files.push(file);
+        expected.push((name, content));
+    }
+    user.set_bucket("--max-file-size 10");
+    // At first, the recovery directory cannot be created.
+    std::fs::write(mount.recovery_directory(), "").unwrap();
+    files.into_iter().for_each(|file| assert_eq!(file.close(), Err(Errno::FBIG)));
+    std::fs::remove_file(mount.recovery_directory()).unwrap();
+    assert!(mount.unmount_and_read_unsaved() == expected);
+}
+
+#[test]
+fn mount_that_has_ended_accepts_no_write() {
+    let user = User::new("ended");
+    let mut mount = user.mount(Mode::Shared);
+    let file = mount.create("f", REPLACE).unwrap();
+    file.append(b"rescued").unwrap();
+    assert_eq!(mount.close().unsaved_files, 1);
+    assert_eq!(file.append(b"late"), Err(Errno::IO));
 }
 
 #[test]
@@ -53,7 +118,7 @@ fn file_whose_content_is_refused_replaces_nothing() {
         user.set_bucket("--quota 1000");
         assert_eq!(mount.rename("new", "document"), Err(Errno::DQUOT));
         assert_eq!(new.close(), Err(Errno::DQUOT));
-        mount.unmount();
+        assert!(mount.unmount_and_read_unsaved() == [("new".to_owned(), random_bytes(40_000, 1))]);
         user.assert_stored("document", b"original");
     });
 }

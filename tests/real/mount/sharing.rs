@@ -8,7 +8,7 @@ use super::driver::{APPEND, Driver, READ, REPLACE, UPDATE};
 use super::{Mode, SIZES, User, assert_same, random_bytes};
 
 /// The mounts trust their caches for the whole test, so that only `open` and locks can refresh them.
-fn two_mounts(user: &User) -> [Driver; 2] {
+pub(super) fn two_mounts(user: &User) -> [Driver; 2] {
     ["one", "other"].map(|host| {
         user.mount_with(Mode::Shared, |it| (it.host, it.cache_ttl) = (host.to_owned(), Duration::from_secs(3600)))
     })
@@ -93,6 +93,24 @@ fn second_writer_gets_estale_and_a_conflict_copy() {
     let [copy] = other.list("d").unwrap().try_into().unwrap();
     user.assert_stored(&format!("d/{copy}"), &content);
     one.unmount();
+}
+
+#[test]
+fn equal_appends_to_a_recent_version_are_both_stored() {
+    let user = User::new("appends");
+    let [one, other] = two_mounts(&user);
+    for size in SIZES {
+        let name = size.to_string();
+        let mut content = random_bytes(size, 1);
+        one.write(&name, &content).unwrap();
+        let files = [&one, &other].map(|mount| mount.open(&name, APPEND).unwrap());
+        files.iter().for_each(|file| file.append(b"line").unwrap());
+        assert_eq!(files.map(|file| file.close()), [Ok(()), Err(Errno::STALE)]);
+        content.extend(b"line");
+        let copy = user.paths().into_iter().find(|it| it.starts_with(&format!("{size}.conflict-other-")));
+        [name, copy.unwrap()].iter().for_each(|path| user.assert_stored(path, &content));
+    }
+    other.unmount();
 }
 
 #[test]

@@ -132,7 +132,7 @@ impl Mounts {
 }
 
 fn lookup(place: Option<Place>, with_content: bool) -> mounts::LookupRequest {
-    mounts::LookupRequest { place, with_content, locks_except_mount: 0 }
+    mounts::LookupRequest { place, with_content, locks_except_mount: 0, write: None }
 }
 
 fn register(mount_id: u64, step: Step, path: &str) -> mounts::RegisterRequest {

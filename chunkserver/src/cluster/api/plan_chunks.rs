@@ -12,11 +12,12 @@ use common::error::Kind;
 use common::ids::{ClusterUploadSeq, Epoch, NodeId, UploadId, UserId};
 use proto::CHUNKS_PER_VERSION_MAX;
 use proto::bulk::grant::{DataPlaneKey, Grant, Operation};
-use proto::cluster_log::v1::{ReserveNumbers, command::Command, reply::Reply};
+use proto::cluster_log::v1::{ReserveNumbers, TouchUploads, command::Command, reply::Reply};
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::ticket::{Body, Principal};
 use server::admission::busy;
+use service::cluster_levels;
 use service::group_error::group_error;
 use service::open_uploads::NUMBERS_RESERVED;
 
@@ -36,6 +37,8 @@ const AVOID_NODES_MAX: usize = 64;
 /// For a user without a quota, the total bytes of retried attempts are limited to the free space divided by this value.
 /// Each attempt has up to two copies, so at least half of the space remains for other users.
 const REPEATED_SHARE: u64 = 4;
+/// How long a held upload may be silent.
+const HOLD_MILLIS: u64 = 7 * 24 * 3600 * 1000;
 
 pub(crate) async fn plan_chunks(
     cluster: Arc<Cluster>,
@@ -48,6 +51,9 @@ pub(crate) async fn plan_chunks(
     cluster.check_formed()?;
     let upload = UploadId::new(request.upload_id);
     let open = cluster.open_upload(&leadership, upload, ticket.chunk_bytes).await?;
+    if request.hold && cluster.group.level() >= cluster_levels::SAFEGUARDS {
+        hold(&cluster, &leadership, upload).await?;
+    }
     let mut plans = Vec::new();
     if !request.chunks.is_empty() {
         let topology = cluster.topology.view().await?;
@@ -75,6 +81,16 @@ pub(crate) async fn plan_chunks(
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
         plans,
     })
+}
+
+/// Keeps `upload` open through a long silence, because its chunks are about to be the only copy of their data (P15).
+async fn hold(cluster: &Cluster, leadership: &Leadership, upload: UploadId) -> Result<(), RpcError> {
+    let command = TouchUploads { upload_ids: vec![upload.get()], hold_millis: HOLD_MILLIS };
+    cluster.commit(leadership.epoch, Command::TouchUploads(command)).await?;
+    let row = cluster.read_local(move |connection| upload::find(connection, upload)).await?;
+    // The upload may not have a row yet, or may just have ended. A retry finds out which.
+    let is_held = row.is_some_and(|row| row.heard > cluster.group.now());
+    if is_held { Ok(()) } else { Err(busy("the upload is not recorded yet")) }
 }
 
 fn check(request: &wire::PlanChunksRequest) -> Result<(), RpcError> {

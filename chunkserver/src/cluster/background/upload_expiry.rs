@@ -40,7 +40,7 @@ async fn commit_activity(cluster: &Cluster, leadership: &Leadership) -> Result<(
         if heard.is_empty() {
             return Ok(());
         }
-        let command = TouchUploads { upload_ids: heard.iter().map(|upload| upload.get()).collect() };
+        let command = TouchUploads { upload_ids: heard.iter().map(|upload| upload.get()).collect(), hold_millis: 0 };
         cluster.commit(leadership.epoch, C::TouchUploads(command)).await?;
     }
 }

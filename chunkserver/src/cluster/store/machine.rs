@@ -36,6 +36,7 @@ impl Machine for ClusterMachine {
         };
         match command {
             C::SetRepair(order) if order.scrub_cancel => cluster_levels::SCRUB_CANCEL,
+            C::TouchUploads(it) if it.hold_millis > 0 => cluster_levels::SAFEGUARDS,
             C::BindNamesGroup(_) => cluster_levels::NAMES_BINDING,
             C::ConfirmRecovery(it) if !it.examined_disks.is_empty() => cluster_levels::SAFEGUARDS,
             C::ReopenRecovery(_) => cluster_levels::SAFEGUARDS,

@@ -9,8 +9,10 @@
 use common::ids::{ClusterUploadSeq, UploadId};
 use common::lifecycle::Upload;
 use common::time::ClusterTime;
+use consensus::level_of_tables;
 use proto::cluster_log::v1 as log;
 use rusqlite::{Connection, params};
+use service::cluster_levels;
 use service::row::{self, sql};
 
 use super::counter;
@@ -25,7 +27,7 @@ service::row! {
         pub(crate) state: Upload,
         /// Length of every chunk but the last.
         pub(crate) chunk_bytes: u64,
-        /// The last committed activity of its client.
+        /// The last committed activity of its client. In the future while the upload is held.
         pub(crate) heard: ClusterTime = heard_millis,
         /// When the upload stopped owning data. For an abandoned upload, this is when it was abandoned. For a sealed
         /// upload, this is when its version reached the state `Gone`.
@@ -114,11 +116,14 @@ pub(super) fn next_number(tables: &Connection) -> rusqlite::Result<ClusterUpload
 }
 
 /// Records that the clients of these uploads were active.
-pub(super) fn touch(tables: &Connection, uploads: &[u64], now: ClusterTime) -> rusqlite::Result<()> {
-    uploads.iter().try_for_each(|upload| {
-        let statement = "UPDATE uploads SET heard_millis = ?1 WHERE upload_id = ?2 AND state = 1";
-        row::execute(tables, statement, params![sql(now), sql(*upload)])
-    })
+pub(super) fn touch(tables: &Connection, command: &log::TouchUploads, now: ClusterTime) -> rusqlite::Result<()> {
+    let heard = now.as_millis().saturating_add(command.hold_millis).min(row::NUMBER_MAX);
+    let statement = if level_of_tables(tables)? >= cluster_levels::SAFEGUARDS {
+        "UPDATE uploads SET heard_millis = max(heard_millis, ?1) WHERE upload_id = ?2 AND state = 1"
+    } else {
+        "UPDATE uploads SET heard_millis = ?1 WHERE upload_id = ?2 AND state = 1"
+    };
+    command.upload_ids.iter().try_for_each(|upload| row::execute(tables, statement, params![sql(heard), sql(*upload)]))
 }
 
 pub(super) fn set_state(

@@ -172,7 +172,7 @@ impl FileCopy {
     }
 
     async fn plan(&self, chunks: Vec<files::ChunkRequest>) -> Result<Vec<files::ChunkPlan>, RpcError> {
-        let request = files::PlanChunksRequest { ticket: Bytes::new(), upload_id: self.upload_id, chunks };
+        let request = files::PlanChunksRequest { ticket: Bytes::new(), upload_id: self.upload_id, chunks, hold: false };
         Ok(plan_chunks(Arc::clone(&self.links.cluster), request, self.ticket()).await?.plans)
     }
 

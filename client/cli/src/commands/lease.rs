@@ -72,6 +72,9 @@ pub(crate) struct Row {
     lock_count: u64,
     locked_paths: Vec<String>,
     staged_bytes: u64,
+    unsaved_files: u64,
+    unsaved_paths: Vec<String>,
+    recovery_directory: Option<String>,
     silent_millis: u64,
     live: bool,
 }
@@ -79,6 +82,7 @@ pub(crate) struct Row {
 impl From<MountStatus> for Row {
     fn from(status: MountStatus) -> Self {
         let mount = status.mount.unwrap_or_default();
+        let unsaved = mount.unsaved.unwrap_or_default();
         Self {
             number: status.mount_id,
             id: format!("{:016x}", status.mount_id),
@@ -90,6 +94,9 @@ impl From<MountStatus> for Row {
             lock_count: status.lock_count,
             locked_paths: status.locked_paths,
             staged_bytes: mount.staged_bytes,
+            unsaved_files: unsaved.count,
+            unsaved_paths: unsaved.paths,
+            recovery_directory: (unsaved.count > 0).then_some(unsaved.directory),
             silent_millis: status.silent_millis,
             live: status.live,
         }
@@ -152,6 +159,20 @@ pub(crate) fn table(console: &Console, rows: &[Row], indent: &str) -> Vec<String
     let id = format!("{indent}ID");
     let header = [id.as_str(), "USER", "HOST", "MOUNT POINT", "PATH", "MODE", "LOCKS", "STAGED", "LAST SEEN"];
     console.format_table(&header, &rows.iter().map(cells).collect::<Vec<_>>(), &[])
+}
+
+/// Names the files in the recovery directories of the mounts.
+pub(crate) fn unsaved_lines(console: &Console, rows: &[Row]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for row in rows {
+        let Some(directory) = &row.recovery_directory else { continue };
+        let files = human::count(row.unsaved_files, "unsaved file");
+        let place = console.name_out(&format!("{}:{directory}", row.host));
+        let summary = format!("  mount {} has rescued {files} to the recovery directory {place}", row.id);
+        lines.push(console.paint_out(Colour::Red, &summary));
+        lines.extend(row.unsaved_paths.iter().map(|path| format!("    {}", console.name_out(path))));
+    }
+    lines
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {

@@ -76,7 +76,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         });
     }
     let replaced = if is_stdin { current.size().get() } else { 0 };
-    let metadata = updated_metadata(current.metadata, (!is_stdin).then_some(args.source.as_path()));
+    let mut metadata = updated_metadata(current.metadata.clone(), (!is_stdin).then_some(args.source.as_path()));
+    connection.client.base_metadata_on(&mut metadata, current.metadata).await?;
     let job = Job { name: args.source.display().to_string(), size, work: () };
     let send = |(), progress: Progress| {
         let source = if is_stdin { args.stdin.source() } else { Source::file(&args.source) };
@@ -113,7 +114,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 /// Returns the metadata for the new content. The modification time is updated or removed, the other entries that
 /// describe the old content are removed, and the rest is kept.
 fn updated_metadata(mut metadata: BTreeMap<String, String>, source: Option<&Path>) -> BTreeMap<String, String> {
-    metadata.retain(|key, _| key != PARTS && key != LOST && !attributes::describes_content(key));
+    metadata.retain(|key, _| key != PARTS && key != LOST && !proto::metadata::describes_content(key));
     if metadata.remove(MODIFIED_NANOS).is_some()
         && let Some(source) = source
         && let Ok(found) = std::fs::metadata(source)

@@ -11,7 +11,10 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use proto::metadata::{DEVICE, EXECUTABLE, MODE, MODIFIED_NANOS, OF_CONTENT, PREFIX, S3_MODIFIED, SYMLINK, TRUE, TYPE};
+use proto::metadata::{
+    EXECUTABLE, MODE, MODIFIED_NANOS, PREFIX, SYMLINK, TRUE, TYPE, describes_content, has_executable_bit,
+    with_executable,
+};
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT};
 use serde::Serialize;
 
@@ -31,11 +34,6 @@ const NEVER_KEPT: [&str; 5] = [
 ];
 /// Properties that `--preserve` does not preserve either.
 const NEVER_PRESERVED: [&str; 4] = ["owners", "setuid and setgid", "extended attributes", "hard links"];
-
-/// If `is_executable`, sets the execute bit wherever `mode` has the read bit. Otherwise, clears all execute bits.
-pub(crate) const fn with_executable(mode: u32, is_executable: bool) -> u32 {
-    if is_executable { mode | ((mode & 0o444) >> 2) } else { mode & !0o111 }
-}
 
 /// The metadata to store with a file or directory.
 pub(crate) fn to_stored_metadata(found: &Metadata) -> BTreeMap<String, String> {
@@ -101,20 +99,20 @@ pub fn restore(local: &Path, metadata: &BTreeMap<String, String>) -> Result<(), 
     restore().map_err(|error| Failure::local("cannot set the time and mode of", local, &error))
 }
 
-/// Whether the writer has recorded if the file is executable. The `dbfs` command records that together with the time,
-/// whereas S3 clients store only a time.
-pub(crate) fn has_executable_bit(metadata: &BTreeMap<String, String>) -> bool {
-    metadata.contains_key(EXECUTABLE) || (metadata.contains_key(MODIFIED_NANOS) && !metadata.contains_key(S3_MODIFIED))
-}
-
 /// The entries of a stored file that still hold when a local file replaces its content and its mode.
 pub(crate) fn user_entries(metadata: BTreeMap<String, String>) -> impl Iterator<Item = (String, String)> {
     metadata.into_iter().filter(|(key, _)| !key.starts_with(PREFIX) && key != MODE && !describes_content(key))
 }
 
-/// Whether the metadata entry `key` is wrong for a file that has received new, regular content.
-pub(crate) fn describes_content(key: &str) -> bool {
-    key == TYPE || key == DEVICE || OF_CONTENT.contains(&key)
+/// The stored mode for a file whose new content has the metadata `written`. Only the execute bits follow the source.
+pub(crate) fn kept_mode(
+    stored: &BTreeMap<String, String>,
+    written: &BTreeMap<String, String>,
+) -> Option<(String, String)> {
+    let mode = stored_mode(stored, false).filter(|_| !written.contains_key(MODE))?;
+    let is_executable = written.contains_key(EXECUTABLE);
+    let is_unchanged = is_executable == stored.contains_key(EXECUTABLE);
+    Some(mode_entry(if is_unchanged { mode } else { with_executable(mode, is_executable) }))
 }
 
 /// Whether a mount has stored the file as a FIFO, a socket or a device.
@@ -218,7 +216,7 @@ mod tests {
 
     #[test]
     fn new_content_drops_the_type_of_a_special_file() {
-        let stored = [(TYPE, "char"), (DEVICE, "259"), ("posix.uid", "7")];
+        let stored = [(TYPE, "char"), (proto::metadata::DEVICE, "259"), ("posix.uid", "7")];
         let stored = BTreeMap::from(stored.map(|(key, value)| (key.to_owned(), value.to_owned())));
         assert!(is_special(&stored));
         assert_eq!(user_entries(stored).collect::<Vec<_>>(), [("posix.uid".to_owned(), "7".to_owned())]);

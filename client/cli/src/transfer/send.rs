@@ -13,6 +13,7 @@ use crate::transfer::stdin::StdinOptions;
 use crate::transfer::upload_plan::Item;
 use client::upload::{OnInterrupt, ResumeState, Source, UploadDetails, UploadOptions, UploadReceipt};
 use client::{Client, Error};
+use proto::objects::WRITE_KEY;
 
 pub(crate) async fn send_one(
     client: &Client,
@@ -74,7 +75,7 @@ async fn resume(
     if state.condition != options.condition {
         return Ok(ResumeResult::Restart("its precondition has changed".to_owned()));
     }
-    if state.metadata != options.metadata {
+    if state.metadata.iter().ne(options.metadata.iter().filter(|(key, _)| *key != WRITE_KEY)) {
         return Ok(ResumeResult::Restart("its metadata has changed".to_owned()));
     }
     let kept = unfinished.save_periodically(&options.checkpoint);

@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::mounts::v1 as wire;
 
@@ -51,7 +52,7 @@ impl Filesystem {
         self.rewind_if_before(handle, position)?;
         loop {
             let (directory, after, evictions) = {
-                let State { handles, tree, .. } = &mut *self.working_state()?;
+                let State { handles, tree, contended, .. } = &mut *self.working_state()?;
                 let listing = handles.listing(handle)?;
                 let mut has_entries = false;
                 for (next, (name, _)) in
@@ -59,9 +60,14 @@ impl Filesystem {
                 {
                     let Some(id) = tree.child(listing.directory, name)? else { continue };
                     has_entries = true;
-                    if !add(next, name, id, &tree.attributes(id, self.now())?) {
+                    let mut attributes = tree.attributes(id, self.now())?;
+                    if !contended.is_empty() && contended.contains_key(&(listing.directory, name.clone())) {
+                        attributes.valid_for = Duration::ZERO;
+                    }
+                    if !add(next, name, id, &attributes) {
                         break;
                     }
+                    tree.node(id)?.is_uncached &= attributes.valid_for.is_zero();
                     tree.hold(id);
                 }
                 let Some(after) = listing.next.clone().filter(|_| !has_entries) else { return Ok(()) };

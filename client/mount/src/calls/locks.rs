@@ -46,8 +46,12 @@ impl Filesystem {
         if conflict.is_some() || is_local || granted >= request.mode() {
             return Ok(conflict);
         }
-        let lookup =
-            || wire::LookupRequest { place: Some(place.clone()), with_content: false, locks_except_mount: self.id };
+        let lookup = || wire::LookupRequest {
+            place: Some(place.clone()),
+            with_content: false,
+            locks_except_mount: self.id,
+            write: None,
+        };
         let kind = match self.call(|| self.client.mounts().lookup(lookup())).await?.lock() {
             LockMode::Exclusive => LockKind::Write,
             LockMode::Shared if request.kind == LockKind::Write => LockKind::Read,

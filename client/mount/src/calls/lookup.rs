@@ -3,6 +3,8 @@
 //! A shared mount never remembers that a name is absent. The first `open` after another machine has created a file
 //! therefore finds it.
 
+use std::time::Duration;
+
 use common::path::COMPONENT_BYTES_MAX;
 use proto::names::v1::ResolveReply;
 
@@ -29,10 +31,20 @@ impl Filesystem {
             Err(Errno::ILSEQ) => return Ok(None),
             checked => checked?,
         }
+        let was_contended = self.state.lock().is_contended(parent, name);
         let Some(id) = self.find(parent, name).await? else { return Ok(None) };
-        let tree = &mut self.working_state()?.tree;
-        tree.hold(id);
-        Ok(Some((id, tree.attributes(id, self.now())?)))
+        let state = &mut *self.working_state()?;
+        // An outage must not use up the period in which the kernel repeats its call.
+        if was_contended && !state.is_contended(parent, name) {
+            self.mark_contended(state, parent, name);
+        }
+        let mut attributes = state.tree.attributes(id, self.now())?;
+        if state.is_contended(parent, name) {
+            attributes.valid_for = Duration::ZERO;
+        }
+        state.tree.node(id)?.is_uncached = attributes.valid_for.is_zero();
+        state.tree.hold(id);
+        Ok(Some((id, attributes)))
     }
 
     /// Gives back `count` references to a node.
@@ -113,11 +125,11 @@ impl Filesystem {
             },
             _ => {}
         }
-        let tree = &mut self.working_state()?.tree;
-        let node = tree.node(id)?;
-        if node.link == Link::Detached && node.file().is_ok_and(|file| file.users == 0) {
-            return Err(Errno::STALE);
+        let state = &mut *self.working_state()?;
+        let node = state.tree.node(id)?;
+        if node.link == Link::Detached && !node.is_uncached && node.file().is_ok_and(|file| file.users == 0) {
+            return Err(self.refuse_node_as_stale(state, id));
         }
-        tree.attributes(id, self.now())
+        state.tree.attributes(id, self.now())
     }
 }

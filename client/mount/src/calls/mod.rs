@@ -3,8 +3,10 @@
 //! A call that returns a node adds a reference to it, which the caller gives back with `forget`.
 
 mod lookup;
+mod stale;
 
 mod create;
+mod limits;
 mod listing;
 mod locks;
 pub(crate) mod open;

@@ -3,19 +3,12 @@
 //! Invariant: content is published only at a `close`, an `fsync`, an unlock or a rename over another file, never in
 //! the background. A killed mount therefore leaves no half-written version.
 
-use std::time::Duration;
-
-use proto::mounts::v1 as wire;
-
 use crate::errno::{Errno, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::handles::{HandleId, OpenMode};
 use crate::state::lock_table::{Lock, LockKind};
 use crate::state::node::{Link, NodeId};
-
-/// How soon the kernel repeats an `open` that has failed with `ESTALE`.
-const REPEAT_WITHIN: Duration = Duration::from_secs(1);
 
 /// Counts as an open handle of a file. Must not be dropped while the state is locked.
 pub(crate) struct FileInUse(Filesystem, NodeId);
@@ -27,27 +20,33 @@ impl Drop for FileInUse {
 }
 
 impl Filesystem {
-    /// Opens a file for the thread `thread`.
+    /// Opens a file.
     ///
     /// Fails with `ESTALE` if the caller's size, pages or name of the file are out of date. The caller must then look
     /// the name up and open it again, as the kernel does. A reply to `open` has no other way to correct the size, at
     /// which `O_APPEND` writes.
-    pub async fn open(&self, id: NodeId, mode: OpenMode, thread: u32) -> Result<HandleId> {
-        let (place, is_repeated) = {
+    pub async fn open(&self, id: NodeId, mode: OpenMode) -> Result<HandleId> {
+        let is_uncached = {
             let mut state =
                 if mode.writes || mode.truncates { self.state_to_change(id)? } else { self.working_state()? };
-            let (place, refused) = (state.tree.node(id)?.place.clone(), state.repeated_opens.remove(&thread));
-            let is_repeated = refused.is_some_and(|(at, time)| at == place && self.now().since(time) < REPEAT_WITHIN);
-            (place, is_repeated)
+            state.tree.node(id)?.is_uncached
         };
-        if !is_repeated {
-            match self.revalidate(id, mode.reads && !mode.truncates).await {
-                Err(Errno::STALE) => {}
-                Ok(()) if self.state.lock().tree.file(id)?.is_stale_in_kernel => {}
-                checked => return checked.and_then(|()| self.add_handle(&mut *self.working_state()?, id, mode)),
+        // A writer asks for the content too. An inline file then stays complete, whatever becomes of its version.
+        let checked = match self.revalidate(id, !mode.truncates).await {
+            Err(errno) if errno != Errno::STALE && !mode.reads => self.revalidate(id, false).await,
+            checked => checked,
+        };
+        let _in_use = {
+            let state = &mut *self.working_state()?;
+            match checked {
+                Ok(()) if !state.tree.file(id)?.is_stale_in_kernel => return self.add_handle(state, id, mode),
+                Ok(()) | Err(Errno::STALE) if is_uncached && !state.tree.file(id)?.is_given_up => {
+                    self.begin_use(state, id)
+                }
+                Ok(()) | Err(Errno::STALE) => return Err(self.refuse_node_as_stale(state, id)),
+                Err(errno) => return Err(errno),
             }
-            return Err(self.refuse_as_stale(thread, place));
-        }
+        };
         // The kernel drops the pages of a truncated file by itself, and holds locks meanwhile.
         if !mode.truncates {
             self.refresh_kernel(id).await?;
@@ -55,13 +54,6 @@ impl Filesystem {
         let state = &mut *self.working_state()?;
         state.tree.file(id)?.is_stale_in_kernel &= !mode.truncates;
         self.add_handle(state, id, mode)
-    }
-
-    /// Records that the thread's `open` of `place` is refused with `ESTALE`. The kernel repeats it only once, so the
-    /// next one must not be refused.
-    pub(crate) fn refuse_as_stale(&self, thread: u32, place: wire::Place) -> Errno {
-        self.state.lock().repeated_opens.insert(thread, (place, self.now()));
-        Errno::STALE
     }
 
     /// Checks that the node is still the file at its name, and updates it.
@@ -125,8 +117,12 @@ impl Filesystem {
         if let Ok(file) = state.tree.file(id) {
             file.users -= 1;
             if file.users == 0 {
-                file.content.base.close();
+                // A rescue may need the base.
+                if !file.content.is_dirty() {
+                    file.content.base.close();
+                }
                 file.lock_number = None;
+                file.refused_write = None;
                 if is_removed {
                     file.content.reset(Default::default());
                     file.stream.restart();
@@ -173,6 +169,8 @@ impl Filesystem {
             let mut state = self.working_state()?;
             let (id, _) = state.handles.file(handle)?;
             let file = state.tree.file(id)?;
+            // The program asks for the content as it is.
+            file.refused_write = None;
             // Try again after a refusal: there may be room now.
             if file.failure.is_some_and(|failure| failure.is_reported) {
                 file.submitted = 0;

@@ -98,6 +98,9 @@ impl Filesystem {
         let is_in_flight = node.changes_in_flight > 0;
         let file = node.file()?;
         let lacks_content = it.replaced.is_some() && file.content.is_dirty();
+        if lacks_content && file.failure.is_some() {
+            return Ok(true);
+        }
         Ok(if file.is_stored { is_in_flight || file.ready.is_some() || lacks_content } else { replaces_open_file })
     }
 

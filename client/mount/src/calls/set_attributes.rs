@@ -1,8 +1,9 @@
 //! `chmod`, `chown`, `truncate` and `utimes`.
 //!
-//! A change of a file that has unpublished content travels with that content.
+//! The times of a file that has unpublished content travel with that content, and so do all changes of a file that is
+//! being created. A shared mount sends other changes at once, so that they are ordered with those of other clients.
 
-use crate::attributes::{AttributeChange, Attributes, Edit};
+use crate::attributes::{AttributeChange, Attributes, Edit, sets_only_times};
 use crate::errno::{Errno, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::job::attribute_action;
@@ -14,13 +15,16 @@ impl Filesystem {
     pub async fn set_attributes(
         &self,
         id: NodeId,
-        change: AttributeChange,
+        mut change: AttributeChange,
         is_through_handle: bool,
     ) -> Result<Attributes> {
         let mut truncation = None;
         if let Some(size) = change.size {
             if !is_through_handle {
                 self.revalidate(id, false).await?;
+            }
+            if std::mem::take(&mut change.drops_privileges) {
+                self.drop_privileges(id)?;
             }
             let state = &mut *self.state_to_change(id)?;
             // The writes of another program may be incomplete. Its `close` publishes the truncation too.
@@ -46,17 +50,28 @@ impl Filesystem {
             let node = state.tree.node(id)?;
             let is_new =
                 node.file().is_ok_and(|it| it.overwriters > 0 && it.own_version.is_some_and(|it| it.since.is_none()));
-            if self.queues || node.link == Link::Removed || node.has_dirty_content() || is_new {
-                node.properties.apply(&edit, time);
-                node.pending.extend(edit);
+            let belongs_to_content = node.has_dirty_content() && (self.options.exclusive || sets_only_times(&edit));
+            if self.queues || node.link == Link::Removed || belongs_to_content || is_new {
+                node.defer(edit, time);
                 self.enqueue(state, id);
                 return Ok(());
             }
             let action = attribute_action(node, &edit);
             (edit, time, action, self.begin_change(state, id))
         };
-        self.change(time, action).await.map_err(|errno| if errno == Errno::NOENT { Errno::STALE } else { errno })?;
-        self.state.lock().tree.node(id)?.properties.apply(&edit, time);
+        let outcome = self.change(time, action).await;
+        let mut state = self.state.lock();
+        let node = state.tree.node(id)?;
+        match outcome {
+            Ok(()) => {
+                node.pending.retain(|key, _| !edit.contains_key(key));
+                node.properties.apply(&edit, time);
+            }
+            // Another client has removed the file. The conflict copy gets the change.
+            Err(Errno::NOENT | Errno::STALE) if node.has_dirty_content() => node.defer(edit, time),
+            Err(Errno::NOENT) => return Err(Errno::STALE),
+            Err(errno) => return Err(errno),
+        }
         Ok(())
     }
 }

@@ -35,7 +35,7 @@ impl Filesystem {
             match self.spill().await {
                 Ok(true) => {}
                 Ok(false) => self.clock.sleep(ROOM_POLL_PERIOD).await,
-                Err(Errno::NOSPC) => self.stream_staged_chunks(id).await?,
+                Err(Errno::NOSPC) => Box::pin(self.free_staging_space(id)).await?,
                 Err(errno) => return Err(errno),
             }
         }
@@ -62,8 +62,9 @@ impl Filesystem {
         let tree = &mut self.writable_state()?.tree;
         let change = AttributeChange { drops_privileges: true, ..AttributeChange::default() };
         let (edit, node) = (change.to_edit(&tree.attributes(id, self.now())?, 0), tree.node(id)?);
-        node.properties.apply(&edit, node.properties.changed);
-        node.pending.extend(edit);
+        if !edit.is_empty() {
+            node.defer(edit, node.properties.changed);
+        }
         Ok(())
     }
 
@@ -75,6 +76,7 @@ impl Filesystem {
         let node = state.tree.node(id)?;
         node.properties.touch(time);
         let file = node.file()?;
+        file.refused_write = None;
         if size == file.content.size {
             node.pending.insert(MODIFIED_NANOS.to_owned(), Some(time.to_string()));
         } else {

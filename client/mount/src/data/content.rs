@@ -23,7 +23,7 @@ pub(crate) enum Data {
     Zeros,
     Memory(Arc<MemoryBlock>),
     Disk(Arc<DiskBlock>),
-    /// A chunk of an upload that is not published yet.
+    /// A chunk of an upload that is not published yet. The mount has no copy of it.
     Sent(DraftChunk),
     /// Occurs only in a [`View`].
     Base,
@@ -75,6 +75,21 @@ pub(crate) struct View {
     pub(crate) extents: Vec<Extent>,
 }
 
+/// A chunk of an upload that is not published yet.
+#[derive(Clone)]
+struct SentChunk {
+    chunk: DraftChunk,
+    /// The last change that the chunk contains.
+    sequence: u64,
+}
+
+impl SentChunk {
+    fn range(&self) -> Range<u64> {
+        let start = u64::from(self.chunk.index()) * self.chunk.draft().chunk_bytes();
+        start..start + self.chunk.length()
+    }
+}
+
 #[derive(Clone, Default)]
 pub(crate) struct Content {
     pub(crate) base: Arc<Base>,
@@ -85,6 +100,8 @@ pub(crate) struct Content {
     published: u64,
     /// By offset.
     extents: BTreeMap<u64, Extent>,
+    /// The chunks of the latest upload, by index. Some may have been overwritten since.
+    sent: BTreeMap<u32, SentChunk>,
 }
 
 impl Content {
@@ -102,6 +119,7 @@ impl Content {
     /// Continues with `base`, which is the content as it was after the change `sequence`.
     pub(crate) fn rebase(&mut self, base: &Arc<Base>, sequence: u64) {
         self.extents.retain(|_, extent| extent.sequence > sequence);
+        self.sent.retain(|_, sent| sent.sequence > sequence);
         (self.base, self.published) = (Arc::clone(base), sequence);
     }
 
@@ -111,7 +129,16 @@ impl Content {
     }
 
     pub(crate) fn uses_base(&self) -> bool {
-        self.extents.values().map(|extent| extent.length).sum::<u64>() < self.size
+        self.base_bytes() > 0
+    }
+
+    /// The number of bytes that only the base has.
+    pub(crate) fn base_bytes(&self) -> u64 {
+        self.size - self.extents.values().map(|extent| extent.length).sum::<u64>()
+    }
+
+    pub(crate) fn has_written_bytes(&self) -> bool {
+        self.extents.values().any(|extent| !matches!(extent.data, Data::Zeros))
     }
 
     pub(crate) fn extents(&self) -> impl Iterator<Item = (u64, &Extent)> {
@@ -164,11 +191,17 @@ impl Content {
     /// Records that `range`, as it was after the change `sequence`, is now held by `data`. Does nothing if the range
     /// has changed since.
     pub(crate) fn relocate(&mut self, range: Range<u64>, sequence: u64, data: Data) {
-        let is_unchanged = self.overlapping(&range).all(|(_, extent)| extent.sequence <= sequence);
-        if is_unchanged && range.end <= self.size && sequence > self.published {
+        if self.is_unchanged(&range, sequence) {
             self.remove(&range);
             self.insert(range, data, sequence);
         }
+    }
+
+    /// Whether `range` is as it was after the unpublished change `sequence`.
+    fn is_unchanged(&self, range: &Range<u64>, sequence: u64) -> bool {
+        range.end <= self.size
+            && sequence > self.published
+            && self.overlapping(range).all(|(_, extent)| extent.sequence <= sequence)
     }
 
     fn insert(&mut self, range: Range<u64>, data: Data, sequence: u64) {
@@ -219,21 +252,37 @@ impl Content {
 
     /// The upload that has received the last of the sent chunks.
     pub(crate) fn draft(&self) -> Option<&Draft> {
-        self.extents
-            .values()
-            .rev()
-            .find_map(|it| if let Data::Sent(chunk) = &it.data { Some(chunk.draft()) } else { None })
+        self.sent.values().next().map(|sent| sent.chunk.draft())
+    }
+
+    /// Records that `chunk` has its range as it was after the change `sequence`.
+    pub(crate) fn record_sent(&mut self, chunk: DraftChunk, sequence: u64) {
+        if self.draft().is_some_and(|draft| draft.id() != chunk.draft().id()) {
+            self.sent.clear();
+        }
+        self.sent.insert(chunk.index(), SentChunk { chunk, sequence });
     }
 
     /// The chunks of `draft` that are still current.
     pub(crate) fn sent_chunks(&self, draft: &Draft) -> BTreeMap<u32, DraftChunk> {
-        let whole_chunk = |(start, extent): (u64, &Extent)| {
-            let Data::Sent(chunk) = &extent.data else { return None };
-            let is_whole = extent.length == chunk.length()
-                && self.chunk_range(chunk.index(), draft.chunk_bytes()) == (start..start + extent.length);
-            (is_whole && chunk.draft().id() == draft.id()).then(|| (chunk.index(), chunk.clone()))
-        };
-        self.extents().filter_map(whole_chunk).collect()
+        let is_whole = |sent: &&SentChunk| sent.range() == self.chunk_range(sent.chunk.index(), draft.chunk_bytes());
+        self.unchanged_chunks(draft).filter(is_whole).map(|sent| (sent.chunk.index(), sent.chunk.clone())).collect()
+    }
+
+    /// Drops the staged data that `draft` has too. Returns whether there was any.
+    pub(crate) fn drop_copies(&mut self, draft: &Draft) -> bool {
+        let has_copy = |sent: &&SentChunk| self.overlapping(&sent.range()).any(|(_, extent)| extent.is_staged());
+        let copied: Vec<SentChunk> = self.unchanged_chunks(draft).filter(has_copy).cloned().collect();
+        for sent in &copied {
+            self.relocate(sent.range(), sent.sequence, Data::Sent(sent.chunk.clone()));
+        }
+        !copied.is_empty()
+    }
+
+    fn unchanged_chunks(&self, draft: &Draft) -> impl Iterator<Item = &SentChunk> {
+        self.sent
+            .values()
+            .filter(|sent| sent.chunk.draft().id() == draft.id() && self.is_unchanged(&sent.range(), sent.sequence))
     }
 }
 

@@ -61,7 +61,12 @@ impl Filesystem {
         let Data::Sent(chunk) = data else { return self.read_base(base, at, range, false).await };
         let read = || async {
             match chunk.read(range.start, range.end - range.start).await.map_err(|error| self.to_errno(&error)) {
-                Err(PASSING) if chunk.draft().is_over() => Err(Errno::IO),
+                // Only the cluster's leader knows whether the chunk is gone with its upload.
+                Err(PASSING)
+                    if chunk.draft().is_over() || chunk.draft().hold().await.is_err_and(|it| it.is_upload_over()) =>
+                {
+                    Err(Errno::IO)
+                }
                 parts => parts.map(join),
             }
         };

@@ -10,15 +10,21 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use rustix::process::Signal;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use super::caller::has_pending_signal;
 use crate::errno::{Errno, Result};
 use crate::filesystem::Filesystem;
 
 /// A signal interrupts a call only once the call has lasted this long. Programs do not expect `EINTR` from a file, and
 /// receive harmless signals all the time, also during an election.
 const INTERRUPTIBLE_AFTER: Duration = Duration::from_secs(5);
+/// The signals that ask a program to give up. The kernel adds `SIGKILL` to any signal that terminates the program.
+const STOP_SIGNALS: [Signal; 6] = [Signal::KILL, Signal::HUP, Signal::INT, Signal::QUIT, Signal::ALARM, Signal::TERM];
+/// The kernel reports only the first signal of a call, so later ones are polled.
+const SIGNAL_POLL_PERIOD: Duration = Duration::from_millis(200);
 
 /// How long a call may wait.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,8 +33,21 @@ pub(super) enum Patience {
     Read,
     /// For as long as uploads make progress.
     Write,
+    /// Like `Write`, but a program never sees `EINTR`, because it cannot repeat a `close`.
+    Close,
     /// Until a signal arrives.
     Lock,
+}
+
+impl Patience {
+    /// Whether the call of a thread that has received a signal should end.
+    fn yields_to_signal(self, thread: u32) -> bool {
+        match self {
+            Self::Read | Self::Write => has_pending_signal(thread, &STOP_SIGNALS).unwrap_or(true),
+            Self::Close => has_pending_signal(thread, &[Signal::KILL]).unwrap_or(false),
+            Self::Lock => true,
+        }
+    }
 }
 
 pub(super) struct Dispatcher {
@@ -74,6 +93,7 @@ impl Dispatcher {
         let (id, (sender, signal)) = (request.request_id().0, oneshot::channel());
         self.waiting.lock().insert(id, sender);
         let (filesystem, waiting, begun) = (self.filesystem.clone(), Arc::clone(&self.waiting), self.filesystem.now());
+        let thread = request.pid();
         self.runtime.spawn(async move {
             let limited = async {
                 let timeout = filesystem.options.outage_timeout;
@@ -81,7 +101,7 @@ impl Dispatcher {
                     Patience::Read => {
                         filesystem.clock.timeout(timeout, call).await.unwrap_or_else(|| Err(filesystem.count_timeout()))
                     }
-                    Patience::Write => filesystem.while_progressing(call).await,
+                    Patience::Write | Patience::Close => filesystem.while_progressing(call).await,
                     Patience::Lock => call.await,
                 }
             };
@@ -89,6 +109,9 @@ impl Dispatcher {
                 signal.await.ok();
                 if patience != Patience::Lock {
                     filesystem.clock.sleep(INTERRUPTIBLE_AFTER.saturating_sub(filesystem.now().since(begun))).await;
+                }
+                while !patience.yields_to_signal(thread) {
+                    filesystem.clock.sleep(SIGNAL_POLL_PERIOD).await;
                 }
             };
             let outcome = tokio::select! {

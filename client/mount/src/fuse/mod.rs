@@ -2,8 +2,8 @@
 //!
 //! `requests.rs` translates each request, and `dispatch.rs` runs it.
 
+mod caller;
 mod convert;
-mod descriptors;
 mod dispatch;
 mod requests;
 

@@ -13,8 +13,8 @@ use fuser::{
 };
 use rustix::fs::{FallocateFlags, XattrFlags};
 
+use super::caller::has_descriptor;
 use super::convert::{self, errno};
-use super::descriptors::has_descriptor;
 use super::dispatch::{Dispatcher, Patience};
 use crate::attributes::{AttributeChange, Attributes, Kind, NewEntry};
 use crate::calls::xattrs::XattrMode;
@@ -252,17 +252,13 @@ impl fuser::Filesystem for Dispatcher {
         reply: ReplyCreate,
     ) {
         let (name, new) = (convert::name(name), NewEntry::new(Kind::File, mode, convert::owner(owner)));
-        let thread = request.pid();
         let must_be_new = flags.cast_unsigned() & rustix::fs::OFlags::EXCL.bits() != 0;
         let (mode, open_flags) = (convert::open_mode(flags), self.open_flags(convert::open_mode(flags)));
         let call = |it: Filesystem| async move {
             let (parent, name) = (NodeId(parent.0), name?);
             match it.create_and_open(parent, &name, new, mode).await {
                 // Another client has just created the file. The kernel looks it up, and opens it.
-                Err(Errno::EXIST) if !must_be_new => {
-                    let place = it.state.lock().tree.place(parent, &name)?;
-                    Err(it.refuse_as_stale(thread, place))
-                }
+                Err(Errno::EXIST) if !must_be_new => Err(it.refuse_as_stale(&mut it.state.lock(), parent, &name)),
                 created => created,
             }
         };
@@ -274,10 +270,11 @@ impl fuser::Filesystem for Dispatcher {
     }
 
     fn open(&self, request: &Request, node: INodeNo, flags: OpenFlags, drops_privileges: bool, reply: ReplyOpen) {
-        let (mode, thread, id) = (convert::open_mode(flags.0), request.pid(), NodeId(node.0));
+        let mode = convert::open_mode(flags.0);
+        let id = NodeId(node.0);
         let open_flags = self.open_flags(mode);
         let call = |it: Filesystem| async move {
-            let handle = it.open(id, mode, thread).await?;
+            let handle = it.open(id, mode).await?;
             if drops_privileges {
                 it.drop_privileges(id)?;
             }
@@ -327,8 +324,13 @@ impl fuser::Filesystem for Dispatcher {
             Ok(())
         };
         let send = answer!(reply, |()| reply.written(length as u32));
-        let mut room: futures::future::BoxFuture<'static, Result<Filesystem>> =
-            Box::pin(async move { filesystem.wait_for_room(handle).await.map(|()| filesystem) });
+        let mut room: futures::future::BoxFuture<'static, Result<Filesystem>> = Box::pin(async move {
+            // The kernel would drop the refused pages of a mapping.
+            if !write_flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
+                filesystem.check_write(handle, (!appends).then_some(offset), length as u64).await?;
+            }
+            filesystem.wait_for_room(handle).await.map(|()| filesystem)
+        });
         match self.poll_once(&mut room) {
             Poll::Ready(room) => {
                 let _runtime = self.runtime.enter();
@@ -371,14 +373,15 @@ impl fuser::Filesystem for Dispatcher {
 
     fn flush(&self, request: &Request, node: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
         let thread = request.pid();
-        self.change(request, reply, |it| async move {
+        let call = |it: Filesystem| async move {
             let number = || it.state.lock().tree.node(NodeId(node.0)).map_or(node.0, |node| node.number);
             let has_others = || {
                 let number = number();
                 has_descriptor(thread, number) || (number != node.0 && has_descriptor(thread, node.0))
             };
             it.flush(HandleId(handle.0), owner.0, has_others).await
-        });
+        };
+        self.run(request, Patience::Close, call, answer!(reply, |()| reply.ok()));
     }
 
     fn release(

@@ -1,10 +1,14 @@
 //! Stores a large file chunk by chunk, in a draft: an upload that stays open until the file is closed.
 //!
 //! Untouched chunks of the base are kept without being read. The chunks of a long sequential write are sent while the
-//! program continues, so such a file needs no staging space. A program may still read or rewrite them.
+//! program continues. A program may still read or rewrite them.
+//!
+//! Invariant (P15): sent data stays staged until it is published, because a draft can expire or be refused. Only when
+//! the staging space is full does the mount rely on a draft, and it first asks the cluster to hold that draft.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use client::Error;
 use client::download::Reader;
@@ -16,9 +20,10 @@ use proto::mounts::v1::change::Action;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::job::Job;
-use crate::data::content::{BLOCK_BYTES, Content, Data, Extent, View};
+use crate::data::content::{BLOCK_BYTES, Content, Extent, View};
 use crate::errno::{Errno, PASSING, Result};
 use crate::filesystem::Filesystem;
+use crate::state::State;
 use crate::state::file::CHUNKS_IN_FLIGHT_MAX;
 use crate::state::node::{Location, NodeId};
 
@@ -28,6 +33,8 @@ pub(crate) const CHUNK_MIB_MAX: u32 = 128;
 const STREAM_AFTER_BYTES: u64 = 16 << 20;
 /// How often the cluster may ask for chunks again before the draft is given up.
 const RESENDS_MAX: usize = 8;
+/// How long a write waits before it looks for staging space again.
+const TASK_WAIT: Duration = Duration::from_millis(100);
 
 fn has_room(draft: &Draft, size: u64) -> bool {
     !draft.is_over() && size.div_ceil(draft.chunk_bytes()) <= CHUNKS_PER_VERSION_MAX.into()
@@ -38,8 +45,8 @@ impl Filesystem {
         self.retry(|| async {
             let base = self.kept_base(&job.content, &job.location).await?;
             let draft = match job.content.draft().filter(|draft| has_room(draft, job.content.size)) {
-                Some(draft) => self.set_target(draft, job).await.map(|()| draft.clone())?,
-                None => self.open_draft(&job.location, Some(job), job.content.size, base.clone()).await?,
+                Some(draft) if self.set_target(draft, job).await? => draft.clone(),
+                _ => self.open_draft(&job.location, Some(job), job.content.size, base.clone()).await?,
             };
             self.fill_and_finish(&draft, job, base.as_ref()).await
         })
@@ -64,14 +71,15 @@ impl Filesystem {
         self.call(|| self.client.open_draft(&at.path, options())).await
     }
 
-    async fn set_target(&self, draft: &Draft, job: &Job) -> Result<()> {
+    /// Returns false if the draft has ended.
+    async fn set_target(&self, draft: &Draft, job: &Job) -> Result<bool> {
         let (target, metadata) = (Some(job.target.clone()), job.metadata.clone());
         let action = Action::SetTarget(wire::SetTarget { upload_id: draft.id().get(), target, metadata });
-        // A draft that has ended has lost its chunks.
-        self.send_one(job.time(), action).await?.map(drop).map_err(|error| match self.to_errno(&error) {
-            PASSING if error.is_upload_over() => Errno::IO,
-            errno => errno,
-        })
+        match self.send_one(job.time(), action).await? {
+            Ok(_) => Ok(true),
+            Err(error) if error.is_upload_over() => Ok(false),
+            Err(error) => Err(self.to_errno(&error)),
+        }
     }
 
     async fn fill_and_finish(&self, draft: &Draft, job: &Job, base: Option<&Reader>) -> Result<UploadReceipt> {
@@ -145,9 +153,48 @@ impl Filesystem {
         }
     }
 
-    /// Sends every chunk that has staged data, because memory and the staging file are full. Fails with `ENOSPC` if
-    /// that would free too little.
-    pub(crate) async fn stream_staged_chunks(&self, id: NodeId) -> Result<()> {
+    /// Makes room for a write to the file `id`, because memory and the staging file are full.
+    pub(crate) async fn free_staging_space(&self, id: NodeId) -> Result<()> {
+        let mut open: Vec<(u64, NodeId)> = {
+            let State { handles, tree, .. } = &mut *self.working_state()?;
+            handles.files.values().filter_map(|(id, _)| Some((tree.file(*id).ok()?.content.size, *id))).collect()
+        };
+        open.sort_unstable();
+        open.dedup();
+        for (_, other) in open.into_iter().rev() {
+            if self.drop_sent_data(other).await == Ok(true) {
+                return Ok(());
+            }
+        }
+        match self.stream_staged_chunks(id).await {
+            Ok(()) => self.drop_sent_data(id).await.map(drop),
+            // The publication or the rescue of another file frees its space soon.
+            Err(Errno::NOSPC) if *self.tasks.borrow() > 0 || self.state.lock().queue.has_content() => {
+                self.clock.sleep(TASK_WAIT).await;
+                Ok(())
+            }
+            Err(errno) => Err(errno),
+        }
+    }
+
+    /// Drops the staged data that the file's draft has too. Returns whether there was any.
+    async fn drop_sent_data(&self, id: NodeId) -> Result<bool> {
+        let Some(draft) = self.working_state()?.tree.file(id)?.stream.draft.clone() else { return Ok(false) };
+        let hold = || async {
+            match draft.hold().await {
+                Err(error) if !draft.is_over() => Err(self.to_errno(&error)),
+                _ => Ok(()),
+            }
+        };
+        self.retry(hold).await?;
+        let mut state = self.working_state()?;
+        let file = state.tree.file(id)?;
+        let is_current = !draft.is_over() && file.stream.draft.as_ref().is_some_and(|it| it.id() == draft.id());
+        Ok(is_current && file.content.drop_copies(&draft))
+    }
+
+    /// Sends every chunk that has staged data. Fails with `ENOSPC` if that would free too little.
+    async fn stream_staged_chunks(&self, id: NodeId) -> Result<()> {
         let content = self.working_state()?.tree.file(id)?.content.clone();
         if content.extents().filter(|(_, it)| it.is_staged()).map(|(_, it)| it.length).sum::<u64>() < BLOCK_BYTES / 16 {
             return Err(Errno::NOSPC);
@@ -176,7 +223,7 @@ impl Filesystem {
         Ok(draft)
     }
 
-    /// Begins to send one chunk. Once it is stored, it replaces the staged data, unless that has changed meanwhile.
+    /// Begins to send one chunk.
     async fn stream_chunk(&self, id: NodeId, draft: &Draft, index: u32) -> Result<()> {
         let slots = Arc::clone(&self.working_state()?.tree.file(id)?.stream.slots);
         let permits = (slots.acquire_owned().await, self.reserve_chunk(draft).await?);
@@ -194,7 +241,7 @@ impl Filesystem {
             let file = state.tree.file(id)?;
             match stored {
                 _ if file.stream.draft.as_ref().is_none_or(|current| current.id() != draft.id()) => {}
-                Ok(chunk) => file.content.relocate(range, sequence, Data::Sent(chunk)),
+                Ok(chunk) => file.content.record_sent(chunk, sequence),
                 // The data is still staged, and goes to the next draft.
                 Err(PASSING) => {}
                 Err(errno) => file.stream.error = Some(errno),

@@ -10,7 +10,7 @@ use common::path::COMPONENT_BYTES_MAX;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
-use crate::attributes::Edit;
+use crate::attributes::{Edit, pairs_set_by};
 use crate::data::base::Base;
 use crate::data::content::Content;
 use crate::errno::{Errno, Result};
@@ -63,7 +63,7 @@ impl Job {
 
 /// The change that applies `edit` to the stored metadata of `node`.
 pub(crate) fn attribute_action(node: &Node, edit: &Edit) -> Action {
-    let set = edit.iter().filter_map(|(key, value)| Some(wire::Pair { key: key.clone(), value: value.clone()? }));
+    let set = pairs_set_by(edit);
     let remove = edit.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.clone());
     let (place, number) = (Some(node.address()), node.number);
     Action::SetAttributes(wire::SetAttributes { place, number, set: set.collect(), remove: remove.collect() })
@@ -82,6 +82,7 @@ impl Filesystem {
             let path = job.location.path.parent().and_then(|parent| parent.join(&name).ok());
             job.target.conflict_path = path.map_or_else(|| format!("/{name}"), |path| path.to_string());
             job.target.if_digest = job.content.base.digest.clone();
+            job.target.seen = self.client.mounts().merges_metadata().then(|| node.properties.to_seen());
             job.target.if_locked = state.locks.get(&node.number).is_some_and(|it| it.granted != wire::LockMode::None);
         }
         let file = node.file()?;
@@ -121,7 +122,11 @@ impl Filesystem {
         if let Some(table) = state.locks.get_mut(&number) {
             table.validated.retain(|other| *other == id);
         }
-        conflict.map_or(Ok(()), |number| self.continue_as_conflict_copy(state, id, job, number))
+        state.tree.node(id)?.properties.mark_sent(&job.metadata);
+        conflict.map_or(Ok(()), |number| self.continue_as_conflict_copy(state, id, job, number))?;
+        // Later content may have been refused meanwhile.
+        self.settle_failure(state, id);
+        Ok(())
     }
 
     /// Further writes through the open handles go to the copy, and the name shows the other client's file.

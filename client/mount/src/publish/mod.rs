@@ -4,10 +4,10 @@
 //! carry it out. `rounds.rs` sends the queue of an exclusive mount. `rescue.rs` keeps what cannot be published.
 
 pub(crate) mod job;
-mod save;
+pub(crate) mod save;
 
 pub(crate) mod chunks;
 mod upload;
 
-mod rescue;
+pub(crate) mod rescue;
 mod rounds;

@@ -225,7 +225,7 @@ fn is_large(state: &State) -> bool {
 /// a file may have changed it.
 fn take_attributes(state: &mut State, id: NodeId) -> Option<wire::Change> {
     let node = state.tree.node(id).ok().filter(|node| node.link == Link::Linked && !node.has_dirty_content())?;
-    let mut edit = std::mem::take(&mut node.pending);
+    let mut edit = node.take_pending();
     if matches!(node.body, Body::Directory(_)) {
         edit.insert(MODIFIED_NANOS.to_owned(), Some(node.properties.modified.to_string()));
     }

@@ -1,7 +1,7 @@
 //! Decides when a file is published, and who learns of a failure.
 //!
-//! Invariant (P11): refused content is dropped only if a program has received the error. Otherwise it is copied to the
-//! recovery directory.
+//! Invariant (P15): refused bytes go to the recovery directory, even if a call has returned the error. Most programs
+//! never see an error from `close`.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::state::file::CHUNKS_IN_FLIGHT_MAX;
 use crate::state::node::{Link, NodeId};
 
 /// The bytes that are free once the queue is sent.
-const fn room_in_quota(state: &State) -> u64 {
+pub(crate) const fn room_in_quota(state: &State) -> u64 {
     state.space.free_bytes.saturating_sub(state.queue.bytes + state.queue.bytes_in_flight)
 }
 
@@ -26,8 +26,9 @@ impl Filesystem {
             self.wait_for_room_in_queue().await?;
             let state = &mut *self.working_state()?;
             let (room, file) = (room_in_quota(state), state.tree.file(id)?);
-            // Sent chunks have no local copy that could be rescued after a refusal.
-            let is_safe = file.stream.draft.is_none() && file.content.draft().is_none() && file.failure.is_none();
+            // Sent chunks may have no local copy that could be rescued after a refusal.
+            let is_streamed = file.stream.draft.is_some() || file.content.draft().is_some();
+            let is_safe = !is_streamed && file.failure.is_none() && file.refused_write.is_none();
             if !file.content.is_dirty() || (is_safe && file.content.size <= room) {
                 self.submit(state, id);
                 return Ok(());
@@ -107,7 +108,7 @@ impl Filesystem {
             if !node.needs_saving() || node.has_dirty_content() {
                 return Ok(());
             }
-            let edit = std::mem::take(&mut node.pending);
+            let edit = node.take_pending();
             (node.properties.changed, attribute_action(node, &edit))
         };
         match self.change(time, action).await {
@@ -125,14 +126,17 @@ impl Filesystem {
         let Some(failure) = file.failure.take().filter(|_| file.content.is_dirty() && !is_removed) else { return };
         let content = file.content.clone();
         file.content.reset(Default::default());
+        file.is_given_up = true;
         node.pending.clear();
+        node.is_uncached = false;
         state.tree.disown(id);
         let name = location.place.name.clone();
         drop(self.notify_kernel(move |kernel| kernel.forget_name(parent, &name)));
         if !failure.is_reported {
             state.unreported = Some(failure.errno);
-            state.counts.unsaved_files += 1;
-            drop(self.spawn(|filesystem| async move { filesystem.rescue(content, location).await }));
+        }
+        if content.has_written_bytes() || !failure.is_reported {
+            self.rescue(state, content, location);
         }
     }
 }

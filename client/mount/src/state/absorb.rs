@@ -87,6 +87,8 @@ impl Node {
         self.fresh_until = asked.fresh_until;
         if !self.needs_saving() {
             self.properties = found.properties;
+        } else {
+            self.properties.follow_entries(found.properties);
         }
         let Ok(file) = self.file() else { return };
         let differs = found.base.digest != file.content.base.digest;
@@ -126,6 +128,10 @@ impl Tree {
         let known = found.as_ref().and_then(|found| self.numbers.get(&found.number)).copied();
         let node_of = |id: NodeId| self.nodes.get(&id);
         if local.into_iter().chain(known).filter_map(node_of).any(|node| node.is_newer_than(asked.tick)) {
+            return Ok(local);
+        }
+        // Replies overtake each other, and an earlier one must not bring back an earlier version.
+        if local.and_then(node_of).is_some_and(|node| node.fresh_until > asked.fresh_until) {
             return Ok(local);
         }
         let Some(found) = found else {
@@ -200,6 +206,15 @@ mod tests {
         assert_eq!(absorb(&mut tree, "old", None), Some(id));
         tree.forget_entry(ROOT, "old");
         assert_eq!([absorb(&mut tree, "old", None), absorb(&mut tree, "new", version(1, 10, 0))], [None, Some(id)]);
+    }
+
+    #[test]
+    fn overtaken_reply_is_ignored() {
+        let mut tree = tree();
+        let later = tree.begin_request(NOW + Duration::from_millis(1));
+        let id = tree.absorb(ROOT, "f", version(2, 20, 0), later).unwrap().unwrap();
+        assert_eq!(absorb(&mut tree, "f", version(1, 10, 0)), Some(id));
+        assert_eq!(tree.attributes(id, NOW).unwrap().size, 20);
     }
 
     #[test]

@@ -30,6 +30,9 @@ pub(crate) struct File {
     /// replaced.
     pub(crate) is_stored: bool,
     pub(crate) failure: Option<Failure>,
+    pub(crate) refused_write: Option<RefusedWrite>,
+    /// The content was refused and has left this node, which must not be opened again.
+    pub(crate) is_given_up: bool,
     pub(crate) own_version: Option<OwnVersion>,
     /// Created by this mount, and has no earlier version that was worth keeping.
     pub(crate) is_temporary: bool,
@@ -50,8 +53,16 @@ pub(crate) struct File {
 #[derive(Clone, Copy)]
 pub(crate) struct Failure {
     pub(crate) errno: Errno,
-    /// Whether a program has received the error.
+    /// Whether a call has returned the error. The program may still have ignored it.
     pub(crate) is_reported: bool,
+}
+
+/// The last `write` that was refused.
+#[derive(Clone, Copy)]
+pub(crate) struct RefusedWrite {
+    pub(crate) errno: Errno,
+    /// The size that the file would have had.
+    pub(crate) size: u64,
 }
 
 /// A stored version that this mount has written.
@@ -98,8 +109,13 @@ impl File {
     /// Takes a snapshot of the content for publication, unless that has been done.
     pub(crate) fn make_ready(&mut self, now: Instant) {
         if self.content.is_dirty() && self.submitted != self.content.sequence {
-            (self.submitted, self.failure) = (self.content.sequence, None);
-            self.ready = Some((self.content.clone(), now));
+            self.submitted = self.content.sequence;
+            // The first part of a new content must not pass for the whole file.
+            let cut_short = self.refused_write.filter(|it| self.content.size < it.size && !self.content.uses_base());
+            self.failure = cut_short.map(|it| Failure { errno: it.errno, is_reported: false });
+            if self.failure.is_none() {
+                self.ready = Some((self.content.clone(), now));
+            }
             // The snapshot's publication seals the draft.
             self.stream.restart();
         }

@@ -14,11 +14,12 @@ use std::collections::{HashMap, VecDeque};
 use common::time::Instant;
 use proto::mounts::v1 as wire;
 
+use crate::data::content::Content;
 use crate::errno::Errno;
 use crate::report::Statistics;
 use handles::Handles;
 use lock_table::LockTable;
-use node::NodeId;
+use node::{Location, NodeId};
 use queue::Queue;
 use tree::Tree;
 
@@ -28,8 +29,12 @@ pub(crate) struct State {
     pub(crate) queue: Queue,
     /// By inode number.
     pub(crate) locks: HashMap<u64, LockTable>,
-    /// By thread id: the opens that were refused with `ESTALE`, and that the kernel is about to repeat.
-    pub(crate) repeated_opens: HashMap<u32, (wire::Place, Instant)>,
+    /// The names for which a call was refused with `ESTALE`, and until when the kernel may not cache them.
+    pub(crate) contended: HashMap<(NodeId, String), Instant>,
+    /// The refused content that is not in the recovery directory yet.
+    pub(crate) refused: Vec<(Content, Location)>,
+    /// The mount is ending, and could no longer keep a change.
+    pub(crate) is_closed: bool,
     /// The files that were last read ahead, oldest first.
     pub(crate) prefetched: VecDeque<NodeId>,
     /// The last known space, which decides whether changes may be queued.

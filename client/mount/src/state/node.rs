@@ -50,6 +50,8 @@ pub(crate) struct Node {
     /// The tick of the tree at which this mount last changed the node.
     pub(crate) changed_at: u64,
     pub(crate) fresh_until: Instant,
+    /// The kernel was last told not to cache the name, so it looks the name up for every call.
+    pub(crate) is_uncached: bool,
     pub(crate) body: Body,
 }
 
@@ -78,6 +80,16 @@ pub(crate) struct Directory {
     pub(crate) forgotten_at: u64,
     /// Counts the children that were dropped from memory.
     pub(crate) evictions: u64,
+    pub(crate) allowance: Allowance,
+}
+
+/// The writes to the files of a directory that need not ask the supernodes for their limits.
+#[derive(Default)]
+pub(crate) struct Allowance {
+    pub(crate) until: Instant,
+    /// How much the files may still grow in all.
+    pub(crate) growth_bytes: u64,
+    pub(crate) file_bytes_max: u64,
 }
 
 /// Where the servers find a file.
@@ -104,6 +116,7 @@ impl Node {
             changes_in_flight: 0,
             changed_at: 0,
             fresh_until,
+            is_uncached: false,
             body: if kind == Kind::Directory { Body::Directory(Box::default()) } else { Body::File(Box::default()) },
         }
     }
@@ -122,6 +135,18 @@ impl Node {
             Body::Directory(_) => wire::Place { directory: self.number, name: String::new() },
             Body::File(_) => self.place.clone(),
         }
+    }
+
+    /// Applies `edit`, and leaves it to the next publication.
+    pub(crate) fn defer(&mut self, edit: Edit, now: i64) {
+        self.properties.apply_unsent(&edit, now);
+        self.pending.extend(edit);
+    }
+
+    /// Takes the pending changes, to send them without content.
+    pub(crate) fn take_pending(&mut self) -> Edit {
+        self.properties.mark_sent(&self.properties.to_pairs());
+        std::mem::take(&mut self.pending)
     }
 
     pub(crate) fn has_dirty_content(&self) -> bool {

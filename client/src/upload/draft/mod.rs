@@ -24,7 +24,7 @@ use super::frames::Frames;
 use super::plan_cache::PlanCache;
 use super::send::{AckedChunk, ChunkSender};
 use super::session::{self, OpenOutcome, OpenedUpload, UploadHints, UploadOutcome};
-use super::{UploadKey, UploadOptions, UploadReceipt, chunk_size, failed_upload, read_back};
+use super::{UploadKey, UploadOptions, UploadReceipt, chunk_size, failed_upload, plans, read_back};
 use crate::client::Client;
 use crate::download::{BaseVersion, Extent, Reader};
 use crate::error::Error;
@@ -166,14 +166,25 @@ impl Draft {
             let (_transfer, buffers) = (router.begin_transfer(), router.buffers.clone());
             let length = parts.iter().map(Bytes::len).sum::<usize>() as u64;
             let sent = sender.send_frames(index, length, move || Frames::of_parts(&buffers, parts)).await;
-            if let Some(error) = sent.as_ref().err().filter(|error| error.is_upload_over()) {
-                let mut state = draft.0.state.lock();
-                if let Phase::Open(_) = state.phase {
-                    state.phase = Phase::Ended(to_reason(error));
-                }
-            }
-            Ok(DraftChunk { draft, stored: Arc::new(sent?) })
+            let stored = Arc::new(sent.inspect_err(|error| draft.record_failure(error))?);
+            Ok(DraftChunk { draft, stored })
         })
+    }
+
+    /// Makes the stored chunks outlast a pause of this process of up to the supernodes' `session_idle_max`, instead of
+    /// the cluster's `upload_silence_max`. Call this before dropping the only other copy of their data.
+    ///
+    /// # Errors
+    /// The cluster does not answer, or the draft [is over](Draft::is_over).
+    pub fn hold(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move { plans::hold(&self.0.session).await.inspect_err(|error| self.record_failure(error)) })
+    }
+
+    fn record_failure(&self, error: &Error) {
+        let mut state = self.0.state.lock();
+        if error.is_upload_over() && matches!(state.phase, Phase::Open(_)) {
+            state.phase = Phase::Ended(to_reason(error));
+        }
     }
 }
 

@@ -29,6 +29,7 @@ use crate::machine::error::ApplyError;
 use crate::machine::{counter, levels};
 use crate::mounts::{inode, lease};
 use crate::objects::core::attributes::{self, CommandTime};
+use crate::objects::core::update;
 use crate::objects::history::{self, Record, SelectedVersion};
 use crate::objects::read::below;
 use crate::objects::slot::{self, Slot};
@@ -39,19 +40,23 @@ use crate::trash::trash_item::{self, Origin, TrashRetention};
 
 /// How long the trash keeps a version that a program still has open.
 const OPEN_KEEP: Duration = Duration::from_secs(24 * 3600);
+/// How long the trash keeps a discarded version that another mount may be changing.
+pub(crate) const SHARED_KEEP: Duration = Duration::from_secs(3600);
 
 /// What becomes of the current version when a mount replaces or deletes it.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Disposal {
-    /// This version bypasses the history and, unless it is open, the trash.
+    /// This version bypasses the history and, unless it is open or shared, the trash.
     pub(crate) discarded: Option<VersionId>,
     pub(crate) is_open: bool,
+    /// Another mount may need the discarded version to complete a conflict copy (P15).
+    pub(crate) is_shared: bool,
 }
 
 impl Disposal {
     /// The version whose space is freed at once.
     pub(crate) fn released(self) -> Option<VersionId> {
-        self.discarded.filter(|_| !self.is_open)
+        self.discarded.filter(|_| !self.is_open && !self.is_shared)
     }
 }
 
@@ -102,6 +107,20 @@ impl<'a> Editor<'a> {
             attributes::prepare_for_new_version(asked.unwrap_or_default(), &self.settings, self.command_time())?;
         let attributes = Some(attributes).filter(|attributes| *attributes != Attributes::default());
         Ok(Encoded(log::MetadataList { entries, attributes, ..log::MetadataList::default() }))
+    }
+
+    /// Adds the mode, the owner and the group of the file in `slot` to the `entries` of the version that replaces it.
+    pub(crate) fn keep_access(
+        &self,
+        slot: &Slot,
+        entries: Vec<log::Metadata>,
+    ) -> Result<Vec<log::Metadata>, ApplyError> {
+        match slot.current {
+            Some(id) if level_of_tables(self.at.tables)? >= levels::SAFEGUARDS => {
+                Ok(update::keep_access(&entries, &version::referenced(self.at.tables, id)?.metadata.0.entries)?)
+            }
+            _ => Ok(entries),
+        }
     }
 
     /// Checks that the version may be deleted or moved.
@@ -344,6 +363,8 @@ impl<'a> Editor<'a> {
         let (tables, mut trash) = (self.at.tables, self.trash);
         if self.disposal.is_open {
             trash.keep = if self.disposal.discarded == Some(id) { OPEN_KEEP } else { trash.keep.max(OPEN_KEEP) };
+        } else if self.disposal.is_shared && self.disposal.discarded == Some(id) {
+            trash.keep = SHARED_KEEP;
         }
         match slot.rest() {
             Some(rest) if self.has_stable_keys()? => {

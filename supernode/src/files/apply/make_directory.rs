@@ -18,6 +18,7 @@ use crate::machine::error::ApplyError;
 use crate::machine::fields::{authorized_path, check_entries};
 use crate::machine::levels;
 use crate::mounts::{inode, lease};
+use crate::objects::core::update;
 use crate::stores::kv_store;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result<log::Done, ApplyError> {
@@ -30,14 +31,21 @@ pub(crate) fn create(
     at: ApplyContext<'_>,
     bucket: &Bucket,
     path: &RemotePath,
-    entries: Vec<log::Metadata>,
+    mut entries: Vec<log::Metadata>,
     wall_millis: u64,
 ) -> Result<DirectoryId, ApplyError> {
     kv_store::require_file_bucket(at.tables, bucket)?;
     let expired = lease::check(at, path.as_str())?;
+    let found = tree::lookup(at.tables, bucket, path)?;
+    if let PathLookup::Directory(id) = found
+        && !entries.is_empty()
+        && level_of_tables(at.tables)? >= levels::SAFEGUARDS
+    {
+        entries = update::keep_directory_access(&entries, &tree::metadata(at.tables, id)?.entries)?;
+    }
     let metadata = log::MetadataList { entries, ..log::MetadataList::default() };
     let weight = entry_weight(metadata.encoded_len() as u64);
-    let (directory, created) = match tree::lookup(at.tables, bucket, path)? {
+    let (directory, created) = match found {
         PathLookup::Directory(id) => {
             if !metadata.entries.is_empty() {
                 let (_, before) = tree::bucket_and_weight(at.tables, id)?;

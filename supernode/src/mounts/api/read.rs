@@ -9,7 +9,9 @@ use crate::api::convert;
 use crate::api::serve::Call;
 use crate::files::api::resolve;
 use crate::files::read::walk::Budget;
+use crate::machine::context::ApplyContext;
 use crate::machine::levels;
+use crate::mounts::apply::upload;
 use crate::mounts::read::{list, nodes, space};
 
 const PAGE_NODES_MAX: u32 = 1000;
@@ -20,6 +22,15 @@ async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
 
 pub(crate) async fn lookup(call: Call, request: wire::LookupRequest) -> Result<wire::LookupReply, RpcError> {
     let (session, now) = (authenticate(&call).await?, call.context.now());
+    if let Some(write) = request.write.clone() {
+        let limits = call
+            .read(move |tables| {
+                let at = ApplyContext::new(tables, now, u64::MAX);
+                upload::size_limits(at, session.caller(tables)?, request.place.as_ref(), &write)
+            })
+            .await?;
+        return Ok(wire::LookupReply { limits: Some(limits), ..Default::default() });
+    }
     let (reply, found) = call.read(move |tables| nodes::lookup(tables, session.caller(tables)?, &request, now)).await?;
     let content = found.map(|found| resolve::reply(&call, session, found, true)).transpose()?;
     Ok(wire::LookupReply { content, ..reply })

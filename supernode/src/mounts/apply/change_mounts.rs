@@ -3,7 +3,8 @@
 use common::error::Kind;
 use common::time::ClusterTime;
 use proto::error::ErrorCode;
-use proto::mounts::v1::{MountDescription, RegisterRequest, Step};
+use proto::mounts::UNSAVED_PATHS_MAX;
+use proto::mounts::v1::{MountDescription, RegisterRequest, Step, UnsavedFiles};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
 use proto::rights::Rights;
@@ -111,6 +112,14 @@ fn validate(id: u64, description: &MountDescription) -> Result<(), Refusal> {
     if !fits(&description.host, HOST_BYTES_MAX) || !fits(&description.directory, DIRECTORY_BYTES_MAX) {
         let message = format!(
             "a host may have {HOST_BYTES_MAX} bytes and a mount point {DIRECTORY_BYTES_MAX}, without control characters"
+        );
+        return Err(Refusal::invalid(ErrorCode::Invalid, message));
+    }
+    if let Some(UnsavedFiles { directory, paths, .. }) = &description.unsaved
+        && (paths.len() > UNSAVED_PATHS_MAX || !paths.iter().chain([directory]).all(|it| fits(it, DIRECTORY_BYTES_MAX)))
+    {
+        let message = format!(
+            "a mount may name {UNSAVED_PATHS_MAX} unsaved files, each in {DIRECTORY_BYTES_MAX} printable bytes"
         );
         return Err(Refusal::invalid(ErrorCode::Invalid, message));
     }

@@ -1,10 +1,12 @@
 //! Decides where a mount's version is published: at its target, or beside it as a conflict copy.
 //!
 //! Invariant: a version that depends on the file's earlier content or on a lock never replaces another writer's data.
+//! Equal content is a conflict too: two writers may append the same line. Only the idempotency key identifies a retry.
 
 use common::error::Kind;
-use common::ids::Digest;
+use common::ids::{BucketId, Digest};
 use common::path::RemotePath;
+use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::metadata::OF_CONTENT;
 use proto::mounts::ROOT_NUMBER;
@@ -19,13 +21,14 @@ use crate::access::rules::{self, Permit};
 use crate::access::user;
 use crate::buckets::restrictions;
 use crate::core::refusal::Refusal;
-use crate::files::apply::editor::{Disposal, Editor};
+use crate::files::apply::editor::{Disposal, Editor, SHARED_KEEP};
 use crate::files::tree::{self, PathLookup};
 use crate::files::version::{self, Version};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::parse_path;
-use crate::mounts::{inode, lease, lock, place};
+use crate::machine::levels;
+use crate::mounts::{inode, lease, lock, place, registration};
 use crate::objects::core::update;
 use crate::uploads::apply::destination::{Destination, NewVersion};
 use crate::uploads::apply::plan::Plan;
@@ -55,6 +58,7 @@ pub(crate) fn validate(target: &Target) -> Result<(), Refusal> {
     if !target.if_digest.is_empty() {
         Digest::try_from(target.if_digest.as_ref()).map_err(|error| Refusal::invalid(ErrorCode::Digest, error))?;
     }
+    target.seen.iter().try_for_each(update::check_seen)?;
     if target.conflict_path.is_empty() { Ok(()) } else { parse_path(&target.conflict_path).map(drop) }
 }
 
@@ -67,16 +71,35 @@ pub(super) fn disposal(
 ) -> rusqlite::Result<Disposal> {
     let (tables, wire::Disposal { discard_version, is_open }) = (editor.at.tables, asked.unwrap_or_default());
     let mut discarded = None;
+    let mut is_shared = false;
     if discard_version != 0
         && editor.settings.object_lock.is_none()
         && let PathLookup::File { version, .. } = tree::lookup(tables, &editor.bucket, path)?
         && version.get() == discard_version
-        && version::referenced(tables, version)?.user == caller.id
+        && let row = version::referenced(tables, version)?
+        && row.user == caller.id
         && rules::rights(tables, caller, path)?.contains(Rights::DELETE)
     {
         discarded = Some(version);
+        is_shared =
+            level_of_tables(tables)? >= levels::SAFEGUARDS && may_be_base_of_other_mount(editor.at, path, &row)?;
     }
-    Ok(Disposal { discarded, is_open })
+    Ok(Disposal { discarded, is_open, is_shared })
+}
+
+/// Whether another mount may have unpublished changes on top of `row`. Opening a file commits nothing, so every mount
+/// that can write at `path` counts, unless the caller has excluded the other writers with a lease or a lock.
+fn may_be_base_of_other_mount(at: ApplyContext<'_>, path: &RemotePath, row: &Version) -> rusqlite::Result<bool> {
+    if row.size_bytes == 0 || holds_lock(at, path, row.bucket, inode::of_version(row).number)? {
+        return Ok(false);
+    }
+    registration::has_other_writer(at, path, SHARED_KEEP)
+}
+
+/// Whether the calling mount has a lock on the file `number`, or a lease above it.
+fn holds_lock(at: ApplyContext<'_>, path: &RemotePath, bucket: BucketId, number: u64) -> rusqlite::Result<bool> {
+    Ok(lock::of_file(at.tables, bucket, number)?.iter().any(|lock| Some(lock.mount) == at.mount.id)
+        || lease::above(at.tables, path.as_str())?.is_some_and(|mount| Some(mount.id) == at.mount.id))
 }
 
 /// Decides whether and where `new` may be published. Also returns whether it is a conflict copy. Writes nothing.
@@ -112,6 +135,18 @@ pub(super) fn plan<'a>(
         let changed_nanos = if inode.changed_nanos == 0 { new.changed_nanos } else { inode.changed_nanos };
         Inode { changed_nanos, modified_nanos: 0, ..inode }
     });
+    if level_of_tables(tables)? >= levels::SAFEGUARDS {
+        // A conflict copy lies beside its file.
+        let name = &place::require(target.place.as_ref())?.name;
+        let file = match is_conflict {
+            true if slot.parents.is_empty() => tree::file(tables, slot.above, name)?,
+            _ => slot.current.filter(|_| target.seen.is_some()),
+        };
+        if let Some(id) = file {
+            new.entries =
+                merge_entries(&new.entries, target, &version::referenced(tables, id)?, is_conflict, permit.sees_entry)?;
+        }
+    }
     let mut attributes = Attributes::default();
     if let Some(old) = slot.current.filter(|_| permit.sees_entry).map(|id| version::referenced(tables, id)) {
         let old = old?;
@@ -127,6 +162,24 @@ pub(super) fn plan<'a>(
     let mut metadata = editor.build_metadata(new.entries, Some(attributes))?;
     metadata.0.inode = inode;
     Ok((Plan { editor, path, destination: Destination::File(slot), metadata, digest: new.digest }, is_conflict))
+}
+
+/// The metadata of a version whose target now has the file `current`. A conflict copy has content of both writers'
+/// files, so its mode allows only what both modes allow.
+fn merge_entries(
+    written: &[log::Metadata],
+    target: &Target,
+    current: &Version,
+    is_conflict: bool,
+    sees_current: bool,
+) -> Result<Vec<log::Metadata>, Refusal> {
+    let is_same_file = inode::of_version(current).number == target.inode.unwrap_or_default().number;
+    let current = &current.metadata.0.entries;
+    let merged = match &target.seen {
+        Some(seen) if is_same_file && sees_current => update::merge(written, seen, current)?,
+        _ => written.to_vec(),
+    };
+    if is_conflict { update::restrict_mode(&update::restrict_mode(&merged, written)?, current) } else { Ok(merged) }
 }
 
 /// The path of the target or of its conflict copy, and whether it is the latter.
@@ -168,17 +221,15 @@ fn holds(
     (path, permit): (&RemotePath, &Permit),
 ) -> rusqlite::Result<bool> {
     let (tables, number) = (at.tables, target.inode.unwrap_or_default().number);
-    if target.if_locked
-        && !lock::of_file(tables, permit.bucket.id, number)?.iter().any(|lock| Some(lock.mount) == at.mount.id)
-        && lease::above(tables, path.as_str())?.is_none_or(|mount| Some(mount.id) != at.mount.id)
-    {
+    if target.if_locked && !holds_lock(at, path, permit.bucket.id, number)? {
         return Ok(false);
     }
+    let accepts_equal_content = level_of_tables(tables)? < levels::SAFEGUARDS;
     let is_base = |row: Version| {
         // The answer must not reveal the content of a file that the caller may not see (P9).
         (permit.sees_entry || row.user == new.caller.id)
             && inode::of_version(&row).number == number
-            && (row.digest == new.digest || row.digest.bytes() == target.if_digest.as_ref())
+            && ((accepts_equal_content && row.digest == new.digest) || row.digest.bytes() == target.if_digest.as_ref())
     };
     match tree::lookup(tables, &permit.bucket, path)? {
         _ if target.if_digest.is_empty() => Ok(true),

@@ -3,7 +3,7 @@
 use common::ids::{Digest, UploadId};
 use common::lifecycle::Session as State;
 use common::path::RemotePath;
-use proto::mounts::v1::{MountWrite, SetTarget};
+use proto::mounts::v1::{MountWrite, Place, SetTarget, SizeLimits};
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 use service::row::NUMBER_MAX;
@@ -13,6 +13,8 @@ use super::target::{self, NewFile};
 use crate::access::core::permission::{Action, Caller, check};
 use crate::access::core::quota::Quota;
 use crate::access::rules::Permit;
+use crate::access::user;
+use crate::buckets::restrictions;
 use crate::core::refusal::Refusal;
 use crate::files::apply::editor::Editor;
 use crate::files::tree;
@@ -47,6 +49,23 @@ pub(crate) fn admit(
     let asked = write.target.as_ref().and_then(|target| target.replaced);
     let released = target::disposal(&editor, caller, &path, asked)?.released();
     Ok(without_replaced(at, &permit, quota, &tree::lookup(at.tables, &permit.bucket, &path)?.target(), released)?)
+}
+
+/// The sizes up to which `write` could be published at `place`. Reveals no more than the ticket of an upload (P9).
+/// Writes nothing.
+pub(crate) fn size_limits(
+    at: ApplyContext<'_>,
+    caller: Caller,
+    place: Option<&Place>,
+    write: &MountWrite,
+) -> Result<SizeLimits, ApplyError> {
+    let (path, permit) = place::authorize(at.tables, caller, place, Rights::WRITE)?;
+    let restrictions = restrictions::of(at.tables, permit.bucket.id)?;
+    restrictions.check_name(&path)?;
+    let owner = user::by_id(at.tables, permit.bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?;
+    // Reservations do not count, because they may end before the file is closed.
+    let quota = admit(at, caller, write, (&path, &permit), permit.quota(at.tables, &owner, u64::MAX)?)?;
+    Ok(SizeLimits { quota_bytes: quota.size_max(), file_bytes: restrictions.max_file_bytes })
 }
 
 /// Decides whether and where the upload of `session` may be published. Writes nothing.

@@ -35,6 +35,9 @@ pub(crate) fn mounts(tables: &Connection, caller: Caller, now: ClusterTime) -> r
         let locks = lock::of_mount(tables, mount.id, if bytes > DETAILED_BYTES_MAX { 0 } else { LOCKED_PATHS_MAX })?;
         let (paths, mut status) = (locks.into_iter().map(|lock| lock.path), describe(tables, mount, now)?);
         status.locked_paths.extend(paths.filter(|path| path.parse().is_ok_and(|path| scope.contains(&path))));
+        if let Some(unsaved) = status.mount.as_mut().and_then(|mount| mount.unsaved.as_mut()) {
+            unsaved.paths.retain(|path| path.parse().is_ok_and(|path| scope.contains(&path)));
+        }
         bytes += status.encoded_len();
         listed.push(status);
     }

@@ -76,7 +76,7 @@ pub(crate) fn lookup(
         0 => LockMode::None,
         own => strongest_lock(tables, &path, node.inode.unwrap_or_default().number, own, now)?,
     };
-    Ok((wire::LookupReply { node: Some(node), content: None, lock: lock.into() }, content))
+    Ok((wire::LookupReply { node: Some(node), content: None, lock: lock.into(), limits: None }, content))
 }
 
 fn strongest_lock(

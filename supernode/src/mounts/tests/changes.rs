@@ -8,6 +8,7 @@ use super::*;
 use crate::access::tests::shares::link;
 use crate::audit::audit_log;
 use crate::files::read::walk::Budget;
+use crate::machine::levels;
 use crate::mounts::read::space;
 use crate::objects::tests::objects::change;
 
@@ -134,6 +135,43 @@ fn discard_is_ignored_for_foreign_and_locked_versions_and_without_the_right() {
 }
 
 #[test]
+fn discarded_version_stays_in_the_trash_only_if_another_mount_may_change_it() {
+    for (user, root, kept) in [("ada", "/ada", 1), ("root", "/", 1), ("ada", "/ada/other", 0), ("bob", "/", 0)] {
+        let mut group = TestGroup::new();
+        group.make_directory("ada", "/ada/other");
+        assert_eq!(
+            [group.mount(SHARED, Step::Begin, "/ada"), group.mount((user, 7, false), Step::Begin, root)],
+            ["ok"; 2]
+        );
+        group.write(SHARED, "/ada/f", CHOSEN, b"");
+        assert_eq!([b"1", b"2"].map(|content| rewrite(&mut group, SHARED, "/ada/f", content)), ["ok"; 2]);
+        assert_eq!(group.lock(SHARED, "/ada/f", LockMode::Exclusive), "ok");
+        assert_eq!(rewrite(&mut group, SHARED, "/ada/f", b"3"), "ok");
+        assert_eq!(group.count("trash"), kept, "{user} {root}");
+    }
+}
+
+#[test]
+fn replacements_keep_the_mode_from_the_level_of_safeguards() {
+    for (level, expected) in [(levels::ERASURE, None), (levels::SAFEGUARDS, Some("0700"))] {
+        let mut group = TestGroup::at_level(level);
+        group.put("ada", "/ada/d/f");
+        for path in ["/ada/d", "/ada/d/f"] {
+            assert_eq!(group.set_attributes(SHARED, path, &[("posix.mode", "0700")], &[]), "ok");
+        }
+        group.put("ada", "/ada/d/f");
+        let metadata = vec![log::Metadata { key: "a".into(), value: "1".into() }];
+        let caller = Some(group.caller("ada"));
+        group
+            .run(Command::MakeDirectory(log::MakeDirectory { caller, path: "/ada/d".into(), metadata, wall_millis: 1 }))
+            .unwrap();
+        for path in ["/ada/d", "/ada/d/f"] {
+            assert_eq!(group.entry(path).metadata.get("posix.mode").map(String::as_str), expected, "{path}");
+        }
+    }
+}
+
+#[test]
 fn conflicting_version_becomes_a_copy() {
     let mut group = TestGroup::new();
     group.put_small("ada", "/ada/d/f", b"base");
@@ -142,7 +180,7 @@ fn conflicting_version_becomes_a_copy() {
     let mut is_conflict = |target, content: &[u8]| group.outcome(SHARED, put(target, content)).map(|it| it.is_conflict);
     assert_eq!(is_conflict(Target { if_locked: true, ..target("/ada/old/unlocked") }, b"x"), Ok(true));
     assert_eq!(is_conflict(target("/ada/old/c"), b"mine"), Ok(false));
-    assert_eq!(is_conflict(target("/ada/old/c"), b"mine"), Ok(false));
+    assert_eq!(is_conflict(target("/ada/old/equal"), b"mine"), Ok(true));
     assert_eq!(is_conflict(target("/ada/old/c"), b"other"), Ok(true));
     assert_eq!(is_conflict(target("/ada/old/c"), b"third"), Err("E_EXISTS".into()));
     assert_eq!(is_conflict(target(""), b"third"), Err("E_VERSION".into()));

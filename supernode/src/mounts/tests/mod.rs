@@ -60,7 +60,7 @@ impl TestGroup {
     }
 
     fn look_up(&self, user: &str, place: Option<Place>, own: u64) -> Result<wire::LookupReply, ApplyError> {
-        let request = wire::LookupRequest { place, with_content: false, locks_except_mount: own };
+        let request = wire::LookupRequest { place, with_content: false, locks_except_mount: own, write: None };
         nodes::lookup(&self.tables, self.as_caller(user), &request, self.time()).map(|(reply, _)| reply)
     }
 

@@ -106,6 +106,7 @@ fn store(
     asked: Attributes,
 ) -> Result<Outcome, ApplyError> {
     let digests = asked.digests.clone().or(source.attributes().digests);
+    let entries = editor.keep_access(slot, entries)?;
     let metadata = editor.build_metadata(entries, Some(Attributes { digests, ..asked }))?;
     let (id, user, modified_wall_millis) =
         (counter::next_upload_id(editor.at.tables)?.version(), editor.user, editor.wall_millis);

@@ -66,6 +66,7 @@ pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Re
     let slot = request.new_version(&target, size_bytes, 0)?.resolve_key(at, &change.key)?;
     let log::MetadataList { entries, attributes, .. } = upload.metadata.0.clone();
     let attributes = Attributes { digests: complete.digests.clone(), ..attributes.unwrap_or_default() };
+    let entries = editor.keep_access(&slot, entries)?;
     let row = assemble(editor, &upload, &parts, editor.build_metadata(entries, Some(attributes))?)?;
     editor.insert(&row)?;
     editor.replace(&slot, row.id)?;

@@ -222,7 +222,11 @@ fn update_keeps_attributes_and_drops_what_describes_the_old_content() {
     let stored = Attributes { digests: digests(b"old"), tags: vec![Pair::new("a", "b")], ..Default::default() };
     let update = |hashed: &[u8]| wire::Write {
         attributes: Some(Attributes { digests: digests(b"new"), ..Default::default() }),
-        by_path: Some(wire::ByPath { update: true, digest: blake3::hash(hashed).as_bytes().to_vec().into() }),
+        by_path: Some(wire::ByPath {
+            update: true,
+            digest: blake3::hash(hashed).as_bytes().to_vec().into(),
+            seen: None,
+        }),
         ..Default::default()
     };
     // The file has changed after the client hashed it in the second case. An earlier client sends the third.

@@ -213,6 +213,10 @@ fn build_write(context: &Context, text: &str) -> Result<Write, RpcError> {
     context.require_level(levels::OBJECTS, objects::api::FEATURES)?;
     let malformed = || Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed"));
     let write = Write::from_metadata(text).ok_or_else(malformed)?;
+    if let Some(seen) = write.seen_metadata() {
+        context.require_level(levels::SAFEGUARDS, "writes that merge metadata")?;
+        objects::core::update::check_seen(seen)?;
+    }
     if let Some(mount) = write.mount {
         context.require_level(levels::MOUNTS, mounts::api::FEATURES)?;
         mount.target.iter().try_for_each(mounts::apply::target::validate)?;

@@ -273,6 +273,12 @@ pub(super) fn plan<'a>(
     let metadata = match &destination {
         Destination::File(slot) => {
             let replaced = slot.current.filter(|_| permit.sees_entry);
+            let entries = match replaced.zip(write.as_ref().and_then(Write::seen_metadata)) {
+                Some((id, seen)) => {
+                    update::merge(&entries, seen, &version::referenced(at.tables, id)?.metadata.0.entries)?
+                }
+                None => editor.keep_access(slot, entries)?,
+            };
             file_metadata(&editor, (entries, write), (replaced, condition), digest)?
         }
         Destination::Part(..) => {

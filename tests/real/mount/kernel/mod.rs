@@ -4,7 +4,9 @@
 //! Only scripts open files in a mount: a test that held one open would flush it whenever it starts a process.
 
 mod command;
+mod containers;
 mod faults;
+mod pauses;
 mod programs;
 mod snapshots;
 
@@ -12,17 +14,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use dbfs_tests::{
-    Foreground, Installation, Isolation, Ran, Shape, Unavailable, isolate, skip, skip_unavailable, started_by, until,
-};
+use dbfs_tests::{Foreground, Installation, Isolation, Ran, Shape, isolate, skip, started_by, until};
 
 use crate::settings::SMALL_CHUNKS;
 
-/// Reports a skip if this process cannot mount.
+/// Reports a skip if this process cannot mount. In CI, that fails the test.
 pub(crate) fn can_mount() -> bool {
     let has_device = std::fs::File::options().read(true).write(true).open("/dev/fuse").is_ok();
     if !has_device || !Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|it| it.status.success()) {
-        skip_unavailable(Unavailable::Fuse, "a real mount needs root and /dev/fuse");
+        skip("a real mount needs root and /dev/fuse");
         return false;
     }
     true
@@ -93,9 +93,14 @@ pub(crate) struct Mounted {
 
 impl Mounted {
     pub(crate) fn new(installation: &Installation, name: &str, flags: &[&str]) -> Self {
+        Self::with_wrapper(installation, name, flags, "")
+    }
+
+    /// `wrapper` is a command that runs its arguments.
+    fn with_wrapper(installation: &Installation, name: &str, flags: &[&str], wrapper: &str) -> Self {
         let (point, mut mount) = (MountPoint::new(installation, name), installation.command());
         mount.args(["mount", "/admin"]).arg(&point.0).args(flags);
-        let mut mount = started_by("exec setpriv --pdeathsig KILL", &mount);
+        let mut mount = started_by(&format!("exec setpriv --pdeathsig KILL {wrapper}"), &mount);
         let mut process = Foreground(mount.stdout(Stdio::inherit()).stderr(Stdio::inherit()).spawn().unwrap());
         until("the mount", || {
             assert_eq!(process.0.try_wait().unwrap(), None);

@@ -78,7 +78,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
     let reply = match command {
         C::ReserveNumbers(it) => Reply::Numbers(upload::reserve(at.tables, it.count)?),
         C::OpenUpload(it) => Reply::Opened(open_upload::apply(at, it)?),
-        C::TouchUploads(it) => done(upload::touch(at.tables, &it.upload_ids, at.now)?),
+        C::TouchUploads(it) => done(upload::touch(at.tables, it, at.now)?),
         C::Seal(it) => Reply::Sealed(seal::apply(at, it)?),
         C::AbandonUploads(it) => Reply::Abandoned(abandon_uploads::apply(at, it)?),
         C::AbandonsReported(it) => done(upload::mark_abandons_reported(at.tables, &it.upload_ids)?),

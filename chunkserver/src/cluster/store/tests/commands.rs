@@ -71,12 +71,12 @@ fn upload_inactivity_is_rechecked_when_abandon_is_applied() {
     log.open(1);
     log.open(2);
     log.now = 5_000;
-    log.apply(C::TouchUploads(wire::TouchUploads { upload_ids: vec![2] }));
+    log.apply(C::TouchUploads(wire::TouchUploads { upload_ids: vec![2], hold_millis: 0 }));
     let silent = upload::inactive_since(&log.connection, ClusterTime::from_millis(4_000), 10).unwrap();
     assert_eq!(silent, [UploadId::new(1)]);
     // The client of upload 1 becomes active after the leader plans to abandon the upload, but before the command is
     // applied.
-    log.apply(C::TouchUploads(wire::TouchUploads { upload_ids: vec![1] }));
+    log.apply(C::TouchUploads(wire::TouchUploads { upload_ids: vec![1], hold_millis: 0 }));
     assert_eq!(log.apply(abandon(&[1, 2], Some(4_000))), abandoned(&[]));
 }
 

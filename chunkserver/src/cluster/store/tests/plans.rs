@@ -120,7 +120,7 @@ fn costs(size: u64) -> Vec<(&'static str, u64)> {
     let more = [
         ("reserve", C::ReserveNumbers(wire::ReserveNumbers { count: 10 })),
         ("open", open(40_000, u64::MAX >> 1)),
-        ("touch", C::TouchUploads(wire::TouchUploads { upload_ids: vec![40_000] })),
+        ("touch", C::TouchUploads(wire::TouchUploads { upload_ids: vec![40_000], hold_millis: 0 })),
         ("seal", seal(opened, number, vec![chunk(50_000, &[1, 3]), chunk(50_001, &[1, 3])])),
         ("suspect", C::SuspectReplicas(wire::SuspectReplicas { node_id: 1, replicas: vec![replica_bytes(50_000)] })),
         (

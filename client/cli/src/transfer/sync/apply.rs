@@ -96,8 +96,12 @@ impl Executor<'_> {
         } else {
             let only_changes = step.difference.remote.as_ref().is_some_and(|stored| stored.kind() == Kind::File);
             let replaced = if only_changes { destination::find(self.client, &to).await? } else { None };
-            options.metadata.extend(replaced.into_iter().flat_map(|entry| attributes::user_entries(entry.metadata)));
-            options.metadata.extend(attributes::read(local, self.preserve));
+            options.metadata = attributes::read(local, self.preserve);
+            if let Some(seen) = replaced.map(|entry| entry.metadata) {
+                options.metadata.extend(attributes::kept_mode(&seen, &options.metadata));
+                options.metadata.extend(attributes::user_entries(seen.clone()));
+                self.client.base_metadata_on(&mut options.metadata, seen).await?;
+            }
             let item = Item { local: Some(local.to_owned()), to, only_changes };
             Box::pin(send_one(self.client, &self.states, &item, StdinOptions::default(), options)).await?
         };
@@ -123,7 +127,7 @@ impl Executor<'_> {
         // executable bit was stored, keep the local one.
         let mut metadata = report.entry.metadata.clone();
         metadata.insert(MODIFIED_NANOS.to_owned(), scan::modified_nanos(&report.entry).to_string());
-        if !attributes::has_executable_bit(&report.entry.metadata)
+        if !proto::metadata::has_executable_bit(&report.entry.metadata)
             && step.difference.local.as_ref().is_some_and(|old| old.kind() == Kind::File && old.mode & 0o100 != 0)
         {
             metadata.insert(EXECUTABLE.to_owned(), TRUE.to_owned());
@@ -153,7 +157,7 @@ impl Executor<'_> {
         if step.action == Action::Mkdir {
             self.target.create_directory(path, mode)?;
         } else if let (None, Some(found)) = (mode, &step.difference.local) {
-            mode = Some(attributes::with_executable(found.mode, source.is_executable));
+            mode = Some(proto::metadata::with_executable(found.mode, source.is_executable));
         }
         mode.map_or(Ok(()), |mode| self.target.set_mode(path, mode))
     }

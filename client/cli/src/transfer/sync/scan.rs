@@ -73,7 +73,7 @@ impl RemoteEntry {
             kind: kind.into(),
             size: entry.size().get(),
             modified_nanos: modified_nanos(entry),
-            has_attributes: attributes::has_executable_bit(&entry.metadata),
+            has_attributes: proto::metadata::has_executable_bit(&entry.metadata),
             is_executable: entry.metadata.contains_key(EXECUTABLE),
             mode: attributes::stored_mode(&entry.metadata, !entry.is_file()),
             version: entry.version().map(|version| version.get()),

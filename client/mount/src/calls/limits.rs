@@ -1,0 +1,97 @@
+//! Refuses a `write` whose publication the supernodes would refuse. Most programs ignore an error from `close`.
+//!
+//! Invariant: only a fresh answer about the file itself refuses a write. A cached answer, or none, only admits writes,
+//! and the recovery directory gets those that were admitted wrongly (P15).
+
+use std::time::Duration;
+
+use proto::metadata::MODIFIED_NANOS;
+use proto::mounts::v1 as wire;
+
+use crate::errno::{Errno, Result};
+use crate::filesystem::Filesystem;
+use crate::publish::save::room_in_quota;
+use crate::state::State;
+use crate::state::file::RefusedWrite;
+use crate::state::handles::HandleId;
+use crate::state::node::{Allowance, Link, NodeId};
+
+/// How long an answer admits further writes in the same directory.
+const ANSWER_LIFETIME: Duration = Duration::from_secs(1);
+/// A write waits for an answer for the outage timeout divided by this value.
+const WAITS_PER_OUTAGE: u32 = 20;
+
+impl Filesystem {
+    /// Fails if the file could not be stored after a write of `length` bytes at `offset`, or with `None` at the end.
+    pub async fn check_write(&self, handle: HandleId, offset: Option<u64>, length: u64) -> Result<()> {
+        let (id, size) = {
+            let state = &mut *self.writable_state()?;
+            let (id, _) = state.handles.file(handle)?;
+            let before = state.tree.file(id)?.content.size;
+            let size = offset.unwrap_or(before).saturating_add(length).max(before);
+            if self.admit_locally(state, id, size, size - before)? {
+                return Ok(());
+            }
+            (id, size)
+        };
+        let outage = self.options.outage_timeout;
+        let answer = self.clock.timeout(outage / WAITS_PER_OUTAGE, Box::pin(self.ask_for_limits(id))).await;
+        let until = self.now() + if answer.is_some() { ANSWER_LIFETIME } else { outage / 2 };
+        let limits = match answer {
+            Some(Ok(limits)) if limits.file_bytes.is_some_and(|max| size > max) => Err(Errno::FBIG),
+            Some(Ok(limits)) if limits.quota_bytes.is_some_and(|max| size > max) => Err(Errno::DQUOT),
+            Some(answer @ (Ok(_) | Err(Errno::ACCESS | Errno::PERM | Errno::BUSY))) => answer,
+            Some(Err(_)) | None => Ok(wire::SizeLimits::default()),
+        };
+        let tree = &mut self.writable_state()?.tree;
+        let parent = tree.node(id)?.parent;
+        let limits = match limits {
+            Ok(limits) => limits,
+            Err(errno) => {
+                let node = tree.node(id)?;
+                node.file()?.refused_write = Some(RefusedWrite { errno, size });
+                // The truncation of an empty file has changed only its time, which the stored file keeps too.
+                if !node.has_dirty_content() {
+                    node.pending.remove(MODIFIED_NANOS);
+                }
+                return Err(errno);
+            }
+        };
+        let growth_bytes = limits.quota_bytes.unwrap_or(u64::MAX).saturating_sub(size);
+        if let Ok(directory) = tree.directory(parent) {
+            directory.allowance =
+                Allowance { until, growth_bytes, file_bytes_max: limits.file_bytes.unwrap_or(u64::MAX) };
+        }
+        Ok(())
+    }
+
+    /// Whether the file may reach `size` without a request. Charges the `growth` to its directory's allowance.
+    fn admit_locally(&self, state: &mut State, id: NodeId, size: u64, growth: u64) -> Result<bool> {
+        let fits_into_queue = self.queues && size <= room_in_quota(state);
+        let node = state.tree.node(id)?;
+        // The limit depends on the stored version, which a publication in flight is about to replace.
+        if fits_into_queue || node.link == Link::Removed || node.changes_in_flight > 0 {
+            return Ok(true);
+        }
+        let parent = node.parent;
+        let Ok(allowance) = state.tree.directory(parent).map(|it| &mut it.allowance) else { return Ok(true) };
+        let fits = self.now() < allowance.until && size <= allowance.file_bytes_max && growth <= allowance.growth_bytes;
+        allowance.growth_bytes = allowance.growth_bytes.saturating_sub(growth);
+        Ok(fits)
+    }
+
+    async fn ask_for_limits(&self, id: NodeId) -> Result<wire::SizeLimits> {
+        self.drain().await?;
+        let request = {
+            let mut state = self.working_state()?;
+            let node = state.tree.node(id)?;
+            let place = Some(node.place.clone());
+            let discarded = node.file()?.discardable_version(self.now());
+            let replaced = discarded.map(|own| wire::Disposal { discard_version: own.id, is_open: false });
+            let target = Some(wire::Target { place: place.clone(), replaced, ..Default::default() });
+            let write = Some(wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target });
+            wire::LookupRequest { place, write, ..Default::default() }
+        };
+        Ok(self.call(|| self.client.mounts().lookup(request.clone())).await?.limits.unwrap_or_default())
+    }
+}

@@ -1,0 +1,43 @@
+//! Makes the kernel repeat a call whose cached name is out of date.
+//!
+//! After `ESTALE`, the kernel looks the name up and repeats the call, but only once. Nothing identifies the repetition:
+//! all callers outside the mount's PID namespace have the thread id 0. Instead, the name stays uncached for a while.
+//!
+//! Invariant: a call on an uncached node is never refused as stale. The caller's own lookup has returned that node, so
+//! the node was current at some time during the system call.
+
+use std::time::Duration;
+
+use crate::errno::Errno;
+use crate::filesystem::Filesystem;
+use crate::state::State;
+use crate::state::node::NodeId;
+
+/// Far longer than the kernel takes to repeat a call.
+const UNCACHED_PERIOD: Duration = Duration::from_secs(5);
+
+impl Filesystem {
+    /// The error for a call that the kernel should repeat with a fresh lookup of `name`.
+    pub(crate) fn refuse_as_stale(&self, state: &mut State, parent: NodeId, name: &str) -> Errno {
+        self.mark_contended(state, parent, name);
+        Errno::STALE
+    }
+
+    /// Like [`Filesystem::refuse_as_stale`], for the last known name of a node.
+    pub(super) fn refuse_node_as_stale(&self, state: &mut State, id: NodeId) -> Errno {
+        match state.tree.node(id).map(|node| (node.parent, node.place.name.clone())) {
+            Ok((parent, name)) => self.refuse_as_stale(state, parent, &name),
+            Err(errno) => errno,
+        }
+    }
+
+    pub(super) fn mark_contended(&self, state: &mut State, parent: NodeId, name: &str) {
+        state.contended.insert((parent, name.to_owned()), self.now() + UNCACHED_PERIOD);
+    }
+}
+
+impl State {
+    pub(super) fn is_contended(&self, parent: NodeId, name: &str) -> bool {
+        !self.contended.is_empty() && self.contended.contains_key(&(parent, name.to_owned()))
+    }
+}

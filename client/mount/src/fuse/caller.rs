@@ -1,0 +1,28 @@
+//! Reads from `/proc` what FUSE does not say about a caller: whether a `close` is its last one, and which signal has
+//! interrupted it. A caller outside the mount's PID namespace has the thread id 0, which `/proc` does not have.
+
+use std::io;
+
+use rustix::process::Signal;
+
+/// Whether one of `signals` is pending for the thread or its process; `None` if the thread is not visible.
+pub(super) fn has_pending_signal(thread: u32, signals: &[Signal]) -> Option<bool> {
+    let status = std::fs::read(format!("/proc/{thread}/status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let masks = status.lines().filter_map(|line| line.strip_prefix("SigPnd:").or(line.strip_prefix("ShdPnd:")));
+    let pending = masks.filter_map(|mask| u128::from_str_radix(mask.trim(), 16).ok()).reduce(|all, it| all | it)?;
+    Some(signals.iter().any(|signal| pending & (1 << (signal.as_raw() - 1)) != 0))
+}
+
+/// Whether the thread `thread` has a descriptor of the inode `number`, or may have one.
+pub(super) fn has_descriptor(thread: u32, number: u64) -> bool {
+    let number = number.to_string();
+    // Following the links in `fd/` would send a request to this mount, which is waiting for the answer.
+    let matches = |entry: io::Result<std::fs::DirEntry>| {
+        let text = entry.and_then(|entry| std::fs::read_to_string(entry.path())).unwrap_or_default();
+        let inode = text.lines().find_map(|line| line.strip_prefix("ino:"));
+        // Linux before 5.14 does not show the inode.
+        inode.map_or(!text.is_empty(), |inode| inode.trim() == number)
+    };
+    std::fs::read_dir(format!("/proc/{thread}/fdinfo")).map_or(true, |mut entries| entries.any(matches))
+}
