@@ -111,6 +111,7 @@ supernode:
     # How long a retry with the same idempotency key is recognised (P4).
     dedupe_window: 1d
     # How long deleted and replaced versions can be restored from the trash (P6), unless their bucket sets a period.
+    # Also the undo window of dropped key-value stores; a change applies to those that are already dropped.
     trash_keep: 7d
     # An S3 multipart upload is aborted after this time without a new part.
     multipart_keep: 7d

@@ -288,4 +288,5 @@
       panels:
         - {title: Replicas per node, unit: short, queries: {'{{node}}': 'sum by (cluster, node) (dbfs_kv_replicas{@})'}}
         - {title: Leaders per node, unit: short, queries: {'{{node}}': 'sum by (cluster, node) (dbfs_kv_leaders{@})'}}
+        - {title: Dropped stores, unit: bytes, queries: {'{{cluster}}': 'max by (namespace, cluster) (dbfs_kv_dropped_bytes{@})'}}
         - {title: Shards with problems, unit: short, queries: {'{{store}} unavailable': 'max by (namespace, store) (dbfs_kv_shards_unavailable{@})', '{{store}} lost': 'max by (namespace, store) (dbfs_kv_shards_lost{@})', '{{store}} degraded': 'max by (namespace, store) (dbfs_kv_shards_degraded{@})'}}

@@ -23,6 +23,10 @@ pub(crate) fn millis<S: Serializer>(
     span.map(|span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX)).serialize(serializer)
 }
 
+pub(crate) fn hexadecimal<S: Serializer>(id: &impl std::fmt::LowerHex, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(&format_args!("{id:016x}"))
+}
+
 pub(crate) fn rights<S: Serializer>(rights: &Rights, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(rights.iter().map(|(name, _)| name))
 }

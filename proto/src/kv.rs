@@ -166,8 +166,8 @@ pub fn check_size(part: &str, bytes: usize, bytes_max: usize) -> Result<usize, R
 pub fn lost_error(store: &str, shard: u32) -> RpcError {
     let message = format!("shard {shard} of store '{store}' is lost: too few of its replicas still have their data");
     RpcError::new(Kind::Corrupt, ErrorCode::KvLost, message).hint(format!(
-        "an administrator restores it with `dbfs backup restore DIR --kv {store}`, or empties it with `dbfs kv reset \
-         {store}`"
+        "an administrator rebuilds it from a surviving replica with `dbfs kv rebuild {store}`, restores it with `dbfs \
+         backup restore DIR --kv {store}`, or empties it with `dbfs kv reset {store}`"
     ))
 }
 

@@ -72,7 +72,7 @@ fn rolling_upgrade_succeeds_under_load() {
     ann.iter().for_each(check_private_access);
     check_sharing(&admin, &ann[1]);
     // Shards have their own feature level, which the metrics do not show.
-    installation.run(["kv", "drop", "--yes", "data"]).ok();
+    installation.run(["kv", "drop", "--permanent", "--yes", "data"]).ok();
     for name in ["supernode-2", "alpha-2"] {
         check_downgrade(&mut installation, name, &previous, known);
     }

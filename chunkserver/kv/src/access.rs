@@ -32,8 +32,10 @@ impl Node {
         let Some(Purpose::Store(allowed)) = &body.purpose else {
             return Err(RpcError::new(Kind::Denied, ErrorCode::TicketPurpose, "the ticket is not for a store"));
         };
+        let store = self.store(allowed.store_id)?;
+        store.check_not_dropped(body.issued_millis)?;
         Ok(Access {
-            store: self.store(allowed.store_id)?,
+            store,
             rights: Rights::from_known_bits(allowed.rights),
             user: body.principal().user,
             issued_millis: body.issued_millis,
@@ -43,10 +45,7 @@ impl Node {
 
     pub(crate) fn store(&self, id: u64) -> Result<Arc<Store>, RpcError> {
         match self.stores.read().get(&id) {
-            Some(store) if store.shards.is_empty() => {
-                let message = format!("store '{}' was dropped", store.definition.name);
-                Err(RpcError::new(Kind::NotFound, ErrorCode::KvStoreNotFound, message))
-            }
+            Some(store) if store.shards.is_empty() => Err(store.dropped_error()),
             Some(store) => Ok(Arc::clone(store)),
             None => Err(RpcError::new(Kind::Retry, ErrorCode::KvNotReady, "this node does not know the store yet")),
         }
@@ -72,6 +71,20 @@ impl Access {
 }
 
 impl Store {
+    /// A ticket from after the drop shows that the store was restored, which this node learns within seconds.
+    fn check_not_dropped(&self, issued_millis: u64) -> Result<(), RpcError> {
+        match self.definition.dropped_millis {
+            None => Ok(()),
+            Some(dropped_millis) if issued_millis <= dropped_millis => Err(self.dropped_error()),
+            Some(_) => Err(RpcError::new(Kind::Retry, ErrorCode::KvNotReady, "the store is being restored")),
+        }
+    }
+
+    fn dropped_error(&self) -> RpcError {
+        let message = format!("store '{}' was dropped", self.definition.name);
+        RpcError::new(Kind::NotFound, ErrorCode::KvStoreNotFound, message)
+    }
+
     pub(crate) fn check_shard<'a>(&self, shard: u32, mut keys: impl Iterator<Item = &'a [u8]>) -> Result<(), RpcError> {
         if self.definition.shards == 1 || keys.all(|key| shard_of(key, self.definition.shards) == shard) {
             return Ok(());

@@ -36,4 +36,7 @@ pub trait Cluster: Send + Sync {
 
     /// The placements from a linearizable read.
     fn confirmed_placements(&self) -> BoxFuture<'_, Result<Vec<Placement>, RpcError>>;
+
+    /// Whether the files of removed replicas may be deleted now (P6), from a linearizable read.
+    fn may_delete_replicas(&self) -> BoxFuture<'_, Result<bool, RpcError>>;
 }

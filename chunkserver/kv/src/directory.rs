@@ -2,10 +2,12 @@
 //! that a cluster finds the replica again after a rollback of its placements.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use prost::Message;
 use proto::kv::SHARDS_MAX;
+use proto::kv::v1::StoreDefinition;
+use proto::kv_log::v1::RemovedReplica;
 use proto::nodes::v1::KvStoredReplica;
 use service::row::NUMBER_MAX;
 
@@ -46,15 +48,19 @@ fn checksum_of(content: &[u8]) -> [u8; 32] {
     *blake3::hash(content).as_bytes()
 }
 
-/// Deletes the directories of the replicas `ids`.
-pub(crate) fn delete(parent: &Path, ids: &[u64]) -> io::Result<()> {
+/// Deletes the directories of `replicas`, or transfers them to the stores that keep them.
+pub(crate) fn remove(parent: &Path, replicas: &[RemovedReplica]) -> io::Result<()> {
     if !parent.try_exists()? {
         return Ok(());
     }
-    for entry in std::fs::read_dir(parent)? {
-        let path = entry?.path();
-        let id = path.file_name().and_then(|name| name.to_str()?.rsplit_once('-')?.1.parse().ok());
-        if id.is_some_and(|id| ids.contains(&id)) {
+    let paths: io::Result<Vec<PathBuf>> = std::fs::read_dir(parent)?.map(|entry| Ok(entry?.path())).collect();
+    for path in paths? {
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        let id = name.rsplit_once('-').and_then(|(_, id)| id.parse().ok());
+        let Some(removed) = replicas.iter().find(|replica| Some(replica.id) == id) else { continue };
+        if let Some(store) = &removed.keep_in {
+            transfer(&path, removed.id, store)?;
+        } else {
             std::fs::remove_dir_all(&path)?;
             tracing::info!(directory = %path.display(), "deleted a removed key-value replica");
         }
@@ -62,16 +68,29 @@ pub(crate) fn delete(parent: &Path, ids: &[u64]) -> io::Result<()> {
     common::disk::sync_directory(parent)
 }
 
+/// Makes the replica `id` a replica of `store`. It gets a new id, so that no record of its removal applies to it.
+fn transfer(directory: &Path, id: u64, store: &StoreDefinition) -> io::Result<()> {
+    let stored = match std::fs::read(directory.join(DESCRIPTION)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        content => decode(&content?),
+    };
+    let Some(stored) = stored else {
+        tracing::warn!(directory = %directory.display(), "a replaced key-value replica has no description; keeping it");
+        return Ok(());
+    };
+    let replica = KvStoredReplica { definition: Some(store.clone()), replica_id: id.wrapping_add(store.id), ..stored };
+    describe(directory, &replica)?;
+    common::disk::rename_durably(directory, &directory.with_file_name(name_of(&replica)))
+}
+
 #[cfg(test)]
 mod tests {
-    use proto::kv::v1::StoreDefinition;
-
     use super::*;
 
     #[test]
     fn only_an_intact_description_in_its_own_directory_is_found() {
         let parent = tempfile::tempdir().unwrap();
-        let store = StoreDefinition { id: 7, name: "db".into(), shards: 2, replicas: 3, quota_bytes: None };
+        let store = StoreDefinition { id: 7, name: "db".into(), shards: 2, replicas: 3, ..Default::default() };
         let replica = KvStoredReplica { definition: Some(store), shard: 1, replica_id: 5, founder: 4 };
         for name in ["7-1-5", "7-1-5.copy"] {
             std::fs::create_dir(parent.path().join(name)).unwrap();

@@ -20,6 +20,7 @@ mod node;
 mod replica;
 mod scripts;
 mod supervisor;
+mod timeline;
 mod upkeep;
 
 mod access;

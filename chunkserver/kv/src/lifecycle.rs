@@ -1,7 +1,7 @@
 //! Runs one replica: opens its Raft member, and opens it again after a failure. A failed replica never stops its node.
 //!
-//! Invariant: a shard is founded once. A replica with an empty directory starts only after a linearizable read of the
-//! placement, because this node's own copy of the placement may be outdated.
+//! Invariant: a shard is founded once. A replica starts with an empty directory, or rebuilds its shard, only after a
+//! linearizable read of the placement, because this node's own copy of the placement may be outdated.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::replica::{Assignment, Replica};
 use crate::shard::machine::ShardMachine;
 use crate::shard::requests::Shard;
-use crate::{directory, upkeep};
+use crate::{directory, timeline, upkeep};
 
 /// The wait before a failed replica is opened again.
 const REOPEN_AFTER: Duration = Duration::from_secs(3);
@@ -70,18 +70,26 @@ impl Replica {
 
     async fn open(self: &Arc<Self>, node: &Node) -> Result<Shard, Error> {
         let mut settings = self.settings(node);
-        if settings.greeting() == Greeting::WithoutGroup {
+        let is_empty = settings.greeting() == Greeting::WithoutGroup;
+        let mut rebuilds = self.assignment.rebuilds;
+        if is_empty || rebuilds {
             let placement = self.stop.guard(self.confirm_placement(node)).await.ok_or(Error::Closed)?;
             if !placement.founded && placement.founder == self.assignment.id {
                 (settings.found, settings.join) = (true, Vec::new());
             }
+            rebuilds &= placement.rebuild_from == self.assignment.id && placement.timeline == self.assignment.timeline;
         }
         // The member reads and syncs files as it opens. This I/O must not delay the heartbeats of the other groups.
-        let (runtime, replica, stopped) = (tokio::runtime::Handle::current(), Arc::clone(self), self.settings(node));
+        let runtime = tokio::runtime::Handle::current();
+        let replica = Arc::clone(self);
         let opening = tokio::task::spawn_blocking(move || {
+            timeline::set_aside_if_outdated(settings.clone(), &replica.assignment)?;
             // Report a loss first: a member without data does not open until a leader accepts it.
-            let loss = StoppedMember::open::<ShardMachine>(stopped).and_then(|member| member.find_loss());
+            let loss = StoppedMember::open::<ShardMachine>(settings.clone()).and_then(|member| member.find_loss());
             replica.report.lock().lacks_data = matches!(loss, Ok(Some(_)));
+            if rebuilds {
+                timeline::rebuild(settings.clone(), &replica.assignment, &runtime)?;
+            }
             let shard = runtime.block_on(Group::open(settings, ShardMachine))?;
             if let Err(error) = directory::describe(&replica.assignment.directory, &replica.assignment.description) {
                 tracing::warn!(%error, "cannot describe a key-value replica; a restored cluster would not find it");

@@ -51,6 +51,8 @@ server::metrics! {
         bytes: ReadGauge = "dbfs_kv_bytes" ["store"],
         /// Size of the fullest shard, divided by that shard's part of the quota. Absent without a quota.
         fullest: ReadGauge = "dbfs_kv_fullest_shard_ratio" ["store"],
+        /// Size of the keys and values of dropped stores that can be restored. Absent without such stores.
+        dropped_bytes: ReadGauge = "dbfs_kv_dropped_bytes",
     }
 }
 
@@ -73,7 +75,12 @@ pub(crate) fn register_stores(
     stores: impl Fn() -> Vec<StoreStatus> + Send + Sync + 'static,
 ) -> Result<(), PrometheusError> {
     StoreMetrics::read_with(registry, &[], move |metrics| {
-        stores().iter().for_each(|status| set_store_gauges(metrics, status));
+        let (dropped, in_use): (Vec<_>, Vec<_>) = stores().into_iter().partition(|status| status.dropped);
+        in_use.iter().for_each(|status| set_store_gauges(metrics, status));
+        if !dropped.is_empty() {
+            let shards = dropped.iter().flat_map(|status| &status.shards);
+            metrics.dropped_bytes.set([], shards.map(|shard| shard.bytes as f64).sum());
+        }
     })
 }
 

@@ -95,7 +95,7 @@ pub struct Node {
 
 pub(crate) struct Store {
     pub(crate) definition: StoreDefinition,
-    /// Empty if the store is dropped.
+    /// Empty if the store is purged.
     pub(crate) shards: Vec<ShardView>,
 }
 
@@ -148,7 +148,8 @@ impl Node {
         metrics::register_replicas(&node.seams.metrics, move || {
             let stores = observed.upgrade().map(|node| node.stores.read().clone()).unwrap_or_default();
             let of_store = |store: &Arc<Store>| (store.definition.name.clone(), store.local_reports().collect());
-            stores.values().filter(|store| !store.shards.is_empty()).map(of_store).collect()
+            let in_use = stores.values().filter(|it| !it.shards.is_empty() && it.definition.dropped_millis.is_none());
+            in_use.map(of_store).collect()
         })?;
         Ok(node)
     }

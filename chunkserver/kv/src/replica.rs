@@ -18,9 +18,22 @@ pub(crate) struct Assignment {
     pub(crate) description: KvStoredReplica,
     /// The id of the replica that founds the group.
     pub(crate) founder: u64,
+    /// The latest timeline of the group.
+    pub(crate) timeline: u64,
+    /// Whether this replica must start a later timeline.
+    pub(crate) rebuilds: bool,
     pub(crate) voters: usize,
     /// The control addresses of the other replicas.
     pub(crate) join: Vec<String>,
+}
+
+impl Assignment {
+    pub(crate) const fn has_same_role(&self, other: &Self) -> bool {
+        self.founder == other.founder
+            && self.timeline == other.timeline
+            && self.rebuilds == other.rebuilds
+            && self.voters == other.voters
+    }
 }
 
 pub(crate) struct Replica {

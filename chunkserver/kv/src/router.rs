@@ -215,9 +215,10 @@ impl Node {
 
     /// Whether the cluster's leader has declared the shard lost. A surviving replica can still answer `stale` reads.
     fn is_lost(&self, store: &Store, shard: u32, stale: bool) -> bool {
-        let wanted = store.shard(shard).ok().map(|view| (store.definition.id, shard, view.placement.founder));
+        let Ok(ShardView { placement, .. }) = store.shard(shard) else { return false };
         let directory = self.directory.read();
-        let found = directory.lost.iter().find(|lost| Some((lost.store_id, lost.shard, lost.founder)) == wanted);
+        let mut of_shard = directory.lost.iter().filter(|it| it.store_id == store.definition.id && it.shard == shard);
+        let found = of_shard.find(|lost| lost.founder == placement.founder && lost.timeline == placement.timeline);
         found.is_some_and(|lost| !(stale && lost.has_survivor))
     }
 

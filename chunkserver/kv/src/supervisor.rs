@@ -1,8 +1,8 @@
 //! Makes the replicas of this node match the committed placements.
 //!
 //! Invariant (P6): the files of a replica are deleted only if a placement lists the replica as removed, the undo window
-//! has passed, and a linearizable read has confirmed both. A directory that no placement mentions is kept, and
-//! reported to the leader.
+//! has passed, no recovery is unconfirmed, and linearizable reads have shown all three. A directory that no placement
+//! mentions is kept, and reported to the leader.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use consensus::Member;
 use futures::future::{BoxFuture, join_all};
 use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1::StoreDefinition;
-use proto::kv_log::v1::{Placement, ShardPlacement};
+use proto::kv_log::v1::{Placement, RemovedReplica, ShardPlacement};
 use proto::nodes::v1::KvStoredReplica;
 use server::background::{PeriodicLoop, Step};
 use tokio::runtime::Handle;
@@ -151,11 +151,15 @@ impl Supervisor {
         let own = shard.replicas.iter().find(|replica| replica.node_id == self.node.cluster.node_id())?;
         let (definition, founder) = (Some(store.clone()), shard.founder);
         let description = KvStoredReplica { definition, shard: index as u32, replica_id: own.id, founder };
-        (shard.founded || shard.founder == own.id).then(|| Assignment {
+        let rebuilds = shard.rebuild_from == own.id;
+        let runs = if shard.founded { shard.rebuild_from == 0 || rebuilds } else { shard.founder == own.id };
+        runs.then(|| Assignment {
             id: own.id,
             directory: self.node.replica_settings.directory.join(directory::name_of(&description)),
             description,
             founder: shard.founder,
+            timeline: shard.timeline,
+            rebuilds,
             // A sole voter can leave only after its successor has become a voter too. Raise the target number of
             // voters, so that the group promotes the successor.
             voters: if store.replicas == 1 && own.leaving { 3 } else { store.replicas as usize },
@@ -169,7 +173,7 @@ impl Supervisor {
             let current = &replica.assignment;
             // A member that has a quorum learns new addresses from its group, and so needs no restart.
             let knows_addresses = current.join == assignment.join || has_quorum(replica);
-            if knows_addresses && current.voters == assignment.voters && current.founder == assignment.founder {
+            if knows_addresses && current.has_same_role(&assignment) {
                 *replica.placement.lock() = shard.clone();
                 return Arc::clone(replica);
             }
@@ -187,24 +191,34 @@ impl Supervisor {
         let Some((placements, _)) = &self.known else {
             return Ok(Step::Idle);
         };
-        if self.due_for_deletion(placements) == *self.node.deleted.lock() {
+        if self.is_deleted(&self.due_for_deletion(placements)) {
             return Ok(Step::Idle);
         }
-        let due = self.due_for_deletion(&self.node.cluster.confirmed_placements().await?);
-        let (parent, ids) = (self.node.replica_settings.directory.clone(), due.clone());
-        let deleting = tokio::task::spawn_blocking(move || directory::delete(&parent, &ids));
+        let may_delete = self.node.cluster.may_delete_replicas().await?;
+        let mut due = self.due_for_deletion(&self.node.cluster.confirmed_placements().await?);
+        due.retain(|removed| may_delete || removed.keep_in.is_some());
+        if self.is_deleted(&due) {
+            return Ok(Step::Idle);
+        }
+        let ids = due.iter().map(|removed| removed.id).collect();
+        let parent = self.node.replica_settings.directory.clone();
+        let deleting = tokio::task::spawn_blocking(move || directory::remove(&parent, &due));
         deleting.await.map_err(io::Error::other).and_then(|outcome| outcome).map_err(|error| {
             RpcError::new(Kind::Fatal, ErrorCode::DataDir, format!("cannot delete a key-value replica: {error}"))
         })?;
-        *self.node.deleted.lock() = due;
+        *self.node.deleted.lock() = ids;
         Ok(Step::Idle)
     }
 
-    fn due_for_deletion(&self, placements: &[Placement]) -> Vec<u64> {
+    fn is_deleted(&self, replicas: &[RemovedReplica]) -> bool {
+        self.node.deleted.lock().iter().eq(replicas.iter().map(|removed| &removed.id))
+    }
+
+    fn due_for_deletion(&self, placements: &[Placement]) -> Vec<RemovedReplica> {
         let (own, now) = (self.node.cluster.node_id(), self.node.cluster.now().as_millis());
         let removed = placements.iter().flat_map(|placement| &placement.removed);
-        let due = removed.filter(|it| it.node_id == own && it.delete_after_millis <= now).map(|it| it.id);
-        due.filter(|id| !self.running.contains_key(id)).collect()
+        let due = removed.filter(|it| it.node_id == own && it.delete_after_millis <= now);
+        due.filter(|it| !self.running.contains_key(&it.id)).cloned().collect()
     }
 }
 

@@ -64,6 +64,7 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
         let placement = replica.placement.lock().clone();
         let preferred = members.iter().find(|(_, member)| member.replica_id == placement.preferred_leader);
         let successor = preferred.filter(|(id, it)| *id != status.node_id && it.voter && it.up_to_date).map(|it| it.0);
+        let last_entry = shard.last_entry();
         *replica.report.lock() = KvReplicaReport {
             replica_id: replica.assignment.id,
             running: true,
@@ -72,6 +73,9 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
             epoch: status.epoch.map_or(0, |epoch| epoch.get()),
             voters: status.members.iter().filter(|member| member.voter).count() as u32,
             members: members.into_iter().map(|(_, member)| member).collect(),
+            timeline: shard.timeline().get(),
+            last_term: last_entry.map_or(0, |(term, _)| term),
+            last_index: last_entry.map_or(0, |(_, index)| index.get()),
             ..KvReplicaReport::default()
         };
         let (leaving, retired) = members_to_retire(&status.members, &placement);

@@ -243,7 +243,11 @@ fn check_stores_can_move(topology: &ClusterTopology, row: &NodeRow) -> Result<()
         "node {} cannot be drained: only {others} live nodes would remain, but store '{}' needs {} replicas",
         row.name, store.name, store.replicas
     );
-    Err(RpcError::new(Kind::Conflict, ErrorCode::NodesNeeded, message).hint("add a node first"))
+    let hint = match store.dropped_millis {
+        Some(_) => format!("add a node first, or delete the dropped store with `dbfs kv purge {}`", store.name),
+        None => "add a node first".to_owned(),
+    };
+    Err(RpcError::new(Kind::Conflict, ErrorCode::NodesNeeded, message).hint(hint))
 }
 
 /// Allows retiring a node only if the cluster no longer needs it, or if the administrator accepts the loss.

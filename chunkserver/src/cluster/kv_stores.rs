@@ -1,6 +1,6 @@
 //! The leader's part in key-value stores: it commits the placements that [`kv::core`] plans, and reports on them.
 //!
-//! Invariant (P6): a store is dropped only if the supernodes list it as dropped, never merely because it is missing
+//! Invariant (P6): a store is purged only if the supernodes list it as purged, never merely because it is missing
 //! from their reply. A store that has existed is never created anew without an administrator's order (P14).
 
 use std::collections::BTreeMap;
@@ -52,15 +52,19 @@ fn all_nodes(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopol
     Nodes(topology.nodes.values().map(|row| (row.node.get(), view(row))).collect())
 }
 
-/// Places new stores, updates quotas and drops stores, as the supernodes have ordered. The stores in `earlier` existed
-/// before a group was rebuilt.
+/// Places new stores, updates definitions and purges stores, as the supernodes have ordered. The stores in `earlier`
+/// existed before a group was rebuilt.
 pub(super) async fn apply_store_orders(
     cluster: &Cluster,
     leadership: &Leadership,
-    wanted: &[StoreDefinition],
+    mut wanted: Vec<StoreDefinition>,
     earlier: &[u64],
     dropped: Vec<u64>,
 ) -> Result<(), RpcError> {
+    if cluster.group.level() < cluster_levels::SAFEGUARDS {
+        // A dropped store then stays open until its tickets expire.
+        wanted.iter_mut().for_each(|store| store.dropped_millis = None);
+    }
     if !(wanted.is_empty() && dropped.is_empty()) && cluster.group.level() >= cluster_levels::KV_STORES {
         let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {
             let find = |id: u64| placements.iter().find(|it| store_id(it) == id).cloned();
@@ -72,7 +76,7 @@ pub(super) async fn apply_store_orders(
                 None => planner.place(definition),
             };
             let mut planned: Vec<Placement> = wanted.iter().filter_map(follow).collect();
-            planned.extend(dropped.iter().filter_map(|id| find(*id)).map(|placed| planner.drop_store(placed)));
+            planned.extend(dropped.iter().filter_map(|id| find(*id)).map(|placed| planner.purge(placed)));
             planned
         };
         commit_plan(cluster, leadership, plan).await?;
@@ -105,11 +109,20 @@ pub(super) async fn revise_placements(
     Ok(Step::Idle)
 }
 
-/// Replaces lost shards with empty ones.
+/// Rebuilds lost shards, or replaces them with empty ones.
 pub(super) async fn reset(cluster: &Cluster, leadership: &Leadership, order: &ResetShards) -> Result<(), RpcError> {
     let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {
         let placed = placements.iter().filter(|placement| store_id(placement) == order.store_id);
-        placed.map(|placement| planner.reset(placement.clone(), &order.shards)).collect()
+        let recover = |placement: &Placement| {
+            if !order.rebuild.is_empty() {
+                return planner.rebuild(placement.clone(), &order.rebuild);
+            }
+            // The supernodes send the time of the drop with the next heartbeat.
+            let as_dropped = |(id, store)| StoreDefinition { id, dropped_millis: Some(0), ..store };
+            let keep_in = order.keep_in.zip(placement.definition.clone()).map(as_dropped);
+            planner.reset(placement.clone(), &order.shards, keep_in.as_ref())
+        };
+        placed.map(recover).collect()
     };
     commit_plan(cluster, leadership, plan).await
 }

@@ -105,4 +105,8 @@ impl kv::Cluster for Cluster {
     fn confirmed_placements(&self) -> BoxFuture<'_, Result<Vec<Placement>, RpcError>> {
         Box::pin(self.read(kv_placement::all))
     }
+
+    fn may_delete_replicas(&self) -> BoxFuture<'_, Result<bool, RpcError>> {
+        Box::pin(self.read(kv_placement::may_delete_replicas))
+    }
 }

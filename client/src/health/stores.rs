@@ -4,8 +4,10 @@ use super::{Health, Problem};
 use crate::kv::{StoreState, StoreSummary};
 
 const START_NODES: &str = "start the nodes that are down: `dbfs kv info STORE` shows the replicas";
-const RESTORE: &str = "restore it with `dbfs backup restore DIR --kv STORE`, or empty its lost shards with `dbfs kv \
-                       reset STORE`";
+const RESTORE: &str = "if a replica survives, run `dbfs kv rebuild STORE`; otherwise restore it with `dbfs backup \
+                       restore DIR --kv STORE`, or empty its lost shards with `dbfs kv reset STORE`";
+const REGAIN_LEADER: &str = "start the nodes that are down: `dbfs kv info STORE` shows the replicas; if they are \
+                             destroyed, decommission them and run `dbfs kv rebuild STORE`";
 
 pub(super) fn check(store: &StoreSummary, found: &mut Vec<Problem>) {
     if store.state == StoreState::Unregistered {
@@ -18,7 +20,12 @@ pub(super) fn check(store: &StoreSummary, found: &mut Vec<Problem>) {
     }
     let kinds = [
         (store.lost_shards, Health::Unavailable, "has lost its data", RESTORE),
-        (store.unavailable_shards.saturating_sub(store.lost_shards), Health::Unavailable, "has no leader", START_NODES),
+        (
+            store.unavailable_shards.saturating_sub(store.lost_shards),
+            Health::Unavailable,
+            "has no leader",
+            REGAIN_LEADER,
+        ),
         (store.degraded_shards, Health::Degraded, "lacks a replica", START_NODES),
     ];
     for (count, health, lack, fix) in kinds.into_iter().filter(|(count, ..)| *count > 0) {

@@ -1,4 +1,4 @@
-//! Creates, lists, changes and drops stores.
+//! Creates, lists and changes stores.
 
 use std::time::Duration;
 
@@ -7,13 +7,12 @@ use common::units::ByteCount;
 use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1 as wire;
 
-use super::{ReplicaState, ShardInfo, StoreInfo, StoreState};
+use super::{StoreInfo, StoreState};
 use crate::client::Client;
 use crate::error::Error;
 use crate::routing::CallSpec;
 
-const READY_POLL: Duration = Duration::from_millis(100);
-const RESET_AGAIN: Duration = Duration::from_secs(5);
+pub(super) const READY_POLL: Duration = Duration::from_millis(100);
 /// How long a healthy store may take to report an address for the Redis protocol.
 const RESP_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -144,70 +143,12 @@ impl Client {
         self.change("update store", request).await?.try_into()
     }
 
-    /// Permanently deletes a store with its keys and grants. The caller must be its owner or an admin.
-    ///
-    /// # Errors
-    /// `Denied`, `NotFound`.
-    pub async fn drop_store(&self, name: &str) -> Result<(), Error> {
-        let request = wire::DropStoreRequest { name: name.to_owned() };
-        self.change("drop store", request).await.map(drop)
-    }
-
-    /// Admin: replaces the lost shards among `shards` with empty ones, and waits until they have leaders. The store
-    /// keeps its other shards, its grants and its access keys. Any surviving replicas of the lost shards are deleted.
-    ///
-    /// # Errors
-    /// `Denied`, `NotFound`, or `E_KV_NOT_READY` after [`crate::Limits::outcome_wait_max`].
-    pub async fn reset_lost_shards(&self, name: &str, shards: &[u32]) -> Result<StoreInfo, Error> {
-        let (clock, wait_max) = (&self.0.settings.seams.clock, self.0.settings.limits.outcome_wait_max);
-        let (begun, mut ordered) = (clock.now(), None);
-        loop {
-            // The cluster ignores an order if the store's placement changes at the same time, so repeat it.
-            if ordered.is_none_or(|at| clock.now().since(at) >= RESET_AGAIN) {
-                let request = wire::RecoverStoreRequest { name: name.to_owned(), adopt: None, shards: shards.to_vec() };
-                self.change("reset store", request).await?;
-                ordered = Some(clock.now());
-            }
-            let info = self.store_info(name).await?;
-            let is_writable = |shard: &ShardInfo| {
-                let followers = shard.replicas.iter().filter(|it| it.state == ReplicaState::Follower).count();
-                shard.leader.is_some() && followers >= info.replicas as usize / 2
-            };
-            if info.shards.iter().filter(|shard| shards.contains(&shard.index)).all(is_writable) {
-                return Ok(info);
-            }
-            if clock.now().since(begun) >= wait_max {
-                let message = format!("the new shards of store '{name}' are not ready: too few replicas run");
-                let source = Box::new(RpcError::new(Kind::Retry, ErrorCode::KvNotReady, message));
-                return Err(Error::Call { call: "reset store", source });
-            }
-            clock.sleep(READY_POLL).await;
-        }
-    }
-
-    /// Admin: registers the [unregistered](StoreState::Unregistered) store `name` as `new_name`, with the caller as its
-    /// owner. If a lost store has `new_name`, the adopted store takes over that store's owner, grants and access keys.
-    ///
-    /// # Errors
-    /// `Denied`, `NotFound`, or `Conflict` if a bucket or an intact store has `new_name`.
-    pub async fn adopt_store(&self, name: &str, new_name: &str) -> Result<StoreInfo, Error> {
-        let mut all = self.ask_for_stores("").await?.unregistered.into_iter().filter_map(|store| store.definition);
-        let found = all.find(|store| store.name == name).ok_or_else(|| {
-            let message = format!("there is no unregistered store '{name}'");
-            let source = Box::new(RpcError::new(Kind::NotFound, ErrorCode::KvStoreNotFound, message));
-            Error::Call { call: "adopt store", source }
-        })?;
-        let request =
-            wire::RecoverStoreRequest { name: new_name.to_owned(), adopt: Some(found.id), shards: Vec::new() };
-        self.change("adopt store", request).await?.try_into()
-    }
-
     async fn list_stores(&self, name: &str) -> Result<Vec<StoreInfo>, Error> {
         let reply = self.ask_for_stores(name).await?;
         reply.stores.into_iter().chain(reply.unregistered).map(StoreInfo::try_from).collect()
     }
 
-    async fn ask_for_stores(&self, name: &str) -> Result<wire::ListStoresReply, Error> {
+    pub(super) async fn ask_for_stores(&self, name: &str) -> Result<wire::ListStoresReply, Error> {
         // Only the leader receives the reports of the clusters.
         let spec = CallSpec::leader("list stores", self.0.supernodes());
         let request = wire::ListStoresRequest { name: name.to_owned() };

@@ -2,6 +2,8 @@
 //!
 //! The JSON form of these types is a contract with scripts: see `docs/reference/json.md`.
 
+use std::time::Duration;
+
 use common::units::ByteCount;
 use proto::kv::SHARDS_MAX;
 use proto::kv::v1 as wire;
@@ -37,6 +39,9 @@ pub struct StoreInfo {
     pub resp: Vec<String>,
     /// Whether these addresses require TLS.
     pub resp_tls: bool,
+    /// How long a drop of this store could be undone.
+    #[serde(rename = "undo_window_millis", serialize_with = "json::millis")]
+    pub undo_window: Duration,
     /// All shards, in order of index.
     pub shards: Vec<ShardInfo>,
 }
@@ -57,6 +62,10 @@ pub struct ShardInfo {
     pub usage_known: bool,
     /// Whether too few replicas have data for the shard to elect a leader again.
     pub lost: bool,
+    /// If the shard is lost: the node of the most advanced replica, from which the shard can be rebuilt.
+    pub survivor: Option<String>,
+    /// If the shard is lost: the nodes whose replicas do not run, and may be ahead of the survivor.
+    pub unchecked: Vec<String>,
     /// Empty if the state of the store is unknown.
     pub replicas: Vec<ReplicaInfo>,
 }
@@ -186,11 +195,17 @@ impl StoreInfo {
         self.shards.iter().filter(|shard| shard.lost).map(|shard| shard.index).collect()
     }
 
-    /// Describes the data that [`Client::reset_lost_shards`](crate::Client::reset_lost_shards) destroys.
+    /// Describes the data that [`Client::reset_lost_shards`](crate::Client::reset_lost_shards) replaces.
     pub fn describe_reset(&self) -> String {
         let (name, lost) = (&self.name, self.shards.iter().filter(|shard| shard.lost));
         let shards = format!("{} of {}", lost.clone().count(), common::human::count(self.shards.len() as u64, "shard"));
+        let keeps_survivors = !self.undo_window.is_zero() && lost.clone().any(|shard| shard.survivor.is_some());
         let left = match lost.map(|shard| shard.keys).fold(0, u64::saturating_add) {
+            keys if keeps_survivors => format!(
+                "their surviving replicas are dropped with {}; `dbfs kv rebuild {name}` keeps these keys instead, and \
+                 `dbfs kv scan {name} --stale` shows them",
+                common::human::count(keys, "key")
+            ),
             0 => "any files that are left of them are deleted".to_owned(),
             keys => format!(
                 "their surviving replicas are deleted with {}, which `dbfs kv scan {name} --stale` can save first",
@@ -224,6 +239,7 @@ impl TryFrom<wire::Store> for StoreInfo {
             state,
             resp: status.resp,
             resp_tls: status.resp_tls,
+            undo_window: Duration::from_millis(wire.undo_window_millis),
         })
     }
 }
@@ -239,7 +255,17 @@ impl ShardInfo {
         let replicas: Vec<ReplicaInfo> = wire.replicas.into_iter().map(ReplicaInfo::from).collect();
         let leader = replicas.iter().find(|replica| replica.state == ReplicaState::Leader);
         let leader = leader.map(|leader| leader.node.clone());
-        Self { index, leader, keys: wire.keys, bytes: wire.bytes, usage_known, lost: wire.lost, replicas }
+        Self {
+            index,
+            leader,
+            keys: wire.keys,
+            bytes: wire.bytes,
+            usage_known,
+            lost: wire.lost,
+            survivor: Some(wire.survivor).filter(|node| !node.is_empty()),
+            unchecked: wire.unchecked,
+            replicas,
+        }
     }
 }
 

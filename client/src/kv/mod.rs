@@ -15,9 +15,11 @@
 
 mod admin;
 mod batch;
+mod dropped;
 mod execute;
 mod info;
 mod merging;
+mod recover;
 mod request;
 mod scan;
 mod store;
@@ -25,6 +27,7 @@ mod ticket;
 
 pub use admin::StoreOptions;
 pub use batch::{Batch, BatchOutcome, OperationOutcome};
+pub use dropped::DroppedStore;
 pub use info::{ReplicaInfo, ReplicaState, ShardInfo, StoreInfo, StoreState, StoreSummary};
 pub use proto::kv::{BATCH_BYTES_MAX, KEY_BYTES_MAX, OPERATIONS_MAX, VALUE_BYTES_MAX};
 pub use scan::Entry;

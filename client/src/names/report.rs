@@ -47,6 +47,8 @@ pub struct Report {
     pub gateways: Vec<GatewayStatus>,
     /// The key-value stores, in order of name. Empty if the caller is not an administrator.
     pub stores: Vec<StoreSummary>,
+    /// The number of dropped stores that can be restored. 0 if the caller is not an administrator.
+    pub dropped_stores: u64,
     /// The links between the clusters, and their read caches.
     pub overlay: OverlayStatus,
     /// The S3 tiers, in order of name. Empty if the caller is not an administrator.
@@ -113,6 +115,7 @@ impl From<Installation> for Report {
             replication: None,
             gateways: Vec::new(),
             stores: Vec::new(),
+            dropped_stores: 0,
             overlay: OverlayStatus::default(),
             tiers: Vec::new(),
             erasure: Vec::new(),
@@ -145,6 +148,7 @@ impl TryFrom<wire::StatusReply> for Report {
         let erasure =
             wire.clusters.iter().filter_map(|it| Some(ErasureStatus::new(&it.name, it.erasure.as_ref()?))).collect();
         Ok(Self {
+            dropped_stores: wire.dropped_stores,
             installation: Installation::try_from(wire)?,
             safety,
             backup,

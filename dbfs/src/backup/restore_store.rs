@@ -74,8 +74,10 @@ pub(super) async fn run(context: &Context, request: &Request<'_>) -> Result<(), 
     let files = files?;
     let client = context.connection(None).await?.client;
     let info = client.store_info(into).await.map_err(|error| match error.error_code() {
-        ErrorCode::KvStoreNotFound => Failure::from(error)
-            .hint(format!("create it first, for example with `dbfs kv create {into} --shards {shards}`")),
+        ErrorCode::KvStoreNotFound => Failure::from(error).hint(format!(
+            "undo a drop with `dbfs kv restore {into}`, or create it first, for example with `dbfs kv create {into} \
+             --shards {shards}`"
+        )),
         _ => error.into(),
     })?;
     let selection = Selection::new(&info, request.shards)?;
@@ -127,6 +129,10 @@ async fn open_target(
     let into = request.into;
     let selected = info.shards.iter().filter(|shard| selection.shards.contains(&shard.index));
     let lost = Vec::from_iter(selected.clone().filter(|shard| shard.lost).map(|shard| shard.index));
+    if let Some(shard) = selected.clone().find(|shard| !shard.lost && !shard.usage_known && !request.force) {
+        let message = format!("shard {} of store {into} is not available, and may have newer keys", shard.index);
+        return Err(Failure::of(ErrorCode::KvNotReady, message));
+    }
     let keys = match selection.shards.is_empty() {
         true => client.open_store(into).await?.count().await?,
         false => selected.filter(|shard| !shard.lost).map(|shard| shard.keys).fold(0, u64::saturating_add),

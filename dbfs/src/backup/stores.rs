@@ -12,13 +12,14 @@ use serde::Serialize;
 pub(super) struct StoreFindings {
     lost_stores: Vec<String>,
     unregistered_stores: Vec<String>,
+    dropped_stores: Vec<String>,
 }
 
 /// Finds the stores that need an administrator, and prints the remedy for each.
 pub(super) async fn examine(context: &Context, client: &Client) -> Result<StoreFindings, Failure> {
     let (console, mut findings) = (&context.console, StoreFindings::default());
     let stores = match client.stores().await {
-        Err(error) if error.error_code() == ErrorCode::FeatureLevel => Vec::new(),
+        Err(error) if error.error_code() == ErrorCode::FeatureLevel => return Ok(findings),
         stores => stores?,
     };
     for store in stores {
@@ -26,7 +27,10 @@ pub(super) async fn examine(context: &Context, client: &Client) -> Result<StoreF
         let text = match store.state {
             StoreState::Lost => {
                 findings.lost_stores.push(name.clone());
-                format!("store {name} is lost: restore it with `dbfs backup restore DIR --kv {name}`")
+                match store.shards.iter().any(|shard| shard.survivor.is_some()) {
+                    true => format!("store {name} is lost, but a replica survives: run `dbfs kv rebuild {name}`"),
+                    false => format!("store {name} is lost: restore it with `dbfs backup restore DIR --kv {name}`"),
+                }
             }
             StoreState::Unregistered => {
                 findings.unregistered_stores.push(name.clone());
@@ -38,6 +42,12 @@ pub(super) async fn examine(context: &Context, client: &Client) -> Result<StoreF
             _ => continue,
         };
         console.warn(&console.name(&text));
+    }
+    for name in client.dropped_stores().await?.into_iter().map(|dropped| dropped.store.name) {
+        let text =
+            format!("store {name} is dropped: if it was restored after the backup, run `dbfs kv restore {name}` again");
+        console.warn(&console.name(&text));
+        findings.dropped_stores.push(name);
     }
     Ok(findings)
 }

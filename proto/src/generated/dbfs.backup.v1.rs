@@ -253,13 +253,19 @@ pub mod cluster_request {
         ResetShards(super::ResetShards),
     }
 }
-/// Replaces shards of a key-value store with empty ones. Those that are not lost stay unchanged.
+/// Replaces shards of a key-value store with empty ones, or rebuilds them. Those that are not lost stay unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResetShards {
     #[prost(uint64, tag = "1")]
     pub store_id: u64,
     #[prost(uint32, repeated, tag = "2")]
     pub shards: ::prost::alloc::vec::Vec<u32>,
+    /// The id of the dropped store that receives the surviving replicas of `shards`.
+    #[prost(uint64, optional, tag = "3")]
+    pub keep_in: ::core::option::Option<u64>,
+    /// The shards to rebuild from their survivors.
+    #[prost(uint32, repeated, tag = "4")]
+    pub rebuild: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RebuildManifests {

@@ -16,6 +16,10 @@ pub struct StoreDefinition {
     /// Limits the bytes of keys and values. Each shard gets an equal part. Absent: no limit.
     #[prost(uint64, optional, tag = "5")]
     pub quota_bytes: ::core::option::Option<u64>,
+    /// When the store was dropped, in the supernodes' cluster time. Its replicas keep running, but refuse all requests.
+    /// Since cluster level 10.
+    #[prost(uint64, optional, tag = "6")]
+    pub dropped_millis: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Store {
@@ -28,6 +32,21 @@ pub struct Store {
     /// The latest report of the cluster; absent if the supernodes have no recent one.
     #[prost(message, optional, tag = "4")]
     pub status: ::core::option::Option<StoreStatus>,
+    /// How long a drop of this store could be undone.
+    #[prost(uint64, tag = "5")]
+    pub undo_window_millis: u64,
+}
+/// A store in its undo window.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DroppedStore {
+    /// Its owner is empty if that user was removed.
+    #[prost(message, optional, tag = "1")]
+    pub store: ::core::option::Option<Store>,
+    #[prost(uint64, tag = "2")]
+    pub dropped_ago_millis: u64,
+    /// The time until it is purged. Absent while a recovery is unconfirmed.
+    #[prost(uint64, optional, tag = "3")]
+    pub due_in_millis: ::core::option::Option<u64>,
 }
 /// A store, as the leader of its cluster sees it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -52,6 +71,9 @@ pub struct StoreStatus {
     /// Set by the supernodes if they have no record of the store, which happens after they were rolled back.
     #[prost(bool, tag = "131")]
     pub unregistered: bool,
+    /// The cluster refuses requests for the store, because it was dropped.
+    #[prost(bool, tag = "132")]
+    pub dropped: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardStatus {
@@ -69,6 +91,15 @@ pub struct ShardStatus {
     /// Too few replicas have data for the shard to elect a leader again.
     #[prost(bool, tag = "131")]
     pub lost: bool,
+    /// If the shard is lost: the node whose replica has the latest log entry. Empty if no replica with data runs.
+    #[prost(string, tag = "132")]
+    pub survivor: ::prost::alloc::string::String,
+    /// If the shard is lost: the nodes whose replicas do not run, and may be ahead of `survivor`. They prevent a rebuild.
+    #[prost(string, repeated, tag = "133")]
+    pub unchecked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Distinguishes the shard from its replacement.
+    #[prost(uint64, tag = "134")]
+    pub founder: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaStatus {
@@ -115,9 +146,31 @@ pub struct UpdateStoreRequest {
 pub struct DropStoreRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Skips the undo window.
+    #[prost(bool, tag = "2")]
+    pub permanent: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DropStoreReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreStoreRequest {
+    /// The name and the id of a dropped store.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub store_id: u64,
+    /// A valid bucket name that is not in use.
+    #[prost(string, tag = "3")]
+    pub new_name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeStoreRequest {
+    /// The name and the id of a dropped store.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub store_id: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListStoresRequest {
     /// Only this store, or E_KV_STORE_NOT_FOUND. Empty: all stores.
@@ -131,6 +184,9 @@ pub struct ListStoresReply {
     /// The stores that only their clusters know. Only in an administrator's list of all stores.
     #[prost(message, repeated, tag = "130")]
     pub unregistered: ::prost::alloc::vec::Vec<Store>,
+    /// The dropped stores that the caller may restore, latest first. Only in a list of all stores.
+    #[prost(message, repeated, tag = "131")]
+    pub dropped: ::prost::alloc::vec::Vec<DroppedStore>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverStoreRequest {
@@ -142,6 +198,9 @@ pub struct RecoverStoreRequest {
     /// Without `adopt`: the shards to replace. Those that are not lost stay unchanged.
     #[prost(uint32, repeated, tag = "3")]
     pub shards: ::prost::alloc::vec::Vec<u32>,
+    /// Without `adopt` and `shards`: the lost shards to rebuild from their survivors. Needs cluster level 10.
+    #[prost(uint32, repeated, tag = "4")]
+    pub rebuild: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenStoreRequest {
@@ -578,6 +637,8 @@ crate::control::unary_service! {
     create_store "/dbfs.kv.v1.Stores/CreateStore" (crate::kv::v1::CreateStoreRequest) -> crate::kv::v1::Store, is_idempotent: false;
     update_store "/dbfs.kv.v1.Stores/UpdateStore" (crate::kv::v1::UpdateStoreRequest) -> crate::kv::v1::Store, is_idempotent: false;
     drop_store "/dbfs.kv.v1.Stores/DropStore" (crate::kv::v1::DropStoreRequest) -> crate::kv::v1::DropStoreReply, is_idempotent: false;
+    restore_store "/dbfs.kv.v1.Stores/RestoreStore" (crate::kv::v1::RestoreStoreRequest) -> crate::kv::v1::Store, is_idempotent: false;
+    purge_store "/dbfs.kv.v1.Stores/PurgeStore" (crate::kv::v1::PurgeStoreRequest) -> crate::kv::v1::DropStoreReply, is_idempotent: false;
     recover_store "/dbfs.kv.v1.Stores/RecoverStore" (crate::kv::v1::RecoverStoreRequest) -> crate::kv::v1::Store, is_idempotent: false;
     list_stores "/dbfs.kv.v1.Stores/ListStores" (crate::kv::v1::ListStoresRequest) -> crate::kv::v1::ListStoresReply, is_idempotent: true;
     open_store "/dbfs.kv.v1.Stores/OpenStore" (crate::kv::v1::OpenStoreRequest) -> crate::kv::v1::OpenStoreReply, is_idempotent: true;

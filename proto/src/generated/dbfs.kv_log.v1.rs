@@ -49,7 +49,7 @@ pub struct Placement {
     /// A change is applied only if it increases this number by 1.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
-    /// In order of index. Empty once the store is dropped.
+    /// In order of index. Empty once the store is purged.
     #[prost(message, repeated, tag = "3")]
     pub shards: ::prost::alloc::vec::Vec<ShardPlacement>,
     /// The nodes must delete the files of these replicas.
@@ -69,6 +69,12 @@ pub struct ShardPlacement {
     /// The id of the replica that should lead.
     #[prost(uint64, tag = "4")]
     pub preferred_leader: u64,
+    /// The id of the replica that must rebuild the lost group, or 0. No other replica runs until it has done so.
+    #[prost(uint64, tag = "5")]
+    pub rebuild_from: u64,
+    /// The latest timeline of the group. Files of an earlier timeline are never opened.
+    #[prost(uint64, tag = "6")]
+    pub timeline: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaPlacement {
@@ -84,7 +90,7 @@ pub struct ReplicaPlacement {
     #[prost(bool, tag = "4")]
     pub lost: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovedReplica {
     #[prost(uint64, tag = "1")]
     pub id: u64,
@@ -93,6 +99,9 @@ pub struct RemovedReplica {
     /// Cluster time.
     #[prost(uint64, tag = "3")]
     pub delete_after_millis: u64,
+    /// The files are not deleted, but become a replica of this dropped store. Since cluster level 10.
+    #[prost(message, optional, tag = "4")]
+    pub keep_in: ::core::option::Option<super::super::kv::v1::StoreDefinition>,
 }
 /// Each number means what it means in `dbfs.kv.v1.Refusal`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

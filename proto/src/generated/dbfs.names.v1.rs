@@ -791,6 +791,9 @@ pub struct StatusReply {
     /// For administrators: the unregistered key-value stores, and those of retired clusters.
     #[prost(message, repeated, tag = "130")]
     pub stranded_stores: ::prost::alloc::vec::Vec<super::super::kv::v1::Store>,
+    /// For administrators: the number of dropped key-value stores that can be restored.
+    #[prost(uint64, tag = "231")]
+    pub dropped_stores: u64,
     /// Only for administrators, from feature level 14.
     #[prost(message, optional, tag = "100")]
     pub losses: ::core::option::Option<super::super::loss::v1::LossStatus>,

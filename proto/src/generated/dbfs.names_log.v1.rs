@@ -16,7 +16,7 @@ pub struct Command {
     pub buckets_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -105,6 +105,9 @@ pub mod command {
         SaveProgress(super::SaveProgress),
         #[prost(message, tag = "90")]
         ForgetStores(super::ForgetStores),
+        /// Since feature level 20.
+        #[prost(message, tag = "231")]
+        ExpireStores(super::ExpireStores),
         /// Since feature level 10.
         #[prost(message, tag = "67")]
         ChangeTiers(super::ChangeTiers),
@@ -836,7 +839,7 @@ pub struct ChangeAccess {
     pub wall_millis: u64,
     #[prost(
         oneof = "change_access::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 130"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 130, 231, 232, 233"
     )]
     pub change: ::core::option::Option<change_access::Change>,
 }
@@ -882,6 +885,13 @@ pub mod change_access {
         /// Since feature level 14. Gives the name, owner and grants of a lost store to another store. Ignores `owner`.
         #[prost(message, tag = "130")]
         ReplaceStore(super::CreateStore),
+        /// Since feature level 20.
+        #[prost(message, tag = "231")]
+        RestoreStore(super::RestoreStore),
+        #[prost(message, tag = "232")]
+        PurgeStore(super::PurgeStore),
+        #[prost(message, tag = "233")]
+        KeepSurvivors(super::KeepSurvivors),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1325,7 +1335,40 @@ pub struct UpdateStore {
     #[prost(uint64, optional, tag = "2")]
     pub quota_bytes: ::core::option::Option<u64>,
 }
-/// Forgets dropped stores once their cluster has committed the drop. Since feature level 8.
+/// The fields are explained in kv.proto.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreStore {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub store_id: u64,
+    #[prost(string, tag = "3")]
+    pub new_name: ::prost::alloc::string::String,
+}
+/// Deletes a store permanently.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeStore {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The id of a dropped store. Absent: the store that is in use.
+    #[prost(uint64, optional, tag = "2")]
+    pub dropped_id: ::core::option::Option<u64>,
+}
+/// Adds a dropped store with the settings of the store `name`. It receives the replicas that a reset replaces.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeepSurvivors {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub dropped_id: u64,
+}
+/// Purges the dropped stores whose undo window has ended, and restarts the windows that a recovery has suspended.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpireStores {
+    #[prost(uint64, tag = "1")]
+    pub window_millis: u64,
+}
+/// Forgets purged stores once their cluster has committed the drop. Since feature level 8.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForgetStores {
     #[prost(bytes = "bytes", tag = "1")]

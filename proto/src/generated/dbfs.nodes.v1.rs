@@ -365,6 +365,13 @@ pub struct KvReplicaReport {
     /// The number of voters that a running replica knows.
     #[prost(uint32, tag = "131")]
     pub voters: u32,
+    /// The timeline of a running replica, and the last entry of its log.
+    #[prost(uint64, tag = "132")]
+    pub timeline: u64,
+    #[prost(uint64, tag = "133")]
+    pub last_term: u64,
+    #[prost(uint64, tag = "134")]
+    pub last_index: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KvMember {
@@ -399,6 +406,9 @@ pub struct KvLostShard {
     /// A replica still runs, and answers stale reads.
     #[prost(bool, tag = "4")]
     pub has_survivor: bool,
+    /// Distinguishes the shard from its rebuilt group.
+    #[prost(uint64, tag = "5")]
+    pub timeline: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KvNode {

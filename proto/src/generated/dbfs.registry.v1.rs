@@ -164,10 +164,10 @@ pub struct HeartbeatReply {
     /// Releases up to this sequence number are never sent again.
     #[prost(uint64, tag = "72")]
     pub releases_forgotten: u64,
-    /// All key-value stores of the cluster.
+    /// All key-value stores of the cluster, including the dropped ones in their undo window.
     #[prost(message, repeated, tag = "12")]
     pub stores: ::prost::alloc::vec::Vec<super::super::kv::v1::StoreDefinition>,
-    /// The ids of dropped stores; repeated until the cluster lists them in `stores_dropped`.
+    /// The ids of purged stores; repeated until the cluster lists them in `stores_dropped`.
     #[prost(uint64, repeated, tag = "13")]
     pub dropped_stores: ::prost::alloc::vec::Vec<u64>,
     /// The ids of the `stores` that existed before a group was rebuilt. The cluster must not create these anew.

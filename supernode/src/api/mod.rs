@@ -295,6 +295,8 @@ calls! {
         create_store(kv::CreateStoreRequest) -> kv::Store = "CreateStore" stores::api::change::create in changes;
         update_store(kv::UpdateStoreRequest) -> kv::Store = "UpdateStore" stores::api::change::update in changes;
         drop_store(kv::DropStoreRequest) -> kv::DropStoreReply = "DropStore" stores::api::change::delete in changes;
+        restore_store(kv::RestoreStoreRequest) -> kv::Store = "RestoreStore" stores::api::change::restore in changes;
+        purge_store(kv::PurgeStoreRequest) -> kv::DropStoreReply = "PurgeStore" stores::api::change::purge in changes;
         recover_store(kv::RecoverStoreRequest) -> kv::Store = "RecoverStore" stores::api::recover::handle in changes;
         list_stores(kv::ListStoresRequest) -> kv::ListStoresReply = "ListStores" stores::api::list::handle in clients;
         open_store(kv::OpenStoreRequest) -> kv::OpenStoreReply = "OpenStore" stores::api::open::handle in lookups;

@@ -91,6 +91,7 @@ pub(crate) fn describe(
         | Command::ExpireSessions(_)
         | Command::Forget(_)
         | Command::ForgetStores(_)
+        | Command::ExpireStores(_)
         | Command::ForgetTier(_)
         | Command::MaintainSnapshots(_)
         | Command::RequireEncryption(_)
@@ -218,6 +219,10 @@ fn describe_change(change: &Change) -> Record {
         Change::ReplaceStore(it) => bucket_event("kv.recover", &it.name, "replaced"),
         Change::UpdateStore(it) => bucket_event("kv.set", &it.name, &quota(it.quota_bytes)),
         Change::DropStore(name) => bucket_event("kv.drop", name, ""),
+        Change::RestoreStore(it) => bucket_event("kv.restore", &it.new_name, &format!("from={}", it.name)),
+        Change::PurgeStore(it) if it.dropped_id.is_none() => bucket_event("kv.drop", &it.name, "permanent"),
+        Change::PurgeStore(it) => bucket_event("kv.purge", &it.name, ""),
+        Change::KeepSurvivors(it) => bucket_event("kv.recover", &it.name, "survivors kept"),
         Change::RemoveUser(name) => event("user.remove", "", &format!("user:{name}"), ""),
         Change::CreateGroup(name) => of_group("group.create", name, ""),
         Change::DeleteGroup(name) => of_group("group.delete", name, ""),

@@ -175,6 +175,8 @@ fn action(call: &str) -> String {
         "UpdateStore" => "kv.set",
         "RecoverStore" => "kv.recover",
         "DropStore" => "kv.drop",
+        "RestoreStore" => "kv.restore",
+        "PurgeStore" => "kv.purge",
         "ListStores" => "kv.list",
         "OpenStore" => "kv.open",
         "ReadSnapshot" => "backup.read",

@@ -136,7 +136,8 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::WriteOff(command) => Reply::Worked(losses::apply::write_off::apply(at, &command)?),
         Command::SettleRetired(command) => Reply::Worked(retire_cluster::clear(at, &command)?),
         Command::ChangeAccess(command) => Reply::AccessChanged(change_access::apply(at, &command)?),
-        Command::ForgetStores(command) => Reply::Done(stores::apply::forget(at, &command)?),
+        Command::ForgetStores(command) => Reply::Done(stores::dropped::apply::forget(at, &command)?),
+        Command::ExpireStores(command) => Reply::Done(stores::dropped::apply::expire(at, &command)?),
         Command::AppendAudit(command) => {
             for record in command.records {
                 crate::access::key_use::record(at.tables, &record)?;

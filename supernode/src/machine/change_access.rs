@@ -36,7 +36,10 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result
         Change::CreateStore(store) => stores::apply::create(at, caller, store, command.wall_millis)?,
         Change::ReplaceStore(store) => stores::apply::replace(at, caller, store)?,
         Change::UpdateStore(store) => stores::apply::update(at, caller, store)?,
-        Change::DropStore(name) => stores::apply::delete(at, caller, name)?,
+        Change::DropStore(name) => stores::dropped::apply::delete(at, caller, name)?,
+        Change::RestoreStore(store) => stores::dropped::apply::restore(at, caller, store, command.wall_millis)?,
+        Change::PurgeStore(store) => stores::dropped::apply::purge(at, caller, store)?,
+        Change::KeepSurvivors(store) => stores::dropped::apply::keep_survivors(at, caller, store)?,
         Change::RevokeKey(id) => access_keys::revoke(at, caller, *id)?,
     }
     Ok(reply)

@@ -167,6 +167,7 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
             BACKUP_KEYS
         }
         Command::ForgetStores(_) => KV_STORES,
+        Command::ExpireStores(_) => SAFEGUARDS,
         Command::SaveProgress(_) => UPLOAD_PROGRESS,
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => REPLICATION,
         Command::AppendAudit(_) | Command::TrimAudit(_) => AUDIT_LOG,
@@ -222,6 +223,7 @@ fn level_of_access(change: &Change) -> FeatureLevel {
     match change {
         Change::Grant(grant) if grant.to_everyone => PUBLIC_READ,
         Change::CreateKey(key) => level_of_key(key),
+        Change::RestoreStore(_) | Change::PurgeStore(_) | Change::KeepSurvivors(_) => SAFEGUARDS,
         Change::ReplaceStore(_) => STORE_RECOVERY,
         Change::CreateStore(_) | Change::UpdateStore(_) | Change::DropStore(_) => KV_STORES,
         Change::CreateShare(share) if !share.password_hash.is_empty() => LINK_PASSWORDS,

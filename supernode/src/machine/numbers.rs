@@ -182,6 +182,7 @@ impl LargestNumber {
             Command::SsoLogin(it) => self.observe(None, &[it.quota_bytes.unwrap_or(0), it.wall_millis]),
             Command::RequireEncryption(log::RequireEncryption { required: _ }) => self.observe(None, &[]),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.observe(None, store_ids),
+            Command::ExpireStores(log::ExpireStores { window_millis: _ }) => {}
             // `change_replication.rs` checks the limit, and `location.rs` checks the ids of damaged files.
             Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.observe(*caller, &[]),
             Command::PlanCopies(log::PlanCopies { conditions: _, scan_limit: _ })
@@ -249,6 +250,9 @@ impl LargestNumber {
                 quota_bytes,
             }) => Some(*store_id).max(*quota_bytes),
             Change::ReplaceStore(store) => Some(store.store_id).max(store.quota_bytes),
+            Change::RestoreStore(store) => Some(store.store_id),
+            Change::PurgeStore(store) => store.dropped_id,
+            Change::KeepSurvivors(store) => Some(store.dropped_id),
             Change::UpdateStore(log::UpdateStore { name: _, quota_bytes }) => *quota_bytes,
             Change::DeleteBucket(_)
             | Change::DropStore(_)

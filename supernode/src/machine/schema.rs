@@ -335,7 +335,10 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             log_directory_names(connection)
         }
         levels::SNAPSHOTS => connection.execute_batch(include_str!("../snapshots/tables.sql")),
-        levels::SAFEGUARDS => connection.execute_batch(include_str!("../safeguard/tables.sql")),
+        levels::SAFEGUARDS => {
+            connection.execute_batch(include_str!("../safeguard/tables.sql"))?;
+            connection.execute_batch(include_str!("../stores/dropped/tables.sql"))
+        }
         _ => Ok(()),
     }
 }

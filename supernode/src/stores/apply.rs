@@ -1,9 +1,7 @@
-//! Creates, changes and drops key-value stores.
-//!
-//! Invariant (P6): a cluster deletes a store only because of its tombstone, never because the store is missing from the
-//! list in a heartbeat reply. A tombstone stays until the cluster has committed the drop or is retired.
+//! Creates and changes key-value stores.
 
 use common::error::Kind;
+use common::ids::{BucketId, UserId};
 use consensus::level_of_tables;
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
@@ -13,25 +11,51 @@ use service::row::{self, sql};
 
 use super::kv_store;
 use crate::access::core::permission::{Action, Caller, check};
-use crate::access::user;
+use crate::access::user::{self, User};
 use crate::buckets;
 use crate::buckets::restrictions::{self, Restrictions};
 use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
-use crate::machine::{fields, levels};
+use crate::machine::levels;
 use crate::replication::condition;
 
 /// Checks the name, shard count and replica count of a new store.
 pub(crate) fn validate(command: &log::CreateStore) -> Result<(), Refusal> {
-    check_name_of("store", &command.name).map_err(|message| Refusal::invalid(ErrorCode::BucketName, message))?;
+    validate_name(&command.name)?;
     let message = match (command.shards, command.replicas) {
         (1..=SHARDS_MAX, 1 | 3 | 5) => return Ok(()),
         (1..=SHARDS_MAX, replicas) => format!("a store must have 1, 3 or 5 replicas, not {replicas}"),
         (shards, _) => format!("a store must have 1 to {SHARDS_MAX} shards, not {shards}"),
     };
     Err(Refusal::invalid(ErrorCode::Invalid, message))
+}
+
+pub(super) fn validate_name(name: &str) -> Result<(), Refusal> {
+    check_name_of("store", name).map_err(|message| Refusal::invalid(ErrorCode::BucketName, message))
+}
+
+/// Checks that `name` is free, and that the installation and `owner` may have another store.
+pub(super) fn check_new(at: ApplyContext<'_>, caller: Caller, name: &str, owner: &User) -> Result<(), ApplyError> {
+    buckets::apply::create_delete::check_new(at, caller, name, owner)?;
+    if kv_store::all(at.tables)?.len() as u64 >= STORES_MAX {
+        let refusal = Refusal::access_limit(format!("the installation already has {STORES_MAX} key-value stores"));
+        return Err(refusal.hint("delete unused stores with `dbfs kv drop`").into());
+    }
+    Ok(())
+}
+
+pub(super) fn insert_bucket(
+    at: ApplyContext<'_>,
+    name: &str,
+    owner: UserId,
+    wall_millis: u64,
+) -> rusqlite::Result<BucketId> {
+    let bucket = buckets::apply::create_delete::insert(at, name, owner, wall_millis)?;
+    // Add a restrictions row. Uploads check whether a bucket belongs to a store only if the bucket has such a row.
+    restrictions::set(at.tables, bucket, &Restrictions::default())?;
+    Ok(bucket)
 }
 
 pub(crate) fn create(
@@ -43,18 +67,11 @@ pub(crate) fn create(
     check(caller, Action::Administer("create key-value stores"))?;
     validate(command)?;
     let owner = user::account(at.tables, caller, &command.owner)?;
-    buckets::apply::create_delete::check_new(at, caller, &command.name, &owner)?;
-    let stores = kv_store::all(at.tables)?;
-    if stores.len() as u64 >= STORES_MAX {
-        let refusal = Refusal::access_limit(format!("the installation already has {STORES_MAX} key-value stores"));
-        return Err(refusal.hint("delete unused stores with `dbfs kv drop`").into());
-    }
+    check_new(at, caller, &command.name, &owner)?;
     let cluster = accepting_cluster(at, &command.cluster_id)?;
     let id = command.store_id;
     require_unused(at, cluster, id)?;
-    let bucket = buckets::apply::create_delete::insert(at, &command.name, owner.id, wall_millis)?;
-    // Add a restrictions row. Uploads check whether a bucket belongs to a store only if the bucket has such a row.
-    restrictions::set(at.tables, bucket, &Restrictions::default())?;
+    let bucket = insert_bucket(at, &command.name, owner.id, wall_millis)?;
     row::execute(
         at.tables,
         "INSERT INTO kv_stores (store_id, bucket_id, cluster, shards, replicas, quota_bytes)
@@ -84,8 +101,7 @@ pub(crate) fn replace(at: ApplyContext<'_>, caller: Caller, command: &log::Creat
 }
 
 fn require_unused(at: ApplyContext<'_>, cluster: ClusterNumber, id: u64) -> Result<(), ApplyError> {
-    let is_registered = kv_store::all(at.tables)?.iter().any(|store| store.id == id);
-    if is_registered || kv_store::tombstones(at.tables, cluster, u32::MAX)?.contains(&id) {
+    if kv_store::is_id_used(at.tables, cluster, id)? {
         let refusal = Refusal::new(Kind::Conflict, ErrorCode::Exists, "the generated store id is in use");
         return Err(refusal.hint("try again").into());
     }
@@ -104,26 +120,4 @@ pub(crate) fn update(at: ApplyContext<'_>, caller: Caller, command: &log::Update
     let store = kv_store::by_name(at.tables, &command.name)?.ok_or_else(|| Refusal::no_store(&command.name))?;
     let statement = "UPDATE kv_stores SET quota_bytes = ?2 WHERE store_id = ?1";
     Ok(row::execute(at.tables, statement, (sql(store.id), sql(command.quota_bytes)))?)
-}
-
-pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {
-    let (found, missing) = (kv_store::by_name(at.tables, name)?, Refusal::no_store(name));
-    check(caller, Action::Own { owner: found.as_ref().map(|store| store.owner), missing: &missing })?;
-    let store = found.ok_or(missing)?;
-    let (bucket, details) = buckets::apply::create_delete::find(at.tables, caller, name)?;
-    buckets::apply::create_delete::remove(at, &bucket, details)?;
-    row::execute(at.tables, "DELETE FROM kv_stores WHERE store_id = ?1", [sql(store.id)])?;
-    if !store.is_lost {
-        let statement = "INSERT INTO kv_tombstones (cluster, store_id) VALUES (?1, ?2)";
-        row::execute(at.tables, statement, (sql(store.cluster), sql(store.id)))?;
-    }
-    Ok(())
-}
-
-/// Deletes tombstones of one cluster.
-pub(crate) fn forget(at: ApplyContext<'_>, command: &log::ForgetStores) -> Result<log::Done, ApplyError> {
-    let cluster = fields::cluster(at, &command.cluster_id)?.number;
-    let statement = "DELETE FROM kv_tombstones WHERE cluster = ?1 AND store_id = ?2";
-    command.store_ids.iter().try_for_each(|id| row::execute(at.tables, statement, (sql(cluster), sql(*id))))?;
-    Ok(log::Done {})
 }

@@ -1,4 +1,4 @@
-//! Rows of key-value stores, and the tombstones of dropped stores. The queries work at every feature level.
+//! Rows of key-value stores, and the tombstones of purged stores. The queries work at every feature level.
 
 use common::error::Kind;
 use common::ids::{BucketId, ClusterId, UserId};
@@ -35,11 +35,11 @@ service::row! {
 impl KvStore {
     pub(crate) fn definition(&self) -> StoreDefinition {
         let Self { id, shards, replicas, quota_bytes, .. } = *self;
-        StoreDefinition { id, name: self.name.clone(), shards, replicas, quota_bytes }
+        StoreDefinition { id, name: self.name.clone(), shards, replicas, quota_bytes, dropped_millis: None }
     }
 }
 
-/// All stores in order of name; at most [`proto::kv::STORES_MAX`].
+/// All stores that are not dropped, in order of name; at most [`proto::kv::STORES_MAX`].
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<KvStore>> {
     let query = "SELECT store_id, buckets.name, owner, shards, replicas, quota_bytes, cluster, cluster_id, retired
                  FROM kv_stores CROSS JOIN buckets USING (bucket_id) CROSS JOIN clusters USING (cluster)";
@@ -61,7 +61,7 @@ pub(crate) fn of_cluster(tables: &Connection, cluster: ClusterNumber) -> rusqlit
     Ok(all(tables)?.into_iter().filter(|store| store.cluster == cluster).collect())
 }
 
-/// The ids of up to `limit` dropped stores whose drop `cluster` has not confirmed yet.
+/// The ids of up to `limit` purged stores whose purge `cluster` has not confirmed yet.
 pub(crate) fn tombstones(tables: &Connection, cluster: ClusterNumber, limit: u32) -> rusqlite::Result<Vec<u64>> {
     let query = "SELECT store_id FROM kv_tombstones WHERE cluster = ?1 ORDER BY store_id LIMIT ?2";
     if level_of_tables(tables)? >= levels::KV_STORES {
@@ -69,6 +69,13 @@ pub(crate) fn tombstones(tables: &Connection, cluster: ClusterNumber, limit: u32
     } else {
         Ok(Vec::new())
     }
+}
+
+/// Whether a store, a dropped store or a tombstone of `cluster` has this id.
+pub(crate) fn is_id_used(tables: &Connection, cluster: ClusterNumber, id: u64) -> rusqlite::Result<bool> {
+    let query = "SELECT EXISTS (SELECT 1 FROM kv_stores WHERE store_id = ?2)
+                 OR EXISTS (SELECT 1 FROM kv_tombstones WHERE cluster = ?1 AND store_id = ?2)";
+    Ok(level_of_tables(tables)? >= levels::KV_STORES && row::one(tables, query, (sql(cluster), sql(id)))?)
 }
 
 /// The ids of the stores of `cluster` that existed before a group was rebuilt. If the cluster has no placement for such
@@ -81,10 +88,17 @@ pub(crate) fn earlier(tables: &Connection, cluster: ClusterNumber) -> rusqlite::
     Ok(stores.iter().map(|store| store.id).collect())
 }
 
-/// Records that `cluster` was rebuilt, or the supernodes if it is `None`.
+/// Records that `cluster` was rebuilt, or the supernodes if it is `None`. Suspends all undo windows. Rebuilt
+/// supernodes also forget their tombstones, which may be outdated: a store that still exists becomes unregistered.
 pub(crate) fn mark_earlier(tables: &Connection, cluster: Option<ClusterNumber>) -> rusqlite::Result<()> {
     if level_of_tables(tables)? < levels::STORE_RECOVERY {
         return Ok(());
+    }
+    if level_of_tables(tables)? >= levels::SAFEGUARDS {
+        row::execute(tables, "UPDATE kv_dropped SET window_start_millis = NULL", [])?;
+        if cluster.is_none() {
+            row::execute(tables, "DELETE FROM kv_tombstones WHERE cluster >= 0", [])?;
+        }
     }
     row::execute(tables, "UPDATE kv_stores SET earlier = 1 WHERE ?1 IS NULL OR cluster = ?1", [sql(cluster)])
 }

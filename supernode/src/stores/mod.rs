@@ -8,6 +8,7 @@ pub(crate) mod stranded;
 pub(crate) mod api;
 pub(crate) mod apply;
 mod core;
+pub(crate) mod dropped;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -9,6 +9,7 @@ use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1::{ShardStatus, Store, StoreDefinition, StoreStatus};
 use rusqlite::Connection;
 
+use super::dropped::dropped_store;
 use super::kv_store::{self, KvStore};
 use crate::clusters::cluster;
 use crate::context::Context;
@@ -25,6 +26,7 @@ pub(crate) async fn unregistered(context: &Context) -> Result<Vec<Store>, RpcErr
             let Some(report) = reports.get(&cluster.id) else { continue };
             let mut known = kv_store::tombstones(tables, cluster.number, u32::MAX)?;
             known.extend(registered.iter().map(|store| store.id));
+            known.extend(dropped_store::all(tables)?.iter().map(|store| store.id));
             let unknown = report.status.stores.iter().filter(|status| !known.contains(&status.store_id));
             found.extend(unknown.map(|status| describe_unregistered(&cluster.name, status)));
         }
@@ -41,9 +43,10 @@ fn describe_unregistered(cluster: &str, status: &StoreStatus) -> Store {
         shards: status.shards.len() as u32,
         replicas: status.replicas,
         quota_bytes: status.quota_bytes,
+        dropped_millis: None,
     };
     let status = Some(StoreStatus { unregistered: true, ..status.clone() });
-    Store { definition: Some(definition), owner: String::new(), cluster: cluster.to_owned(), status }
+    Store { definition: Some(definition), cluster: cluster.to_owned(), status, ..Store::default() }
 }
 
 /// The status of a store whose cluster is retired.
@@ -59,7 +62,7 @@ pub(crate) async fn all(context: &Context) -> Result<Vec<Store>, RpcError> {
         for store in kv_store::all(tables)?.iter().filter(|store| store.is_lost) {
             let cluster = cluster::by_number(tables, store.cluster)?.map(|it| it.name).unwrap_or_default();
             let (definition, status) = (Some(store.definition()), Some(lost_status(store)));
-            found.push(Store { definition, owner: String::new(), cluster, status });
+            found.push(Store { definition, cluster, status, ..Store::default() });
         }
         Ok(found)
     };

@@ -22,21 +22,21 @@ pub(crate) fn store(name: &str, store_id: u64) -> log::CreateStore {
     log::CreateStore { name, owner, store_id, cluster_id, shards: 2, replicas: 3, quota_bytes: Some(1000) }
 }
 
-fn create(group: &mut TestGroup, store: log::CreateStore) -> String {
+pub(super) fn create(group: &mut TestGroup, store: log::CreateStore) -> String {
     group.change("root", Change::CreateStore(store))
 }
 
-fn with_store() -> TestGroup {
+pub(super) fn with_store() -> TestGroup {
     let mut group = TestGroup::new();
     assert_eq!(create(&mut group, store("db", 7)), "ok");
     group
 }
 
-fn drop_store(group: &mut TestGroup, user: &str, name: &str) -> String {
+pub(super) fn drop_store(group: &mut TestGroup, user: &str, name: &str) -> String {
     group.change(user, Change::DropStore(name.to_owned()))
 }
 
-fn tombstones(group: &TestGroup) -> Vec<u64> {
+pub(super) fn tombstones(group: &TestGroup) -> Vec<u64> {
     kv_store::tombstones(&group.tables, ClusterNumber::new(1), 10).unwrap()
 }
 
@@ -74,8 +74,9 @@ fn invalid_stores_change_nothing() {
 }
 
 #[test]
-fn drop_removes_bucket_and_grants_and_keeps_a_tombstone_until_its_cluster_confirms() {
-    let mut group = with_store();
+fn drop_without_an_undo_window_keeps_a_tombstone_until_its_cluster_confirms() {
+    let mut group = TestGroup::at_level(levels::ERASURE);
+    create(&mut group, store("db", 7));
     group.register("beta", BETA).unwrap();
     group.grant("ada", "/db", "bob", Rights::ALL);
     assert_eq!(group.change("ada", Change::DeleteBucket("db".into())), "E_KV_BUCKET");
@@ -152,13 +153,15 @@ fn cluster_with_stores_is_not_drained_and_draining_cluster_takes_none() {
     drop_store(&mut group, "ada", "db");
     assert_eq!(replicate(&mut group, drain), "ok");
     assert_eq!(create(&mut group, store("db", 8)), "E_NO_CLUSTER");
+    assert_eq!(replicate(&mut group, ReplicationChange::RetireDrained("alpha".into())), "E_NOT_EMPTY");
 }
 
 #[test]
 fn stores_of_a_retired_cluster_stay_until_dropped_and_leave_no_tombstones() {
     let mut group = with_store();
     create(&mut group, store("old", 8));
-    drop_store(&mut group, "ada", "old");
+    group.change("ada", Change::PurgeStore(log::PurgeStore { name: "old".into(), dropped_id: None }));
+    assert_eq!(tombstones(&group), [8]);
     let caller = Some(group.caller("root"));
     group.run(Command::RetireCluster(log::RetireCluster { caller, name: "alpha".into() })).unwrap();
     assert!(kv_store::by_name(&group.tables, "db").unwrap().unwrap().is_lost);

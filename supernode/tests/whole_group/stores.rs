@@ -64,7 +64,10 @@ impl World {
     }
 
     async fn drop_store(&self, name: &str) {
-        self.stores().drop_store(self.root.request(kv::DropStoreRequest { name: name.to_owned() })).await.unwrap();
+        self.stores()
+            .drop_store(self.root.request(kv::DropStoreRequest { name: name.to_owned(), permanent: false }))
+            .await
+            .unwrap();
     }
 
     async fn grant_ada(&self, rights: Rights) {
@@ -83,7 +86,7 @@ fn new_store(name: &str, shards: u32) -> kv::CreateStoreRequest {
 }
 
 #[tokio::test]
-async fn retried_creation_returns_its_store_and_heartbeats_carry_it_until_the_drop_is_confirmed() {
+async fn retried_creation_returns_its_store_and_heartbeats_carry_it_until_the_purge_is_confirmed() {
     let world = World::start().await;
     let (root, cluster) = (&world.root, &world.cluster);
     let born = root.hello(hello()).await.unwrap().names_time_millis;
@@ -109,6 +112,14 @@ async fn retried_creation_returns_its_store_and_heartbeats_carry_it_until_the_dr
     assert_eq!(beat(vec![definition.id, u64::MAX]).await, (vec![definition.clone()], vec![]));
     assert!(Cluster::new(&world.installation, &world.supernode.address, "beta", 2).beat().await.stores.is_empty());
     world.drop_store("db").await;
+    let (kept, purged) = beat(vec![]).await;
+    assert!(kept[0].dropped_millis.is_some() && purged.is_empty(), "{kept:?} {purged:?}");
+    for (client, count) in [(root, 1), (&world.ada, 0)] {
+        let listed = world.stores().list_stores(client.request(kv::ListStoresRequest::default())).await.unwrap();
+        assert_eq!(listed.get_ref().dropped.len(), count);
+    }
+    let purge = kv::PurgeStoreRequest { name: "db".to_owned(), store_id: definition.id };
+    world.stores().purge_store(root.request(purge)).await.unwrap();
     for _ in 0..2 {
         assert_eq!(beat(vec![]).await, (vec![], vec![definition.id]));
     }

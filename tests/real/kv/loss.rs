@@ -1,10 +1,12 @@
-//! Lost stores are reported and restored in place, and a rollback neither hides nor empties a store (P14).
+//! Lost stores are reported, rebuilt and restored in place, and a rollback neither hides nor empties a store (P14).
 
 use dbfs_tests::{Installation, until};
 use proto::kv::shard_of;
 use serde_json::json;
 
-use super::setup::{create_key, create_store, info, replica_directories, rows, start, wait_for, wait_until_healthy};
+use super::setup::{
+    create_key, create_store, info, replica_directories, roll_back, rows, start, wait_for, wait_until_healthy,
+};
 
 /// One key of each shard of a store with two shards.
 const KEYS: [&str; 2] = ["bar", "foo"];
@@ -19,7 +21,7 @@ fn get_all(installation: &Installation, store: &str) -> [String; 2] {
     KEYS.map(|key| until("a value", || installation.try_run(["kv", "get", store, key])).out.trim().to_owned())
 }
 
-/// Deletes the replicas of `shards` on `nodes` while the only store is stopped, and waits until it is reported as lost.
+/// Deletes the replicas of `shards` on `nodes` while all servers are stopped, and waits until `data` is lost.
 fn lose(installation: &mut Installation, nodes: &[&str], shards: &[usize]) {
     installation.kill_all();
     for node in nodes {
@@ -57,10 +59,17 @@ fn lost_shards_are_reported_and_restored_in_place() {
     installation.run(["kv", "scan", "data", "--stale"]).ok();
     let restore = ["backup", "restore", backups, "--kv", "data"];
     let unconfirmed = installation.run(restore);
-    assert!(unconfirmed.code != 0 && unconfirmed.err.contains("--stale"), "{unconfirmed:?}");
+    assert!(unconfirmed.code != 0 && unconfirmed.err.contains("dbfs kv rebuild data"), "{unconfirmed:?}");
     installation.run([&restore[..], &["--yes"]].concat()).ok();
     assert_eq!(get_all(&installation, "data"), ["old", "new"]);
     wait_until_healthy(&installation, "data");
+
+    // The replaced survivor is a dropped store, which lacks the other shard.
+    installation.run(["kv", "restore", "data", "--as", "replaced"]).ok();
+    wait_for(&installation, "replaced", "the survivor", |info| info["shards"][0]["survivor"] == "alpha-3");
+    let partial = installation.run(["kv", "rebuild", "replaced", "--yes"]);
+    assert!(partial.code == 8 && partial.err.contains("no replica of shard 1"), "{partial:?}");
+    assert_eq!(installation.run(["kv", "get", "replaced", KEYS[0]]).ok().out.trim(), "new");
 
     lose(&mut installation, &["alpha-1", "alpha-2", "alpha-3"], &[0, 1]);
     installation.run(restore).ok();
@@ -69,27 +78,22 @@ fn lost_shards_are_reported_and_restored_in_place() {
 }
 
 #[test]
-fn rollback_keeps_newer_stores_and_reports_dropped_ones_as_lost() {
+fn rollback_keeps_newer_stores_and_returns_purged_ones_whose_files_remain() {
     let mut installation = start(3, &[]);
     let backups = &installation.scratch().join("backups").display().to_string();
-    let data = &installation.data().display().to_string();
-    let roll_back = |installation: &mut Installation, groups: &[&str]| {
-        installation.kill_all();
-        installation.run([&["backup", "restore", backups, "--force", "--yes", "--data", data], groups].concat()).ok();
-        installation.start_missing();
-    };
     create_store(&installation, "dropped", 1, 1);
+    put_all(&installation, "dropped", "kept");
     installation.run(["backup", "create", backups]).ok();
-    installation.run(["kv", "drop", "--yes", "dropped"]).ok();
+    installation.run(["kv", "drop", "--permanent", "--yes", "dropped"]).ok();
     create_store(&installation, "newer", 2, 3);
     put_all(&installation, "newer", "kept");
+    let with_purge = &installation.scratch().join("with-purge").display().to_string();
+    installation.run(["backup", "create", with_purge]).ok();
 
-    roll_back(&mut installation, &["--group", "supernodes"]);
-    wait_for(&installation, "dropped", "the loss", |info| info["state"] == "lost");
-    installation.run(["kv", "reset", "--yes", "dropped"]).ok();
-    installation.run(["kv", "put", "dropped", "key", "value"]).ok();
+    roll_back(&mut installation, backups, &["--group", "supernodes"]);
+    assert_eq!(get_all(&installation, "dropped"), ["kept", "kept"]);
 
-    roll_back(&mut installation, &[]);
+    roll_back(&mut installation, backups, &[]);
     until("the unregistered store", || {
         installation
             .try_run(["backup", "report", "--json"])
@@ -100,7 +104,51 @@ fn rollback_keeps_newer_stores_and_reports_dropped_ones_as_lost() {
     installation.run(["kv", "adopt", "newer"]).ok();
     assert_eq!(get_all(&installation, "newer"), ["kept", "kept"]);
 
-    roll_back(&mut installation, &["--group", "alpha"]);
+    roll_back(&mut installation, backups, &["--group", "alpha"]);
     wait_until_healthy(&installation, "newer");
     assert_eq!(get_all(&installation, "newer"), ["kept", "kept"]);
+
+    roll_back(&mut installation, with_purge, &[]);
+    until("the purged store to be unregistered", || installation.try_run(["kv", "adopt", "dropped"]));
+    assert_eq!(get_all(&installation, "dropped"), ["kept", "kept"]);
+}
+
+#[test]
+fn lost_shard_is_rebuilt_from_its_survivor_and_former_members_do_no_harm() {
+    let mut installation = start(3, &[]);
+    create_store(&installation, "data", 1, 3);
+    // With alpha-1 down, the survivor must receive every write.
+    installation.process("alpha-1").kill();
+    put_all(&installation, "data", "old");
+    installation.kill_all();
+    let former = ["alpha-1", "alpha-2"];
+    let moves =
+        former.map(|node| (replica_directories(&installation, node).remove(0), installation.scratch().join(node)));
+    moves.iter().for_each(|(directory, saved)| std::fs::rename(directory, saved).unwrap());
+    installation.start_missing();
+    wait_for(&installation, "data", "the survivor", |info| info["shards"][0]["survivor"] == "alpha-3");
+    assert!(installation.run(["status"]).out.contains("dbfs kv rebuild"));
+    assert_eq!(installation.run(["kv", "rebuild", "data"]).code, 2);
+    for changed in [true, false] {
+        assert_eq!(installation.run(["kv", "rebuild", "data", "--yes", "--json"]).ok().json()["changed"], changed);
+    }
+    assert_eq!(get_all(&installation, "data"), ["old", "old"]);
+    wait_until_healthy(&installation, "data");
+    installation.process("alpha-1").kill();
+    put_all(&installation, "data", "new");
+
+    // The old files would be a majority, and the only member of the rebuilt group is down.
+    installation.kill_all();
+    for (directory, saved) in &moves {
+        std::fs::remove_dir_all(directory).unwrap();
+        std::fs::rename(saved, directory).unwrap();
+    }
+    ["supernode-1", "alpha-1", "alpha-2"].iter().for_each(|name| installation.restart(name, &[]));
+    until("the old files to be set aside", || moves.iter().all(|(directory, _)| !directory.join("log.db").exists()));
+    wait_for(&installation, "data", "the outage", |info| info["state"] == "unavailable");
+    assert_eq!(installation.run(["kv", "rebuild", "data", "--yes"]).code, 5);
+    installation.start_missing();
+    wait_for(&installation, "data", "the survivor", |info| info["shards"][0]["survivor"] == "alpha-3");
+    installation.run(["kv", "rebuild", "data", "--yes"]).ok();
+    assert_eq!(get_all(&installation, "data"), ["new", "new"]);
 }

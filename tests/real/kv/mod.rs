@@ -4,6 +4,7 @@ mod backup;
 mod commands;
 mod contents;
 mod direct;
+mod dropped;
 mod full_disk;
 mod history;
 mod linearizable;

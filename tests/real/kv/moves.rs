@@ -50,7 +50,7 @@ async fn replicas_leave_dead_and_drained_nodes() {
     // One node is down while the store is dropped. Another node restarts with leftover files of replicas that have
     // moved elsewhere. Both nodes must delete their files.
     installation.process(fourth).kill();
-    installation.run(["kv", "drop", "--yes", "data"]).ok();
+    installation.run(["kv", "drop", "--permanent", "--yes", "data"]).ok();
     installation.start_missing();
     NODES.iter().for_each(|node| wait_until_files_are_deleted(&installation, node));
     assert_eq!(store.get("key").await.unwrap_err().code(), "E_KV_STORE_NOT_FOUND");

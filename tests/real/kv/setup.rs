@@ -51,6 +51,14 @@ pub(crate) fn replica_directories(installation: &Installation, node: &str) -> Ve
     directories
 }
 
+/// Stops all servers, restores groups from `backups`, and starts the servers again. `options` select the groups.
+pub(crate) fn roll_back(installation: &mut Installation, backups: &str, options: &[&str]) {
+    let data = &installation.data().display().to_string();
+    installation.kill_all();
+    installation.run([&["backup", "restore", backups, "--force", "--yes", "--data", data], options].concat()).ok();
+    installation.start_missing();
+}
+
 /// Creates an access key that is limited to `store`, and returns its id and its secret.
 pub(crate) fn create_key(installation: &Installation, store: &str) -> (String, String) {
     let key = installation.run(["key", "create", "--json", "--kv", store]).ok().json();

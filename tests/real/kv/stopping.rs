@@ -27,7 +27,7 @@ fn stopping_nodes_answer_applied_commands_and_outages_name_their_cause() {
         every_increment_is_answered(&mut installation, store, &addresses, key);
         assert_eq!(resp_addresses(&installation, store, 4), addresses, "a port has changed");
     }
-    installation.run(["kv", "drop", "single", "--yes"]).ok();
+    installation.run(["kv", "drop", "single", "--permanent", "--yes"]).ok();
     let (drained, address) = drained_node_leaves_the_slot_maps(&installation, &addresses, &data);
     outages_name_their_cause(&mut installation, &drained, connect(&address, &data));
 }

@@ -53,10 +53,11 @@ impl Stores {
                 ask!(StoresClient.recover_store(kv::RecoverStoreRequest { name, ..Default::default() }))
             }
             "Stores/DropStore" => {
-                ask!(StoresClient.drop_store(kv::DropStoreRequest { name: DOOMED.to_owned() }))?;
+                ask!(StoresClient.drop_store(kv::DropStoreRequest { name: DOOMED.to_owned(), permanent: true }))?;
                 self.create(DOOMED).await;
                 Ok(())
             }
+            "Stores/RestoreStore" | "Stores/PurgeStore" => self.end_undo_window(caller, to, method).await,
             "Stores/ListStores" => ask!(StoresClient.list_stores(kv::ListStoresRequest::default())),
             "Stores/ListStores for one store" => ask!(StoresClient.list_stores(kv::ListStoresRequest { name })),
             "Stores/OpenStore" => ask!(StoresClient.open_store(kv::OpenStoreRequest { name })),
@@ -100,6 +101,30 @@ impl Stores {
                 }
             }
         }
+    }
+
+    /// Restores or purges a dropped store, after dropping one if there is none.
+    async fn end_undo_window(&self, caller: &Caller, to: Channel, method: &str) -> Result<(), Status> {
+        let mut admin = StoresClient::new(self.supernode.clone());
+        let name = "dropped".to_owned();
+        let dropping = || self.admin.request(kv::DropStoreRequest { name: "dropped".to_owned(), permanent: false });
+        let mut listed = admin.list_stores(self.admin.request(kv::ListStoresRequest::default())).await?.into_inner();
+        let store_id = match listed.dropped.pop() {
+            Some(dropped) => dropped.store.unwrap().definition.unwrap().id,
+            None => {
+                let id = self.create(&name).await;
+                admin.drop_store(dropping()).await?;
+                id
+            }
+        };
+        let mut client = StoresClient::new(to);
+        if method == "Stores/PurgeStore" {
+            return client.purge_store(caller.request(kv::PurgeStoreRequest { name, store_id })).await.map(drop);
+        }
+        client
+            .restore_store(caller.request(kv::RestoreStoreRequest { new_name: name.clone(), name, store_id }))
+            .await?;
+        admin.drop_store(dropping()).await.map(drop)
     }
 
     /// Returns a new store ticket for `caller`, and the time at which it was issued. If the supernode refuses to issue

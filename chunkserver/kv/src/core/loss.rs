@@ -1,4 +1,5 @@
-//! Decides whether a shard is lost, and finds the replicas that a rollback of the placements has hidden.
+//! Decides whether a shard is lost and which replica can rebuild it, and finds the replicas that a rollback of the
+//! placements has hidden.
 //!
 //! Invariant (P14): a shard counts as lost only on evidence. A silent node may still have its data, so it makes a shard
 //! unavailable, never lost.
@@ -43,18 +44,23 @@ pub(super) fn find_hidden<'a>(
 }
 
 /// Whether the shard `index` is lost, and the nodes have the group that replaced it before a rollback.
+///
+/// A shard with a survivor has no successor: the other group may be an older one whose directory has returned.
 pub(super) fn has_successor(nodes: &Nodes, placement: &Placement, index: usize) -> bool {
     let (store, shard) = (placement.definition.as_ref().map(|store| store.id), placement.shards.get(index));
     let is_successor = |(_, stored): (u64, &KvStoredReplica)| {
         (stored.definition.as_ref().map(|it| it.id), stored.shard as usize) == (store, index)
-            && shard.is_some_and(|shard| shard.founder != stored.founder)
+            && shard.is_some_and(|shard| shard.founder != stored.founder && find_survivor(nodes, shard).is_none())
             && !mentions(placement, stored.replica_id)
     };
     unplaced(nodes).any(is_successor) && is_lost(nodes, placement, index)
 }
 
-/// Whether the shard `index` can never elect a leader again.
+/// Whether the shard `index` can never elect a leader again, or is still being rebuilt.
 pub(super) fn is_lost(nodes: &Nodes, placement: &Placement, index: usize) -> bool {
+    if placement.shards.get(index).is_some_and(|shard| shard.rebuild_from != 0) {
+        return true;
+    }
     let Some(shard) = placement.shards.get(index).filter(|it| it.founded && nodes.leader_of(it).is_none()) else {
         return false;
     };
@@ -64,13 +70,34 @@ pub(super) fn is_lost(nodes: &Nodes, placement: &Placement, index: usize) -> boo
     if (is_short && is_any_silent) || find_hidden(nodes, placement, index).is_some() {
         return false;
     }
-    let may_have_data = |replica: &&ReplicaPlacement| {
-        nodes.availability(replica.node_id) != Availability::Gone
-            && nodes.report_of(replica).is_none_or(|report| !report.lacks_data)
-    };
-    let left = shard.replicas.iter().filter(may_have_data).count();
+    let left = shard.replicas.iter().filter(|replica| may_have_data(nodes, replica)).count();
     // Only a running replica knows the size of a majority: a new shard has a single voter.
     left == 0 || voters_known(nodes, shard).is_some_and(|voters| left <= voters as usize / 2)
+}
+
+pub(super) fn may_have_data(nodes: &Nodes, replica: &ReplicaPlacement) -> bool {
+    nodes.availability(replica.node_id) != Availability::Gone
+        && nodes.report_of(replica).is_none_or(|report| !report.lacks_data)
+}
+
+/// The replica that is rebuilding a lost shard, or else the running replica with the latest log entry.
+pub(super) fn find_survivor<'a>(nodes: &Nodes, shard: &'a ShardPlacement) -> Option<&'a ReplicaPlacement> {
+    let mut candidates = shard.replicas.iter().filter(|replica| may_have_data(nodes, replica));
+    if shard.rebuild_from != 0 {
+        return candidates.find(|replica| replica.id == shard.rebuild_from);
+    }
+    let reported = candidates.filter_map(|replica| Some((replica, nodes.report_of(replica)?)));
+    let usable = reported.filter(|(_, report)| report.last_index > 0 && report.timeline >= shard.timeline);
+    usable.max_by_key(|(_, report)| (report.last_term, report.last_index)).map(|(replica, _)| replica)
+}
+
+/// The replicas of a lost shard that may be ahead of its survivor, because they have not reported their logs.
+pub(super) fn find_unchecked<'a>(nodes: &Nodes, shard: &'a ShardPlacement) -> Vec<&'a ReplicaPlacement> {
+    if shard.rebuild_from != 0 {
+        return Vec::new();
+    }
+    let is_checked = |replica| nodes.report_of(replica).is_some_and(|report| report.running || report.retired);
+    shard.replicas.iter().filter(|replica| may_have_data(nodes, replica) && !is_checked(replica)).collect()
 }
 
 /// The smallest number of voters that a running replica knows. `None` if no replica runs.

@@ -3,4 +3,5 @@
 pub mod loss;
 pub mod nodes;
 pub mod placement;
+mod rebuild;
 pub mod status;

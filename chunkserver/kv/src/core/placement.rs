@@ -5,15 +5,15 @@
 //! planner removes the old replica from the placement.
 //!
 //! Invariant (P6): a replica is removed in only four cases: its group has retired it, its group has not been founded
-//! yet, its store is dropped, or an administrator has reset its lost shard.
+//! yet, its store is purged, or an administrator has reset its lost shard.
 
 use std::collections::BTreeMap;
 
 use proto::kv::v1::StoreDefinition;
 use proto::kv_log::v1::{Placement, RemovedReplica, ReplicaPlacement, ShardPlacement};
 
-use super::loss;
 use super::nodes::{Availability, Nodes};
+use super::{loss, rebuild};
 
 /// Plans changes of placements. Each decision immediately updates the planner's counts per node, so that consecutive
 /// shards go to different nodes.
@@ -54,26 +54,46 @@ impl<'a> Planner<'a> {
     }
 
     /// Places a store that has existed before, on the replicas that the nodes still have. No shard is founded anew, so
-    /// a shard without replicas is lost instead of empty. `dropped` is the store's placement, if it has one.
-    pub fn place_again(&mut self, definition: &StoreDefinition, dropped: Option<Placement>) -> Placement {
+    /// a shard without replicas is lost instead of empty. `purged` is the store's placement, if it has one.
+    pub fn place_again(&mut self, definition: &StoreDefinition, purged: Option<Placement>) -> Placement {
+        // Cancel the purge, which was the latest removal. The nodes then report the replicas that they still have.
+        let mut placement = purged.unwrap_or_default();
+        let latest = placement.removed.iter().map(|removed| removed.delete_after_millis).max();
+        placement.removed.retain(|removed| removed.keep_in.is_some() || Some(removed.delete_after_millis) != latest);
         let shards = vec![ShardPlacement { founded: true, ..ShardPlacement::default() }; definition.shards as usize];
-        self.revise(Placement { definition: Some(definition.clone()), shards, ..dropped.unwrap_or_default() })
+        self.revise(Placement { definition: Some(definition.clone()), shards, ..placement })
     }
 
-    /// Replaces the lost shards among `indices` with empty ones.
-    pub fn reset(&mut self, mut placement: Placement, indices: &[u32]) -> Placement {
+    /// Replaces the lost shards among `indices` with empty ones. The dropped store `keep_in` receives the replicas that
+    /// may have data.
+    pub fn reset(&mut self, mut placement: Placement, indices: &[u32], keep_in: Option<&StoreDefinition>) -> Placement {
+        let remove = |replica: &ReplicaPlacement| match keep_in {
+            Some(store) if loss::may_have_data(self.nodes, replica) => {
+                RemovedReplica { keep_in: Some(store.clone()), delete_after_millis: 0, ..self.removal(replica) }
+            }
+            _ => self.removal(replica),
+        };
         for index in indices.iter().map(|index| *index as usize) {
             if loss::is_lost(self.nodes, &placement, index)
                 && let Some(old) = placement.shards.get_mut(index).map(std::mem::take)
             {
-                placement.removed.extend(old.replicas.iter().map(|replica| self.removal(replica)));
+                placement.removed.extend(old.replicas.iter().map(remove));
             }
         }
         self.revise(placement)
     }
 
+    /// Begins to rebuild the lost shards among `indices` from their survivors.
+    pub fn rebuild(&mut self, placement: Placement, indices: &[u32]) -> Placement {
+        let mut placement = self.revise(placement);
+        for index in indices {
+            rebuild::begin(self.nodes, &mut placement, *index as usize);
+        }
+        placement
+    }
+
     /// Removes all replicas of a store.
-    pub fn drop_store(&self, mut placement: Placement) -> Placement {
+    pub fn purge(&self, mut placement: Placement) -> Placement {
         let replicas = std::mem::take(&mut placement.shards).into_iter().flat_map(|shard| shard.replicas);
         placement.removed.extend(replicas.map(|replica| self.removal(&replica)));
         placement
@@ -84,9 +104,10 @@ impl<'a> Planner<'a> {
         let (nodes, wanted) = (self.nodes, placement.definition.as_ref().map_or(0, |it| it.replicas as usize));
         for index in 0..placement.shards.len() {
             if loss::has_successor(nodes, &placement, index)
-                && let Some(old) = placement.shards.get_mut(index).map(|shard| std::mem::take(&mut shard.replicas))
+                && let Some(shard) = placement.shards.get_mut(index)
             {
-                placement.removed.extend(old.iter().map(|replica| self.removal(replica)));
+                let old = std::mem::replace(shard, ShardPlacement { founded: true, ..ShardPlacement::default() });
+                placement.removed.extend(old.replicas.iter().map(|replica| self.removal(replica)));
             }
             while let Some((node_id, stored)) = loss::find_hidden(nodes, &placement, index)
                 && let Some(shard) = placement.shards.get_mut(index)
@@ -96,6 +117,7 @@ impl<'a> Planner<'a> {
             }
         }
         for shard in &mut placement.shards {
+            rebuild::track(nodes, shard);
             let removed = self.take_removable(shard);
             placement.removed.extend(removed.iter().map(|replica| self.removal(replica)));
             // A new replica can only join a group that has a leader.
@@ -118,7 +140,12 @@ impl<'a> Planner<'a> {
     }
 
     fn removal(&self, replica: &ReplicaPlacement) -> RemovedReplica {
-        RemovedReplica { id: replica.id, node_id: replica.node_id, delete_after_millis: self.delete_after_millis }
+        RemovedReplica {
+            id: replica.id,
+            node_id: replica.node_id,
+            delete_after_millis: self.delete_after_millis,
+            keep_in: None,
+        }
     }
 
     fn is_unwanted(&self, replica: &ReplicaPlacement) -> bool {

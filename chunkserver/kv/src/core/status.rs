@@ -7,7 +7,7 @@ use proto::nodes::v1::{KvDirectory, KvLostShard, KvNode, KvReplicaReport, KvRepo
 use super::loss;
 use super::nodes::{Availability, Nodes};
 
-/// The status of all stores that are not dropped.
+/// The status of all stores that are not purged.
 pub fn of_stores(placements: &[Placement], nodes: &Nodes) -> Vec<StoreStatus> {
     let of_store = |placement: &Placement| {
         let definition = placement.definition.as_ref().filter(|_| !placement.shards.is_empty())?;
@@ -19,6 +19,7 @@ pub fn of_stores(placements: &[Placement], nodes: &Nodes) -> Vec<StoreStatus> {
             shards: shards.map(|(at, shard)| shard_status(shard, nodes, loss::is_lost(nodes, placement, at))).collect(),
             quota_bytes: definition.quota_bytes,
             unregistered: false,
+            dropped: definition.dropped_millis.is_some(),
             resp: resp_nodes(nodes).map(|(_, report)| report.resp.clone()).collect(),
             resp_tls: resp_nodes(nodes).all(|(_, report)| report.resp_tls),
         })
@@ -46,6 +47,7 @@ fn lost_shards(placement: &Placement, nodes: &Nodes) -> impl Iterator<Item = KvL
         store_id: placement.definition.as_ref().map_or(0, |store| store.id),
         shard: index as u32,
         founder: shard.founder,
+        timeline: shard.timeline,
         has_survivor: loss::voters_known(nodes, shard).is_some(),
     })
 }
@@ -58,6 +60,8 @@ fn shard_status(shard: &ShardPlacement, nodes: &Nodes, lost: bool) -> ShardStatu
     let leader = nodes.leader_of(shard);
     let counted =
         leader.or_else(|| shard.replicas.iter().filter_map(|it| nodes.report_of(it)).max_by_key(|it| it.keys));
+    let node_name =
+        |replica: &ReplicaPlacement| nodes.0.get(&replica.node_id).map(|node| node.name.clone()).unwrap_or_default();
     let of_replica = |replica: &ReplicaPlacement| {
         let report = nodes.report_of(replica);
         // A live node reports a new replica only with its next heartbeat.
@@ -65,7 +69,7 @@ fn shard_status(shard: &ShardPlacement, nodes: &Nodes, lost: bool) -> ShardStatu
         let is_empty = lost && report.is_some_and(|report| report.lacks_data);
         ReplicaStatus {
             node_id: replica.node_id,
-            node: nodes.0.get(&replica.node_id).map(|node| node.name.clone()).unwrap_or_default(),
+            node: node_name(replica),
             state: if is_starting { ReplicaState::Joining } else { state(report.filter(|_| !is_empty), leader) }.into(),
             leaving: replica.leaving,
             error: match is_empty {
@@ -80,6 +84,9 @@ fn shard_status(shard: &ShardPlacement, nodes: &Nodes, lost: bool) -> ShardStatu
         bytes: counted.map_or(0, |report| report.bytes),
         founded: shard.founded,
         lost,
+        survivor: loss::find_survivor(nodes, shard).filter(|_| lost).map(node_name).unwrap_or_default(),
+        unchecked: loss::find_unchecked(nodes, shard).into_iter().filter(|_| lost).map(node_name).collect(),
+        founder: shard.founder,
     }
 }
 

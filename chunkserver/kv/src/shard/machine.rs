@@ -3,7 +3,7 @@
 //! Invariant (P4): a write applies at most once. The shard keeps the reply to each session's last write for as long as
 //! it accepts retries of that write.
 
-use consensus::{CommandContext, FeatureLevel, Machine, SpaceUse};
+use consensus::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 use proto::kv::v1::operation::Change;
 use proto::kv::v1::{Batch, Operation, Refusal, WriteId};
 use proto::kv_log::v1::{Command, Reply, Write};
@@ -50,6 +50,12 @@ impl Machine for ShardMachine {
 
     fn create(&self, tx: &Transaction<'_>) -> rusqlite::Result<()> {
         tx.execute_batch(tables::SCHEMA)
+    }
+
+    /// Skips the key versions of the lost history, which a client may still be watching.
+    fn start_timeline(&self, tx: &Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {
+        let totals = Totals::read(tx)?;
+        Totals { version: totals.version.max(at.timeline.get()), ..totals }.write(tx)
     }
 
     fn apply(&mut self, tx: &Transaction<'_>, at: &CommandContext, command: Command) -> rusqlite::Result<Reply> {

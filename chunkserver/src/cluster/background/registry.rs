@@ -74,7 +74,7 @@ pub(super) async fn send_heartbeat((cluster, leadership): (Arc<Cluster>, Arc<Lea
     }
     abort(&cluster, &leadership, reply.aborted_uploads).await?;
     let ordered = execute(&cluster, &leadership, reply.order).await?;
-    kv_stores::apply_store_orders(&cluster, &leadership, &reply.stores, &reply.earlier_stores, reply.dropped_stores)
+    kv_stores::apply_store_orders(&cluster, &leadership, reply.stores, &reply.earlier_stores, reply.dropped_stores)
         .await?;
     tiers::commit_definitions(&cluster, &leadership, reply.tiers).await?;
     Ok(if released || ordered { Step::More } else { Step::Idle })

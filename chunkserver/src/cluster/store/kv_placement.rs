@@ -1,6 +1,6 @@
 //! The placements of key-value stores, one row per store. The table exists from level `KV_STORES`.
 
-use consensus::level_of_tables;
+use consensus::{FeatureLevel, level_of_tables};
 use proto::kv_log::v1::Placement;
 use rusqlite::Connection;
 use service::cluster_levels;
@@ -13,6 +13,26 @@ pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<Placement>> {
     }
     let rows = row::all::<Encoded<Placement>>(tables, "SELECT placement FROM kv_placements ORDER BY store_id", [])?;
     Ok(rows.into_iter().map(|row| row.0).collect())
+}
+
+/// Whether the nodes may delete removed replicas. During a recovery, the record of a removal may be outdated (P6).
+pub(crate) fn may_delete_replicas(tables: &Connection) -> rusqlite::Result<bool> {
+    Ok(!service::recovery::is_unconfirmed(tables)?)
+}
+
+/// Forgets the purges in a restored backup, which may be outdated (P6). The nodes then report the replicas that they
+/// still have.
+pub(super) fn forget_purges(tables: &Connection) -> rusqlite::Result<()> {
+    let mut purged = all(tables)?.into_iter().filter(|placement| placement.shards.is_empty());
+    purged.try_for_each(|it| put(tables, &Placement { revision: it.revision + 1, removed: Vec::new(), ..it }))
+}
+
+/// The lowest level that knows every field of `placement`.
+pub(super) fn level_of(placement: &Placement) -> FeatureLevel {
+    let has_safeguards = placement.definition.iter().any(|store| store.dropped_millis.is_some())
+        || placement.shards.iter().any(|shard| shard.rebuild_from != 0 || shard.timeline != 0)
+        || placement.removed.iter().any(|removed| removed.keep_in.is_some());
+    if has_safeguards { cluster_levels::SAFEGUARDS } else { cluster_levels::KV_STORES }
 }
 
 /// Stores `placement` if it is the next revision. A change that was planned on an older revision has no effect.

@@ -41,7 +41,7 @@ impl Machine for ClusterMachine {
             C::ConfirmRecovery(it) if !it.examined_disks.is_empty() => cluster_levels::SAFEGUARDS,
             C::ReopenRecovery(_) => cluster_levels::SAFEGUARDS,
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => cluster_levels::RECOVERY,
-            C::PlaceStore(_) => cluster_levels::KV_STORES,
+            C::PlaceStore(placement) => super::kv_placement::level_of(placement),
             C::Tier(TierStep { step: Some(Step::Scrubbed(_)) }) => cluster_levels::SAFEGUARDS,
             C::Tier(TierStep {
                 step: Some(Step::Verified(it) | Step::EndObject(EndObject { verified: Some(it), .. })),

@@ -20,6 +20,9 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     // Delete all keys, to invalidate every grant and receipt issued before the rebuild. The first leader creates a new
     // key.
     row::execute(tables, "DELETE FROM keys", [])?;
+    if at.from_backup {
+        super::kv_placement::forget_purges(tables)?;
+    }
     // Mark the unfinished replicas as stored: they may have been completed, and their sources dropped. Inventories will
     // report any of these replicas that do not exist.
     for attempt in replica::attempts_being_written(tables, u32::MAX)? {

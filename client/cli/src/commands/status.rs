@@ -169,9 +169,9 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
         lines.extend([String::new(), console.paint_out(Colour::Bold, "erasure coding")]);
         lines.extend(report.erasure.iter().map(|status| format!("  {}", super::erasure::summarize(status))));
     }
-    if !report.stores.is_empty() {
+    if !report.stores.is_empty() || report.dropped_stores > 0 {
         lines.extend([String::new(), console.paint_out(Colour::Bold, "key-value stores")]);
-        lines.extend(kv::show::status_lines(console, &report.stores));
+        lines.extend(kv::show::status_lines(console, &report.stores, report.dropped_stores));
     }
     if !report.gateways.is_empty() {
         lines.extend([String::new(), console.paint_out(Colour::Bold, "gateways")]);

@@ -211,14 +211,14 @@ codes! {
         "give them the same hash tag, as in {user1}.name and {user1}.mail";
     KvKeyNotFound, NotFound, "The store has no such key. The key may have expired.", "`dbfs kv scan` shows the keys";
     KvLost, Integrity, "A shard of the key-value store has lost the data of most of its replicas. Retrying does not help.",
-        "an administrator runs `dbfs backup restore DIR --kv STORE` or `dbfs kv reset STORE`";
+        "an administrator runs `dbfs kv rebuild STORE`, `dbfs backup restore DIR --kv STORE` or `dbfs kv reset STORE`";
     KvNotANumber, Usage, "The value cannot be incremented, because it is not a decimal number.",
         "set it to a number with `dbfs kv put`";
     KvNotReady, Unavailable, "The key-value store is starting, or too few of its replicas have joined.",
         "`dbfs kv info` shows the replicas; start the nodes that are down";
     KvOverflow, Usage, "The result of the increment does not fit into 64 bits. The value is unchanged.", "";
     KvStoreNotFound, NotFound, "No key-value store has this name, or you have no right in it.",
-        "`dbfs kv list` shows your stores";
+        "`dbfs kv list` shows your stores, and `dbfs kv list --dropped` those that you can restore";
     LastAdmin, Conflict, "This is the last enabled administrator. Without one, nobody could manage users.", "create or \
         enable another administrator first";
     Leased, Conflict, "A mount holds an exclusive lease on the directory, or a lock on the file.", "make the change \

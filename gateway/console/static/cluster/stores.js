@@ -56,13 +56,16 @@ function storeCard(store) {
     ...(store.owner ? [`owner ${store.owner}`] : []),
     `cluster ${store.cluster}`,
   ];
+  const remedy =
+    `If a replica survives, run “dbfs kv rebuild ${store.name}”. ` +
+    `Otherwise restore it with “dbfs backup restore DIR --kv ${store.name}”.`;
   const protocol = `Redis protocol (${store.resp_tls ? "TLS" : "no TLS"}): ${store.resp.join(", ")}`;
   return h(
     "section",
     "card padded stack",
     h("div", "row wrap", h("h2", "grow clip", store.name), state),
     h("p", {}, facts.join(" · ")),
-    store.state === "lost" && h("p", "notice bad", `Restore it with “dbfs backup restore DIR --kv ${store.name}”.`),
+    store.state === "lost" && h("p", "notice bad", remedy),
     store.state === "unregistered" && h("p", "notice", `Register it with “dbfs kv adopt ${store.name}”.`),
     store.resp.length > 0 && h("p", "muted", protocol),
     isKnown

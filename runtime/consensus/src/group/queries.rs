@@ -1,9 +1,11 @@
 //! The read methods of a [`Group`]. They differ in freshness and in whether they run as short queries or as scans.
 
+use common::ids::LogIndex;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 
 use super::Group;
+use crate::engine::log_id_to_schema;
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::state::{AnyQuery, AnyResult, QueryKind};
@@ -90,6 +92,14 @@ impl<M: Machine> Group<M> {
         F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
     {
         self.query(Freshness::Lagging, QueryKind::Rows, query)
+    }
+
+    /// The term and the index of the last entry that this member has, whether or not it is committed.
+    pub fn last_entry(&self) -> Option<(u64, LogIndex)> {
+        // After a snapshot was installed, the log may still end before the snapshot's position.
+        let last = self.inner.log.last().max(self.inner.state.shared.position.borrow().log_id)?;
+        let last = log_id_to_schema(&last);
+        Some((last.term, LogIndex::new(last.index)))
     }
 
     fn query<T, F>(&self, freshness: Freshness, kind: QueryKind, query: F) -> BoxFuture<'_, Result<T, Error>>

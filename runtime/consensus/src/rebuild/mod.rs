@@ -11,7 +11,7 @@ use std::io;
 use std::time::Duration;
 
 use common::encryption::MasterKeys;
-use common::ids::{ClusterId, LogIndex, NodeId};
+use common::ids::{ClusterId, JoinNonce, LogIndex, NodeId};
 use prost::bytes::Bytes;
 use proto::error::ErrorCode;
 
@@ -77,6 +77,11 @@ impl StoppedMember {
     /// The member's configured master keys.
     pub const fn master_keys(&self) -> Option<&MasterKeys> {
         self.settings.keys.as_ref()
+    }
+
+    /// The member's timeline, if it has joined a group.
+    pub fn timeline(&self) -> Option<Timeline> {
+        self.identity.as_ref().map(|identity| Timeline::new(identity.timeline))
     }
 
     /// Describes the loss if the member has no usable copy of its group's data.
@@ -171,6 +176,22 @@ impl StoppedMember {
             ..Identity::default()
         };
         self.directory.save(&fence::fenced_identity(identity, Timeline::new(rebuild.staged.identity.timeline)))
+    }
+
+    /// Keeps the member's data in a subdirectory. At its next start, the process joins the group as a new member.
+    ///
+    /// # Errors
+    /// The directory cannot be written.
+    pub fn start_over(self) -> Result<(), Error> {
+        let now = Timeline::starting_at(self.settings.clock.wall());
+        self.directory.set_stores_aside(now.get()).map_err(|error| self.refuse(error))?;
+        self.directory.save(&Identity {
+            format: IDENTITY_FORMAT,
+            group: self.settings.label.clone(),
+            stage: Stage::Joining.into(),
+            nonce: Bytes::copy_from_slice(JoinNonce::new(self.settings.random.bytes()).bytes()),
+            ..Identity::default()
+        })
     }
 
     fn refuse(&self, reason: impl std::fmt::Display) -> Error {

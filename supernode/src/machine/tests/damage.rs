@@ -28,6 +28,7 @@ use crate::replication::read::Overview;
 use crate::replication::reconcile::StoredFile;
 use crate::replication::tests::World;
 use crate::replication::{backlog, policy};
+use crate::stores::dropped::dropped_store;
 use crate::stores::kv_store;
 use crate::tiers::{ownership, tier_table};
 use crate::trash::deadline;
@@ -80,6 +81,9 @@ fn populated_group() -> TestGroup {
     bench.change("root", log::change_access::Change::CreateKey(chosen));
     bench.run(crate::access::tests::chosen_keys::login(1, false)).unwrap();
     bench.change("root", log::change_access::Change::CreateStore(crate::stores::tests::store("db", 7)));
+    bench.change("root", log::change_access::Change::CreateStore(crate::stores::tests::store("old", 8)));
+    bench.grant("ada", "/old", "bob", Rights::LIST);
+    bench.change("root", log::change_access::Change::DropStore("old".into()));
     bench.put("ada", "/ada/d/y");
     bench.put_small("ada", "/ada/d/small", b"small");
     bench
@@ -236,6 +240,8 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     crate::snapshots::tests::tables::read(tables)?;
     key::all(tables)?;
     kv_store::all(tables)?;
+    dropped_store::all(tables)?;
+    dropped_store::grants(tables, 8)?;
     tier_table::all(tables)?;
     ownership::owning_timeline(tables, 1, ClusterNumber::new(1))?;
     crate::backups::adopt::tests::read_tables(tables)?;

@@ -15,11 +15,12 @@ use crate::machine::{levels, schema};
 
 /// Tables that may be scanned, such as those with one row per cluster, store, signing key or counter. The inverted
 /// index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 10] = [
+const SMALL: [&str; 11] = [
     "clusters",
     "cluster_links",
     "tiers",
     "kv_stores",
+    "kv_dropped",
     "backlog_totals",
     "signing_keys",
     "counters",

@@ -17,6 +17,7 @@ use crate::machine::error::ApplyError;
 use crate::machine::fields::caller;
 use crate::replication::condition::{self, ClusterCondition};
 use crate::replication::{backlog, cluster_link, policy, scan};
+use crate::stores::dropped::dropped_store;
 use crate::stores::kv_store;
 
 /// Below this rate, nodes would consider the transfers stalled.
@@ -70,6 +71,7 @@ pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<Validated
         Change::RetireDrained(name) => {
             let found = named(name)?;
             kv_store::require_none_in(tables, found.number, name)?;
+            dropped_store::require_none_in(tables, found.number, name)?;
             let has_files =
                 scan::is_running(tables)? || backlog::totals(tables)?.iter().any(|total| total.draining > 0);
             if !found.draining || has_files {

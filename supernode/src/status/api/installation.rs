@@ -74,6 +74,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         wire::ClusterStatus { erasure, ..cluster_status(cluster, &mut reports, facts.uploads_open.is_some()) }
     });
     let mut clusters = resolve_moved_version_ids(context, clusters.collect()).await?;
+    let dropped_stores = crate::stores::api::list::hide_dropped(context, &mut clusters).await?;
     // While a voter's metadata disk is nearly full, no upload can be opened, so no cluster receives files.
     if let Err(consensus::Error::Full { name, .. }) = context.group.check_space() {
         for cluster in &mut clusters {
@@ -87,6 +88,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     Ok(wire::StatusReply {
         backup: if facts.uploads_open.is_some() { context.backup_status().await? } else { None },
         stranded_stores: if facts.uploads_open.is_some() { stranded::all(context).await? } else { Vec::new() },
+        dropped_stores: if facts.uploads_open.is_some() { dropped_stores } else { 0 },
         losses: if facts.uploads_open.is_some() { crate::losses::status::read(context).await? } else { None },
         snapshots: facts.snapshots,
         names: Some(group_status(context)),

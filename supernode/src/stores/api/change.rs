@@ -1,4 +1,4 @@
-//! Creates, changes and drops stores.
+//! Creates, changes, drops, restores and purges stores.
 
 use proto::error::RpcError;
 use proto::kv::v1 as wire;
@@ -45,7 +45,26 @@ pub(crate) async fn update(call: Call, request: wire::UpdateStoreRequest) -> Res
 pub(crate) async fn delete(call: Call, request: wire::DropStoreRequest) -> Result<wire::DropStoreReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
     require_level(&call.context)?;
-    commit(&call, session, Change::DropStore(request.name)).await?;
+    let change = match request.permanent && call.context.group.level() >= levels::SAFEGUARDS {
+        true => Change::PurgeStore(log::PurgeStore { name: request.name, dropped_id: None }),
+        false => Change::DropStore(request.name),
+    };
+    commit(&call, session, change).await?;
+    Ok(wire::DropStoreReply {})
+}
+
+pub(crate) async fn restore(call: Call, request: wire::RestoreStoreRequest) -> Result<wire::Store, RpcError> {
+    let session = LoginSession::authenticate_at_level(&call, levels::SAFEGUARDS, "dropped stores").await?;
+    let wire::RestoreStoreRequest { name, store_id, new_name } = request;
+    let command = log::RestoreStore { name, store_id, new_name: new_name.clone() };
+    commit(&call, session, Change::RestoreStore(command)).await?;
+    list::read(&call, session, new_name).await?.pop().ok_or_else(unexpected_reply)
+}
+
+pub(crate) async fn purge(call: Call, request: wire::PurgeStoreRequest) -> Result<wire::DropStoreReply, RpcError> {
+    let session = LoginSession::authenticate_at_level(&call, levels::SAFEGUARDS, "dropped stores").await?;
+    let command = log::PurgeStore { name: request.name, dropped_id: Some(request.store_id) };
+    commit(&call, session, Change::PurgeStore(command)).await?;
     Ok(wire::DropStoreReply {})
 }
 

@@ -10,13 +10,14 @@ use rusqlite::Connection;
 use crate::clusters::cluster;
 use crate::context::Context;
 use crate::core::refusal::Refusal;
+use crate::stores::dropped::dropped_store;
 use crate::stores::kv_store;
 
-/// Maximum number of dropped stores in one reply.
+/// Maximum number of purged stores in one reply.
 const DROPPED_MAX: u32 = 1000;
 
-/// Deletes the tombstones of the stores that the cluster has dropped (`committed`). Returns the cluster's stores, the
-/// ids of those that are [`kv_store::earlier`], and the ids of the stores that it still has to drop.
+/// Deletes the tombstones of the stores that the cluster has purged (`committed`). Returns the cluster's stores, the
+/// ids of those that are [`kv_store::earlier`], and the ids of the stores that it still has to purge.
 pub(crate) async fn exchange(
     context: &Context,
     id: ClusterId,
@@ -25,7 +26,12 @@ pub(crate) async fn exchange(
     let query = move |tables: &Connection| {
         let cluster = cluster::number_of(tables, id)?.ok_or_else(Refusal::unknown_cluster)?;
         let tombstones = kv_store::tombstones(tables, cluster, DROPPED_MAX)?;
-        Ok((kv_store::of_cluster(tables, cluster)?, kv_store::earlier(tables, cluster)?, tombstones))
+        let mut stores =
+            Vec::from_iter(kv_store::of_cluster(tables, cluster)?.iter().map(kv_store::KvStore::definition));
+        stores.extend(
+            dropped_store::all(tables)?.into_iter().filter(|it| it.cluster == cluster).map(|it| it.definition()),
+        );
+        Ok((stores, kv_store::earlier(tables, cluster)?, tombstones))
     };
     let (stores, earlier, tombstones) = context.read_local(query).await?;
     let (store_ids, dropped): (Vec<u64>, Vec<u64>) = tombstones.into_iter().partition(|id| committed.contains(id));
@@ -35,5 +41,5 @@ pub(crate) async fn exchange(
             tracing::warn!(cluster = %id, %error, "cannot forget dropped stores; they are sent again");
         }
     }
-    Ok((stores.iter().map(kv_store::KvStore::definition).collect(), earlier, dropped))
+    Ok((stores, earlier, dropped))
 }

@@ -1,7 +1,11 @@
 //! Lists stores with their status. Only the leader answers, because only it has the reports of the clusters.
 
+use std::collections::BTreeMap;
+
+use common::ids::{ClusterId, UserId};
 use proto::error::RpcError;
 use proto::kv::v1 as wire;
+use proto::names::v1::ClusterStatus;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
@@ -9,8 +13,11 @@ use crate::access::api::session::LoginSession;
 use crate::access::core::permission::Caller;
 use crate::access::user;
 use crate::api::serve::Call;
-use crate::clusters::cluster;
+use crate::clusters::cluster::{self, ClusterNumber};
+use crate::context::Context;
 use crate::machine::error::ApplyError;
+use crate::machine::levels;
+use crate::stores::dropped::dropped_store::{self, DroppedStore};
 use crate::stores::kv_store::{self, KvStore};
 use crate::stores::stranded;
 
@@ -23,30 +30,85 @@ pub(crate) async fn handle(call: Call, request: wire::ListStoresRequest) -> Resu
     };
     let sees_all = request.name.is_empty() && call.context.read_local(is_admin).await?;
     let unregistered = if sees_all { stranded::unregistered(&call.context).await? } else { Vec::new() };
-    Ok(wire::ListStoresReply { stores: read(&call, session, request.name).await?, unregistered })
+    let dropped = if request.name.is_empty() { read_dropped(&call, session).await? } else { Vec::new() };
+    Ok(wire::ListStoresReply { stores: read(&call, session, request.name).await?, unregistered, dropped })
 }
 
 /// The store `name`, or all visible stores if the name is empty.
 pub(crate) async fn read(call: &Call, session: LoginSession, name: String) -> Result<Vec<wire::Store>, RpcError> {
-    let policy = call.context.policy();
-    let mut reports = call.context.reports.all(policy);
-    reports.retain(|_, report| report.age <= policy.silence_max);
+    let reported = recent_statuses(&call.context);
+    let has_window = call.context.group.level() >= levels::SAFEGUARDS;
+    let window_millis = call.context.config.timings.trash_keep.as_millis();
     let query = move |tables: &Connection| {
         let caller = session.caller(tables)?;
         let show = |(store, rights): (KvStore, Rights)| {
-            let reported = reports.get(&store.cluster_id).into_iter().flat_map(|report| &report.status.stores);
-            let mut status = reported.filter(|status| status.store_id == store.id).cloned();
-            let status = if store.is_lost { Some(stranded::lost_status(&store)) } else { status.next() };
+            // The state of a restored store is unknown until its cluster has learned of the restore.
+            let status = reported.get(&(store.cluster_id, store.id)).filter(|status| !status.dropped).cloned();
+            let status = if store.is_lost { Some(stranded::lost_status(&store)) } else { status };
             Ok(wire::Store {
-                definition: Some(store.definition()),
-                owner: user::by_id(tables, store.owner)?.map(|owner| owner.name).unwrap_or_default(),
-                cluster: cluster::by_number(tables, store.cluster)?.map(|cluster| cluster.name).unwrap_or_default(),
                 status: status.map(|status| redact(status, caller, rights)),
+                undo_window_millis: if has_window && !store.is_lost { window_millis } else { 0 },
+                ..describe(tables, store.definition(), store.owner, store.cluster)?
             })
         };
         visible_stores(tables, caller, &name)?.into_iter().map(show).collect()
     };
     call.read(query).await
+}
+
+/// The dropped stores that the caller may restore.
+async fn read_dropped(call: &Call, session: LoginSession) -> Result<Vec<wire::DroppedStore>, RpcError> {
+    let reported = recent_statuses(&call.context);
+    let now = call.context.now();
+    let window_millis = call.context.config.timings.trash_keep.as_millis();
+    let query = move |tables: &Connection| {
+        let caller = session.caller(tables)?;
+        let show = |store: &DroppedStore| {
+            let status = reported.get(&(store.cluster_id, store.id)).map(|it| redact(it.clone(), caller, Rights::ALL));
+            let described = describe(tables, store.definition(), store.owner, store.cluster)?;
+            Ok(wire::DroppedStore {
+                store: Some(wire::Store { status, ..described }),
+                dropped_ago_millis: now.as_millis().saturating_sub(store.dropped_millis),
+                due_in_millis: store.due_in_millis(now, window_millis),
+            })
+        };
+        let may_restore = |store: &&DroppedStore| caller.key.is_none() && caller.controls(store.owner);
+        dropped_store::all(tables)?.iter().filter(may_restore).map(show).collect()
+    };
+    call.read(query).await
+}
+
+/// Removes the dropped and purged stores from the statuses of `clusters`. Returns the number of dropped stores.
+pub(crate) async fn hide_dropped(context: &Context, clusters: &mut [ClusterStatus]) -> Result<u64, RpcError> {
+    let dropped = context.read_local(|tables| Ok(dropped_store::all(tables)?)).await?;
+    for cluster in clusters {
+        cluster.stores.retain(|status| !status.dropped && dropped.iter().all(|store| store.id != status.store_id));
+    }
+    Ok(dropped.len() as u64)
+}
+
+/// The statuses in recent reports, by cluster and store id.
+fn recent_statuses(context: &Context) -> BTreeMap<(ClusterId, u64), wire::StoreStatus> {
+    let policy = context.policy();
+    let mut statuses = BTreeMap::new();
+    for (cluster, report) in context.reports.all(policy).into_iter().filter(|(_, it)| it.age <= policy.silence_max) {
+        statuses.extend(report.status.stores.iter().map(|status| ((cluster, status.store_id), status.clone())));
+    }
+    statuses
+}
+
+fn describe(
+    tables: &Connection,
+    definition: wire::StoreDefinition,
+    owner: UserId,
+    cluster: ClusterNumber,
+) -> rusqlite::Result<wire::Store> {
+    Ok(wire::Store {
+        definition: Some(definition),
+        owner: user::by_id(tables, owner)?.map(|owner| owner.name).unwrap_or_default(),
+        cluster: cluster::by_number(tables, cluster)?.map(|cluster| cluster.name).unwrap_or_default(),
+        ..wire::Store::default()
+    })
 }
 
 fn visible_stores(tables: &Connection, caller: Caller, name: &str) -> Result<Vec<(KvStore, Rights)>, ApplyError> {

@@ -53,7 +53,7 @@ fn store_of_key(tables: &Connection, caller: Caller) -> Result<String, ApplyErro
     Ok(scope.bucket().ok_or_else(unlimited)?.to_owned())
 }
 
-fn store_lost_error(name: &str) -> Refusal {
+pub(super) fn store_lost_error(name: &str) -> Refusal {
     Refusal::new(Kind::Conflict, ErrorCode::ClusterRetired, format!("store '{name}' is lost: its cluster was retired"))
         .hint(format!("an administrator restores it with `dbfs backup restore DIR --kv {name}`"))
 }

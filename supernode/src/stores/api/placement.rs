@@ -12,6 +12,7 @@ use crate::core::refusal::Refusal;
 use crate::replication::condition::{self, ClusterCondition};
 use crate::status::encryption_rule;
 use crate::stores::core::store_placement::{self, Candidate, Report, STARTUP_MAX};
+use crate::stores::dropped::dropped_store;
 use crate::stores::kv_store;
 
 /// Checks the cluster named `wanted`, or chooses among all clusters if `wanted` is empty.
@@ -38,15 +39,18 @@ pub(super) async fn choose(
         return Err(Refusal::new(Kind::Conflict, ErrorCode::MasterKey, message).hint(no_key::REMEDY).into());
     }
     clusters.retain(|cluster| !is_excluded(cluster));
+    let dropped = context.read_local(|tables| Ok(dropped_store::all(tables)?)).await?;
     let candidate = |cluster: ClusterCondition| {
         let recent = reports.get(&cluster.id).filter(|report| report.age <= policy.silence_max);
         let own = stores.iter().filter(|store| store.cluster == cluster.number);
+        let dropped = dropped.iter().filter(|store| store.cluster == cluster.number);
         let waited = recent.map_or_else(|| context.reports.silence(ours, cluster.id), |report| report.reporting_for);
         Candidate {
             id: cluster.id,
             name: cluster.name,
             draining: cluster.draining,
             replicas: own.map(|store| u64::from(store.shards) * u64::from(store.replicas)).sum(),
+            dropped_replicas: dropped.map(|store| u64::from(store.shards) * u64::from(store.replicas)).sum(),
             report: recent.map(|report| summarize(report, requires_keys)),
             starting: waited <= STARTUP_MAX,
         }

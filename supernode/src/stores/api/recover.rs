@@ -1,4 +1,5 @@
-//! Replaces the lost shards of a store, or adopts an unregistered store. A repeated request changes nothing.
+//! Rebuilds or replaces the lost shards of a store, or adopts an unregistered store. A repeated request changes
+//! nothing.
 
 use common::error::Kind;
 use proto::audit::v1::Record;
@@ -8,12 +9,14 @@ use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
+use service::cluster_levels;
 use service::row::NUMBER_MAX;
 
 use super::{list, placement};
 use crate::access::api::change::commit;
 use crate::access::api::session::LoginSession;
 use crate::api::serve::Call;
+use crate::context::Context;
 use crate::core::refusal::Refusal;
 use crate::machine::levels;
 use crate::names_group::unexpected_reply;
@@ -25,11 +28,12 @@ pub(crate) async fn handle(call: Call, request: wire::RecoverStoreRequest) -> Re
     session.require_admin(context, "recover key-value stores").await?;
     context.require_leader()?;
     context.require_level(levels::STORE_RECOVERY, "the recovery of key-value stores")?;
-    let wire::RecoverStoreRequest { name, adopt, shards } = request;
+    let wire::RecoverStoreRequest { name, adopt, shards, rebuild } = request;
     match (context.kv_stores().await?.into_iter().find(|store| store.name == name), adopt) {
         (Some(store), Some(id)) if store.id == id => {}
         (present, Some(id)) => adopt_store(&call, session, &name, id, present.is_some()).await?,
-        (Some(_), None) if shards.is_empty() => {}
+        (Some(_), None) if shards.is_empty() && rebuild.is_empty() => {}
+        (Some(store), None) if shards.is_empty() => rebuild_shards(&call, &store, &rebuild).await?,
         (Some(store), None) => reset(&call, session, store, shards).await?,
         (None, None) => return Err(Refusal::no_store(&name).into()),
     }
@@ -45,14 +49,75 @@ async fn reset(call: &Call, session: LoginSession, store: KvStore, shards: Vec<u
         let command = to_command(wire::StoreDefinition { id, ..store.definition() }, cluster);
         return commit(call, session, Change::ReplaceStore(command)).await.map(drop);
     };
-    if let Some(shard) = shards.iter().find(|shard| **shard >= store.shards) {
-        return Err(Refusal::invalid(ErrorCode::Invalid, format!("store '{}' has no shard {shard}", store.name)).into());
-    }
-    let shards = Vec::from_iter((0..store.shards).filter(|shard| shards.contains(shard)));
-    let detail = format!("shards={}", Vec::from_iter(shards.iter().map(u32::to_string)).join(","));
-    context.ask_cluster(&cluster, Question::ResetShards(ResetShards { store_id: store.id, shards })).await?;
-    call.trail.record(Record { target: format!("/{}", store.name), detail, ..Record::default() });
+    let shards = validate_shards(&store, &shards)?;
+    let record = audit_record(&store, "shards", &shards);
+    let keep_in = keep_survivors(call, session, &store, &shards).await?;
+    let order = ResetShards { store_id: store.id, shards, keep_in, rebuild: Vec::new() };
+    context.ask_cluster(&cluster, Question::ResetShards(order)).await?;
+    call.trail.record(record);
     Ok(())
+}
+
+/// Adds a dropped store for the surviving replicas of `shards`, if there are any, and returns its id (P6).
+async fn keep_survivors(
+    call: &Call,
+    session: LoginSession,
+    store: &KvStore,
+    shards: &[u32],
+) -> Result<Option<u64>, RpcError> {
+    if call.context.group.level() < levels::SAFEGUARDS || !has_safeguards(&call.context, store)? {
+        return Ok(None);
+    }
+    let status = list::read(call, session, store.name.clone()).await?.pop().and_then(|store| store.status);
+    let status = status.ok_or_else(|| no_report_error(store))?;
+    let mut selected = shards.iter().filter_map(|index| status.shards.get(*index as usize));
+    let Some(shard) = selected.find(|shard| !shard.survivor.is_empty() || !shard.unchecked.is_empty()) else {
+        return Ok(None);
+    };
+    // The founder's id is random. Deriving the id from it makes a repeated request use the same dropped store.
+    let dropped_id = store.id.wrapping_add(shard.founder) & NUMBER_MAX;
+    commit(call, session, Change::KeepSurvivors(log::KeepSurvivors { name: store.name.clone(), dropped_id })).await?;
+    Ok(Some(dropped_id))
+}
+
+async fn rebuild_shards(call: &Call, store: &KvStore, shards: &[u32]) -> Result<(), RpcError> {
+    let context = &call.context;
+    let rebuild = validate_shards(store, shards)?;
+    let cluster = context.active_clusters().await?.into_iter().find(|cluster| cluster.id == store.cluster_id);
+    let cluster = cluster.ok_or_else(|| super::open::store_lost_error(&store.name))?;
+    if !has_safeguards(context, store)? {
+        let message = format!("cluster {} cannot rebuild shards yet", cluster.name);
+        return Err(RpcError::new(Kind::Conflict, ErrorCode::FeatureLevel, message).hint("upgrade all its nodes"));
+    }
+    let record = audit_record(store, "rebuild", &rebuild);
+    let order = ResetShards { store_id: store.id, rebuild, ..ResetShards::default() };
+    context.ask_cluster(&cluster, Question::ResetShards(order)).await?;
+    call.trail.record(record);
+    Ok(())
+}
+
+/// Whether the cluster of `store` can rebuild shards and keep their survivors.
+fn has_safeguards(context: &Context, store: &KvStore) -> Result<bool, RpcError> {
+    let reports = context.reports.all(context.policy());
+    Ok(reports.get(&store.cluster_id).ok_or_else(|| no_report_error(store))?.level >= cluster_levels::SAFEGUARDS)
+}
+
+fn no_report_error(store: &KvStore) -> RpcError {
+    let message = format!("the cluster of store '{}' has not reported on it recently", store.name);
+    RpcError::new(Kind::Retry, ErrorCode::KvNotReady, message)
+}
+
+/// Returns `shards` in order and without duplicates.
+fn validate_shards(store: &KvStore, shards: &[u32]) -> Result<Vec<u32>, Refusal> {
+    if let Some(shard) = shards.iter().find(|shard| **shard >= store.shards) {
+        return Err(Refusal::invalid(ErrorCode::Invalid, format!("store '{}' has no shard {shard}", store.name)));
+    }
+    Ok((0..store.shards).filter(|shard| shards.contains(shard)).collect())
+}
+
+fn audit_record(store: &KvStore, label: &str, shards: &[u32]) -> Record {
+    let detail = format!("{label}={}", Vec::from_iter(shards.iter().map(u32::to_string)).join(","));
+    Record { target: format!("/{}", store.name), detail, ..Record::default() }
 }
 
 async fn adopt_store(call: &Call, session: LoginSession, name: &str, id: u64, is_taken: bool) -> Result<(), RpcError> {
@@ -73,7 +138,7 @@ async fn adopt_store(call: &Call, session: LoginSession, name: &str, id: u64, is
 }
 
 fn to_command(definition: wire::StoreDefinition, cluster: common::ids::ClusterId) -> log::CreateStore {
-    let wire::StoreDefinition { id, name, shards, replicas, quota_bytes } = definition;
+    let wire::StoreDefinition { id, name, shards, replicas, quota_bytes, .. } = definition;
     let cluster_id = cluster.bytes().to_vec().into();
     log::CreateStore { name, owner: String::new(), store_id: id, cluster_id, shards, replicas, quota_bytes }
 }

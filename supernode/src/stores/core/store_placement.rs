@@ -13,6 +13,8 @@ use crate::core::refusal::Refusal;
 
 /// The time that a starting cluster gets to send its first report, and then to raise its feature level.
 pub(crate) const STARTUP_MAX: Duration = Duration::from_secs(15);
+/// The limit that also counts dropped stores (P10). It leaves room to drop all stores and create them again.
+const RUNNING_PER_NODE_MAX: u64 = 2 * REPLICAS_PER_NODE_MAX;
 
 /// A cluster that is not retired.
 #[derive(Clone, Debug)]
@@ -22,6 +24,8 @@ pub(crate) struct Candidate {
     pub(crate) draining: bool,
     /// The total number of replicas in its stores.
     pub(crate) replicas: u64,
+    /// The same for its dropped stores, whose replicas still run.
+    pub(crate) dropped_replicas: u64,
     /// `None` if the cluster has not reported recently.
     pub(crate) report: Option<Report>,
     /// Whether the cluster may still be in its startup period ([`STARTUP_MAX`]).
@@ -84,6 +88,11 @@ impl Candidate {
             let reason = format!("needs {nodes_needed} live nodes for {cause}, and has {nodes_live}");
             return refuse(reason, nodes_live + nodes_pending >= nodes_needed);
         }
+        if total + self.dropped_replicas > nodes_live * RUNNING_PER_NODE_MAX {
+            let reason =
+                format!("runs {} replicas of dropped stores, which `dbfs kv purge` deletes", self.dropped_replicas);
+            return refuse(reason, nodes_pending > 0);
+        }
         if level < KV_STORES {
             let reason = format!("is at feature level {level} and needs {KV_STORES}: upgrade all its nodes");
             return refuse(reason, self.starting);
@@ -100,7 +109,7 @@ mod tests {
 
     fn cluster(number: u8, replicas: u64, report: Option<Report>) -> Candidate {
         let (id, name) = (ClusterId::new([number; 16]), format!("c{number}"));
-        Candidate { id, name, draining: false, replicas, report, starting: false }
+        Candidate { id, name, draining: false, replicas, dropped_replicas: 0, report, starting: false }
     }
 
     #[test]
@@ -123,6 +132,7 @@ mod tests {
             (small(0), Kind::Conflict, "needs 3 live nodes"),
             (small(1), Kind::Retry, "needs 3 live nodes"),
             (cluster(1, 190, Some(HEALTHY)), Kind::Conflict, "193 replicas in all"),
+            (Candidate { dropped_replicas: 382, ..cluster(1, 0, Some(HEALTHY)) }, Kind::Conflict, "dbfs kv purge"),
         ] {
             let refusal = choose(&[candidate], 1, 3).unwrap_err();
             assert!(refusal.kind() == kind && refusal.message().contains(reason), "{refusal:?}");

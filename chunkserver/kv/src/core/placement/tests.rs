@@ -68,6 +68,22 @@ impl World {
         loss::is_lost(&self.nodes, &self.placement, 0)
     }
 
+    fn report_of(&mut self, node: u64) -> &mut KvReplicaReport {
+        &mut self.nodes.0.get_mut(&node).unwrap().report.as_mut().unwrap().replicas[0]
+    }
+
+    fn set_last_entry(&mut self, node: u64, term: u64, index: u64) {
+        self.report_of(node).last_term = term;
+        self.report_of(node).last_index = index;
+    }
+
+    /// Orders a rebuild of the first shard, and returns the node that must do it.
+    fn rebuild(&mut self) -> Option<u64> {
+        self.placement = Planner::new(&self.nodes, &[], 77, &mut || 1).rebuild(self.placement.clone(), &[0, 9]);
+        let shard = &self.placement.shards[0];
+        shard.replicas.iter().find(|replica| replica.id == shard.rebuild_from).map(|replica| replica.node_id)
+    }
+
     /// The nodes of the first shard. The flag says whether the node's replica is leaving.
     fn holders(&self) -> Vec<(u64, bool)> {
         self.placement.shards[0].replicas.iter().map(|replica| (replica.node_id, replica.leaving)).collect()
@@ -104,7 +120,7 @@ fn a_leaving_replica_is_removed_only_after_its_group_has_retired_it() {
     assert_eq!(world.placement.removed, []);
     world.report_members(&[0, 2, 3]);
     assert_eq!(world.holders(), [(0, false), (2, false), (3, false)]);
-    assert_eq!(world.placement.removed, [RemovedReplica { id: 2, node_id: 1, delete_after_millis: 77 }]);
+    assert_eq!(world.placement.removed, [RemovedReplica { id: 2, node_id: 1, delete_after_millis: 77, keep_in: None }]);
     world.nodes.0.get_mut(&1).unwrap().report = Some(KvReport { deleted: vec![2], ..KvReport::default() });
     world.revise();
     assert_eq!(world.placement.removed, []);
@@ -154,7 +170,8 @@ fn reset_replaces_only_lost_shards() {
     world.placement.shards[1].founded = true;
     assert!(world.is_lost_with("ree", 3));
     let (before, mut ids) = (world.placement.clone(), 2000..);
-    let after = Planner::new(&world.nodes, &[], 77, &mut || ids.next().unwrap()).reset(before.clone(), &[0, 1, 9]);
+    let after =
+        Planner::new(&world.nodes, &[], 77, &mut || ids.next().unwrap()).reset(before.clone(), &[0, 1, 9], None);
     assert!(!after.shards[0].founded && after.shards[0].founder >= 2000);
     assert_eq!((&after.shards[1].replicas, after.removed.len()), (&before.shards[1].replicas, 3));
 }
@@ -187,4 +204,52 @@ fn lost_shard_is_replaced_by_the_group_that_a_forgotten_reset_founded() {
     world.revise();
     assert_eq!((world.holders().len(), world.placement.shards[0].founder), (3, 11));
     assert!(!loss::is_lost(&world.nodes, &world.placement, 0));
+}
+
+#[test]
+fn rebuild_waits_for_all_survivors_and_uses_the_latest_log() {
+    let mut world = World::new("abcde", 1, 5).unwrap();
+    world.report_members(&[0, 1, 2, 3, 4]);
+    for states in ["rrree", "r-eee"] {
+        world.is_lost_with(states, 5);
+        world.set_last_entry(0, 3, 10);
+        assert_eq!(world.rebuild(), None, "{states}");
+    }
+    assert!(world.is_lost_with("rreee", 5));
+    world.set_last_entry(0, 3, 10);
+    world.set_last_entry(1, 2, 20);
+    assert_eq!(world.rebuild(), Some(0));
+
+    world.report_of(0).lacks_data = true;
+    assert_eq!(world.rebuild(), Some(1), "the first survivor was lost during the rebuild");
+    assert!(world.is_lost_with("-r---", 5), "the other replicas have stopped");
+    world.report_of(1).timeline = 500;
+    world.revise();
+    let shard = &world.placement.shards[0];
+    assert_eq!((shard.rebuild_from, shard.timeline, world.placement.removed.len()), (0, 500, 0));
+}
+
+#[test]
+fn returned_directory_of_another_group_does_not_displace_a_survivor() {
+    let mut world = World::new("abc", 1, 3).unwrap();
+    world.report_members(&[0, 1, 2]);
+    assert!(world.is_lost_with("ree", 3));
+    world.set_last_entry(0, 1, 10);
+    let stored =
+        KvStoredReplica { definition: world.placement.definition.clone(), shard: 0, replica_id: 10, founder: 11 };
+    world.nodes.0.get_mut(&1).unwrap().report.as_mut().unwrap().unplaced.push(stored);
+    world.revise();
+    assert_eq!(world.placement.removed, []);
+    assert_eq!(world.rebuild(), Some(0));
+}
+
+#[test]
+fn store_that_is_placed_again_keeps_the_replicas_of_its_purge() {
+    let mut world = World::new("abc", 1, 3).unwrap();
+    let moved = RemovedReplica { id: 9, node_id: 1, delete_after_millis: 50, keep_in: None };
+    world.placement.removed.push(moved.clone());
+    let mut new_id = || 1;
+    let mut planner = Planner::new(&world.nodes, &[], 77, &mut new_id);
+    let purged = planner.purge(world.placement.clone());
+    assert_eq!(planner.place_again(&world.placement.definition.unwrap(), Some(purged)).removed, [moved]);
 }

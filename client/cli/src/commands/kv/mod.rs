@@ -1,5 +1,6 @@
 //! `dbfs kv`: manages key-value stores (`stores`), and reads and writes their keys (`keys`).
 
+mod dropped;
 mod encoding;
 mod keys;
 mod recover;
@@ -31,7 +32,11 @@ enum Verb {
     Create(stores::CreateArgs),
     /// Lists the stores that you can access
     #[command(visible_alias = "ls")]
-    List,
+    List {
+        /// List the dropped stores that you can restore, latest first
+        #[arg(long)]
+        dropped: bool,
+    },
     /// Shows the shards of a store, and the addresses for Redis clients
     Info {
         /// The name of the store
@@ -40,8 +45,14 @@ enum Verb {
     },
     /// Changes the quota of a store (admin)
     Set(stores::SetArgs),
-    /// Deletes a store with its keys and grants (owner or admin)
-    Drop(stores::DropArgs),
+    /// Deletes a store with its keys and grants, after an undo window (owner or admin)
+    Drop(dropped::DropArgs),
+    /// Undoes the drop of a store (owner or admin)
+    Restore(dropped::RestoreArgs),
+    /// Deletes a dropped store permanently (owner or admin)
+    Purge(dropped::PurgeArgs),
+    /// Rebuilds the lost shards of a store from their surviving replicas (admin)
+    Rebuild(recover::RebuildArgs),
     /// Replaces the lost shards of a store with empty ones (admin). `dbfs backup restore --kv` also refills them
     Reset(recover::ResetArgs),
     /// Registers a store that its cluster still has after the supernodes were restored (admin)
@@ -62,19 +73,27 @@ enum Verb {
 
 impl Args {
     pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::List | Verb::Info { .. } | Verb::Get(_) | Verb::Scan(_))
+        !matches!(self.verb, Verb::List { .. } | Verb::Info { .. } | Verb::Get(_) | Verb::Scan(_))
     }
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     match args.verb {
         Verb::Create(args) => stores::create(context, args).await,
-        Verb::List => show::list(&context.console, &context.connection(None).await?.client.stores().await?),
+        Verb::List { dropped: true } => {
+            show::list_dropped(&context.console, &context.connection(None).await?.client.dropped_stores().await?)
+        }
+        Verb::List { dropped: false } => {
+            show::list(&context.console, &context.connection(None).await?.client.stores().await?)
+        }
         Verb::Info { store } => {
             show::info(&context.console, &context.connection(None).await?.client.store_info(&store).await?)
         }
         Verb::Set(args) => stores::set(context, args).await,
-        Verb::Drop(args) => stores::drop(context, args).await,
+        Verb::Drop(args) => dropped::drop(context, args).await,
+        Verb::Restore(args) => dropped::restore(context, args).await,
+        Verb::Purge(args) => dropped::purge(context, args).await,
+        Verb::Rebuild(args) => recover::rebuild(context, args).await,
         Verb::Reset(args) => recover::reset(context, args).await,
         Verb::Adopt(args) => recover::adopt(context, args).await,
         Verb::Put(args) => keys::put(context, args).await,

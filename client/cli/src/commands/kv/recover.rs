@@ -1,6 +1,6 @@
-//! Resets lost shards, and adopts unregistered stores.
+//! Rebuilds and resets lost shards, and adopts unregistered stores.
 
-use client::kv::StoreState;
+use client::kv::{StoreInfo, StoreState};
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
 use serde_json::json;
@@ -10,6 +10,16 @@ use crate::commands::preflight::{parse_name, print_planned};
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
+
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct RebuildArgs {
+    /// The name of the store
+    #[arg(value_parser = parse_name)]
+    store: String,
+    /// Print what would be rebuilt
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ResetArgs {
@@ -32,6 +42,50 @@ pub(super) struct AdoptArgs {
     /// Print what would be registered
     #[arg(short = 'n', long)]
     dry_run: bool,
+}
+
+/// Rebuilds the shards that allow it, and then fails if another shard is still lost.
+pub(super) async fn rebuild(context: &Context, args: RebuildArgs) -> Result<(), Failure> {
+    let connection = context.connection(None).await?;
+    let console = &context.console;
+    let name = &args.store;
+    require_admin(&connection).await?;
+    let store = connection.client.store_info(name).await?;
+    let (shards, blocked): (Vec<u32>, Vec<u32>) =
+        store.lost_shards().into_iter().partition(|shard| store.check_rebuild(&[*shard]).is_ok());
+    if shards.is_empty() {
+        store.check_rebuild(&blocked)?;
+        require_leaders(&store)?;
+        return console
+            .answer(&json!({ "name": name, "changed": false }), || format!("store {name} has no lost shard"));
+    }
+    for shard in store.shards.iter().filter(|shard| shards.contains(&shard.index)) {
+        let node = console.name(shard.survivor.as_deref().unwrap_or_default());
+        console.message(&format!("Shard {} survives on {node} with {}.", shard.index, human::count(shard.keys, "key")));
+    }
+    console.warn("writes that only the lost replicas had received are not recovered");
+    let object = format!("{} of store {name}", human::count(shards.len() as u64, "lost shard"));
+    if args.dry_run {
+        print_planned(console, name, &format!("rebuild {object}"))?;
+    } else {
+        context.confirm(format!("Rebuild {object}?")).await?;
+        let rebuilt = connection.client.rebuild_lost_shards(name, &shards).await?;
+        if rebuilt.shards.iter().any(|shard| !shard.lost && shard.replicas.len() <= store.replicas as usize / 2) {
+            console.warn(&format!("the store refuses writes until cluster {} has more nodes", store.cluster));
+        }
+        console.answer(&json!({ "name": name, "changed": true }), || format!("rebuilt {object}"))?;
+    }
+    Ok(store.check_rebuild(&blocked)?)
+}
+
+/// A shard does not count as lost while the nodes that are down may have its data.
+fn require_leaders(store: &StoreInfo) -> Result<(), Failure> {
+    if !matches!(store.state, StoreState::Unavailable | StoreState::Unknown) {
+        return Ok(());
+    }
+    let message = format!("store '{}' is unavailable, but nodes that are down may still have its data", store.name);
+    let hint = "start them; if they are destroyed, run `dbfs node decommission NODE --force` and try again";
+    Err(Failure::of(ErrorCode::KvNotReady, message).hint(hint))
 }
 
 pub(super) async fn reset(context: &Context, args: ResetArgs) -> Result<(), Failure> {

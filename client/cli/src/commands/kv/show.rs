@@ -1,6 +1,6 @@
 //! Prints the settings and the status of stores.
 
-use client::kv::{ReplicaInfo, ShardInfo, StoreInfo, StoreState, StoreSummary};
+use client::kv::{DroppedStore, ReplicaInfo, ShardInfo, StoreInfo, StoreState, StoreSummary};
 use common::units::ByteCount;
 
 use crate::output::console::{Colour, Console};
@@ -23,6 +23,28 @@ pub(super) fn list(console: &Console, stores: &[StoreInfo]) -> Result<(), Failur
         ]
     };
     let header = ["STORE", "STATE", "LAYOUT", "KEYS", "USED", "OWNER", "CLUSTER"];
+    console.table_with_header(&header, &stores.iter().map(row).collect::<Vec<_>>(), &[])
+}
+
+pub(super) fn list_dropped(console: &Console, stores: &[DroppedStore]) -> Result<(), Failure> {
+    if console.is_json() {
+        return stores.iter().try_for_each(|store| console.object(store));
+    }
+    let row = |dropped: &DroppedStore| {
+        let store = &dropped.store;
+        let due = dropped.due_in.map(|left| format!("purged in {}", human::span(left)));
+        vec![
+            console.name_out(&store.name),
+            format!("{:016x}", dropped.id),
+            state(console, store.state),
+            keys(store.keys, store.usage_known),
+            size(store.bytes, store.usage_known),
+            console.name_out(if store.owner.is_empty() { "-" } else { &store.owner }),
+            format!("{} ago", human::span(dropped.dropped_ago)),
+            due.unwrap_or_else(|| "kept during the recovery".to_owned()),
+        ]
+    };
+    let header = ["STORE", "ID", "STATE", "KEYS", "USED", "OWNER", "DROPPED", "DUE"];
     console.table_with_header(&header, &stores.iter().map(row).collect::<Vec<_>>(), &[])
 }
 
@@ -53,11 +75,21 @@ pub(super) fn info(console: &Console, store: &StoreInfo) -> Result<(), Failure> 
         vec![format!("shard {}{lost}", shard.index), keys, bytes, human::plain(&replicas.join(", "))]
     };
     let rows: Vec<Vec<String>> = store.shards.iter().map(row).collect();
-    console.table_with_header(&["SHARD", "KEYS", "USED", "REPLICAS"], &rows, &[])
+    console.table_with_header(&["SHARD", "KEYS", "USED", "REPLICAS"], &rows, &[])?;
+    suggest_rebuild(console, store);
+    Ok(())
+}
+
+pub(super) fn suggest_rebuild(console: &Console, store: &StoreInfo) {
+    if store.shards.iter().any(|shard| shard.survivor.is_some()) {
+        let name = console.name(&store.name);
+        console
+            .message(&format!("To rebuild lost shards from their surviving replicas, run `dbfs kv rebuild {name}`."));
+    }
 }
 
 /// The table of stores in `dbfs status`.
-pub(crate) fn status_lines(console: &Console, stores: &[StoreSummary]) -> Vec<String> {
+pub(crate) fn status_lines(console: &Console, stores: &[StoreSummary], dropped: u64) -> Vec<String> {
     let row = |store: &StoreSummary| {
         vec![
             format!("  {}", console.name_out(&store.name)),
@@ -69,7 +101,18 @@ pub(crate) fn status_lines(console: &Console, stores: &[StoreSummary]) -> Vec<St
         ]
     };
     let header = ["  STORE", "STATE", "LAYOUT", "KEYS", "USED", "CLUSTER"];
-    console.format_table(&header, &stores.iter().map(row).collect::<Vec<_>>(), &[])
+    let mut lines = console.format_table(&header, &stores.iter().map(row).collect::<Vec<_>>(), &[]);
+    for store in stores.iter().filter(|store| store.state == StoreState::Lost) {
+        let name = console.name_out(&store.name);
+        lines.push(format!("  if a replica of {name} survives, `dbfs kv rebuild {name}` rebuilds its lost shards"));
+    }
+    if dropped > 0 {
+        lines.push(format!(
+            "  {} can be restored: see `dbfs kv list --dropped`",
+            human::count(dropped, "dropped store")
+        ));
+    }
+    lines
 }
 
 pub(super) fn layout(shards: u64, replicas: u32) -> String {

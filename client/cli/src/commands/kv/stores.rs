@@ -1,13 +1,11 @@
-//! Creates, changes and drops stores.
+//! Creates and changes stores.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::Client;
 use client::kv::{StoreInfo, StoreOptions, StoreState};
-use client::names::Role;
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
 use proto::kv::SHARDS_MAX;
-use serde_json::json;
 
 use super::show;
 use crate::commands::preflight::{self, parse_name, print_planned};
@@ -15,7 +13,6 @@ use crate::commands::quota::Quota;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
-use crate::output::human;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct CreateArgs {
@@ -52,16 +49,6 @@ pub(super) struct SetArgs {
     #[arg(long, value_name = "SIZE")]
     quota: Quota,
     /// Print what would be changed
-    #[arg(short = 'n', long)]
-    dry_run: bool,
-}
-
-#[derive(Clone, Debug, clap::Args)]
-pub(super) struct DropArgs {
-    /// The name of the store
-    #[arg(value_parser = parse_name)]
-    store: String,
-    /// Print what would be deleted
     #[arg(short = 'n', long)]
     dry_run: bool,
 }
@@ -142,35 +129,13 @@ pub(super) async fn set(context: &Context, args: SetArgs) -> Result<(), Failure>
     show::summary(&context.console, &connection.client.set_store_quota(name, args.quota.0).await?)
 }
 
-pub(super) async fn drop(context: &Context, args: DropArgs) -> Result<(), Failure> {
-    let (connection, console, name) = (context.connection(None).await?, &context.console, &args.store);
-    let client = &connection.client;
-    if args.dry_run || !context.options.yes {
-        require_login(&connection)?;
-        let (store, caller) = (client.store_info(name).await?, client.whoami().await?);
-        if caller.role != Role::Admin && caller.name != store.owner {
-            let message = format!("only the owner of store '{name}' or an administrator can drop it");
-            return Err(Failure::of(ErrorCode::Denied, message));
-        }
-        let is_counted = matches!(store.state, StoreState::Healthy | StoreState::Degraded);
-        let keys = if is_counted { human::count(store.keys, "key") } else { "keys".to_owned() };
-        let object = format!("store {name} with its grants and its {keys} permanently");
-        if args.dry_run {
-            return print_planned(console, name, &format!("delete {object}"));
-        }
-        context.confirm(format!("Delete {object}?")).await?;
-    }
-    client.drop_store(name).await?;
-    console.answer(&json!({ "name": name, "changed": true }), || format!("store {name} dropped"))
-}
-
 pub(super) async fn require_admin(connection: &Connection) -> Result<(), Failure> {
     require_login(connection)?;
     preflight::require_admin(&connection.client).await?;
     Ok(())
 }
 
-fn require_login(connection: &Connection) -> Result<(), Failure> {
+pub(super) fn require_login(connection: &Connection) -> Result<(), Failure> {
     match connection.access_key_id {
         Some(_) => Err(Failure::of(ErrorCode::Denied, "an access key cannot create, change or drop stores")),
         None => Ok(()),
