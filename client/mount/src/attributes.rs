@@ -10,8 +10,8 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use proto::metadata::{
-    BYTES_MAX, DEVICE, ENTRIES_MAX, EXECUTABLE, GID, KEY_BYTES_MAX, MODE, MODIFIED_NANOS, OF_CONTENT, POSIX_PREFIX,
-    PREFIX, S3_MODIFIED, SYMLINK, TRUE, TYPE, UID, WEBDAV_PREFIX,
+    BYTES_MAX, DEVICE, ENTRIES_MAX, EXECUTABLE, GID, KEY_BYTES_MAX, LOST, MODE, MODIFIED_NANOS, OF_CONTENT,
+    POSIX_PREFIX, PREFIX, S3_MODIFIED, SYMLINK, TRUE, TYPE, UID, WEBDAV_PREFIX,
 };
 use proto::mounts::v1::{Pair, SeenMetadata};
 
@@ -130,6 +130,8 @@ impl Properties {
     pub(crate) fn from_stored(shown: impl IntoIterator<Item = (String, String)>, modified: i64, changed: i64) -> Self {
         let mut entries: BTreeMap<String, String> = shown.into_iter().collect();
         let modified = entries.get(MODIFIED_NANOS).and_then(|text| text.parse().ok()).unwrap_or(modified);
+        // rsync then replaces a lost file instead of skipping it (P14).
+        let modified = if entries.contains_key(LOST) { 0 } else { modified };
         entries.retain(|key, _| !key.starts_with(PREFIX) || key == EXECUTABLE);
         Self { entries, seen: None, modified, changed }
     }
@@ -334,6 +336,11 @@ mod tests {
 
     fn stored(entries: &[(&str, &str)]) -> Properties {
         Properties::from_stored(entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())), 7, 8)
+    }
+
+    #[test]
+    fn lost_file_is_dated_1970() {
+        assert_eq!(stored(&[(MODIFIED_NANOS, "5"), (LOST, "missing")]).modified, 0);
     }
 
     #[test]
