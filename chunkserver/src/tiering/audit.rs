@@ -77,10 +77,11 @@ impl Audit {
         if self.pass.is_none() {
             self.observe_bucket(&round.tier);
         }
+        let is_due = self.next_due <= now || !round.leadership.tiers.lock().audited.contains(&tier_id);
         if finished != Some(order) && running != Some(order) {
             let result = Some(Verification { order, ..Verification::default() });
             self.pass = Some(Pass { began: now, result, ..Pass::default() });
-        } else if self.pass.is_none() && (self.late_write.take_if(|at| *at <= now).is_some() || self.next_due <= now) {
+        } else if self.pass.is_none() && (self.late_write.take_if(|at| *at <= now).is_some() || is_due) {
             self.pass = Some(Pass { began: now, ..Pass::default() });
         }
         let Some(mut pass) = self.pass else {

@@ -40,7 +40,10 @@ impl Report {
             let reverts = from != to && self.erasure_of(&cluster.name).coded_chunks > 0;
             let reverting = coded(from).filter(|_| reverts).and_then(|it| it.describe_reduction(replicated));
             if to.is_none() {
-                return Some(format!("as replicas, the files in cluster {} survive the loss of {}", cluster.name, reverting?));
+                return Some(format!(
+                    "as replicas, the files in cluster {} survive the loss of {}",
+                    cluster.name, reverting?
+                ));
             }
             let (goal, reduction) = match reverting {
                 Some(reduction) => ("replicas".to_owned(), reduction),

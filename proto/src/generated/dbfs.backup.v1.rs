@@ -274,7 +274,8 @@ pub struct RebuildManifests {
     pub versions: ::prost::alloc::vec::Vec<StoredVersion>,
     #[prost(bool, tag = "2")]
     pub dry_run: bool,
-    /// For a stray version, the cluster's id of the file that is now at its upload path. An update may have kept chunks of it.
+    /// For a stray version, the cluster's id of the file that is now at its upload path. An update may have kept chunks of
+    /// it.
     #[prost(message, repeated, tag = "3")]
     pub bases: ::prost::alloc::vec::Vec<UpdateBase>,
 }

@@ -33,6 +33,8 @@ pub(crate) enum Target<'a> {
     SurplusCopy,
     /// A lost version that an administrator writes off.
     LostVersion,
+    /// A dropped key-value store whose undo window ends. A recovery restarts that window.
+    DroppedStore,
     /// A trash item that expires, or is purged for a quota.
     TrashItem(&'a Item),
     /// A current version or a delete marker that a lifecycle rule expires.
@@ -68,7 +70,7 @@ impl Hold {
 pub(crate) fn find_hold(tables: &Connection, target: Target<'_>) -> rusqlite::Result<Option<Hold>> {
     let waits_for_recovery = match target {
         Target::Deleted => is_reclaim_paused(tables)?,
-        Target::SurplusCopy | Target::LostVersion => is_recovering(tables)?,
+        Target::SurplusCopy | Target::LostVersion | Target::DroppedStore => is_recovering(tables)?,
         Target::TrashItem(item) if item.is_deleted_permanently() => false,
         _ if level_of_tables(tables)? < levels::SAFEGUARDS => false,
         _ if lacks_successor(tables, target)? => return Ok(Some(Hold::Successor)),
@@ -101,6 +103,7 @@ fn needs_grace(tables: &Connection, target: Target<'_>) -> rusqlite::Result<bool
         Target::Deleted
         | Target::SurplusCopy
         | Target::LostVersion
+        | Target::DroppedStore
         | Target::LatestVersion
         | Target::EarlierVersion { .. } => false,
     })
@@ -112,8 +115,11 @@ fn lacks_successor(tables: &Connection, target: Target<'_>) -> rusqlite::Result<
         Target::TrashItem(item) => successors.need_item(item),
         Target::EarlierVersion { version, current } => successors.need_version(version, current),
         Target::Snapshot(snapshot) => successors.need_snapshot(snapshot),
-        Target::Deleted | Target::SurplusCopy | Target::LostVersion | Target::LatestVersion | Target::Upload(_) => {
-            Ok(false)
-        }
+        Target::Deleted
+        | Target::SurplusCopy
+        | Target::LostVersion
+        | Target::DroppedStore
+        | Target::LatestVersion
+        | Target::Upload(_) => Ok(false),
     }
 }

@@ -18,6 +18,7 @@ use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
 use crate::machine::levels;
 use crate::replication::location::{self, Location};
 use crate::replication::reconcile::Reconciler;
+use crate::stores::tests::{create, drop_store, store};
 use crate::trash::read::{Listing, list};
 
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
@@ -109,7 +110,7 @@ fn run_for_weeks(group: &mut TestGroup, _: VersionId) {
 
 /// Whether a cluster has been told to delete content.
 fn has_released(group: &TestGroup) -> bool {
-    group.count("outbox") > 0
+    group.count("outbox") + group.count("kv_tombstones") > 0
 }
 
 struct Path {
@@ -210,8 +211,22 @@ const PATHS: &[Path] = &[
     },
 ];
 
-/// Paths that follow a decision of the present, and therefore have no grace period.
-const COMMANDS: &[Path] = &[
+const PATHS_WITHOUT_GRACE: &[Path] = &[
+    Path {
+        name: "dropped key-value store",
+        held_by: RECOVERIES,
+        prepare: |group| {
+            create(group, store("db", 7));
+            drop_store(group, "ada", "db");
+            VersionId::default()
+        },
+        destroy: |group, _| {
+            for _ in 0..2 {
+                group.now += DAY_MILLIS;
+                group.run(Command::ExpireStores(log::ExpireStores { window_millis: KEEP_MILLIS })).unwrap();
+            }
+        },
+    },
     Path {
         name: "write-off",
         held_by: RECOVERIES,
@@ -246,7 +261,7 @@ const COMMANDS: &[Path] = &[
 #[test]
 fn each_path_waits_exactly_while_its_evidence_is_incomplete() {
     let mut wrong = Vec::new();
-    for path in PATHS.iter().chain(COMMANDS) {
+    for path in PATHS.iter().chain(PATHS_WITHOUT_GRACE) {
         for doubt in ALL {
             let mut group = TestGroup::new();
             let old = (path.prepare)(&mut group);

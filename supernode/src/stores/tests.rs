@@ -22,21 +22,21 @@ pub(crate) fn store(name: &str, store_id: u64) -> log::CreateStore {
     log::CreateStore { name, owner, store_id, cluster_id, shards: 2, replicas: 3, quota_bytes: Some(1000) }
 }
 
-pub(super) fn create(group: &mut TestGroup, store: log::CreateStore) -> String {
+pub(crate) fn create(group: &mut TestGroup, store: log::CreateStore) -> String {
     group.change("root", Change::CreateStore(store))
 }
 
-pub(super) fn with_store() -> TestGroup {
+pub(crate) fn with_store() -> TestGroup {
     let mut group = TestGroup::new();
     assert_eq!(create(&mut group, store("db", 7)), "ok");
     group
 }
 
-pub(super) fn drop_store(group: &mut TestGroup, user: &str, name: &str) -> String {
+pub(crate) fn drop_store(group: &mut TestGroup, user: &str, name: &str) -> String {
     group.change(user, Change::DropStore(name.to_owned()))
 }
 
-pub(super) fn tombstones(group: &TestGroup) -> Vec<u64> {
+pub(crate) fn tombstones(group: &TestGroup) -> Vec<u64> {
     kv_store::tombstones(&group.tables, ClusterNumber::new(1), 10).unwrap()
 }
 

@@ -55,7 +55,8 @@ pub(super) async fn confirm(cluster: &Cluster, leadership: &Leadership) -> Resul
 pub(super) async fn reopen(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
     if cluster.group.level() >= cluster_levels::SAFEGUARDS {
         cluster.commit(leadership.epoch, C::ReopenRecovery(ReopenRecovery {})).await?;
-        // The other disks may still have chunks of the same files.
+        // The other disks and the tiers may still have chunks of the same files.
+        leadership.tiers.lock().audited.clear();
         leadership.forget_comparisons();
         tracing::warn!("a disk has chunks that the confirmed recovery did not examine; run `dbfs backup report`");
     }

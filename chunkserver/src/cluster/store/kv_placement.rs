@@ -6,6 +6,8 @@ use rusqlite::Connection;
 use service::cluster_levels;
 use service::row::{self, Encoded, NUMBER_MAX, sql};
 
+use super::safeguard::{self, Target};
+
 /// All placements, in order of store id.
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<Placement>> {
     if level_of_tables(tables)? < cluster_levels::KV_STORES {
@@ -17,7 +19,7 @@ pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<Placement>> {
 
 /// Whether the nodes may delete removed replicas. During a recovery, the record of a removal may be outdated (P6).
 pub(crate) fn may_delete_replicas(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(!service::recovery::is_unconfirmed(tables)?)
+    safeguard::allows(tables, Target::Shards)
 }
 
 /// Forgets the purges in a restored backup, which may be outdated (P6). The nodes then report the replicas that they

@@ -25,6 +25,8 @@ pub(crate) enum Target {
     Strays(Option<DiskId>),
     /// One form of a chunk that has another: replicas, fragments, a tier's object, or the rows of an absent disk.
     RedundantForm,
+    /// The files of key-value replicas that their placements have removed.
+    Shards,
 }
 
 /// Works at every feature level.
@@ -36,7 +38,7 @@ pub(crate) fn allows(tables: &Connection, target: Target) -> rusqlite::Result<bo
         Target::Chunk(attempt) => !is_suspended && !may_have_lost_holder(tables, attempt)?,
         Target::Replicas(node) => !is_suspended && !unplanned.contains(&node),
         Target::Strays(disk) => !is_unconfirmed(tables)? && is_examined(tables, disk)?,
-        Target::RedundantForm => !is_suspended && !is_unconfirmed(tables)?,
+        Target::RedundantForm | Target::Shards => !is_suspended && !is_unconfirmed(tables)?,
     })
 }
 

@@ -54,7 +54,8 @@ pub(crate) fn reduction(
 ) -> rusqlite::Result<Option<String>> {
     let Some(chunk) = chunk::find(tables, row.attempt)?.filter(|it| it.state == Chunk::Live) else { return Ok(None) };
     // Turning coding off is itself a request for the tolerance of the replication factor.
-    if row.wanted.0.is_none() || stripe::is_accepted(tables, row.attempt)?
+    if row.wanted.0.is_none()
+        || stripe::is_accepted(tables, row.attempt)?
         || tiering::chunks::find(tables, row.attempt)?.is_some_and(|it| it.moved)
     {
         return Ok(None);

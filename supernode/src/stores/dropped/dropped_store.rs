@@ -14,9 +14,9 @@ use service::row::{self, sql};
 
 use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
-use crate::machine::counter::LOCATIONS_IN_DOUBT;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
+use crate::safeguard::{self, Target};
 
 service::row! {
     /// A dropped store, with columns from `kv_stores` and `clusters`.
@@ -70,7 +70,7 @@ pub(crate) fn grants(tables: &Connection, id: u64) -> rusqlite::Result<Vec<(User
 
 /// Whether the end of an undo window may purge a store (P6). Not until the recovery of any group is confirmed.
 pub(crate) fn may_expire(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(!service::recovery::is_unconfirmed(tables)? && LOCATIONS_IN_DOUBT.get(tables)? == 0)
+    safeguard::allows(tables, Target::DroppedStore)
 }
 
 /// Refuses to retire a running cluster whose dropped stores can still be restored.

@@ -73,8 +73,7 @@ fn replicas_stay_if_the_fragments_turn_out_to_share_a_host() {
 
 #[test]
 fn coded_chunk_keeps_its_code_if_the_next_code_survives_less_unless_coding_is_off() {
-    for (code, expected) in [("off", ""), ("3+2", "1 instead of 2 nodes and 0 instead of 1 hosts")]
-    {
+    for (code, expected) in [("off", ""), ("3+2", "1 instead of 2 nodes and 0 instead of 1 hosts")] {
         let (mut log, _) = Log::coded();
         log.label("ababa", "xxxxx");
         log.assign(code, None, false);
