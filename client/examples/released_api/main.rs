@@ -11,6 +11,7 @@ mod functions;
 mod shapes;
 mod signatures;
 mod traits;
+mod v0_2_0;
 
 use common::path::RemotePath;
 use dbfs_client::download::{DownloadOptions, Sink};
