@@ -124,7 +124,7 @@ fn lost_shard_is_rebuilt_from_its_survivor_and_former_members_do_no_harm() {
     let former = ["alpha-1", "alpha-2"];
     let moves =
         former.map(|node| (replica_directories(&installation, node).remove(0), installation.scratch().join(node)));
-    moves.iter().for_each(|(directory, saved)| std::fs::rename(directory, saved).unwrap());
+    moves.iter().for_each(|(directory, saved)| common::disk::rename_durably(directory, saved).unwrap());
     installation.start_missing();
     wait_for(&installation, "data", "the survivor", |info| info["shards"][0]["survivor"] == "alpha-3");
     assert!(installation.run(["status"]).out.contains("dbfs kv rebuild"));
@@ -141,7 +141,7 @@ fn lost_shard_is_rebuilt_from_its_survivor_and_former_members_do_no_harm() {
     installation.kill_all();
     for (directory, saved) in &moves {
         std::fs::remove_dir_all(directory).unwrap();
-        std::fs::rename(saved, directory).unwrap();
+        common::disk::rename_durably(saved, directory).unwrap();
     }
     ["supernode-1", "alpha-1", "alpha-2"].iter().for_each(|name| installation.restart(name, &[]));
     until("the old files to be set aside", || moves.iter().all(|(directory, _)| !directory.join("log.db").exists()));

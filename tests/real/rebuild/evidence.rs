@@ -20,7 +20,7 @@ fn swap_disk(installation: &Installation, node: &str) {
         ["data/chunks", "spare", "moving"].map(|name| installation.data().join(node).join(name));
     std::fs::create_dir_all(&spare).unwrap();
     for (from, to) in [(&disk, &moving), (&spare, &disk), (&moving, &spare)] {
-        std::fs::rename(from, to).unwrap();
+        common::disk::rename_durably(from, to).unwrap();
     }
 }
 
