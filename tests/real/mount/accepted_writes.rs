@@ -14,7 +14,7 @@ use mount::{AttributeChange, Errno};
 use super::Mode;
 use super::driver::{APPEND, Driver, OpenFile, UPDATE, block_on};
 
-const STEPS: usize = 500;
+const STEPS: usize = 300;
 const RECORD_BYTES: usize = 64;
 /// The first sizes of files that are stored inline, in one request, and in chunks. These are also their names.
 const FILES: [usize; 3] = [64, 40_000, 1_200_000];

@@ -44,7 +44,7 @@ fn content_that_a_refused_write_cuts_short_is_rescued_and_shown_in_status() {
         let mount = user.mount(mode);
         let file = mount.open("f", REPLACE).unwrap();
         file.append(b"accepted").unwrap();
-        assert_eq!([file.append(&vec![0; 100_000]), file.close()], [Err(Errno::DQUOT); 2]);
+        assert_eq!([file.append(&vec![0; 100_000]), file.append(b"\n"), file.close()], [Err(Errno::DQUOT); 3]);
         user.assert_stored("f", b"original");
 
         let status = || user.tenant.run(["--json", "status"]).ok().json()["mounts"][0].clone();

@@ -27,8 +27,11 @@ impl Filesystem {
         let (id, size) = {
             let state = &mut *self.writable_state()?;
             let (id, _) = state.handles.file(handle)?;
-            let before = state.tree.file(id)?.content.size;
-            let size = offset.unwrap_or(before).saturating_add(length).max(before);
+            let file = state.tree.file(id)?;
+            let before = file.content.size;
+            // Programs overlook a short write. The next one must fail too, unless the refused bytes fit by now.
+            let size_min = file.cut_short_by().map_or(before, |refused| refused.size);
+            let size = offset.unwrap_or(before).saturating_add(length).max(size_min);
             if self.admit_locally(state, id, size, size - before)? {
                 return Ok(());
             }

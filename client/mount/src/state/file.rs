@@ -111,14 +111,19 @@ impl File {
         if self.content.is_dirty() && self.submitted != self.content.sequence {
             self.submitted = self.content.sequence;
             // The first part of a new content must not pass for the whole file.
-            let cut_short = self.refused_write.filter(|it| self.content.size < it.size && !self.content.uses_base());
-            self.failure = cut_short.map(|it| Failure { errno: it.errno, is_reported: false });
+            self.failure = self.cut_short_by().map(|it| Failure { errno: it.errno, is_reported: false });
             if self.failure.is_none() {
                 self.ready = Some((self.content.clone(), now));
             }
             // The snapshot's publication seals the draft.
             self.stream.restart();
         }
+    }
+
+    /// The refused write, if it has left an entirely new content incomplete.
+    pub(crate) fn cut_short_by(&self) -> Option<RefusedWrite> {
+        self.refused_write
+            .filter(|it| self.content.is_dirty() && self.content.size < it.size && !self.content.uses_base())
     }
 
     /// Whether `open` has truncated the file, and nothing has been written since.
