@@ -56,10 +56,17 @@ impl ClusterTopology {
         Ok(Self { stores: Arc::new(kv_placement::all(tables)?), ..Self::new(node::all(tables)?, disk::all(tables)?) })
     }
 
-    /// The key-value stores that have a replica on `node`.
+    /// The key-value stores that need their replicas on `node`. A dropped store does not, if other live nodes have a
+    /// majority of each shard.
     pub(crate) fn stores_on(&self, node: NodeId) -> impl Iterator<Item = &StoreDefinition> {
+        let stays = move |id: NodeId| id != node && self.nodes.get(&id).is_some_and(|row| row.state == Node::Live);
         let is_here = move |placement: &&Placement| {
-            placement.shards.iter().flat_map(|shard| &shard.replicas).any(|replica| replica.node_id == node.get())
+            let is_dropped = placement.definition.as_ref().is_some_and(|store| store.dropped_millis.is_some());
+            placement.shards.iter().any(|shard| {
+                let holders = || shard.replicas.iter().map(|replica| NodeId::new(replica.node_id));
+                let has_majority_elsewhere = holders().filter(|id| stays(*id)).count() * 2 > shard.replicas.len();
+                holders().any(|id| id == node) && !(is_dropped && has_majority_elsewhere)
+            })
         };
         self.stores.iter().filter(is_here).filter_map(|placement| placement.definition.as_ref())
     }
@@ -177,7 +184,29 @@ pub(crate) fn domain(row: &NodeRow) -> Domain {
 
 #[cfg(test)]
 mod tests {
+    use proto::kv_log::v1::{ReplicaPlacement, ShardPlacement};
+
     use super::*;
+
+    #[test]
+    fn dropped_store_needs_a_node_only_for_its_majority() {
+        for (dropped_millis, third, needed) in
+            [(None, Node::Live, 1), (Some(1), Node::Live, 0), (Some(1), Node::Drained, 1)]
+        {
+            let replicas = (1..=3).map(|node_id| ReplicaPlacement { node_id, ..Default::default() }).collect();
+            let placement = Placement {
+                definition: Some(StoreDefinition { dropped_millis, ..Default::default() }),
+                shards: vec![ShardPlacement { replicas, ..Default::default() }],
+                ..Default::default()
+            };
+            let nodes = (1..).zip([Node::Live, Node::Live, third]).map(|(id, state)| NodeRow::sample(id, state));
+            let topology = ClusterTopology {
+                stores: Arc::new(vec![placement]),
+                ..ClusterTopology::new(nodes.collect(), Vec::new())
+            };
+            assert_eq!(topology.stores_on(NodeId::new(1)).count(), needed, "{dropped_millis:?} {third:?}");
+        }
+    }
 
     #[test]
     fn seal_counts_only_copies_on_live_or_draining_nodes() {
