@@ -51,7 +51,7 @@ server::metrics! {
         bytes: ReadGauge = "dbfs_kv_bytes" ["store"],
         /// Size of the fullest shard, divided by that shard's part of the quota. Absent without a quota.
         fullest: ReadGauge = "dbfs_kv_fullest_shard_ratio" ["store"],
-        /// Size of the keys and values of dropped stores that can be restored. Absent without such stores.
+        /// Size of the keys and values of dropped stores that can be restored. Absent without any store.
         dropped_bytes: ReadGauge = "dbfs_kv_dropped_bytes",
     }
 }
@@ -77,9 +77,9 @@ pub(crate) fn register_stores(
     StoreMetrics::read_with(registry, &[], move |metrics| {
         let (dropped, in_use): (Vec<_>, Vec<_>) = stores().into_iter().partition(|status| status.dropped);
         in_use.iter().for_each(|status| set_store_gauges(metrics, status));
-        if !dropped.is_empty() {
+        if !dropped.is_empty() || !in_use.is_empty() {
             let shards = dropped.iter().flat_map(|status| &status.shards);
-            metrics.dropped_bytes.set([], shards.map(|shard| shard.bytes as f64).sum());
+            metrics.dropped_bytes.set([], shards.map(|shard| shard.bytes).sum::<u64>() as f64);
         }
     })
 }
