@@ -132,8 +132,9 @@ fn damaged_rows_fail_their_readers() {
     read_everything(&log.connection).unwrap();
     let blobs = columns(&log.connection, "BLOB");
     assert!(blobs.len() >= 8, "{blobs:?}");
-    // A cluster only stores origins. The supernodes decode them. Examined disks are only compared.
-    for (table, column) in blobs.iter().filter(|(table, _)| table != "origins" && table != "examined_disks") {
+    // A cluster only stores origins. The supernodes decode them. The other two tables are only searched by key.
+    let unread_tables = ["origins", "examined_disks", "accepted_conversions"];
+    for (table, column) in blobs.iter().filter(|(table, _)| !unread_tables.contains(&table.as_str())) {
         assert_damage_detected(&log, table, column, "x'ff'");
     }
     for (table, column) in columns(&log.connection, "INTEGER") {
