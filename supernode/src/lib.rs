@@ -7,17 +7,30 @@
 //! **Never knows**: chunks, the disks of nodes, or file content, except that of small inline files. Bulk data never
 //! passes through a supernode.
 //!
-//! The crate is divided by feature. A feature's folder holds its tables and its soft state. Below it, `core` has the
-//! pure decisions, `apply` the log commands, `read` the queries, `api` the RPC handlers and `background` the periodic
-//! loops. Each of these is a file or a folder.
+//! The crate has five layers, and each imports only those below it. `cargo xtask tidy` enforces that.
 //!
-//! Read `machine/` first (the state machine, which dispatches commands to the features), then `files/` and `uploads/`.
-//! `api/` dispatches the requests, `background.rs` lists the loops, and [`run`] starts both.
+//! | layer | modules | contains |
+//! |---|---|---|
+//! | dispatch | `run`, `api`, `machine`, `background` | the tables of RPCs, log commands and loops |
+//! | features | `files`, `uploads`, `objects`, ... | the handlers of RPCs and log commands, and the loops |
+//! | context | `context` | the Raft group, the caller of a request, and the state in memory |
+//! | model | `model` | the shared tables and their rules, and the checked entry for writes |
+//! | core | `core`, `config`, `metrics` | pure logic and plain types |
+//!
+//! In a feature's folder, `core` has the pure decisions, `apply` the log commands, `read` the queries, `api` the RPC
+//! handlers and `background` the periodic loops. Each of these is a file or a folder.
+//!
+//! Read `model/` first, then `files/` and `uploads/`. [`run`] starts the services and the loops.
 
 #![allow(clippy::result_large_err, reason = "an error toward a caller is made once per failed request")]
 
+pub mod config;
 mod core;
-mod machine;
+pub mod metrics;
+
+mod model;
+
+mod context;
 
 mod files;
 mod trash;
@@ -33,7 +46,6 @@ mod losses;
 mod mounts;
 mod objects;
 mod replication;
-mod safeguard;
 mod search;
 mod snapshots;
 mod sso;
@@ -43,12 +55,7 @@ mod tiers;
 
 mod api;
 mod background;
-mod context;
-mod names_group;
-
-pub mod config;
-pub mod metrics;
-
+mod machine;
 mod metric_sources;
 mod run;
 

@@ -6,12 +6,12 @@ use prometheus::Registry;
 use server::metrics::{MetricTable, PrometheusError, register_queue};
 
 use crate::context::Context;
-use crate::files::read::totals::UsageStats;
 use crate::metrics::{
     BackupMetrics, CensusMetrics, ClusterMetrics, ErasureMetrics, GatewayMetrics, LossMetrics, ReplicationMetrics,
     TierMetrics,
 };
-use crate::replication::backlog::TaskKind;
+use crate::model::clusters::backlog::TaskKind;
+use crate::model::totals::UsageStats;
 
 /// Registers the scrape-time metrics.
 pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<(), PrometheusError> {

@@ -32,32 +32,31 @@ use server::seams::Seams;
 use service::inspect::InspectService;
 use service::process::{Error, Process, bind, member_record};
 
-use crate::access::active_users::ActiveUsers;
-use crate::access::key_limits::KeyLimits;
-use crate::access::keyring::Keyring;
-use crate::access::login_limits::LoginLimits;
-use crate::access::passwords::Passwords;
 use crate::api::{
     AccessService, AuditService, BackupsService, BucketsService, GatewaysService, LossesService, MountsService,
     NamesService, ObjectsService, RegistryService, ReplicationService, StoresService, TiersService, TrashService,
 };
-use crate::audit::audit_queue::AuditQueue;
-use crate::backups::backup_state::BackupState;
-use crate::clusters::cluster_orders::ClusterOrders;
-use crate::clusters::cluster_reports::ClusterReports;
-use crate::clusters::group_conflicts::GroupConflicts;
 use crate::config::Config;
 use crate::context::Context;
-use crate::losses::watch_state::WatchState;
-use crate::machine::NamesMachine;
+use crate::context::identity::provider::Provider;
+use crate::context::memory::active_users::ActiveUsers;
+use crate::context::memory::audit_queue::AuditQueue;
+use crate::context::memory::backup_state::BackupState;
+use crate::context::memory::cluster_orders::ClusterOrders;
+use crate::context::memory::cluster_reports::ClusterReports;
+use crate::context::memory::copy_progress::CopyProgress;
+use crate::context::memory::encryption_reports::EncryptionReports;
+use crate::context::memory::gateway_registry::GatewayRegistry;
+use crate::context::memory::group_conflicts::GroupConflicts;
+use crate::context::memory::key_limits::KeyLimits;
+use crate::context::memory::keyring::Keyring;
+use crate::context::memory::login_limits::LoginLimits;
+use crate::context::memory::open_sessions::OpenSessions;
+use crate::context::memory::passwords::Passwords;
+use crate::context::memory::watch_state::WatchState;
+use crate::context::names_group::{NamesGroup, NamesMachine};
 use crate::metrics::Metrics;
-use crate::names_group::NamesGroup;
-use crate::replication::copy_progress::CopyProgress;
-use crate::search::index::SearchIndex;
-use crate::sso::provider::Provider;
-use crate::status::encryption_reports::EncryptionReports;
-use crate::status::gateway_registry::GatewayRegistry;
-use crate::uploads::open_sessions::OpenSessions;
+use crate::model::search::index::SearchIndex;
 use crate::{background, metric_sources};
 
 /// Limit per processor on concurrent requests that read a few rows. Further requests would only wait for each other.

@@ -6,13 +6,13 @@ use common::time::ClusterTime;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::core::permission::Caller;
-use super::grant::{self, Grant};
-use super::rules::{self, LISTING_GRANTS_MAX};
-use super::share::{self, Share};
-use super::{public, share_target};
-use crate::buckets::bucket;
-use crate::machine::error::ApplyError;
+use crate::core::permission::Caller;
+use crate::model::access::grant::{self, Grant};
+use crate::model::access::rules::{self, LISTING_GRANTS_MAX};
+use crate::model::access::share::{self, Share};
+use crate::model::access::{public, share_target};
+use crate::model::buckets::bucket;
+use crate::model::error::ApplyError;
 
 /// Up to `limit` grants at or below `path`, ordered by prefix and grantee, starting after the pair `after`.
 pub(crate) fn list(

@@ -6,9 +6,9 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::{CLIENT_PROTOCOL_VERSION_MIN, PROTOCOL_VERSION};
 
-use super::convert;
-use super::serve::Call;
-use crate::machine::levels;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::model::levels;
 
 pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wire::HelloReply, RpcError> {
     let version = PROTOCOL_VERSION.min(request.protocol_version_max);

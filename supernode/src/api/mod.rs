@@ -3,12 +3,9 @@
 //! Every call runs through `server::dispatch`: admission, a request id, a time limit, counters. Generated types stay
 //! in the `api` modules.
 //!
-//! Read `serve.rs` first.
+//! Read `context/call.rs` first.
 
-pub(crate) mod batch;
-pub(crate) mod convert;
 mod hello;
-pub(crate) mod serve;
 mod weight;
 
 use std::sync::Arc;
@@ -48,6 +45,7 @@ use crate::access::api::{
 };
 use crate::clusters::api::{heartbeat, order_node, retire_cluster, set_repair};
 use crate::context::Context;
+use crate::context::call::serve;
 use crate::files::api::{
     batch_delete, batch_resolve, batch_stat, delete, list, make_directory, rename, report_cache_use, resolve, stat,
 };
@@ -59,7 +57,6 @@ use crate::{
     access, audit, backups, buckets, mounts, objects, replication, search, snapshots, sso, status, stores, tiers,
     uploads,
 };
-use serve::serve;
 
 #[derive(Clone, Debug)]
 pub(crate) struct NamesService(pub(crate) Arc<Context>);
@@ -312,7 +309,7 @@ calls! {
 calls! {
     Replication for ReplicationService {
         set_cluster_policy(copies::SetClusterPolicyRequest) -> wire::Bucket
-            = "SetClusterPolicy" buckets::compat::api::set_cluster_policy in clients;
+            = "SetClusterPolicy" replication::api::admin::set_cluster_policy in clients;
         drain_cluster(copies::DrainClusterRequest) -> wire::ReplicationStatus
             = "DrainCluster" replication::api::admin::drain in clients;
         limit_replication(copies::LimitReplicationRequest) -> wire::ReplicationStatus

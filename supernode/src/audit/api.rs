@@ -8,14 +8,14 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
-use super::audit_log;
-use super::audit_queue::BATCH_RECORDS_MAX;
-use crate::access::api::change::authenticate;
-use crate::access::core::permission::{Action, check};
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::access_change::authenticate;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::memory::audit_queue::BATCH_RECORDS_MAX;
+use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::machine::counter;
+use crate::model::audit::audit_log;
+use crate::model::counter;
 
 /// A page ends once its records take this many bytes.
 const PAGE_BYTES: usize = 1 << 20;

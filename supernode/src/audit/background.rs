@@ -13,8 +13,8 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use server::background::Step;
 
-use super::audit_log;
 use crate::context::Context;
+use crate::model::audit::audit_log;
 
 /// The time limit for retries. It is short, because the loop's next step looks up the leader again anyway.
 const PATIENCE: Patience = Patience::of(Duration::from_secs(3));

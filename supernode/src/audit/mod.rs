@@ -1,10 +1,5 @@
-//! The audit log. A command writes its own record (`audit_record.rs`). Other events pass through `trail.rs` and
-//! `audit_queue.rs`.
-
-pub(crate) mod audit_log;
-pub(crate) mod audit_queue;
-pub(crate) mod audit_record;
-pub(crate) mod trail;
+//! The audit log. A command writes its own record (`machine/describe.rs`). Other events pass through
+//! `context/trail.rs` and `context/memory/audit_queue.rs`.
 
 pub(crate) mod api;
 pub(crate) mod background;

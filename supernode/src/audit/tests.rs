@@ -4,9 +4,9 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
 
-use super::audit_log;
-use crate::machine::counter;
 use crate::machine::fixture::TestGroup;
+use crate::model::audit::audit_log;
+use crate::model::counter;
 
 fn lines(group: &TestGroup, after: u64) -> Vec<String> {
     let line = |it: proto::audit::v1::Record| {

@@ -1,14 +1,16 @@
 //! Records backups, and applies the steps that follow the rebuild of a group.
 
 use common::ids::VersionId;
-use proto::names_log::v1::{self as log, recovery::Step, reply::Body as Reply};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::recovery::Step;
+use proto::names_log::v1::reply::Body as Reply;
 
 use super::adopt::{self, staged};
-use super::{backup, recovery};
-use crate::clusters::cluster::add_release;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::cluster;
+use crate::model::apply_context::ApplyContext;
+use crate::model::backups::{backup, recovery};
+use crate::model::clusters::cluster::add_release;
+use crate::model::error::ApplyError;
+use crate::model::fields::cluster;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<Reply, ApplyError> {
     let number = || cluster(at, &command.cluster_id).map(|cluster| cluster.number);

@@ -13,11 +13,11 @@ use service::backup::stored;
 use service::backup::writer::{WriteError, Writer};
 use tier::bucket::Buckets;
 
-use super::backup;
 use crate::context::Context;
-use crate::machine::counter::TIER_ADDED;
+use crate::model::backups::backup;
+use crate::model::buckets::{ownership, tier_table};
+use crate::model::counter::TIER_ADDED;
 use crate::stores::stranded;
-use crate::tiers::{ownership, tier_table};
 
 /// The longest wait after a failure. Each attempt may copy gigabytes.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);

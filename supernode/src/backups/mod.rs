@@ -1,12 +1,7 @@
 //! Backups of the groups, and the recovery after a group is rebuilt.
 //!
-//! Read `snapshots.rs` first for backups, and `recovery.rs` and `adopt/` for rebuilds.
+//! Read `snapshots.rs` first for backups, and `model/backups/recovery.rs` and `adopt/` for rebuilds.
 
-pub(crate) mod backup;
-pub(crate) mod backup_state;
-mod master_key;
-pub(crate) mod origin;
-pub(crate) mod recovery;
 mod snapshots;
 
 pub(crate) mod adopt;

@@ -6,15 +6,14 @@ use proto::buckets::v1 as wire;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::bucket::{self, Bucket};
-use super::{restrictions, settings, usage};
-use crate::access::core::permission::Caller;
-use crate::access::{public, rules, user};
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::machine::error::ApplyError;
-use crate::machine::levels;
-use crate::replication::policy;
-use crate::tiers::tier_table;
+use crate::model::access::{public, rules, user};
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::buckets::{restrictions, settings, tier_table, usage};
+use crate::model::clusters::policy;
+use crate::model::error::ApplyError;
+use crate::model::levels;
 
 /// Up to `limit` buckets in which `caller` has a right, in order of name, beginning after the name `after`.
 pub(super) fn list(

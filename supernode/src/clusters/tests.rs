@@ -1,12 +1,12 @@
 //! The registry of clusters and its outbox.
 
+use common::ids::ClusterId;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
-use super::cluster;
 use crate::machine::fixture::{ALPHA, TestGroup};
-use common::ids::ClusterId;
+use crate::model::clusters::cluster;
 
 fn register(name: &str, id: [u8; 16], generation: u64, control: &str) -> Command {
     Command::RegisterCluster(log::RegisterCluster {

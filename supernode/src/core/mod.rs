@@ -1,9 +1,24 @@
 //! Pure logic that several features share. Time and randomness are arguments; nothing in a `core/` folder accesses a
 //! database, a socket or a clock.
 
+pub(crate) mod attributes;
+pub(crate) mod bound;
 pub(crate) mod dedupe;
 pub(crate) mod fingerprint;
 pub(crate) mod folding;
+pub(crate) mod id_token;
+pub(crate) mod key_id;
 pub(crate) mod limits;
+pub(crate) mod metadata;
+pub(crate) mod next_step;
+pub(crate) mod node;
 pub(crate) mod page;
+pub(crate) mod part_placement;
+pub(crate) mod permission;
+pub(crate) mod placement;
+pub(crate) mod publication;
+pub(crate) mod quota;
 pub(crate) mod refusal;
+pub(crate) mod update;
+pub(crate) mod user_name;
+pub(crate) mod visible;

@@ -7,11 +7,11 @@ use proto::names::v1::{NodeState, NodeStatus};
 use rusqlite::Connection;
 
 use super::policies::needs_upgrade;
-use crate::clusters::cluster::{self, Cluster};
-use crate::clusters::cluster_reports::ReportView;
 use crate::context::Context;
+use crate::context::memory::cluster_reports::ReportView;
 use crate::core::refusal::Refusal;
-use crate::replication::condition;
+use crate::model::clusters::cluster::{self, Cluster};
+use crate::model::clusters::condition;
 
 pub(crate) async fn require_clusters(context: &Context, code: Code) -> Result<(), RpcError> {
     let read = |tables: &Connection| Ok((cluster::all(tables)?, condition::all(tables)?));

@@ -4,9 +4,8 @@ use proto::erasure::v1::ClusterReport;
 use rusqlite::Connection;
 use service::cluster_levels;
 
-use crate::clusters::cluster_reports::ReportView;
-use crate::machine::counter::{ERASURE_BUCKETS, TIER_POLICY};
-use crate::tiers::tier_status::REPORT_AGE_MAX;
+use crate::context::memory::cluster_reports::{REPORT_AGE_MAX, ReportView};
+use crate::model::counter::{ERASURE_BUCKETS, TIER_POLICY};
 
 /// A summary of the policies of all buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

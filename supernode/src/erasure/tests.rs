@@ -17,11 +17,12 @@ use service::cluster_levels;
 
 use super::admission;
 use super::policies::Policies;
-use crate::buckets::{bucket, settings};
-use crate::clusters::cluster;
-use crate::clusters::cluster_reports::ReportView;
+use crate::context::memory::cluster_reports::ReportView;
 use crate::machine::fixture::{ALPHA, TestGroup};
-use crate::machine::levels;
+use crate::model::audit::audit_log;
+use crate::model::buckets::{bucket, settings};
+use crate::model::clusters::cluster;
+use crate::model::levels;
 use crate::objects::tests::objects::change;
 use crate::tiers::api::rule;
 
@@ -69,7 +70,7 @@ fn code_and_delay_change_separately_once_the_level_allows_them() {
         assert_eq!(set(&mut group, "ada", code, after), "ok");
         assert_eq!(settings::of_bucket(&group.tables, id).unwrap().erasure, expected);
     }
-    let records = crate::audit::audit_log::after(&group.tables, 0, 100).unwrap().map(Result::unwrap);
+    let records = audit_log::after(&group.tables, 0, 100).unwrap().map(Result::unwrap);
     let details: Vec<_> = records.filter(|it| it.action == "bucket.set").map(|it| it.detail).collect();
     assert_eq!(details, ["erasure=4+2", "erasure_after=0ms", "erasure=2+1", "erasure=off"]);
 }

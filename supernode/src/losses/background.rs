@@ -11,17 +11,19 @@ use std::sync::Arc;
 
 use common::ids::Epoch;
 use proto::error::RpcError;
-use proto::names_log::v1::{self as log, command::Body as Command};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 use server::background::Step;
 
-use super::check::{self as checks, Check};
+use super::status;
 use super::verify::{BLOBS_MAX, is_silent, verify, verify_stored};
-use super::watch_state::UnlistedDamage;
-use super::{loss, status};
-use crate::clusters::cluster::{self, Cluster};
 use crate::context::Context;
-use crate::machine::levels;
+use crate::context::memory::watch_state::UnlistedDamage;
+use crate::model::clusters::cluster::{self, Cluster};
+use crate::model::levels;
+use crate::model::versions::check::Check;
+use crate::model::versions::{check as checks, loss};
 
 /// A cluster's report lists at most about this many damaged versions.
 const REPORTED_MAX: usize = 10_000;

@@ -4,14 +4,10 @@
 //! blobs, so a rename, a copy or a deletion needs no bookkeeping. The clusters are the authority: the leader asks them
 //! (`verify.rs`) after every event that can lose content, and keeps asking about the blobs that it has recorded.
 //!
-//! Read `loss.rs` first, then `background.rs` and `references.rs`.
+//! Read `model/versions/loss.rs` first, then `background.rs`.
 
-pub(crate) mod check;
-pub(crate) mod loss;
-mod references;
 pub(crate) mod status;
 pub(crate) mod verify;
-pub(crate) mod watch_state;
 
 pub(crate) mod api;
 pub(crate) mod apply;

@@ -5,9 +5,9 @@ use proto::loss::v1::LossStatus;
 use rusqlite::Connection;
 
 use super::verify::is_silent;
-use super::{check, loss};
-use crate::clusters::cluster;
 use crate::context::Context;
+use crate::model::clusters::cluster;
+use crate::model::versions::{check, loss};
 
 /// Returns `None` below level `LOST_CONTENT`.
 pub(crate) async fn read(context: &Context) -> Result<Option<LossStatus>, RpcError> {

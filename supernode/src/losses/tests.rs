@@ -13,11 +13,11 @@ use proto::objects::v1::change::Action;
 use proto::objects::v1::{CompleteMultipart, CopyFile, Description, VersioningState};
 
 use super::api::list::list_recorded;
-use super::{check, loss};
-use crate::files::read::entry;
-use crate::machine::counter::LOCATIONS_IN_DOUBT;
 use crate::machine::fixture::{ALPHA, TestGroup};
-use crate::machine::levels;
+use crate::model::counter::LOCATIONS_IN_DOUBT;
+use crate::model::levels;
+use crate::model::names::entry;
+use crate::model::versions::{check, loss};
 use crate::objects::tests::objects::change;
 
 impl TestGroup {

@@ -8,18 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::error::Kind;
 use common::ids::VersionId;
-use proto::backup::v1::{Versions, cluster_request::Question};
+use proto::backup::v1::Versions;
+use proto::backup::v1::cluster_request::Question;
 use proto::error::{ErrorCode, RpcError};
-use proto::names_log::v1::{self as log, command::Body as Command};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
-use super::loss::{self, Cause};
-use crate::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::context::Context;
-use crate::machine::levels;
-use crate::replication::location::{self, Location};
-use crate::replication::reconcile::StoredFile;
+use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
+use crate::model::clusters::location::{self, Location};
+use crate::model::clusters::reconcile::StoredFile;
+use crate::model::levels;
+use crate::model::versions::loss::{self, Cause};
 
 /// Limit on the blobs in one question to a cluster, and in one command.
 pub(super) const BLOBS_MAX: u32 = 1000;

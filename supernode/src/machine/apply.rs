@@ -24,25 +24,28 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use service::row::unreadable;
 
-use super::context::{ApplyContext, reply};
-use super::error::ApplyError;
-use super::levels::level_of;
-use super::{change_access, counter, numbers, requests};
+use super::{change_access, numbers};
 use crate::access::apply::{
-    create_user, logout, review_shares, rotate_signing_key, set_password, set_quota, set_role, set_user_enabled,
+    create_user, logout, rotate_signing_key, set_password, set_quota, set_role, set_user_enabled,
 };
-use crate::audit::{audit_log, audit_record};
-use crate::buckets;
 use crate::clusters::apply::{register_cluster, releases_recorded, retire_cluster};
 use crate::core::refusal::Refusal;
 use crate::files::apply::{delete, make_directory, rename};
+use crate::machine::describe;
+use crate::model::access::{key_use, review_shares};
+use crate::model::apply_context::{ApplyContext, reply};
+use crate::model::audit::audit_log;
+use crate::model::error::ApplyError;
+use crate::model::levels::level_of;
+use crate::model::trash::expire_trash;
+use crate::model::{counter, requests};
 use crate::replication::apply::{change_replication, lease_copies, plan_copies};
-use crate::trash::apply::{empty_trash, expire_trash, restore_trash};
+use crate::trash::apply::{empty_trash, restore_trash};
 use crate::uploads::apply::{
     abandoned_uploads, abort_upload, begin_moves, expire_sessions, forget, open_upload, opening, publish, put_file,
     save_progress,
 };
-use crate::{backups, losses, mounts, objects, snapshots, sso, stores, tiers};
+use crate::{backups, buckets, losses, mounts, objects, snapshots, sso, stores, tiers};
 
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
@@ -67,12 +70,12 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Re
     let cause = review_shares::Cause::of(&body, command.source.as_ref());
     let mut denied = false;
     let run = || {
-        let record = audit_record::describe(at, command.source, &body)?;
+        let record = describe::describe(at, command.source, &body)?;
         let records_denial = record.is_some() || matches!(body, Command::ConfigureBucket(_));
         let outcome = dispatch(at, body);
         denied = records_denial && outcome.as_ref().is_err_and(ApplyError::is_denial);
         if let Some(record) = record {
-            audit_record::finish(at, record, &outcome)?;
+            describe::finish(at, record, &outcome)?;
         }
         outcome
     };
@@ -140,7 +143,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ExpireStores(command) => Reply::Done(stores::dropped::apply::expire(at, &command)?),
         Command::AppendAudit(command) => {
             for record in command.records {
-                crate::access::key_use::record(at.tables, &record)?;
+                key_use::record(at.tables, &record)?;
                 audit_log::append(at.tables, record)?;
             }
             Reply::Done(log::Done {})

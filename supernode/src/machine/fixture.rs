@@ -14,13 +14,13 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::apply::apply;
-use super::context::{ApplyContext, decode_refusal};
-use super::{levels, schema};
-use crate::access::core::key_id::AccessKeyId;
-use crate::access::core::permission::Caller;
-use crate::access::user;
+use crate::core::key_id::AccessKeyId;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::uploads::session;
+use crate::model::access::user;
+use crate::model::apply_context::{ApplyContext, decode_refusal};
+use crate::model::uploads::session;
+use crate::model::{levels, schema};
 
 /// The trash retention in tests.
 pub(crate) const KEEP_MILLIS: u64 = 10_000;

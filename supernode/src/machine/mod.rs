@@ -1,25 +1,18 @@
 //! The state of the names group: a SQLite state machine behind the names group's Raft log.
 //!
-//! **Owns**: the first tables and the list of migrations (`schema.rs`), the dispatch of commands to the features
-//! (`apply.rs`), and the checks that all commands share.
+//! **Owns**: the dispatch of commands to the features (`apply.rs`), and the checks that all commands share.
 //!
 //! **Never knows**: how the group agrees on commands, or over which connection they arrived.
 //!
 //! Invariant: applying a command is deterministic. It depends only on the command, the tables and the cluster time of
 //! the names group. A command runs all its checks before it writes, so that a refused command changes nothing.
 //!
-//! Read `schema.rs` first, then `apply.rs`.
+//! Read `apply.rs` first.
 
 mod change_access;
-pub(crate) mod context;
-pub(crate) mod counter;
-pub(crate) mod error;
-pub(crate) mod fields;
+pub(crate) mod describe;
 mod growth;
-pub(crate) mod levels;
 mod numbers;
-pub(crate) mod requests;
-pub(crate) mod schema;
 
 pub(crate) mod apply;
 
@@ -28,18 +21,17 @@ pub(crate) mod fixture;
 #[cfg(test)]
 mod tests;
 
+use apply::apply;
 use consensus::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
+use growth::space_use;
 use proto::names_log::v1 as log;
 use rusqlite::Transaction;
 
-use crate::access::apply::review_shares;
-use apply::apply;
-use context::ApplyContext;
-use growth::space_use;
-
-/// Applies commands to the tables of this crate. It has no other state.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct NamesMachine;
+use crate::context::names_group::NamesMachine;
+use crate::model::access::review_shares;
+use crate::model::apply_context::ApplyContext;
+use crate::model::backups::recovery;
+use crate::model::{levels, schema};
 
 impl Machine for NamesMachine {
     type Command = log::Command;
@@ -77,7 +69,7 @@ impl Machine for NamesMachine {
     }
 
     fn start_timeline(&self, tx: &Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {
-        crate::backups::recovery::start_timeline(tx, at)
+        recovery::start_timeline(tx, at)
     }
 
     fn apply(

@@ -162,7 +162,7 @@ impl LargestNumber {
             Command::ReserveUploads(log::ReserveUploads { count: _, closed_up_to }) => {
                 self.observe(None, &[*closed_up_to])
             }
-            // `buckets/update.rs` checks the numbers in the configuration.
+            // `model/buckets/update.rs` checks the numbers in the configuration.
             Command::ConfigureBucket(command) => self.observe(command.caller, &[command.wall_millis]),
             Command::ChangeSnapshot(command) => self.visit_snapshot(command),
             Command::MaintainSnapshots(command) => self.observe(None, &[command.bucket_id, command.wall_millis]),

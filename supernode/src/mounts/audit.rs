@@ -5,8 +5,8 @@ use proto::mounts::v1::{MountDescription, Step};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
 
-use crate::machine::context::ApplyContext;
-use crate::mounts::registration;
+use crate::model::apply_context::ApplyContext;
+use crate::model::mounts::registration;
 
 /// The audit record of `command`, before it is applied. Renewals have none.
 pub(crate) fn describe(at: ApplyContext<'_>, command: &log::ChangeMounts) -> rusqlite::Result<Option<Record>> {

@@ -9,9 +9,9 @@ use proto::names_log::v1::change_mounts::Change;
 use proto::names_log::v1::command::Body as Command;
 use server::background::Step;
 
-use super::registration;
 use crate::context::Context;
-use crate::machine::levels;
+use crate::model::levels;
+use crate::model::mounts::registration;
 
 const SILENT_MILLIS_MAX: u64 = 24 * 3600 * 1000;
 

@@ -1,15 +1,9 @@
 //! The supernodes' part of mounts: inode numbers and times, changes by directory and name, leases and locks,
 //! including those of WebDAV.
 //!
-//! Read `proto/proto/mounts.proto` first, then `place.rs`, `lease.rs` and `apply/change_files.rs`.
+//! Read `proto/proto/mounts.proto` first, then `model/mounts/` and `apply/change_files.rs`.
 
 pub(crate) mod audit;
-pub(crate) mod inode;
-pub(crate) mod lease;
-pub(crate) mod lock;
-mod path_lock;
-mod place;
-pub(crate) mod registration;
 
 pub(crate) mod api;
 pub(crate) mod apply;

@@ -14,12 +14,12 @@ use rusqlite::Connection;
 use server::background::Step;
 
 use super::core::expiry::Policy;
-use super::multipart;
 use super::read::expired::Scan;
-use crate::buckets::settings;
 use crate::context::Context;
-use crate::machine::levels;
-use crate::safeguard::{self, Target};
+use crate::model::buckets::settings;
+use crate::model::levels;
+use crate::model::safeguard::{self, Target};
+use crate::model::versions::multipart;
 
 pub(crate) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     if context.group.level() < levels::OBJECTS

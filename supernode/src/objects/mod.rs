@@ -3,15 +3,7 @@
 //! A version's row is referenced by exactly one of: a file, the history, the trash, an unfinished multipart upload, or
 //! `retained_versions`. Extents may also refer to the row.
 //!
-//! Read `slot.rs` first, then `apply/mod.rs`.
-
-pub(crate) mod access;
-pub(crate) mod extents;
-pub(crate) mod history;
-pub(crate) mod multipart;
-pub(crate) mod real_key;
-pub(crate) mod slot;
-pub(crate) mod trashed_keys;
+//! Read `model/names/slot.rs` first, then `apply/mod.rs`.
 
 pub(crate) mod api;
 pub(crate) mod apply;

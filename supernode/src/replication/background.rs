@@ -1,5 +1,6 @@
 //! Commits changes in the availability, load and damage of clusters. Drives the scans that decide which files to copy
 //! between clusters.
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,11 +11,11 @@ use proto::names_log::v1::command::Body as Command;
 use server::background::Step;
 use service::cluster_levels;
 
-use super::condition::ClusterCondition;
-use super::location;
-use super::read::Overview;
-use crate::clusters::cluster_reports::ReportView;
 use crate::context::Context;
+use crate::context::memory::cluster_reports::ReportView;
+use crate::model::clusters::condition::ClusterCondition;
+use crate::model::clusters::location;
+use crate::model::clusters::overview::Overview;
 
 /// Versions per command. The limit is small, so that the command does not delay requests.
 const VERSIONS_PER_STEP: u32 = 500;

@@ -4,24 +4,11 @@
 //! backlog. The command that publishes a version also adds the version to the backlog, so a crash cannot cause a needed
 //! copy to be forgotten.
 //!
-//! Read `reconcile.rs` first.
-
-pub(crate) mod backlog;
-pub(crate) mod cluster_link;
-pub(crate) mod condition;
-pub(crate) mod copy_progress;
-pub(crate) mod held;
-pub(crate) mod location;
-pub(crate) mod policy;
-pub(crate) mod reconcile;
-pub(crate) mod scan;
-mod siblings;
+//! Read `model/clusters/reconcile.rs` first.
 
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;
-pub(crate) mod core;
-pub(crate) mod read;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,4 +1,5 @@
 //! Tests cross-cluster replication. The clusters are simulated, and store whatever the names group publishes.
+
 use std::collections::BTreeSet;
 
 use common::ids::{UploadId, VersionId};
@@ -12,13 +13,13 @@ use proto::objects::v1::Write;
 use proto::objects::v1::change::Action;
 use service::row;
 
-use super::backlog::{self, TaskKind};
-use super::reconcile::StoredFile;
-use super::{condition, location, scan};
-use crate::clusters::cluster::{self, ClusterNumber};
-use crate::files::version;
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
-use crate::machine::levels;
+use crate::model::clusters::backlog::{self, TaskKind};
+use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::clusters::reconcile::StoredFile;
+use crate::model::clusters::{condition, location, scan};
+use crate::model::versions::version;
+use crate::model::{counter, levels};
 use crate::objects::tests::objects::change;
 use crate::uploads::read::stranded;
 
@@ -275,7 +276,7 @@ fn surplus_location_is_kept_until_a_rebuild_is_confirmed() {
     let upload = world.upload(0, "/ada/file").unwrap();
     world.publish(&upload);
     world.change(Change::Drain("alpha".into()));
-    crate::machine::counter::LOCATIONS_IN_DOUBT.set(&world.group.tables, 1).unwrap();
+    counter::LOCATIONS_IN_DOUBT.set(&world.group.tables, 1).unwrap();
     world.settle(2);
     assert_eq!(world.stored.len(), 2);
     let step = Some(log::recovery::Step::Confirm(Default::default()));

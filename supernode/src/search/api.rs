@@ -5,19 +5,19 @@ use std::sync::Arc;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 
-use super::query::{Matching, Query};
 use super::read::{Filter, search};
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::batch::page_limit;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
 use crate::core::page;
 use crate::core::refusal::Refusal;
-use crate::files::api::list::page_limit;
 use crate::files::read::details::{FEATURES, add_details};
-use crate::files::read::entry::add_clusters;
 use crate::files::read::list::Listing;
-use crate::files::read::walk::Budget;
-use crate::machine::levels;
+use crate::model::levels;
+use crate::model::names::entry::add_clusters;
+use crate::model::names::walk::Budget;
+use crate::model::search::query::{Matching, Query};
 
 pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<wire::SearchReply, RpcError> {
     let context = &call.context;

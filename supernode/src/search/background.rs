@@ -6,9 +6,9 @@ use common::error::Kind;
 use proto::error::{ErrorCode, RpcError};
 use server::background::Step;
 
-use super::index::{Error, Progress};
 use crate::context::Context;
-use crate::machine::levels;
+use crate::model::levels;
+use crate::model::search::index::{Error, Progress};
 
 pub(crate) async fn update(context: Arc<Context>) -> Result<Step, RpcError> {
     // Do not update the index on a nearly full disk, because the disk reserve is for the Raft log only (P11).

@@ -1,11 +1,6 @@
 //! Search by name or path.
 //!
-//! Read `read.rs` first, then `index/mod.rs`.
-
-pub(crate) mod index;
-mod name_change;
-pub(crate) mod query;
-mod ranges;
+//! Read `read.rs` first, then `model/search/index/mod.rs`.
 
 pub(crate) mod api;
 pub(crate) mod background;

@@ -8,17 +8,17 @@
 use common::ids::{BucketId, DirectoryId};
 use rusqlite::Connection;
 
-use super::query::Query;
-use super::ranges::{Found, NameRange, RangeWalk, Scope};
-use crate::access::core::permission::Caller;
-use crate::access::rules;
-use crate::buckets::bucket;
-use crate::files::read::entry::{self, Entry};
+use crate::core::permission::Caller;
 use crate::files::read::list::{Listing, Page, join, start, walk_into};
-use crate::files::read::walk::Start;
-use crate::files::tree;
-use crate::machine::error::ApplyError;
-use crate::machine::schema::ROOT;
+use crate::model::access::rules;
+use crate::model::buckets::bucket;
+use crate::model::error::ApplyError;
+use crate::model::names::entry::{self, Entry};
+use crate::model::names::tree;
+use crate::model::names::walk::Start;
+use crate::model::schema::ROOT;
+use crate::model::search::query::Query;
+use crate::model::search::ranges::{Found, NameRange, RangeWalk, Scope};
 
 /// Row budget of the short walk at the start of a page.
 const FIRST_WALK_ROWS: u32 = if cfg!(test) { 1 } else { 1200 };

@@ -7,10 +7,10 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
 use super::{diff, read};
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
+use crate::model::levels;
 
 async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
     LoginSession::authenticate_at_level(call, levels::SNAPSHOTS, "snapshots").await

@@ -13,17 +13,18 @@ use proto::rights::Rights;
 use proto::snapshots::{SNAPSHOTS_MAX, check_name};
 
 use super::read::{authorize, describe, expired, find, schedule_of};
-use super::snapshot::{self, SLOT_MAX, Snapshot};
-use super::{held, restore, schedule};
-use crate::audit::audit_log;
-use crate::audit::audit_record::event;
-use crate::buckets::bucket::{self, Bucket};
-use crate::buckets::update::SPAN_MILLIS_MAX;
+use super::{restore, schedule};
 use crate::core::refusal::Refusal;
-use crate::files::apply::editor::Editor;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
+use crate::model::apply_context::ApplyContext;
+use crate::model::audit::audit_log;
+use crate::model::audit::audit_record::event;
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::buckets::update::SPAN_MILLIS_MAX;
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
+use crate::model::snapshots::held;
+use crate::model::snapshots::snapshot::{self, SLOT_MAX, Snapshot};
+use crate::model::write::editor::Editor;
 
 /// The saved entries of a deleted snapshot that one command handles.
 const ROWS_PER_STEP: u32 = if cfg!(test) { 4 } else { 500 };

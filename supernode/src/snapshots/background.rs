@@ -11,8 +11,7 @@ use server::background::Step;
 
 use super::read::buckets_with_work;
 use crate::context::Context;
-use crate::machine::levels;
-use crate::safeguard;
+use crate::model::{levels, safeguard};
 
 /// After this many steps, the loop looks for other buckets with work.
 const STEPS_PER_TURN: u32 = 20;

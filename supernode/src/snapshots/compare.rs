@@ -11,13 +11,13 @@ use proto::objects::v1::Attributes;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use super::snapshot::{self, View};
-use super::view::Named;
-use crate::buckets::bucket::Bucket;
+use crate::core::node::Content;
 use crate::core::refusal::Refusal;
-use crate::files::core::node::Content;
-use crate::files::version::Version;
-use crate::machine::fields::parse_path;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::fields::parse_path;
+use crate::model::snapshots::snapshot::{self, View};
+use crate::model::snapshots::view::Named;
+use crate::model::versions::version::Version;
 
 /// Names that are read at once from one directory.
 const NAMES_PER_FETCH: usize = if cfg!(test) { 3 } else { 128 };

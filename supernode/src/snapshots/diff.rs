@@ -10,14 +10,14 @@ use rusqlite::Connection;
 
 use super::compare::{Comparison, Directories, Pair, Visitor, entry_at, path_in};
 use super::read::{authorize, find};
-use super::snapshot::View;
-use super::view::Named;
-use crate::access::core::permission::Caller;
+use crate::core::node::Content;
 use crate::core::page;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::core::node::Content;
-use crate::files::version;
-use crate::machine::error::ApplyError;
+use crate::model::error::ApplyError;
+use crate::model::snapshots::snapshot::View;
+use crate::model::snapshots::view::Named;
+use crate::model::versions::version;
 
 /// The names that one page examines.
 const NAMES_PER_PAGE: u32 = if cfg!(test) { 5 } else { 1000 };

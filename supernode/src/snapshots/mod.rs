@@ -4,20 +4,13 @@
 //! the first entry that was saved for it or for a later snapshot, and otherwise the live entry. Reads of the live tree
 //! therefore cost nothing extra, and the saved rows are exactly the changes.
 //!
-//! Read `save.rs` first, then `view.rs`, then `compare.rs`.
-
-pub(crate) mod held;
-pub(crate) mod save;
-pub(crate) mod saved;
-pub(crate) mod snapshot;
-pub(crate) mod view;
+//! Read `model/snapshots/save.rs` first, then `model/snapshots/view.rs` and `compare.rs`.
 
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;
 mod compare;
 mod diff;
-pub(crate) mod lost;
 pub(crate) mod read;
 mod restore;
 mod schedule;

@@ -19,20 +19,20 @@ use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX};
 
 use super::compare::path_in;
-use super::snapshot::{self, Snapshot, View};
-use super::{held, restore, saved, schedule};
-use crate::access::core::permission::Caller;
-use crate::access::rules::{self, Permit};
-use crate::access::user;
-use crate::buckets::bucket::{self, Bucket};
-use crate::buckets::settings;
+use super::{restore, schedule};
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::tree::{self, PathLookup};
-use crate::machine::error::ApplyError;
-use crate::machine::levels;
-use crate::objects::access::bucket_path;
-use crate::safeguard::{self, Target};
-use crate::stores::kv_store;
+use crate::model::access::by_key::bucket_path;
+use crate::model::access::rules::{self, Permit};
+use crate::model::access::user;
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::buckets::{kv_store, settings};
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::safeguard::{self, Target};
+use crate::model::snapshots::snapshot::{self, Snapshot, View};
+use crate::model::snapshots::{held, saved};
 
 /// Checks that `caller` has the rights `needs` at the whole bucket `name`.
 pub(super) fn authorize(tables: &Connection, caller: Caller, name: &str, needs: Rights) -> Result<Permit, ApplyError> {

@@ -8,7 +8,7 @@ use proto::objects::v1::SnapshotSchedule;
 use proto::snapshots::Period;
 use time::OffsetDateTime;
 
-use super::snapshot::Snapshot;
+use crate::model::snapshots::snapshot::Snapshot;
 
 const HOUR_MILLIS: u64 = 3_600_000;
 /// A schedule is overdue once a snapshot is this late.

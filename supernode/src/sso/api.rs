@@ -18,16 +18,16 @@ use serde_json::Value;
 use tier::web::parse_url;
 
 use super::core::attempt::{Attempt, Flow, Proofs};
-use super::core::token::{self, Expected, Verified, claim, text};
-use super::provider::{Discovery, failure, quote};
-use crate::access::api::session;
-use crate::access::core::user_name;
-use crate::access::{key, user};
-use crate::api::serve::Call;
 use crate::config::Sso;
+use crate::context::call::Call;
+use crate::context::identity::provider::{Discovery, failure, quote};
+use crate::context::login_session;
+use crate::context::names_group::unexpected_reply;
+use crate::core::id_token::{self, Expected, Verified, claim, text};
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
+use crate::core::user_name;
+use crate::model::access::{key, user};
+use crate::model::levels;
 
 const ATTEMPT_MILLIS_MAX: u64 = 15 * 60_000;
 const ATTEMPT_BYTES_MAX: usize = 3 << 10;
@@ -171,10 +171,10 @@ async fn verify(
     token: &str,
     expected: &Expected<'_>,
 ) -> Result<Verified, RpcError> {
-    let mut verified = token::verify(token, &known.keys, expected);
-    if matches!(verified, Err(token::Error::Signature)) {
+    let mut verified = id_token::verify(token, &known.keys, expected);
+    if matches!(verified, Err(id_token::Error::Signature)) {
         // The provider may have rotated its keys.
-        verified = token::verify(token, &call.context.provider.discover(Some(known)).await?.keys, expected);
+        verified = id_token::verify(token, &call.context.provider.discover(Some(known)).await?.keys, expected);
     }
     verified.map_err(|error| refused(format!("the ID token {error}")))
 }
@@ -199,8 +199,8 @@ pub(super) fn plan_login(config: &Sso, id: &Verified, profile: &Value) -> Result
     let first_text = |name: &str| sources.into_iter().find_map(|claims| text(claims, name));
     let name = [config.name_claim.as_str(), "email", "name"].into_iter().find_map(first_text).unwrap_or_default();
     let groups = sources.into_iter().find_map(|claims| claim(claims, &config.groups_claim));
-    let groups = groups.map(token::groups).unwrap_or_default();
-    let is_in = |group: &String| groups.contains(token::group(group));
+    let groups = groups.map(id_token::groups).unwrap_or_default();
+    let is_in = |group: &String| groups.contains(id_token::group(group));
     if !config.allowed_groups.is_empty() && !config.allowed_groups.iter().chain([&config.admin_group]).any(is_in) {
         return Err(refused(format!("{} is in no group that may log in; ask an administrator", quote(name))));
     }
@@ -240,7 +240,7 @@ async fn log_in(call: &Call, id: &Verified, profile: &Value) -> Result<LoginRepl
     };
     let user = context.read_local(move |tables| Ok(user::by_id(tables, UserId::new(id))?)).await?;
     let user = user.ok_or_else(|| Refusal::no_user(""))?;
-    let login = session::issue(context, &user, None)?;
+    let login = login_session::issue(context, &user, None)?;
     context.metrics.logins.with_label_values(&["ok"]).inc();
     call.trail.identify(&user.name, None);
     call.trail.record(Record { detail: "single sign-on".to_owned(), ..Record::default() });

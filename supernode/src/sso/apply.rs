@@ -16,15 +16,15 @@ use service::row::{self, NUMBER_MAX, sql, unreadable};
 
 use super::core::names;
 use crate::access::apply::{create_user, groups};
-use crate::access::core::user_name;
-use crate::access::group::{self, Group};
-use crate::access::revocation;
-use crate::access::user::{self, User};
-use crate::audit::audit_log;
-use crate::audit::audit_record::event;
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
+use crate::core::user_name;
+use crate::model::access::group::{self, Group};
+use crate::model::access::revocation;
+use crate::model::access::user::{self, User};
+use crate::model::apply_context::ApplyContext;
+use crate::model::audit::audit_log;
+use crate::model::audit::audit_record::event;
+use crate::model::error::ApplyError;
 
 const EXPIRED_PER_COMMAND_MAX: u32 = 100;
 

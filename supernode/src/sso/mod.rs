@@ -3,13 +3,11 @@
 //! Invariant (P9): an ID token comes only from the provider's token endpoint, and a supernode verifies it. Neither a
 //! gateway nor a client can therefore invent a user. No other login depends on the provider.
 //!
-//! Read `api.rs` first, then `core/token.rs` and `apply.rs`.
+//! Read `api.rs` first, then `context/identity/provider.rs` and `apply.rs`.
 
 pub(crate) mod api;
 pub(crate) mod apply;
 mod core;
-mod limits;
-pub(crate) mod provider;
 
 #[cfg(test)]
 mod tests;

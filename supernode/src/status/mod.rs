@@ -2,10 +2,5 @@
 //!
 //! Read `api/installation.rs` first.
 
-pub(crate) mod encryption_reports;
-pub(crate) mod encryption_rule;
-pub(crate) mod encryption_status;
-pub(crate) mod gateway_registry;
-
 pub(crate) mod api;
 pub(crate) mod background;

@@ -9,17 +9,16 @@ use proto::kv::{SHARDS_MAX, STORES_MAX};
 use proto::names_log::v1 as log;
 use service::row::{self, sql};
 
-use super::kv_store;
-use crate::access::core::permission::{Action, Caller, check};
-use crate::access::user::{self, User};
-use crate::buckets;
-use crate::buckets::restrictions::{self, Restrictions};
-use crate::clusters::cluster::ClusterNumber;
+use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::levels;
-use crate::replication::condition;
+use crate::model::access::user::{self, User};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::restrictions::{self, Restrictions};
+use crate::model::buckets::{create_delete, kv_store};
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::clusters::condition;
+use crate::model::error::ApplyError;
+use crate::model::levels;
 
 /// Checks the name, shard count and replica count of a new store.
 pub(crate) fn validate(command: &log::CreateStore) -> Result<(), Refusal> {
@@ -38,7 +37,7 @@ pub(super) fn validate_name(name: &str) -> Result<(), Refusal> {
 
 /// Checks that `name` is free, and that the installation and `owner` may have another store.
 pub(super) fn check_new(at: ApplyContext<'_>, caller: Caller, name: &str, owner: &User) -> Result<(), ApplyError> {
-    buckets::apply::create_delete::check_new(at, caller, name, owner)?;
+    create_delete::check_new(at, caller, name, owner)?;
     if kv_store::all(at.tables)?.len() as u64 >= STORES_MAX {
         let refusal = Refusal::access_limit(format!("the installation already has {STORES_MAX} key-value stores"));
         return Err(refusal.hint("delete unused stores with `dbfs kv drop`").into());
@@ -52,7 +51,7 @@ pub(super) fn insert_bucket(
     owner: UserId,
     wall_millis: u64,
 ) -> rusqlite::Result<BucketId> {
-    let bucket = buckets::apply::create_delete::insert(at, name, owner, wall_millis)?;
+    let bucket = create_delete::insert(at, name, owner, wall_millis)?;
     // Add a restrictions row. Uploads check whether a bucket belongs to a store only if the bucket has such a row.
     restrictions::set(at.tables, bucket, &Restrictions::default())?;
     Ok(bucket)

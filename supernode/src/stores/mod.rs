@@ -1,8 +1,7 @@
 //! The registry of key-value stores. The clusters hold their keys.
 //!
-//! Read `kv_store.rs` first, then `apply.rs`.
+//! Read `model/buckets/kv_store.rs` first, then `apply.rs`.
 
-pub(crate) mod kv_store;
 pub(crate) mod stranded;
 
 pub(crate) mod api;

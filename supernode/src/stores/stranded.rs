@@ -9,10 +9,10 @@ use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1::{ShardStatus, Store, StoreDefinition, StoreStatus};
 use rusqlite::Connection;
 
-use super::dropped::dropped_store;
-use super::kv_store::{self, KvStore};
-use crate::clusters::cluster;
 use crate::context::Context;
+use crate::model::buckets::dropped_store;
+use crate::model::buckets::kv_store::{self, KvStore};
+use crate::model::clusters::cluster;
 
 /// The unregistered stores, in order of name. Only the leader has the reports that show them.
 pub(crate) async fn unregistered(context: &Context) -> Result<Vec<Store>, RpcError> {

@@ -7,12 +7,12 @@ use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
 
-use super::kv_store;
 use crate::access::tests::shares::link;
-use crate::audit::audit_log;
-use crate::clusters::cluster::ClusterNumber;
 use crate::machine::fixture::{ALPHA, TestGroup};
-use crate::machine::{counter, levels};
+use crate::model::audit::audit_log;
+use crate::model::buckets::kv_store;
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::{counter, levels};
 
 const BETA: [u8; 16] = [0xb2; 16];
 

@@ -16,19 +16,17 @@ use tier::bucket::Buckets;
 use tier::deletion::Retained;
 
 use super::apply::validate as validate_tier_change;
-use super::ownership::{self, GroupTimeline};
-use super::tier_table::Tier;
-use super::{secrets, takeover, tier_status, tier_table};
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::buckets::settings;
-use crate::clusters::api::affiliation;
-use crate::context::Context;
-use crate::machine::counter::TIER_POLICY;
-use crate::machine::levels;
-use crate::replication::location;
-use crate::replication::reconcile::StoredFile;
+use super::{secrets, takeover, tier_status};
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::{Context, affiliation, convert};
+use crate::model::buckets::ownership::{self, GroupTimeline};
+use crate::model::buckets::settings;
+use crate::model::buckets::tier_table::{self, Tier};
+use crate::model::clusters::location;
+use crate::model::clusters::reconcile::StoredFile;
+use crate::model::counter::TIER_POLICY;
+use crate::model::levels;
 
 /// The timeout of each request that checks a new tier.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,16 +9,16 @@ use proto::tier::v1::change::Change;
 use rusqlite::Connection;
 use service::row::Encoded;
 
-use super::ownership;
-use super::tier_table::{self, Tier};
-use crate::access::core::permission::{Action, check};
 use crate::buckets::compat::apply::validate_tier_policy;
-use crate::buckets::update::Update;
+use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::counter::{TIER_ADDED, TIER_POLICY, TIER_VERIFY};
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::ownership;
+use crate::model::buckets::tier_table::{self, Tier};
+use crate::model::buckets::update::Update;
+use crate::model::counter::{TIER_ADDED, TIER_POLICY, TIER_VERIFY};
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
 
 const TIERS_MAX: usize = 16;
 

@@ -1,12 +1,10 @@
 //! S3 tiers and the tier policies of buckets. The clusters move the chunks.
 //!
-//! Read `tier_table.rs` first, then `apply.rs`.
+//! Read `model/buckets/tier_table.rs` first, then `apply.rs`.
 
-pub(crate) mod ownership;
 pub(crate) mod secrets;
 mod takeover;
 pub(crate) mod tier_status;
-pub(crate) mod tier_table;
 
 pub(crate) mod api;
 pub(crate) mod apply;

@@ -15,10 +15,10 @@ use server::background::Step;
 use tier::bucket::Buckets;
 use tier::secret::{Secret, SecretCopy};
 
-use super::ownership;
-use super::tier_table::{self, Tier};
-use crate::backups::backup_state::SecretCheck;
 use crate::context::Context;
+use crate::context::memory::backup_state::SecretCheck;
+use crate::model::buckets::ownership;
+use crate::model::buckets::tier_table::{self, Tier};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_PERIOD: Duration = Duration::from_secs(3600);

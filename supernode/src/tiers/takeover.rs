@@ -10,10 +10,10 @@ use proto::tier::v1 as wire;
 use tier::bucket::Bucket;
 use tier::object::{directory, file_name};
 
-use super::ownership::{GroupTimeline, SUPERNODES};
 use super::tier_status;
 use crate::context::Context;
-use crate::machine::counter::LOCATIONS_IN_DOUBT;
+use crate::model::buckets::ownership::{GroupTimeline, SUPERNODES};
+use crate::model::counter::LOCATIONS_IN_DOUBT;
 
 /// Limit on the listed objects that a cluster does not know yet. Only a running original writes such objects.
 const UNKNOWN_MAX: usize = 10_000;

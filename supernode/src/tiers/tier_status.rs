@@ -1,21 +1,17 @@
 //! Builds the status of each S3 tier from the tier's row and the clusters' reports.
 
-use std::time::Duration;
-
 use common::ids::ClusterId;
 use proto::tier::v1 as wire;
 use rusqlite::Connection;
 use service::cluster_levels;
 
-use super::ownership;
-use super::tier_table::{self, Tier};
-use crate::clusters::cluster::{self, Cluster};
-use crate::clusters::cluster_reports::ReportView;
 use crate::context::Context;
-use crate::machine::counter::TIER_POLICY;
+use crate::context::memory::cluster_reports::{REPORT_AGE_MAX, ReportView};
+use crate::model::buckets::ownership;
+use crate::model::buckets::tier_table::{self, Tier};
+use crate::model::clusters::cluster::{self, Cluster};
+use crate::model::counter::TIER_POLICY;
 
-/// A report older than this is treated as missing.
-pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 const RESTORE_ARCHIVED: &str = "remove the rule that archives objects, restore them, copy them to an online storage \
                                 class, and run";
 

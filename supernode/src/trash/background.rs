@@ -11,9 +11,9 @@ use proto::names_log::v1::reply::Body as Reply;
 use server::background::Step;
 use service::transition::{after, before};
 
-use super::apply::expire_trash;
 use crate::context::Context;
-use crate::safeguard::{self, Target};
+use crate::model::safeguard::{self, Target};
+use crate::model::trash::expire_trash;
 
 /// Maximum number of rows that one command changes. The limit is small, so that the command does not delay requests.
 const ROWS_PER_STEP: u32 = 500;

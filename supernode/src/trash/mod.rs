@@ -1,15 +1,6 @@
 //! Deleted and replaced files, until they are restored or released.
 //!
-//! Read `trash_item.rs` first.
-
-pub(crate) mod trash_item;
-mod trash_merge;
-pub(crate) mod trash_part;
-mod work;
-
-pub(crate) mod deadline;
-pub(crate) mod purge;
-pub(crate) mod reschedule;
+//! Read `model/trash/trash_item.rs` first.
 
 pub(crate) mod api;
 pub(crate) mod apply;

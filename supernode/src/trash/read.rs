@@ -7,22 +7,21 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::unreadable;
 
-use super::deadline::{is_overdue, is_restorable, restorable};
-use super::trash_item::{Item, items, items_of_all};
-use super::{trash_merge, trash_part};
-use crate::access::core::permission::Caller;
-use crate::access::grant::prefix_of;
-use crate::access::rules;
-use crate::buckets::bucket;
+use crate::core::node::Content;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::core::node::Content;
 use crate::files::read::list::listable;
-use crate::files::tree::{self, PathLookup};
-use crate::files::version;
-use crate::losses::loss;
-use crate::machine::error::ApplyError;
-use crate::objects::slot;
-use crate::safeguard::{self, Hold, Target};
+use crate::model::access::grant::prefix_of;
+use crate::model::access::rules;
+use crate::model::buckets::bucket;
+use crate::model::error::ApplyError;
+use crate::model::names::slot;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::safeguard::{self, Hold, Target};
+use crate::model::trash::deadline::{is_overdue, is_restorable, restorable};
+use crate::model::trash::trash_item::{Item, items, items_of_all};
+use crate::model::trash::{trash_merge, trash_part};
+use crate::model::versions::{loss, version};
 
 /// The parameters of a listing of the trash.
 #[derive(Clone, Debug)]

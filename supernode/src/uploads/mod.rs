@@ -2,16 +2,11 @@
 //!
 //! Read `api/open_upload.rs` and `api/publish.rs` first: the two ends of an upload. Then read `apply/publish.rs`.
 
-pub(crate) mod lost;
-pub(crate) mod moves;
-pub(crate) mod open_sessions;
 pub(crate) mod progress;
-pub(crate) mod session;
 
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;
-pub(crate) mod core;
 pub(crate) mod read;
 
 #[cfg(test)]

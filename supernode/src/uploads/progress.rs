@@ -9,11 +9,11 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::{self, sql, unreadable};
 
-use super::session::{self, UploadSession};
-use crate::access::core::permission::Caller;
-use crate::access::rules;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::machine::error::ApplyError;
+use crate::model::access::rules;
+use crate::model::error::ApplyError;
+use crate::model::uploads::session::{self, UploadSession};
 
 service::row! {
     #[derive(Clone, Debug)]

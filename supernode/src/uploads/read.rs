@@ -10,17 +10,17 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use super::apply::forget::may_be_forgotten;
-use super::session::{self, UploadSession};
-use crate::access::rules;
-use crate::access::user::{self, TokenHolder};
-use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
-use crate::files::read::entry::{Entry, of_version};
-use crate::machine::error::ApplyError;
-use crate::machine::fields::parse_path;
-use crate::machine::levels;
-use crate::replication::{backlog, held};
-use crate::snapshots::snapshot::View;
+use crate::model::access::rules;
+use crate::model::access::user::{self, TokenHolder};
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::clusters::{backlog, held};
+use crate::model::error::ApplyError;
+use crate::model::fields::parse_path;
+use crate::model::levels;
+use crate::model::names::entry::{Entry, of_version};
+use crate::model::snapshots::snapshot::View;
+use crate::model::uploads::session::{self, UploadSession};
 
 /// How long the upload of a copy or a move may be idle. This limit is longer than the lease of a move.
 const INTERNAL_IDLE_MILLIS_MAX: u64 = 20_000;
@@ -72,12 +72,6 @@ pub(crate) fn prunable(
     let mut sessions = session::recorded_before(connection, refused_before, limit)?;
     sessions.retain(|session| may_be_forgotten(session, refused_before));
     Ok(sessions.iter().map(|session| session.id).collect())
-}
-
-/// The number of open sessions, counted up to `limit`.
-pub(crate) fn open_count(connection: &Connection, limit: u64) -> rusqlite::Result<u64> {
-    let query = "SELECT count(*) FROM (SELECT 1 FROM uploads WHERE state = 1 LIMIT ?1)";
-    row::one(connection, query, [sql(limit)])
 }
 
 /// Returns the open uploads of copies and moves that `cluster` is no longer expected to finish. Two events leave such

@@ -13,7 +13,7 @@ use crate::tree::{SourceFile, Tree};
 const RE_EXPORTS_MAX: usize = 8;
 
 /// Maps each file to the files that it imports, with the line of the first import.
-type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
+pub(crate) type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
 
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
     findings(graph(&tree.files))
@@ -33,7 +33,7 @@ fn findings(mut graph: Graph<'_>) -> Vec<String> {
 }
 
 /// The files of the shortest cycle, with the first file repeated at the end.
-fn shortest_cycle<'a>(graph: &Graph<'a>) -> Option<Vec<&'a str>> {
+pub(crate) fn shortest_cycle<'a>(graph: &Graph<'a>) -> Option<Vec<&'a str>> {
     graph.keys().filter_map(|file| shortest_path(graph, file, file)).min_by_key(Vec::len)
 }
 
@@ -56,7 +56,7 @@ fn shortest_path<'a>(graph: &Graph<'a>, from: &str, to: &str) -> Option<Vec<&'a 
     None
 }
 
-fn graph(files: &[SourceFile]) -> Graph<'_> {
+pub(crate) fn graph(files: &[SourceFile]) -> Graph<'_> {
     let mut crates: BTreeMap<&str, Modules<'_>> = BTreeMap::new();
     for file in files.iter().filter(|file| file.is_rust() && !file.is_test() && !file.is_generated()) {
         if let Some((owner, inside)) = file.path.split_once("/src/") {

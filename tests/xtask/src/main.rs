@@ -9,6 +9,7 @@ mod cycles;
 mod dashboards;
 mod generate;
 mod imports;
+mod layers;
 mod links;
 mod rules;
 mod services;
@@ -70,6 +71,7 @@ fn tidy(root: &Path) -> ExitCode {
     };
     let mut findings = rules::check(&tree);
     findings.extend(cycles::check(&tree));
+    findings.extend(layers::check(&tree));
     findings.extend(links::check(&tree));
     match generate::stale(root) {
         Ok(stale) => findings.extend(stale),

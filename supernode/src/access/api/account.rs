@@ -6,13 +6,13 @@ use common::ids::UserId;
 use proto::error::RpcError;
 use proto::names_log::v1::command::Body as Command;
 
-use super::session::LoginSession;
-use crate::access::core::permission::{Action, check};
-use crate::access::user;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::machine::error::ApplyError;
-use crate::machine::requests::stored_reply;
+use crate::model::access::user;
+use crate::model::error::ApplyError;
+use crate::model::requests::stored_reply;
 
 pub(super) struct Account {
     pub(super) id: UserId,

@@ -6,13 +6,13 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use zeroize::Zeroizing;
 
-use super::session::LoginSession;
-use crate::access::core::user_name::{check_name, check_password, is_identity};
-use crate::access::passwords::check_imported_hash;
-use crate::access::user;
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::machine::levels;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::context::memory::passwords::check_imported_hash;
+use crate::core::user_name::{check_name, check_password, is_identity};
+use crate::model::access::user;
+use crate::model::levels;
 
 pub(crate) async fn handle(call: Call, request: wire::CreateUserRequest) -> Result<wire::User, RpcError> {
     let context = &call.context;

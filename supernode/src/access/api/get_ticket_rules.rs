@@ -9,15 +9,12 @@ use proto::error::RpcError;
 use proto::registry::v1 as wire;
 use proto::ticket::SigningKey;
 
-use crate::access::key;
-use crate::access::revocation::{self, Revocation};
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::clusters::api::affiliation;
-use crate::clusters::cluster;
-use crate::context::Context;
-use crate::machine::counter;
-use crate::replication::cluster_link;
+use crate::context::call::Call;
+use crate::context::{Context, affiliation, convert};
+use crate::model::access::key;
+use crate::model::access::revocation::{self, Revocation};
+use crate::model::clusters::{cluster, cluster_link};
+use crate::model::counter;
 
 const REVOCATIONS_MAX: u32 = 10_000;
 

@@ -8,17 +8,17 @@ use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::change::{authenticate, commit};
 use super::keys;
 use super::public::{FEATURES, require_allowed};
 use crate::access;
-use crate::access::grant::{self, Grant};
-use crate::access::{access_key, group, public, rules, user};
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::access_change::{authenticate, commit};
+use crate::context::call::Call;
+use crate::context::convert;
 use crate::core::page;
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
+use crate::model::access::grant::{self, Grant};
+use crate::model::access::{access_key, group, public, rules, user};
+use crate::model::levels;
 
 const PAGE_GRANTS: usize = 1000;
 

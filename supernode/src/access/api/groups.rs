@@ -6,13 +6,13 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use rusqlite::Connection;
 
-use super::change::{authenticate, authenticate_and_commit};
-use crate::access::core::permission::{Action, Caller, check};
-use crate::access::{group, user};
-use crate::api::serve::Call;
+use crate::context::access_change::{authenticate, authenticate_and_commit};
+use crate::context::call::Call;
 use crate::core::page;
+use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::machine::error::ApplyError;
+use crate::model::access::{group, user};
+use crate::model::error::ApplyError;
 
 /// A page ends once it has this many names of groups and members.
 const PAGE_NAMES: usize = 10_000;

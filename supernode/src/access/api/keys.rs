@@ -11,18 +11,18 @@ use proto::names_log::v1::change_access::Change;
 use rusqlite::Connection;
 use zeroize::Zeroizing;
 
-use super::change::{authenticate, commit, commit_as};
-use super::session;
-use crate::access::access_key::{self, AccessKey};
-use crate::access::core::key_id::AccessKeyId;
-use crate::access::key::SEED_BYTES;
-use crate::access::key_details::{self, KeyDetails, SecretText};
-use crate::access::key_use;
-use crate::access::user::{self, User};
-use crate::api::serve::Call;
+use crate::context::access_change::{authenticate, commit, commit_as};
+use crate::context::call::Call;
+use crate::context::login_session;
+use crate::context::names_group::unexpected_reply;
+use crate::core::key_id::AccessKeyId;
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
+use crate::model::access::access_key::{self, AccessKey};
+use crate::model::access::key::SEED_BYTES;
+use crate::model::access::key_details::{self, KeyDetails, SecretText};
+use crate::model::access::key_use;
+use crate::model::access::user::{self, User};
+use crate::model::levels;
 
 pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Result<wire::CreateKeyReply, RpcError> {
     let (session, context) = (authenticate(&call).await?, &call.context);
@@ -155,7 +155,7 @@ impl ValidKey {
         };
         count(if verified.is_some() { "ok" } else { "wrong" });
         let Some(verified) = verified else { return Ok(None) };
-        let login = session::issue(context, &self.user, Some(&self.key))?;
+        let login = login_session::issue(context, &self.user, Some(&self.key))?;
         call.trail.record(Record::default());
         Ok(Some((login, verified)))
     }

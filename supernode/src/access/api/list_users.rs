@@ -3,11 +3,11 @@
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 
-use super::session::LoginSession;
-use crate::access::core::permission::{Action, check};
-use crate::access::user;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::core::permission::{Action, check};
+use crate::model::access::user;
 
 const USERS_MAX: u32 = 10_000;
 

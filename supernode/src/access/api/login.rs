@@ -12,11 +12,10 @@ use server::slots::{Holder, network_of};
 use tonic::{Response, Status};
 use zeroize::Zeroizing;
 
-use super::session;
-use crate::access::login_limits::Origin;
-use crate::access::user::{self, User};
-use crate::api::serve::Call;
-use crate::context::Context;
+use crate::context::call::Call;
+use crate::context::memory::login_limits::Origin;
+use crate::context::{Context, login_session};
+use crate::model::access::user::{self, User};
 
 /// Delay before a refused login is answered (like `pam_faildelay`). A caller that retries immediately can then cause
 /// only 4 handshakes per second instead of hundreds.
@@ -33,7 +32,7 @@ pub(crate) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wi
     // Only the leader handles logins, so that failed attempts are counted in one place.
     context.require_leader()?;
     let (name, password) = (request.user, Zeroizing::new(request.password));
-    let token = session::earlier_token(&call, &name);
+    let token = login_session::earlier_token(&call, &name);
     let admitted = context.logins.admit(Origin { account: &name, peer: call.peer_address(), token });
     let guess = admitted.inspect_err(|_| context.metrics.logins.with_label_values(&["delayed"]).inc())?;
     let asked = name.clone();
@@ -74,5 +73,5 @@ pub(crate) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wi
     };
     guess.record_success();
     context.metrics.logins.with_label_values(&["ok"]).inc();
-    session::issue(context, &user, None).inspect(|_| call.trail.record(Record::default()))
+    login_session::issue(context, &user, None).inspect(|_| call.trail.record(Record::default()))
 }

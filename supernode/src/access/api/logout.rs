@@ -8,8 +8,8 @@ use proto::names_log::v1::command::Body as Command;
 
 use super::account;
 use super::create_user::read_user;
-use super::session::LoginSession;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 
 pub(crate) async fn handle(call: Call, request: wire::LogoutRequest) -> Result<wire::User, RpcError> {
     let session = LoginSession::authenticate(&call).await?;

@@ -1,7 +1,6 @@
 //! The RPC handlers for users and their permissions.
 
 mod account;
-pub(crate) mod change;
 pub(crate) mod create_user;
 pub(crate) mod get_ticket_rules;
 pub(crate) mod grants;
@@ -11,7 +10,6 @@ pub(crate) mod list_users;
 pub(crate) mod login;
 pub(crate) mod logout;
 pub(crate) mod public;
-pub(crate) mod session;
 pub(crate) mod set_password;
 pub(crate) mod set_quota;
 pub(crate) mod set_role;

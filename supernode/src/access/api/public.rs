@@ -5,10 +5,10 @@ use proto::access::v1 as wire;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::LoginReply;
 
-use super::session;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::login_session;
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
+use crate::model::levels;
 
 pub(crate) const FEATURES: &str = "grants to everyone and public access blocks";
 
@@ -16,7 +16,7 @@ pub(crate) const FEATURES: &str = "grants to everyone and public access blocks";
 pub(crate) async fn login(call: Call, _: wire::LoginAnonymouslyRequest) -> Result<LoginReply, RpcError> {
     call.require_gateway()?;
     call.context.confirm_level(levels::PUBLIC_READ, "anonymous requests").await?;
-    session::issue_anonymous(&call.context)
+    login_session::issue_anonymous(&call.context)
 }
 
 /// Refuses a new grant to everyone at `path` if the installation forbids public access.

@@ -9,9 +9,9 @@ use zeroize::Zeroizing;
 
 use super::account;
 use super::create_user::read_user;
-use super::session::LoginSession;
-use crate::access::core::user_name::check_password;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::core::user_name::check_password;
 
 pub(crate) async fn handle(call: Call, request: wire::SetPasswordRequest) -> Result<wire::User, RpcError> {
     let context = &call.context;

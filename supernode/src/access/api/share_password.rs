@@ -12,12 +12,12 @@ use proto::error::{ErrorCode, RpcError};
 use server::slots::{Holder, network_of};
 use zeroize::Zeroizing;
 
-use super::session::LoginSession;
-use crate::access::core::user_name::check_password;
-use crate::access::login_limits::{Origin, PasswordCheck};
-use crate::access::share::Share;
-use crate::api::serve::Call;
-use crate::machine::levels;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::memory::login_limits::{Origin, PasswordCheck};
+use crate::core::user_name::check_password;
+use crate::model::access::share::Share;
+use crate::model::levels;
 
 /// Hashes the password of a new link. Returns an empty text for an empty password.
 pub(super) async fn hash(call: &Call, session: LoginSession, password: String) -> Result<String, RpcError> {

@@ -11,21 +11,21 @@ use proto::rights::Rights;
 use proto::ticket::Principal;
 use rusqlite::Connection;
 
-use super::change::commit;
-use super::session::{self, LoginSession};
 use super::share_password;
-use crate::access::core::key_id::AccessKeyId;
-use crate::access::key::SEED_BYTES;
 use crate::access::read;
-use crate::access::share::{self, Share};
-use crate::access::user::User;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::access_change::commit;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::{self, LoginSession};
+use crate::context::names_group::{split_refusal, unexpected_reply};
+use crate::core::key_id::AccessKeyId;
 use crate::core::page;
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
-use crate::machine::requests::stored_reply;
-use crate::names_group::{split_refusal, unexpected_reply};
+use crate::model::access::key::SEED_BYTES;
+use crate::model::access::share::{self, Share};
+use crate::model::access::user::User;
+use crate::model::levels;
+use crate::model::requests::stored_reply;
 
 const FEATURES: &str = "share links";
 const PAGE_SHARES: usize = 1000;
@@ -126,7 +126,7 @@ pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<
         usable.clone().map_err(|refusal| call.trail.refuse(refusal))?;
     }
     let unlock = share_password::verify(&call, &share, &request).await?;
-    let token = session::issue(context, &user, Some(&share.key))?.token;
+    let token = login_session::issue(context, &user, Some(&share.key))?.token;
     let shown = if request.count_download {
         let principal = Principal { user: user.id, generation: user.token_generation, login: share.key.id.login() };
         count_download(&call, LoginSession { principal, expires: now, public: false }, usable).await?

@@ -3,9 +3,9 @@
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 
-use super::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
 
 pub(crate) async fn handle(call: Call, _: wire::WhoAmIRequest) -> Result<wire::User, RpcError> {
     let session = LoginSession::authenticate(&call).await?;

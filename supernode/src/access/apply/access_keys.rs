@@ -1,11 +1,8 @@
 //! Creates and revokes access keys.
 
-use std::time::Duration;
-
 use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{KEYS_PER_USER_MAX, Rights};
@@ -13,20 +10,16 @@ use service::row::{self, TableRow};
 use zeroize::Zeroizing;
 
 use super::grants::{check_scope, parse_rights, parse_scope_path};
-use crate::access::access_key::{self, AccessKey};
-use crate::access::core::key_id::AccessKeyId;
-use crate::access::core::permission::{Action, Caller, check};
-use crate::access::key::Secret;
-use crate::access::key_details::{self, KeyDetails, SecretText};
-use crate::access::{revocation, rules, share, user};
+use crate::core::key_id::AccessKeyId;
+use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::levels;
-
-/// How long nodes remember a revoked key. The key's tickets expire much earlier, and its tokens stop working once its
-/// row is deleted.
-const REVOCATION_KEPT: Duration = Duration::from_secs(3600);
+use crate::model::access::access_key::{self, AccessKey};
+use crate::model::access::key::Secret;
+use crate::model::access::key_details::{self, KeyDetails, SecretText};
+use crate::model::access::revoke_keys::{REVOCATION_KEPT, revoke_share_key};
+use crate::model::access::{revocation, rules, share, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
 
 /// Returns the key, and whether it is new.
 pub(crate) fn create(
@@ -127,28 +120,4 @@ pub(crate) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<()
     }
     access_key::remove(at.tables, key.id)?;
     Ok(revocation::end_login(at.tables, key.user, id, at.now + REVOCATION_KEPT, at.now)?)
-}
-
-/// Revokes the keys that administrators have for paths in a deleted bucket. They would give access to the files of
-/// the next owner of that name. Other users have no rights in that owner's bucket.
-pub(crate) fn revoke_with_bucket(at: ApplyContext<'_>, name: &str) -> rusqlite::Result<()> {
-    if level_of_tables(at.tables)? < levels::SHARE_TARGETS {
-        return Ok(());
-    }
-    for key in access_key::in_bucket(at.tables, name)? {
-        if user::by_id(at.tables, key.user)?.is_some_and(|user| user.admin) {
-            revoke_share_key(at, &key)?;
-        }
-    }
-    Ok(())
-}
-
-/// Deletes a share link. Normally this also records a revocation, which notifies the nodes. That step is skipped if the
-/// user already has many revocations, because reaching the limit on revocations would end all of the user's logins.
-/// Without a revocation, running transfers stop when their short-lived tickets expire.
-pub(super) fn revoke_share_key(at: ApplyContext<'_>, key: &AccessKey) -> rusqlite::Result<()> {
-    if !revocation::has_used_half_of_limit(at.tables, key.user, at.now)? {
-        revocation::end_login(at.tables, key.user, key.id.login(), at.now + REVOCATION_KEPT, at.now)?;
-    }
-    access_key::remove(at.tables, key.id)
 }

@@ -8,15 +8,15 @@ use proto::names_log::v1 as log;
 use rusqlite::Connection;
 use service::row::TableRow;
 
-use crate::access::core::permission::{Action, check};
-use crate::access::core::user_name::{check_name, is_identity};
-use crate::access::user::{self, User};
-use crate::buckets::bucket;
+use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
+use crate::core::user_name::{check_name, is_identity};
+use crate::model::access::user::{self, User};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::{bucket, create_delete};
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::CreateUser) -> Result<log::UserMade, ApplyError> {
     if command.bootstrap {
@@ -68,6 +68,6 @@ pub(crate) fn insert(at: ApplyContext<'_>, command: &log::CreateUser) -> rusqlit
         created_wall_millis: command.wall_millis,
     };
     user.insert(at.tables)?;
-    crate::buckets::apply::create_delete::insert(at, name, user.id, command.wall_millis)?;
+    create_delete::insert(at, name, user.id, command.wall_millis)?;
     Ok(user)
 }

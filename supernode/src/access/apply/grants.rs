@@ -7,16 +7,16 @@ use proto::names_log::v1 as log;
 use proto::rights::{GRANT_PATH_BYTES_MAX, GRANTS_PER_BUCKET_MAX, Rights};
 
 use super::groups;
-use crate::access::core::permission::Caller;
-use crate::access::grant::{self, Grant};
-use crate::access::{rules, user};
-use crate::buckets::bucket::{self, Bucket};
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::tree::{self, PathLookup};
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::{fields, levels};
-use crate::stores::kv_store;
+use crate::model::access::grant::{self, Grant};
+use crate::model::access::{rules, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::buckets::kv_store;
+use crate::model::error::ApplyError;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::{fields, levels};
 
 /// Returns whether the grant has changed.
 pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::ChangeGrant) -> Result<bool, ApplyError> {

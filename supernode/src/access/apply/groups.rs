@@ -11,13 +11,13 @@ use proto::rights::{GROUPS_MAX, GROUPS_PER_USER_MAX};
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
-use crate::access::core::permission::{Action, Caller, check};
-use crate::access::group::{self, Group};
-use crate::access::{grant, user};
+use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
+use crate::model::access::group::{self, Group};
+use crate::model::access::{grant, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::counter;
+use crate::model::error::ApplyError;
 
 const CHANGE_GROUPS: Action<'_> = Action::Administer("change groups");
 

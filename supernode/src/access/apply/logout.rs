@@ -3,10 +3,10 @@
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 
-use crate::access::revocation;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::account;
+use crate::model::access::revocation;
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields::account;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Logout) -> Result<log::Done, ApplyError> {
     let user = account(at, command.caller, command.user_id)?;

@@ -7,7 +7,6 @@ pub(crate) mod groups;
 pub(crate) mod logout;
 pub(crate) mod public;
 pub(crate) mod remove_user;
-pub(crate) mod review_shares;
 pub(crate) mod rotate_signing_key;
 pub(crate) mod set_password;
 pub(crate) mod set_quota;

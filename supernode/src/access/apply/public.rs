@@ -14,17 +14,16 @@ use proto::objects::v1::{PublicAccessBlock, SetPolicy};
 use proto::rights::Rights;
 
 use super::grants::{check_count, check_new, parse_grant_path, parse_rights};
-use crate::access::core::permission::Caller;
-use crate::access::grant::{self, Grant};
-use crate::access::public::{self, EVERYONE, EVERYONE_BY_ACL};
-use crate::access::rules;
-use crate::buckets::bucket::Bucket;
-use crate::buckets::settings;
-use crate::buckets::update::{Update, invalid};
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::stores::kv_store;
+use crate::model::access::grant::{self, Grant};
+use crate::model::access::public::{self, EVERYONE, EVERYONE_BY_ACL};
+use crate::model::access::rules;
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::buckets::update::{Update, invalid};
+use crate::model::buckets::{kv_store, settings};
+use crate::model::error::ApplyError;
 
 const POLICY_BYTES_MAX: usize = 20 << 10;
 

@@ -6,12 +6,12 @@ use proto::error::ErrorCode;
 use service::row::{self, sql};
 
 use super::set_user_enabled::check_not_last_admin;
-use crate::access::core::permission::{Action, Caller, check};
-use crate::access::{grant, revocation, user};
-use crate::buckets::bucket;
+use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
+use crate::model::access::{grant, revocation, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket;
+use crate::model::error::ApplyError;
 
 pub(crate) fn apply(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {
     check(caller, Action::Administer("remove users"))?;

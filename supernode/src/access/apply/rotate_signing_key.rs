@@ -5,11 +5,11 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use zeroize::Zeroizing;
 
-use crate::access::key::{self, SEED_BYTES, Secret, Seed};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
+use crate::model::access::key::{self, SEED_BYTES, Secret, Seed};
+use crate::model::apply_context::ApplyContext;
+use crate::model::counter;
+use crate::model::error::ApplyError;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::RotateSigningKey) -> Result<log::KeyMade, ApplyError> {
     let secret = <[u8; SEED_BYTES]>::try_from(&*command.seed)

@@ -4,12 +4,12 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use service::row::{self, sql};
 
-use crate::access::revocation;
-use crate::access::user::{self, User};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::account;
+use crate::model::access::revocation;
+use crate::model::access::user::{self, User};
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields::account;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::SetPassword) -> Result<log::Done, ApplyError> {
     let user = account(at, command.caller, command.user_id)?;

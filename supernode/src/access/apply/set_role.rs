@@ -6,12 +6,12 @@ use proto::names_log::v1 as log;
 use service::row::{self, sql};
 
 use super::set_user_enabled::check_not_last_admin;
-use crate::access::core::permission::{Action, check};
-use crate::access::{revocation, user};
+use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
+use crate::model::access::{revocation, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::SetRole) -> Result<log::Done, ApplyError> {
     check(caller(at, command.caller)?, Action::Administer("set roles"))?;

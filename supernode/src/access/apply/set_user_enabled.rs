@@ -7,14 +7,14 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use service::row::{self, sql};
 
-use crate::access::core::permission::{Action, check};
-use crate::access::revocation;
-use crate::access::user::{self, User};
+use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
-use crate::machine::levels;
+use crate::model::access::revocation;
+use crate::model::access::user::{self, User};
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
+use crate::model::levels;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::SetUserEnabled) -> Result<log::Done, ApplyError> {
     check(caller(at, command.caller)?, Action::Administer("enable or disable users"))?;

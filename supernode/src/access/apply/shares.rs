@@ -14,19 +14,18 @@ use proto::rights::{GRANT_PATH_BYTES_MAX, Rights, SHARES_PER_USER_MAX};
 use service::row::{self, TableRow, sql};
 
 use super::access_keys;
-use crate::access::core::key_id::AccessKeyId;
-use crate::access::core::permission::Caller;
-use crate::access::share::{self, ShareRow};
-use crate::access::share_target::Location;
-use crate::access::{access_key, rules};
-use crate::buckets::bucket::Bucket;
-use crate::buckets::settings;
+use crate::core::key_id::AccessKeyId;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::tree::{self, PathLookup};
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::{fields, levels};
-use crate::stores::kv_store;
+use crate::model::access::share::{self, ShareRow};
+use crate::model::access::share_target::Location;
+use crate::model::access::{access_key, revoke_keys, rules};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::buckets::{kv_store, settings};
+use crate::model::error::ApplyError;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::{fields, levels};
 
 pub(crate) fn create(
     at: ApplyContext<'_>,
@@ -166,7 +165,7 @@ pub(crate) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<()
     if !may_revoke {
         return Err(missing().mark_denied(&share.key.path).into());
     }
-    Ok(access_keys::revoke_share_key(at, &share.key)?)
+    Ok(revoke_keys::revoke_share_key(at, &share.key)?)
 }
 
 /// Counts a download through a link. The proposer has already verified the link's secret.

@@ -13,11 +13,11 @@ use proto::names_log::v1::reply::Body as Reply;
 use server::background::Step;
 use zeroize::Zeroizing;
 
-use crate::access::core::user_name::{check_name, check_password};
-use crate::access::user;
 use crate::context::Context;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
+use crate::context::names_group::unexpected_reply;
+use crate::core::user_name::{check_name, check_password};
+use crate::model::access::user;
+use crate::model::levels;
 
 /// How long to wait for the latest feature level, which a group with an older member never reaches.
 const LEVEL_WAIT_MAX: Duration = Duration::from_secs(10);

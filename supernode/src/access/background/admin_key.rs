@@ -13,11 +13,11 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use server::background::Step;
 
-use crate::access::core::key_id::AccessKeyId;
-use crate::access::key::SEED_BYTES;
-use crate::access::{access_key, key_details, user};
 use crate::context::Context;
-use crate::machine::levels;
+use crate::core::key_id::AccessKeyId;
+use crate::model::access::key::SEED_BYTES;
+use crate::model::access::{access_key, key_details, user};
+use crate::model::levels;
 
 const NAME: &str = "supernode.admin";
 

@@ -7,14 +7,14 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
-use crate::access::{key, revocation, user};
-use crate::buckets::bucket;
 use crate::core::fingerprint;
-use crate::machine::context::ApplyContext;
 use crate::machine::fixture::{ALPHA, TestGroup, WINDOW_MILLIS, id_of, user_command};
+use crate::model::access::{key, revocation, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket;
+use crate::model::uploads::session;
 use crate::uploads;
 use crate::uploads::apply::open_upload::precheck as precheck_upload;
-use crate::uploads::session;
 
 fn enable(bench: &TestGroup, caller: &str, user: &str, enabled: bool) -> Command {
     Command::SetUserEnabled(log::SetUserEnabled {

@@ -5,11 +5,11 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
 
-use crate::access::core::key_id::AccessKeyId;
-use crate::access::{key_details, key_use};
-use crate::audit::audit_log;
+use crate::core::key_id::AccessKeyId;
 use crate::machine::fixture::TestGroup;
-use crate::machine::levels;
+use crate::model::access::{key_details, key_use};
+use crate::model::audit::audit_log;
+use crate::model::levels;
 
 pub(crate) fn chosen(number: u64) -> log::CreateKey {
     log::CreateKey {

@@ -3,20 +3,21 @@
 use common::ids::{UserId, VersionId};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
+use proto::objects::v1 as objects;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{self as objects, PublicAccessBlock, PublicPath, VersioningState};
+use proto::objects::v1::{PublicAccessBlock, PublicPath, VersioningState};
 use proto::rights::Rights;
 
 use super::shares;
-use crate::access::core::permission::Caller;
-use crate::access::{public, read, rules};
-use crate::buckets::{bucket, settings};
-use crate::files::read::resolve::{resolve, resolve_moved};
+use crate::access::read;
+use crate::core::permission::Caller;
 use crate::machine::fixture::TestGroup;
-use crate::machine::levels;
-use crate::objects::access;
+use crate::model::access::{by_key, grant, public, rules};
+use crate::model::buckets::{bucket, settings};
+use crate::model::levels;
+use crate::model::names::slot::Slot;
+use crate::model::versions::resolve::{resolve, resolve_moved};
 use crate::objects::read::list;
-use crate::objects::slot::Slot;
 use crate::objects::tests::objects::change;
 
 const ANYONE: Caller = Caller::anonymous().with_public(true);
@@ -40,9 +41,9 @@ fn code(group: &mut TestGroup, user: &str, action: Action) -> String {
 
 /// The version that anyone gets for `key`.
 fn get(group: &TestGroup, key: &str, version: Option<u64>) -> Option<u64> {
-    let permit = access::authorize(&group.tables, ANYONE, &access::key_path("ada", key).unwrap(), Rights::READ).ok()?;
+    let permit = by_key::authorize(&group.tables, ANYONE, &by_key::key_path("ada", key).unwrap(), Rights::READ).ok()?;
     let slot = Slot::of_key(&group.tables, &permit.bucket, key).unwrap();
-    let selected = access::select_version(&group.tables, ANYONE, &permit, &slot, version).unwrap()?;
+    let selected = by_key::select_version(&group.tables, ANYONE, &permit, &slot, version).unwrap()?;
     Some(selected.into_version().expect("a delete marker is revealed").id.get())
 }
 
@@ -167,7 +168,7 @@ fn listing_shows_strangers_only_the_grants_in_force_at_the_path() {
     let listed = |group: &TestGroup, user, path: &str| {
         let (caller, mut found) = (group.as_caller(user).with_public(true), Vec::new());
         for _ in 0..9 {
-            let after = found.last().map_or(("", UserId::new(0)), crate::access::grant::Grant::position);
+            let after = found.last().map_or(("", UserId::new(0)), grant::Grant::position);
             found.extend(read::list_public(&group.tables, caller, &path.parse().unwrap(), after, 1).unwrap());
         }
         found.iter().map(|grant| grant.path()).collect::<Vec<_>>().join(" ")

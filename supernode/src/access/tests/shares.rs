@@ -5,11 +5,11 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::rights::{Rights, SHARES_PER_USER_MAX};
 
-use crate::access::core::key_id::AccessKeyId;
-use crate::access::{access_key, revocation, rules, share};
-use crate::files::read::totals::access_totals;
+use crate::core::key_id::AccessKeyId;
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
-use crate::machine::levels;
+use crate::model::access::{access_key, revocation, rules, share};
+use crate::model::levels;
+use crate::model::totals::access_totals;
 
 pub(super) fn id(number: u64) -> u64 {
     AccessKeyId::from_random(1 << 20 | number).login()

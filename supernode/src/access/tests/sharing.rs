@@ -7,8 +7,10 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::{self, Rights};
 
 use crate::access::read;
-use crate::files::read::resolve::{resolve, resolve_moved};
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
+use crate::model::access::grant;
+use crate::model::levels;
+use crate::model::versions::resolve::{resolve, resolve_moved};
 
 #[test]
 fn publication_and_renewal_check_the_grant_and_the_key_again() {
@@ -110,7 +112,7 @@ fn grant_listings_show_managed_and_held_grants_once() {
         assert_eq!(group.grant("ada", path, user, rights), "ok");
     }
     for limit in [1, 2, 100] {
-        let mut found: Vec<crate::access::grant::Grant> = Vec::new();
+        let mut found: Vec<grant::Grant> = Vec::new();
         for _ in 0..6 {
             let after = found.last().map_or(("", common::ids::UserId::new(0)), |last| (&last.prefix, last.grantee));
             found.extend(
@@ -126,10 +128,10 @@ fn grant_listings_show_managed_and_held_grants_once() {
 
 #[test]
 fn grant_on_a_file_covers_only_that_file() {
-    let mut group = TestGroup::at_level(crate::machine::levels::PUBLIC_READ);
+    let mut group = TestGroup::at_level(levels::PUBLIC_READ);
     group.put("ada", "/ada/d/file");
     assert_eq!(group.grant("ada", "/ada/d/file", "bob", Rights::WRITE), "E_PATH");
-    group.migrate(crate::machine::levels::FILE_GRANTS);
+    group.migrate(levels::FILE_GRANTS);
     assert_eq!(group.grant("ada", "/ada/d/file", "bob", Rights::WRITE), "ok");
     let codes = ["/ada/d/file", "/ada/d/file2", "/ada/d/file/x"].map(|path| group.try_put("bob", path, 1));
     assert_eq!(codes, ["ok", "E_NOT_FOUND", "E_NOT_A_DIRECTORY"]);

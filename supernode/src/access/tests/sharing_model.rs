@@ -14,12 +14,13 @@ use crate::core::page;
 use crate::files::read::details::add_details;
 use crate::files::read::list::{Listing, Page, flat, recursive};
 use crate::files::read::sorted::{Order, sorted};
-use crate::files::read::walk::Budget;
-use crate::files::read::{entry, resolve};
-use crate::machine::error::ApplyError;
 use crate::machine::fixture::TestGroup;
-use crate::search::index::SearchIndex;
-use crate::search::query::{Matching, Query};
+use crate::model::error::ApplyError;
+use crate::model::names::entry;
+use crate::model::names::walk::Budget;
+use crate::model::search::index::SearchIndex;
+use crate::model::search::query::{Matching, Query};
+use crate::model::versions::resolve;
 use crate::search::read::{Filter, search};
 use crate::trash;
 

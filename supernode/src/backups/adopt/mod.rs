@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use common::ids::{UserId, VersionId};
 use common::lifecycle::Version as State;
+use place::Place;
 use prost::Message;
 use proto::backup::v1::{ConfirmRecoveryReply, Origin, RecoveredFile};
 use proto::error::ErrorCode;
@@ -25,25 +26,24 @@ use proto::names_log::v1 as log;
 use proto::objects::{PART_BYTES_MIN, path_of_key};
 use service::recovery::TIMELINE;
 use service::row::{Encoded, NUMBER_MAX};
-
-use super::recovery;
-use crate::access::user::{self, User};
-use crate::buckets::bucket::Bucket;
-use crate::clusters::cluster::ClusterNumber;
-use crate::core::refusal::Refusal;
-use crate::files::apply::editor::Editor;
-use crate::files::version::{self, Version};
-use crate::losses::check;
-use crate::machine::context::ApplyContext;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
-use crate::objects::apply::multipart::assemble;
-use crate::objects::multipart::{self, Multipart};
-use crate::objects::slot::Slot;
-use crate::objects::{extents, history};
-use crate::replication::location;
-use place::Place;
 use staged::Found;
+
+use crate::core::refusal::Refusal;
+use crate::model::access::user::{self, User};
+use crate::model::apply_context::ApplyContext;
+use crate::model::backups::recovery;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::clusters::location;
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::names::history;
+use crate::model::names::slot::Slot;
+use crate::model::versions::multipart::{self, Multipart};
+use crate::model::versions::version::{self, Version};
+use crate::model::versions::{check, extents};
+use crate::model::write::assemble::assemble;
+use crate::model::write::editor::Editor;
 
 /// Limit on the files of one command.
 const FILES_MAX: usize = if cfg!(test) { 2 } else { 100 };

@@ -11,15 +11,13 @@ use rusqlite::Connection;
 use service::row::{self, unreadable};
 
 use super::staged;
-use crate::access::user::{self, User};
-use crate::buckets::apply::create_delete;
-use crate::buckets::bucket::{self, Bucket};
-use crate::buckets::settings;
-use crate::files::tree;
-use crate::machine::context::ApplyContext;
-use crate::mounts::lease;
-use crate::objects::slot::Slot;
-use crate::stores::kv_store;
+use crate::model::access::user::{self, User};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::buckets::{create_delete, kv_store, settings};
+use crate::model::mounts::lease;
+use crate::model::names::slot::Slot;
+use crate::model::names::tree;
 
 const DIRECTORY: &str = "lost+found";
 /// The bucket for [`DIRECTORY`] if the administrator's own bucket is not suitable.

@@ -7,13 +7,13 @@ use rusqlite::Connection;
 use service::recovery::{TIMELINE, is_unconfirmed};
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
-use crate::backups::{origin, recovery};
-use crate::clusters::cluster::{self, ClusterNumber};
 use crate::core::limits::VERSION_BYTES_MAX;
-use crate::files::version;
-use crate::machine::counter::UPLOADS_IN_DOUBT;
-use crate::machine::levels;
-use crate::replication::location::Location;
+use crate::model::backups::{origin, recovery};
+use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::clusters::location::Location;
+use crate::model::counter::UPLOADS_IN_DOUBT;
+use crate::model::levels;
+use crate::model::versions::version;
 
 service::row! {
     pub(super) struct Row in adoptions {

@@ -10,9 +10,9 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::Rights;
 
 use super::*;
-use crate::backups::origin;
-use crate::buckets::bucket;
 use crate::machine::fixture::{ALPHA, TestGroup, id_of};
+use crate::model::backups::origin;
+use crate::model::buckets::bucket;
 
 const BETA: [u8; 16] = [0xb2; 16];
 const TIMELINE: u64 = 1_000_000;

@@ -9,15 +9,15 @@ use proto::names_log::v1::recovery::Step;
 use rusqlite::Connection;
 use service::backup::stored::parse_shard_group;
 
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
-use crate::backups::backup;
-use crate::buckets::{bucket, settings};
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::group_error;
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
-use crate::names_group::group_error;
+use crate::model::backups::backup;
+use crate::model::buckets::{bucket, settings};
+use crate::model::levels;
+use crate::model::versions::multipart;
 use crate::objects::core::expiry::Policy;
-use crate::objects::multipart;
 
 /// Limit on the combined length of the host name, the path and the key id in a backup record.
 const PLACE_BYTES_MAX: usize = 8192;

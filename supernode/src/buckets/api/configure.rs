@@ -8,14 +8,14 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
 use crate::buckets::apply::configure::validate;
 use crate::buckets::config;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
 use crate::erasure::admission;
-use crate::machine::context::ApplyContext;
-use crate::machine::levels;
+use crate::model::apply_context::ApplyContext;
+use crate::model::levels;
 
 pub(crate) async fn handle(
     call: Call,

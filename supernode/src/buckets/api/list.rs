@@ -3,9 +3,9 @@
 use proto::buckets::v1 as wire;
 use proto::error::RpcError;
 
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
 use crate::buckets::config;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 use crate::core::page;
 
 const PAGE_BUCKETS_MAX: u32 = 1000;

@@ -13,19 +13,19 @@ use proto::objects::v1::{BucketSettings, HistoryLimits, ObjectLock, VersioningSt
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::create_delete::{check_new, find};
-use crate::access::core::permission::{Action, Caller, check};
-use crate::access::{rules, user};
-use crate::audit::audit_record::{add_caller, bucket_event, store};
-use crate::buckets::update::{Update, invalid};
 use crate::buckets::{audit, config};
+use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
-use crate::machine::levels;
-use crate::objects::access::{authorize_manage, bucket_path};
-use crate::trash::reschedule;
+use crate::model::access::by_key::{authorize_manage, bucket_path};
+use crate::model::access::{rules, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::audit::audit_record::{add_caller, bucket_event, store};
+use crate::model::buckets::create_delete::{check_new, find};
+use crate::model::buckets::update::{Update, invalid};
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
+use crate::model::levels;
+use crate::model::trash::reschedule;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ConfigureBucket) -> Result<log::Done, ApplyError> {
     let mut config = command.config.clone().unwrap_or_default();

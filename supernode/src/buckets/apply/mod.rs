@@ -1,4 +1,3 @@
 //! The log commands for buckets.
 
 pub(crate) mod configure;
-pub(crate) mod create_delete;

@@ -1,21 +1,19 @@
-//! Handles the older RPCs. The RPC for a tier policy is part of `ChangeTiers`, in `tiers/api.rs`.
+//! Handles the older RPCs. Those for cluster and tier policies are in `replication/api/admin.rs` and `tiers/api.rs`.
 
 use proto::access::v1 as access;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
-use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
-use proto::replication::v1 as replication;
 
-use crate::access::api::change::{authenticate, commit};
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
-use crate::buckets::{bucket, config};
+use crate::buckets::config;
+use crate::context::access_change::{authenticate, commit};
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
-use crate::replication::api::admin;
+use crate::model::buckets::bucket;
+use crate::model::levels;
 
 const BUCKETS_MAX: u32 = 100_000;
 
@@ -51,16 +49,6 @@ pub(crate) async fn update(call: Call, request: access::UpdateBucketRequest) -> 
     read_bucket(&call, session, name).await
 }
 
-pub(crate) async fn set_cluster_policy(
-    call: Call,
-    request: replication::SetClusterPolicyRequest,
-) -> Result<wire::Bucket, RpcError> {
-    let replication::SetClusterPolicyRequest { bucket, clusters, sync, dry_run } = request;
-    let policy = log::SetClusterPolicy { bucket: bucket.clone(), clusters, sync };
-    let session = admin::commit(&call, ReplicationChange::Policy(policy), dry_run).await?;
-    read_bucket(&call, session, bucket).await
-}
-
 pub(crate) async fn set_copies(call: Call, request: wire::SetBucketRequest) -> Result<wire::Bucket, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
     session.require_admin(&call.context, "change buckets").await?;
@@ -74,7 +62,7 @@ pub(crate) async fn set_copies(call: Call, request: wire::SetBucketRequest) -> R
 }
 
 /// Reads the bucket from this leader's tables.
-async fn read_bucket(call: &Call, session: LoginSession, name: String) -> Result<wire::Bucket, RpcError> {
+pub(crate) async fn read_bucket(call: &Call, session: LoginSession, name: String) -> Result<wire::Bucket, RpcError> {
     let find = move |tables: &rusqlite::Connection| {
         let bucket = bucket::by_name(tables, &name)?.ok_or_else(|| Refusal::no_bucket(&name))?;
         config::read(tables, session.caller(tables)?, &bucket).map(Into::into)

@@ -5,14 +5,14 @@ use proto::tier::v1::SetPolicy;
 use rusqlite::Connection;
 
 use super::config;
-use crate::access::core::permission::{Action, Caller, check};
 use crate::buckets::apply::configure;
-use crate::buckets::bucket;
-use crate::buckets::update::{self, Update};
+use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket;
+use crate::model::buckets::update::{self, Update};
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
 
 pub(crate) fn create(
     at: ApplyContext<'_>,

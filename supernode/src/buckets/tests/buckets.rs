@@ -5,9 +5,9 @@ use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::rights::{self, Rights};
 
-use crate::files::read::entry::stat;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, user_command};
-use crate::machine::levels;
+use crate::model::levels;
+use crate::model::names::entry::stat;
 
 fn create(name: &str, quota_bytes: Option<u64>) -> Change {
     Change::CreateBucket(log::CreateBucket { name: name.into(), owner: String::new(), quota_bytes })

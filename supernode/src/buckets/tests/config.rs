@@ -6,17 +6,21 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
+use proto::objects::v1 as objects;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{self as objects, DefaultRetention, HistoryLimits, ObjectLock, VersioningState};
+use proto::objects::v1::{DefaultRetention, HistoryLimits, ObjectLock, VersioningState};
 use proto::rights::Rights;
+use proto::tier::v1 as tier;
 use proto::tier::v1::change::Change as TierChange;
-use proto::tier::v1::{self as tier, AddTier, SetPolicy};
+use proto::tier::v1::{AddTier, SetPolicy};
 use rusqlite::types::Value;
 
-use crate::buckets::{bucket, config, settings};
+use crate::buckets::config;
 use crate::core::fingerprint;
 use crate::machine::fixture::TestGroup;
-use crate::machine::levels;
+use crate::model::audit::audit_log;
+use crate::model::buckets::{bucket, settings};
+use crate::model::levels;
 
 /// A configuration that omits all other settings.
 macro_rules! only {
@@ -224,7 +228,7 @@ fn older_commands_write_the_same_rows_and_audit_records() {
     // The revision counts commits.
     old.tables.execute_batch("UPDATE bucket_settings SET revision = 1").unwrap();
     assert_eq!(dump(&old), dump(&new));
-    let records = crate::audit::audit_log::after(&new.tables, 0, 100).unwrap().map(Result::unwrap);
+    let records = audit_log::after(&new.tables, 0, 100).unwrap().map(Result::unwrap);
     let details: Vec<_> =
         records.filter(|it| it.path == "/lab").map(|it| format!("{} {}", it.action, it.detail)).collect();
     let expected = [

@@ -5,7 +5,7 @@ use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 
 use crate::machine::fixture::TestGroup;
-use crate::machine::levels;
+use crate::model::levels;
 
 pub(crate) fn restrict(group: &mut TestGroup, bytes: Option<u64>, extensions: &[&str]) -> String {
     let change = log::UpdateBucket {

@@ -8,9 +8,9 @@ use proto::registry::v1::ClusterOrder;
 use proto::registry::v1::cluster_order::Order;
 use proto::trace::TraceParent;
 
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
-use crate::clusters::cluster;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::model::clusters::cluster;
 
 /// How long the cluster may take: a few of its heartbeats.
 const EXECUTION_TIMEOUT: Duration = Duration::from_secs(8);

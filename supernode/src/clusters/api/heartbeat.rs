@@ -18,19 +18,17 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1 as wire;
 use rusqlite::Connection;
 
-use super::affiliation;
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::clusters::cluster::{self, Cluster};
+use crate::context::call::Call;
+use crate::context::names_group::unexpected_reply;
+use crate::context::{affiliation, convert, encryption_rule};
 use crate::core::refusal::Refusal;
-use crate::machine::error::ApplyError;
-use crate::names_group::unexpected_reply;
-use crate::replication::read::Overview;
-use crate::status::encryption_rule;
+use crate::model::buckets::tier_table;
+use crate::model::clusters::cluster::{self, Cluster};
+use crate::model::clusters::overview::Overview;
+use crate::model::error::ApplyError;
+use crate::model::uploads::session;
 use crate::stores::api::heartbeat;
-use crate::tiers::tier_table;
 use crate::uploads;
-use crate::uploads::session;
 
 /// Maximum number of releases in one reply.
 const RELEASES_MAX: u32 = 1000;

@@ -1,6 +1,5 @@
 //! The RPC handlers for clusters.
 
-pub(crate) mod affiliation;
 mod cluster_order;
 pub(crate) mod heartbeat;
 pub(crate) mod order_node;

@@ -12,9 +12,9 @@ use proto::registry::v1::NodeOrder;
 use proto::registry::v1::cluster_order::Order;
 
 use super::cluster_order;
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
-use crate::names_group::group_error;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::group_error;
 
 /// How the action is described in the error that non-administrators get.
 const ACTION: &str = "drain and retire nodes";

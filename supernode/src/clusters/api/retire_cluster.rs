@@ -6,10 +6,10 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_replication::Change;
 use proto::names_log::v1::command::Body as Command;
 
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
+use crate::model::levels;
 use crate::replication;
 
 pub(crate) async fn handle(

@@ -7,7 +7,7 @@ use proto::registry::v1::RepairOrder;
 use proto::registry::v1::cluster_order::Order;
 
 use super::cluster_order;
-use crate::api::serve::Call;
+use crate::context::call::Call;
 
 pub(crate) async fn handle(call: Call, request: wire::SetRepairRequest) -> Result<wire::SetRepairReply, RpcError> {
     let order = RepairOrder {

@@ -8,16 +8,17 @@ use common::ids::ClusterGeneration;
 use common::time::ClusterTime;
 use prost::bytes::Bytes;
 use proto::error::ErrorCode;
-use proto::names_log::v1::{self as log, MemberKey};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::MemberKey;
 use service::row::{Encoded, TableRow};
 
-use crate::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::parse_cluster_id;
-use crate::replication::scan;
+use crate::model::apply_context::ApplyContext;
+use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
+use crate::model::clusters::scan;
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::fields::parse_cluster_id;
 
 /// Maximum number of members whose addresses are stored.
 const MEMBERS_MAX: usize = 256;

@@ -4,11 +4,11 @@ use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
-use crate::clusters::cluster::acknowledge_releases;
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::cluster;
+use crate::model::apply_context::ApplyContext;
+use crate::model::clusters::cluster::acknowledge_releases;
+use crate::model::error::ApplyError;
+use crate::model::fields::cluster;
 
 /// Maximum number of releases that one command deletes.
 const RELEASES_PER_COMMAND_MAX: u64 = 10_000;

@@ -5,14 +5,13 @@
 
 use proto::names_log::v1 as log;
 
-use crate::access::core::permission::{Action, check};
-use crate::clusters::cluster;
+use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
-use crate::replication::{held, scan};
-use crate::uploads::session;
+use crate::model::apply_context::ApplyContext;
+use crate::model::clusters::{cluster, held, scan};
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
+use crate::model::uploads::session;
 
 /// Maximum number of rows that one command changes.
 const ROWS_PER_COMMAND_MAX: u32 = 1000;
@@ -23,7 +22,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RetireCluster) -> Resul
     let found = found.ok_or_else(|| Refusal::no_cluster(&command.name))?;
     cluster::retire(at.tables, found.number)?;
     scan::restart(at.tables)?;
-    crate::losses::check::restart(at.tables, found.number)?;
+    crate::model::versions::check::restart(at.tables, found.number)?;
     // Abort the retired cluster's held uploads (those that wait for copies in other clusters), because no other cluster
     // can publish them.
     for id in held::all(at.tables)? {

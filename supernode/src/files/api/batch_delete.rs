@@ -5,9 +5,9 @@ use proto::error::RpcError;
 use proto::names::v1 as wire;
 
 use super::delete;
-use crate::access::api::session::LoginSession;
-use crate::api::batch;
-use crate::api::serve::{Call, RequestKey};
+use crate::context::batch;
+use crate::context::call::{Call, RequestKey};
+use crate::context::login_session::LoginSession;
 
 pub(crate) async fn handle(call: Call, request: wire::BatchDeleteRequest) -> Result<wire::BatchDeleteReply, RpcError> {
     let (call, context) = (&call, &call.context);

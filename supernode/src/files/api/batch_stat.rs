@@ -4,11 +4,11 @@ use proto::error::RpcError;
 use proto::names::v1 as wire;
 
 use super::stat;
-use crate::access::api::session::LoginSession;
-use crate::api::batch;
-use crate::api::serve::Call;
+use crate::context::batch;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 use crate::files::read::details::FEATURES;
-use crate::machine::levels;
+use crate::model::levels;
 
 pub(crate) async fn handle(call: Call, request: wire::BatchStatRequest) -> Result<wire::BatchStatReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;

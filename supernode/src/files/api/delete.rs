@@ -10,13 +10,13 @@ use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 use service::transition::{after, before};
 
-use crate::access::api::session::LoginSession;
-use crate::access::core::permission::Caller;
-use crate::api::convert;
-use crate::api::serve::{Call, RequestKey};
-use crate::files::read::totals::{Total, below};
-use crate::machine::error::ApplyError;
-use crate::machine::levels;
+use crate::context::call::{Call, RequestKey};
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::core::permission::Caller;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::totals::{Total, below};
 use crate::snapshots;
 
 pub(crate) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<wire::DeleteReply, RpcError> {

@@ -3,18 +3,18 @@
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::context::Context;
+use crate::context::batch::page_limit;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
 use crate::core::page;
 use crate::core::refusal::Refusal;
 use crate::files::read::details::{FEATURES, add_details};
-use crate::files::read::entry::add_clusters;
 use crate::files::read::list::{Listing, flat, recursive};
 use crate::files::read::sorted::{Order, sorted};
-use crate::files::read::walk::Budget;
-use crate::machine::levels;
+use crate::model::levels;
+use crate::model::names::entry::add_clusters;
+use crate::model::names::walk::Budget;
 
 pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wire::ListReply, RpcError> {
     let context = &call.context;
@@ -65,16 +65,5 @@ fn parse_order(request: &wire::ListRequest) -> Result<Option<Order>, Refusal> {
         Ok(_) if request.recursive => invalid("a recursive listing cannot be sorted"),
         Ok(by) => Ok(Some(Order { by, descending: request.descending })),
         Err(_) => invalid("this supernode does not know the sort order"),
-    }
-}
-
-/// Returns the page size: the requested one, capped at the configured limit.
-/// Errors: `Invalid`: the requested size is 0, so the listing would never make progress.
-pub(crate) fn page_limit(context: &Context, asked: Option<u32>) -> Result<usize, RpcError> {
-    let most = context.config.limits.page_entries_max;
-    match asked {
-        Some(0) => Err(Refusal::invalid(ErrorCode::Limit, "the page size must be at least 1").into()),
-        Some(asked) => Ok(asked.min(most) as usize),
-        None => Ok(most as usize),
     }
 }

@@ -6,12 +6,12 @@ use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
-use crate::access::api::session::LoginSession;
-use crate::access::rules;
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::files::core::metadata::Metadata;
-use crate::files::read::entry;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::core::metadata::Metadata;
+use crate::model::access::rules;
+use crate::model::names::entry;
 
 pub(crate) async fn handle(call: Call, request: wire::MakeDirectoryRequest) -> Result<wire::Entry, RpcError> {
     let context = &call.context;

@@ -8,9 +8,9 @@ use proto::names_log::v1::command::Body as Command;
 use service::transition::{after, before};
 
 use super::make_directory::read_entry;
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
 
 pub(crate) async fn handle(call: Call, request: wire::RenameRequest) -> Result<wire::Entry, RpcError> {
     let context = &call.context;

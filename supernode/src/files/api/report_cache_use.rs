@@ -3,8 +3,8 @@
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 
 pub(crate) async fn handle(
     call: Call,

@@ -9,14 +9,14 @@ use proto::names::v1 as wire;
 use proto::ticket::{self, Purpose};
 use rusqlite::Connection;
 
-use crate::access::api::session::LoginSession;
-use crate::access::core::permission::Caller;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::read::resolve::{ContentLocation, Resolved, resolve, resolve_moved};
-use crate::machine::error::ApplyError;
-use crate::names_group::unexpected_reply;
+use crate::model::error::ApplyError;
+use crate::model::versions::resolve::{ContentLocation, Resolved, resolve, resolve_moved};
 
 pub(crate) async fn handle(call: Call, request: wire::ResolveRequest) -> Result<wire::ResolveReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;

@@ -5,14 +5,14 @@ use proto::error::RpcError;
 use proto::names::v1 as wire;
 use rusqlite::Connection;
 
-use crate::access::api::session::LoginSession;
-use crate::access::core::permission::Caller;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::core::permission::Caller;
 use crate::files::read::details::{FEATURES, add_details};
-use crate::files::read::entry::{self, Entry};
-use crate::machine::error::ApplyError;
-use crate::machine::levels;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::names::entry::{self, Entry};
 
 pub(crate) async fn handle(call: Call, request: wire::StatRequest) -> Result<wire::Entry, RpcError> {
     let session = LoginSession::authenticate(&call).await?;

@@ -14,21 +14,20 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
-use super::editor::Editor;
-use crate::access::rules::Permit;
+use crate::core::publication::{Condition, check_condition};
 use crate::core::refusal::Refusal;
-use crate::files::subtree_totals;
-use crate::files::tree::{self, PathLookup};
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::authorized_path;
-use crate::machine::levels;
-use crate::mounts::lease;
-use crate::objects::read::below;
-use crate::objects::slot::{self, Slot};
-use crate::trash::trash_item::{self, Origin};
-use crate::trash::trash_part;
-use crate::uploads::core::publication::{Condition, check_condition};
+use crate::model::access::rules::Permit;
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields::authorized_path;
+use crate::model::levels;
+use crate::model::mounts::lease;
+use crate::model::names::slot::{self, Slot};
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::names::{below, subtree_totals};
+use crate::model::trash::trash_item::{self, Origin};
+use crate::model::trash::trash_part;
+use crate::model::write::editor::Editor;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::Done, ApplyError> {
     let (path, Permit { bucket, sees_entry, .. }) = authorized_path(at, command.caller, &command.path, Rights::DELETE)?;

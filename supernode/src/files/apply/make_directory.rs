@@ -8,18 +8,19 @@ use prost::Message;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
-use crate::access::rules::Permit;
-use crate::buckets::bucket::Bucket;
+use crate::core::metadata::entry_weight;
 use crate::core::refusal::Refusal;
-use crate::files::core::metadata::entry_weight;
-use crate::files::tree::{self, PathLookup};
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::{authorized_path, check_entries};
-use crate::machine::levels;
-use crate::mounts::{inode, lease};
-use crate::objects::core::update;
-use crate::stores::kv_store;
+use crate::core::update;
+use crate::model::access::rules::Permit;
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::buckets::kv_store;
+use crate::model::error::ApplyError;
+use crate::model::fields::{authorized_path, check_entries};
+use crate::model::levels;
+use crate::model::mounts::lease;
+use crate::model::names::inode;
+use crate::model::names::tree::{self, PathLookup};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result<log::Done, ApplyError> {
     let (path, Permit { bucket, .. }) = authorized_path(at, command.caller, &command.path, Rights::WRITE)?;

@@ -11,23 +11,20 @@ use proto::objects::key_of_copy;
 use proto::rights::Rights;
 
 use super::delete;
-use super::editor::Editor;
-use crate::access::core::permission::Caller;
-use crate::access::rules;
-use crate::buckets::bucket::Bucket;
-use crate::buckets::restrictions;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::subtree_totals;
-use crate::files::tree::{self, PathLookup};
-use crate::losses::loss;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::{caller, check_entries, parse_path};
-use crate::mounts::{lease, lock};
-use crate::objects::access;
-use crate::objects::read::below;
-use crate::objects::slot::{self, Slot};
-use crate::stores::kv_store;
+use crate::model::access::{by_key, rules};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::buckets::{kv_store, restrictions};
+use crate::model::error::ApplyError;
+use crate::model::fields::{caller, check_entries, exists, parse_path};
+use crate::model::mounts::{lease, lock};
+use crate::model::names::slot::{self, Slot};
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::names::{below, subtree_totals};
+use crate::model::versions::loss;
+use crate::model::write::editor::Editor;
 
 /// A moved file that has a history adds a copy and a delete marker.
 const HISTORY_ENTRIES: usize = 2;
@@ -185,11 +182,7 @@ fn check_key(editor: &Editor<'_>, caller: Caller, to: &RemotePath, key: &str) ->
     if let PathLookup::BelowFile(file) = tree::lookup(at.tables, bucket, to)? {
         return Err(Refusal::not_a_directory(&file).into());
     }
-    access::authorize_key(at.tables, caller, bucket, key)
-}
-
-pub(crate) fn exists(path: &str) -> Refusal {
-    Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{path} exists already"))
+    by_key::authorize_key(at.tables, caller, bucket, key)
 }
 
 #[derive(Clone, Copy)]

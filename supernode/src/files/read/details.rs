@@ -7,10 +7,10 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::{self, sql, unreadable};
 
-use super::entry::Entry;
-use crate::access::core::permission::Caller;
-use crate::access::{grant, public, rules, share};
-use crate::files::tree::{self, PathLookup};
+use crate::core::permission::Caller;
+use crate::model::access::{grant, public, rules, share};
+use crate::model::names::entry::Entry;
+use crate::model::names::tree::{self, PathLookup};
 
 /// Names the features of level `BROWSING` in errors.
 pub(crate) const FEATURES: &str = "sorted listings, details and the options of searches";

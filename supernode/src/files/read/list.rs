@@ -6,20 +6,20 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use super::entry::{self, DIRECTORY_COLUMNS, DIRECTORY_JOINS, Entry};
-use super::walk::{Budget, Start, Step, Walk};
-use crate::access::core::permission::Caller;
-use crate::access::core::visible::Visible;
-use crate::access::rules;
-use crate::buckets::bucket::Bucket;
+use crate::core::bound::Bound;
 use crate::core::page;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::core::bound::Bound;
-use crate::files::tree::{self, PathLookup};
-use crate::machine::error::ApplyError;
-use crate::machine::schema::ROOT;
-use crate::snapshots::snapshot::View;
-use crate::snapshots::view::Index;
+use crate::core::visible::Visible;
+use crate::model::access::rules;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::error::ApplyError;
+use crate::model::names::entry::{self, DIRECTORY_COLUMNS, DIRECTORY_JOINS, Entry};
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::names::walk::{Budget, Start, Step, Walk};
+use crate::model::schema::ROOT;
+use crate::model::snapshots::snapshot::View;
+use crate::model::snapshots::view::Index;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Listing<'a> {

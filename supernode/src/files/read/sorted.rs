@@ -11,18 +11,18 @@ use proto::names::v1::ListOrder;
 use rusqlite::Connection;
 use service::row::{FromRow, sql};
 
-use super::entry;
 use super::list::{Listing, Page, join, start};
-use super::walk::Start;
-use crate::access::core::permission::Caller;
+use crate::core::bound::Bound;
 use crate::core::folding::base_letters;
+use crate::core::node::Content;
 use crate::core::page;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::core::bound::Bound;
-use crate::files::core::node::Content;
-use crate::files::version;
-use crate::machine::error::ApplyError;
-use crate::snapshots::view::Index;
+use crate::model::error::ApplyError;
+use crate::model::names::entry;
+use crate::model::names::walk::Start;
+use crate::model::snapshots::view::Index;
+use crate::model::versions::version;
 
 /// The most visible entries that a sorted directory may have.
 pub(crate) const SORTED_ENTRIES_MAX: u64 = if cfg!(test) { 60 } else { 250_000 };

@@ -7,24 +7,24 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use service::row::NUMBER_MAX;
 
-use super::entry::{Kind, stat};
 use super::list::{Listing, Page, flat, recursive};
-use super::resolve::resolve;
-use super::totals::{Total, below, installation};
-use super::walk::{Budget, Start, Step, Walk};
-use crate::access::core::permission::Caller;
-use crate::access::core::visible::Visible;
 use crate::core::page;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::machine::error::ApplyError;
+use crate::core::visible::Visible;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
-use crate::machine::schema::ROOT;
-use crate::search::query::{Matching, Query};
+use crate::model::error::ApplyError;
+use crate::model::names::entry::{Kind, stat};
+use crate::model::names::walk::{Budget, Start, Step, Walk};
+use crate::model::schema::ROOT;
+use crate::model::search::query::{Matching, Query};
+use crate::model::snapshots::snapshot::View;
+use crate::model::totals::{Total, below, installation};
+use crate::model::uploads::session;
+use crate::model::versions::resolve::resolve;
 use crate::search::read::{Filter, search};
-use crate::snapshots::snapshot::View;
 use crate::trash;
 use crate::uploads::read::{get, prunable};
-use crate::uploads::session;
 
 fn path(text: &str) -> RemotePath {
     text.parse().unwrap()
@@ -385,8 +385,15 @@ fn a_moved_version_is_found_in_its_bucket_until_it_is_released() {
     let version = bench.put("ada", "/ada/d/x");
     let foreign = bench.put("bob", "/bob/x");
     let ask = |bench: &TestGroup, text: &str, version| {
-        super::resolve::resolve_moved(&bench.tables, bench.as_caller("ada"), &path(text), version, false, None)
-            .map(|found| found.version)
+        crate::model::versions::resolve::resolve_moved(
+            &bench.tables,
+            bench.as_caller("ada"),
+            &path(text),
+            version,
+            false,
+            None,
+        )
+        .map(|found| found.version)
     };
     bench.rename("ada", "/ada/d", "/ada/e", false);
     bench.make_directory("ada", "/ada/d/x");

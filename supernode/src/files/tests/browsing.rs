@@ -5,17 +5,17 @@ use proto::names::v1::{EntryDetails, ListOrder};
 use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
 
-use crate::access::core::permission::Caller;
 use crate::access::tests::shares::link;
 use crate::core::page;
+use crate::core::permission::Caller;
 use crate::files::read::details::add_details;
-use crate::files::read::entry::stat;
 use crate::files::read::list::{Listing, Page};
 use crate::files::read::sorted::{Order, SORTED_ENTRIES_MAX, sorted};
-use crate::files::read::walk::Budget;
-use crate::machine::error::ApplyError;
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
-use crate::machine::levels;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::names::entry::stat;
+use crate::model::names::walk::Budget;
 
 const BY_NAME: Order = Order { by: ListOrder::Name, descending: false };
 const BY_SIZE: Order = Order { by: ListOrder::Size, descending: false };

@@ -8,9 +8,10 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
 use crate::files::read::list::{Listing, recursive};
-use crate::files::read::totals::installation;
-use crate::files::read::walk::Budget;
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
+use crate::model::error;
+use crate::model::names::walk::Budget;
+use crate::model::totals::installation;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -269,7 +270,7 @@ fn commands_cannot_create_paths_beyond_the_length_limit() {
         budget: Budget::rows(10_000),
     };
     let refusal = recursive(&bench.tables, bench.as_caller("ada"), &asked).unwrap_err();
-    let crate::machine::error::ApplyError::Refused(refusal) = refusal else {
+    let error::ApplyError::Refused(refusal) = refusal else {
         panic!("{refusal:?}");
     };
     assert!(refusal.message().contains("too long for any request"), "{refusal}");

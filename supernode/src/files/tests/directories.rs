@@ -5,12 +5,13 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
-use crate::access::core::visible::Visible;
-use crate::files::read::entry::stat;
-use crate::files::read::walk::{Budget, Start, Step, Walk};
+use crate::core::visible::Visible;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
-use crate::machine::schema::ROOT;
-use crate::snapshots::snapshot::View;
+use crate::model::apply_context;
+use crate::model::names::entry::stat;
+use crate::model::names::walk::{Budget, Start, Step, Walk};
+use crate::model::schema::ROOT;
+use crate::model::snapshots::snapshot::View;
 
 pub(crate) fn all_files(bench: &TestGroup) -> Vec<String> {
     let start =
@@ -170,7 +171,7 @@ fn directories_are_made_with_their_parents() {
 #[test]
 fn a_command_of_a_newer_build_stops_the_member() {
     let bench = TestGroup::new();
-    let at = crate::machine::context::ApplyContext::new(&bench.tables, common::time::ClusterTime::default(), u64::MAX);
+    let at = apply_context::ApplyContext::new(&bench.tables, common::time::ClusterTime::default(), u64::MAX);
     let error = crate::machine::apply::apply(at, log::Command::default()).unwrap_err();
     assert!(error.to_string().contains("newer build"));
 }

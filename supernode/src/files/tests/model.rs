@@ -7,8 +7,8 @@ use proptest::prelude::{ProptestConfig, Strategy, prop, prop_oneof};
 use proptest::{prop_assert_eq, proptest};
 
 use crate::files::read::list::{Listing, flat, recursive};
-use crate::files::read::walk::Budget;
 use crate::machine::fixture::TestGroup;
+use crate::model::names::walk::Budget;
 
 /// A file, identified by its version, or a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,18 +6,20 @@ use common::error::Kind;
 use common::ids::VersionId;
 use proto::error::{ErrorCode, RpcError};
 use proto::loss::v1 as wire;
-use proto::names_log::v1::{self as log, command::Body as Command, reply::Body as Reply};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::reply::Body as Reply;
 use rusqlite::Connection;
 
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
 use crate::core::refusal::Refusal;
 use crate::losses::apply::write_off::unconfirmed_recovery;
 use crate::losses::verify::verify;
-use crate::losses::{loss, references};
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
+use crate::model::levels;
+use crate::model::versions::{loss, references};
 
 const HOLDERS_MAX: usize = 100;
 

@@ -3,12 +3,13 @@
 use common::ids::VersionId;
 use proto::names_log::v1 as log;
 
-use crate::losses::check::{self, Check};
-use crate::losses::loss::{self, Cause};
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::replication::reconcile::StoredFile;
-use crate::safeguard::successors;
+use crate::model::apply_context::ApplyContext;
+use crate::model::clusters::cluster;
+use crate::model::clusters::reconcile::StoredFile;
+use crate::model::error::ApplyError;
+use crate::model::safeguard::successors;
+use crate::model::versions::check::{self, Check};
+use crate::model::versions::loss::{self, Cause};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RecordLosses) -> Result<log::Done, ApplyError> {
     let tables = at.tables;
@@ -29,7 +30,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RecordLosses) -> Result
     // `fields::cluster` would refuse a retired cluster.
     if let Some(log::LossCheck { cluster_id, round, position }) = &command.check
         && let Ok(id) = cluster_id.as_ref().try_into()
-        && let Some(cluster) = crate::clusters::cluster::number_of(tables, id)?
+        && let Some(cluster) = cluster::number_of(tables, id)?
     {
         match *round {
             Some(round) => check::advance(tables, Check { cluster, round, position: *position })?,

@@ -9,31 +9,28 @@ use proto::objects::v1::change::Action;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use crate::access::{access_key, grant, key, key_details, revocation, share, share_target, user};
-use crate::audit::audit_log;
-use crate::backups::{backup, recovery};
-use crate::buckets::{bucket, restrictions, settings, usage};
-use crate::clusters::cluster::{self, ClusterNumber};
-use crate::files::read::entry::stat;
 use crate::files::read::list::{Listing, recursive};
-use crate::files::read::totals::installation;
-use crate::files::read::walk::Budget;
-use crate::files::{content, subtree_totals, version};
-use crate::machine::error::ApplyError;
 use crate::machine::fixture::{ALPHA, TestGroup};
-use crate::machine::{counter, requests};
+use crate::model::access::{access_key, grant, key, key_details, key_use, revocation, share, share_target, user};
+use crate::model::audit::audit_log;
+use crate::model::backups::{backup, recovery};
+use crate::model::buckets::{bucket, dropped_store, kv_store, ownership, restrictions, settings, tier_table, usage};
+use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::clusters::overview::Overview;
+use crate::model::clusters::reconcile::StoredFile;
+use crate::model::clusters::{backlog, policy};
+use crate::model::error::ApplyError;
+use crate::model::names::entry::stat;
+use crate::model::names::walk::Budget;
+use crate::model::names::{history, subtree_totals};
+use crate::model::totals::installation;
+use crate::model::trash::{deadline, purge, reschedule, trash_item};
+use crate::model::uploads::{lost, moves, session};
+use crate::model::versions::{content, extents, multipart, version};
+use crate::model::{counter, requests};
 use crate::objects::tests::objects::change;
-use crate::objects::{extents, history, multipart};
-use crate::replication::read::Overview;
-use crate::replication::reconcile::StoredFile;
 use crate::replication::tests::World;
-use crate::replication::{backlog, policy};
-use crate::stores::dropped::dropped_store;
-use crate::stores::kv_store;
-use crate::tiers::{ownership, tier_table};
-use crate::trash::deadline;
-use crate::trash::{purge, reschedule, trash_item};
-use crate::uploads::{lost, moves, progress, session};
+use crate::uploads::progress;
 
 /// Columns that identify rows. Changing their value makes a query find a different row or none, rather than fail.
 const NAMES_OF_ROWS: [&str; 27] = [
@@ -219,7 +216,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         }
         for key in access_key::of_user(tables, one.id)? {
             key_details::of_key(tables, key.id)?;
-            crate::access::key_use::last_wall_millis(tables, key.id)?;
+            key_use::last_wall_millis(tables, key.id)?;
         }
         grant::held_below(tables, one.id, "/", Rights::ALL, 10)?;
         requests::find(tables, one.id, IdempotencyKey::new([9; 16]))?;

@@ -11,7 +11,10 @@ use rusqlite::Connection;
 
 use crate::core::fingerprint;
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup, WINDOW_MILLIS, user_command};
-use crate::machine::{levels, schema};
+use crate::model::access::user;
+use crate::model::backups::recovery;
+use crate::model::search::index;
+use crate::model::{levels, schema};
 
 /// Tables that may be scanned, such as those with one row per cluster, store, signing key or counter. The inverted
 /// index `documents` is listed because its query plans say `SCAN` for every lookup.
@@ -56,8 +59,8 @@ const MIGRATIONS: [&str; 2] = [
 fn no_statement_scans_an_unbounded_table() {
     let tables = Connection::open_in_memory().unwrap();
     schema::create_at(&tables, levels::LATEST).unwrap();
-    tables.execute_batch(crate::backups::recovery::DIGEST_INDEX).unwrap();
-    tables.execute_batch(crate::search::index::TABLES).unwrap();
+    tables.execute_batch(recovery::DIGEST_INDEX).unwrap();
+    tables.execute_batch(index::TABLES).unwrap();
     let variants: [(&str, &[&str]); 2] =
         [("operator", &[">", ">="]), ("reach", &["path = ?1 AND is_deep", "path > ?1 || '/' AND path < ?1 || '0'"])];
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -151,7 +154,7 @@ fn costs(mut bench: TestGroup) -> Vec<(&'static str, u64)> {
     let unrecorded = bench.open_in_memory(lasting);
     let small = bench.put_command("ada", "/ada/small", &[7; 1000]);
     let trash_ids: Vec<u64> = (1..=5).collect();
-    let first_admin = crate::access::user::by_name(&bench.tables, "user0").unwrap().unwrap();
+    let first_admin = user::by_name(&bench.tables, "user0").unwrap().unwrap();
     let mut all = Vec::new();
     let mut measure = |name, command: Command| {
         let cost = count_vm_steps(&mut bench, |bench| {

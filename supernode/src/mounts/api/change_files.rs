@@ -10,12 +10,12 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
 use super::FEATURES;
-use crate::access::api::session::LoginSession;
-use crate::api::batch;
-use crate::api::serve::Call;
+use crate::context::batch;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
+use crate::model::levels;
 use crate::uploads::background::persist_sessions;
 
 pub(crate) async fn handle(call: Call, request: wire::ChangeFilesRequest) -> Result<wire::ChangeFilesReply, RpcError> {

@@ -4,15 +4,15 @@ use proto::error::RpcError;
 use proto::mounts::v1 as wire;
 
 use super::FEATURES;
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
 use crate::files::api::resolve;
-use crate::files::read::walk::Budget;
-use crate::machine::context::ApplyContext;
-use crate::machine::levels;
-use crate::mounts::apply::upload;
+use crate::model::apply_context::ApplyContext;
+use crate::model::levels;
+use crate::model::names::walk::Budget;
 use crate::mounts::read::{list, nodes, space};
+use crate::uploads::apply::mount_upload;
 
 const PAGE_NODES_MAX: u32 = 1000;
 
@@ -26,7 +26,7 @@ pub(crate) async fn lookup(call: Call, request: wire::LookupRequest) -> Result<w
         let limits = call
             .read(move |tables| {
                 let at = ApplyContext::new(tables, now, u64::MAX);
-                upload::size_limits(at, session.caller(tables)?, request.place.as_ref(), &write)
+                mount_upload::size_limits(at, session.caller(tables)?, request.place.as_ref(), &write)
             })
             .await?;
         return Ok(wire::LookupReply { limits: Some(limits), ..Default::default() });

@@ -7,11 +7,11 @@ use proto::names_log::v1::change_mounts::Change;
 use proto::names_log::v1::command::Body as Command;
 
 use super::FEATURES;
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::files::read::entry;
-use crate::machine::levels;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::model::levels;
+use crate::model::names::entry;
 use crate::mounts::read::nodes;
 
 pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Result<wire::RegisterReply, RpcError> {

@@ -11,19 +11,19 @@ use proto::rights::Rights;
 use service::row::TableRow;
 
 use super::request::{Applied, Request, parse_metadata};
-use crate::access::rules::{self, Permit};
+use crate::core::metadata::entry_weight;
 use crate::core::refusal::Refusal;
-use crate::files::core::metadata::entry_weight;
-use crate::files::tree;
-use crate::files::version::{self, Version};
-use crate::machine::error::ApplyError;
-use crate::machine::fields::check_entries;
-use crate::mounts::lock::{self, Lock};
-use crate::mounts::path_lock::{self, Claim};
-use crate::mounts::place::{self, Directory};
-use crate::mounts::{inode, lease, registration};
-use crate::snapshots::save;
-use crate::stores::kv_store;
+use crate::model::access::rules::{self, Permit};
+use crate::model::buckets::kv_store;
+use crate::model::error::ApplyError;
+use crate::model::fields::check_entries;
+use crate::model::mounts::lock::{self, Lock};
+use crate::model::mounts::path_lock::{self, Claim};
+use crate::model::mounts::place::{self, Directory};
+use crate::model::mounts::{lease, registration};
+use crate::model::names::{inode, tree};
+use crate::model::snapshots::save;
+use crate::model::versions::version::{self, Version};
 
 const LOCKS_PER_MOUNT_MAX: u64 = if cfg!(test) { 4 } else { 10_000 };
 

@@ -8,19 +8,18 @@ use proto::mounts::v1::{ChangeFilesReply, Outcome, Put};
 use proto::names_log::v1 as log;
 
 use super::request::{Applied, Request, parse_metadata};
-use super::target::{self, NewFile};
 use super::{attributes, names, upload};
-use crate::access::apply::review_shares::{self, Cause};
-use crate::audit::{audit_log, audit_record};
-use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
-use crate::files::content;
-use crate::machine::context::{ApplyContext, MountContext};
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
-use crate::mounts::registration;
-use crate::uploads::apply::put_file;
+use crate::model::access::review_shares::{self, Cause};
+use crate::model::apply_context::{ApplyContext, MountContext};
+use crate::model::audit::{audit_log, audit_record};
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
+use crate::model::mounts::registration;
+use crate::model::versions::content;
+use crate::uploads::apply::mount_target::{self, NewFile};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<ChangeFilesReply, ApplyError> {
     let caller = caller(at, command.caller)?;
@@ -78,12 +77,12 @@ fn put(Request { at, caller, command, time_nanos }: Request<'_>, put: &Put) -> R
         trash_keep_millis: command.trash_keep_millis,
         session: None,
     };
-    let (plan, is_conflict) = target::plan(at, put.target.as_ref(), new)?;
+    let (plan, is_conflict) = mount_target::plan(at, put.target.as_ref(), new)?;
     if size_bytes > command.inline_file_bytes_max {
         return Err(Refusal::not_inline("it exceeds the size limit for inline files").into());
     }
     if size_bytes > 0 {
-        put_file::check_inline(at, &plan.editor.bucket, size_bytes, (command.copies, command.inline_bytes_max))?;
+        content::check_inline(at, &plan.editor.bucket, size_bytes, (command.copies, command.inline_bytes_max))?;
     }
     let applied = Applied::audited(&plan.path, "", &format!("size={size_bytes}"));
     let id = counter::next_upload_id(at.tables)?.version();

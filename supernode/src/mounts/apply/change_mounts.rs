@@ -11,18 +11,17 @@ use proto::rights::Rights;
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
 use super::lock_path;
-use crate::access::core::permission::Caller;
-use crate::access::rules;
-use crate::buckets::bucket;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::read::entry;
-use crate::machine::context::{ApplyContext, MountContext};
-use crate::machine::error::ApplyError;
-use crate::machine::fields::{caller, parse_path};
-use crate::mounts::path_lock::{self, Claim};
-use crate::mounts::registration::{self, Mount};
-use crate::mounts::{lease, lock};
-use crate::stores::kv_store;
+use crate::model::access::rules;
+use crate::model::apply_context::{ApplyContext, MountContext};
+use crate::model::buckets::{bucket, kv_store};
+use crate::model::error::ApplyError;
+use crate::model::fields::{caller, parse_path};
+use crate::model::mounts::path_lock::{self, Claim};
+use crate::model::mounts::registration::{self, Mount};
+use crate::model::mounts::{lease, lock};
+use crate::model::names::entry;
 
 const MOUNTS_PER_USER_MAX: usize = if cfg!(test) { 4 } else { 1000 };
 /// Small, because each mount may have thousands of locks.

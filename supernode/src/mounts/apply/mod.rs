@@ -6,5 +6,4 @@ pub(crate) mod change_mounts;
 mod lock_path;
 mod names;
 mod request;
-pub(crate) mod target;
 pub(crate) mod upload;

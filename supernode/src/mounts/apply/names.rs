@@ -5,14 +5,16 @@ use proto::mounts::v1::{Inode, MakeDirectory, Remove, Rename};
 use proto::rights::Rights;
 
 use super::request::{Applied, Request, parse_metadata};
-use super::target::disposal;
 use crate::core::refusal::Refusal;
-use crate::files::apply::rename::{self, Replace, exists};
+use crate::files::apply::rename::{self, Replace};
 use crate::files::apply::{delete, make_directory};
-use crate::files::tree::{self, PathLookup};
-use crate::machine::error::ApplyError;
-use crate::mounts::{inode, lease, place};
-use crate::objects::slot::Slot;
+use crate::model::error::ApplyError;
+use crate::model::fields::exists;
+use crate::model::mounts::{lease, place};
+use crate::model::names::inode;
+use crate::model::names::slot::Slot;
+use crate::model::names::tree::{self, PathLookup};
+use crate::uploads::apply::mount_target::disposal;
 
 pub(super) fn make_directory(request: Request<'_>, new: &MakeDirectory) -> Result<Applied, ApplyError> {
     let Request { at, caller, command, time_nanos } = request;

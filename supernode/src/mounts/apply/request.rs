@@ -5,13 +5,13 @@ use proto::audit::v1::Record;
 use proto::mounts::v1::{Outcome, Pair};
 use proto::names_log::v1 as log;
 
-use crate::access::core::permission::Caller;
-use crate::access::rules::Permit;
-use crate::audit::audit_record;
+use crate::core::metadata::Metadata;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::apply::editor::Editor;
-use crate::files::core::metadata::Metadata;
-use crate::machine::context::ApplyContext;
+use crate::model::access::rules::Permit;
+use crate::model::apply_context::ApplyContext;
+use crate::model::audit::audit_record;
+use crate::model::write::editor::Editor;
 
 /// One change, with its context.
 #[derive(Clone, Copy)]

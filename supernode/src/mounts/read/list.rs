@@ -7,11 +7,11 @@ use proto::mounts::v1::MountStatus;
 use rusqlite::Connection;
 use service::row::{self, unreadable};
 
-use crate::access::core::permission::Caller;
-use crate::access::rules;
-use crate::mounts::lock;
-use crate::mounts::path_lock::{self, Claim};
-use crate::mounts::registration::{self, Mount};
+use crate::core::permission::Caller;
+use crate::model::access::rules;
+use crate::model::mounts::lock;
+use crate::model::mounts::path_lock::{self, Claim};
+use crate::model::mounts::registration::{self, Mount};
 
 const MOUNTS_MAX: u32 = 10_000;
 /// More than one user may hold, so a writer always learns of a lock of another user.

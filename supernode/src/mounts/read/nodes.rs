@@ -9,22 +9,23 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::unreadable;
 
-use crate::access::core::permission::Caller;
-use crate::access::rules;
-use crate::api::convert;
-use crate::buckets::{bucket, restrictions, settings};
+use crate::context::convert;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::read::entry::{self, Entry};
 use crate::files::read::list::{Listing, flat};
-use crate::files::read::resolve::{Resolved, resolve};
-use crate::files::read::walk::Budget;
-use crate::files::tree::{self, PathLookup};
-use crate::machine::error::ApplyError;
-use crate::machine::schema::ROOT;
-use crate::mounts::path_lock::{self, Claim};
-use crate::mounts::place::{self, Directory};
-use crate::mounts::{inode, lease, lock};
-use crate::snapshots::snapshot::View;
+use crate::model::access::rules;
+use crate::model::buckets::{bucket, restrictions, settings};
+use crate::model::error::ApplyError;
+use crate::model::mounts::path_lock::{self, Claim};
+use crate::model::mounts::place::{self, Directory};
+use crate::model::mounts::{lease, lock};
+use crate::model::names::entry::{self, Entry};
+use crate::model::names::inode;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::names::walk::Budget;
+use crate::model::schema::ROOT;
+use crate::model::snapshots::snapshot::View;
+use crate::model::versions::resolve::{Resolved, resolve};
 
 /// `parent` is the directory that holds `entry`. If `name` is empty, it is the entry itself.
 fn node(

@@ -7,12 +7,12 @@ use proto::mounts::v1::Space;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use crate::access::core::permission::Caller;
-use crate::access::core::quota::{Quota, Scope};
-use crate::access::{rules, user};
-use crate::buckets::{bucket, usage};
-use crate::machine::error::ApplyError;
-use crate::mounts::place::Directory;
+use crate::core::permission::Caller;
+use crate::core::quota::{Quota, Scope};
+use crate::model::access::{rules, user};
+use crate::model::buckets::{bucket, usage};
+use crate::model::error::ApplyError;
+use crate::model::mounts::place::Directory;
 
 /// The size that is shown to a caller who sees neither a quota nor the capacity.
 const NOMINAL_BYTES: u64 = 1 << 50;

@@ -6,9 +6,10 @@ use proto::rights::Rights;
 
 use super::*;
 use crate::access::tests::shares::link;
-use crate::audit::audit_log;
-use crate::files::read::walk::Budget;
-use crate::machine::levels;
+use crate::model::audit::audit_log;
+use crate::model::levels;
+use crate::model::names::walk::Budget;
+use crate::model::versions::version;
 use crate::mounts::read::space;
 use crate::objects::tests::objects::change;
 
@@ -208,7 +209,7 @@ fn rewrite_keeps_tags_and_links_and_attributes_change_in_place() {
     assert_eq!(group.set_attributes(SHARED, "/ada/f", &[("dbfs.mine", "1")], &[]), "E_METADATA");
     assert_eq!(group.set_attributes(SHARED, "/ada/f", &[("b", "3")], &["a"]), "ok");
     assert_eq!(Vec::from_iter(group.entry("/ada/f").metadata), [("b".to_owned(), "3".to_owned())]);
-    let row = crate::files::version::referenced(&group.tables, common::ids::VersionId::new(version)).unwrap();
+    let row = version::referenced(&group.tables, common::ids::VersionId::new(version)).unwrap();
     assert_eq!((row.attributes().tags, group.count("shares")), (tags, 1));
     let again = vec![remove(&group, "/ada/f", false), put(group.target("/ada/f", CHOSEN), b"another")];
     assert!(group.run_files(group.files_command(SHARED, again)).iter().all(Result::is_ok));

@@ -5,7 +5,7 @@ use proto::objects::v1::change::Action as ObjectAction;
 use proto::objects::v1::{CopyFile, VersioningState};
 
 use super::*;
-use crate::machine::levels;
+use crate::model::levels;
 use crate::objects::tests::objects::change;
 use crate::trash::tests::trash_parts::restore;
 

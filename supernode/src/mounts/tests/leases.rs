@@ -7,6 +7,8 @@ use proto::rights::Rights;
 
 use super::*;
 use crate::access::tests::shares::link;
+use crate::model::backups::recovery;
+use crate::model::buckets::{bucket, settings};
 use crate::mounts::read::list;
 use crate::objects::tests::objects::change;
 use crate::trash::tests::trash_parts::restore;
@@ -105,8 +107,8 @@ fn lease_covers_only_its_tree_and_names_its_holder_to_authorized_callers() {
     assert_eq!(by_key(&mut group, "", None, ObjectAction::DeleteBucket(Default::default())), "E_LEASED");
     assert_eq!(group.move_to(HOLDER, "/ada/up/d", "/ada/elsewhere"), "E_LEASED");
     let versions = vec![log::ExpiredVersion { key: "up/d/f".into(), version: 5, latest: true }];
-    let bucket = crate::buckets::bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
-    let revision = crate::buckets::settings::configuration(&group.tables, bucket).unwrap().revision;
+    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let revision = settings::configuration(&group.tables, bucket).unwrap().revision;
     let expiry = log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() };
     group.run(Command::ExpireObjects(expiry.clone())).unwrap();
     assert!(group.node("/ada/up/d/f").is_some());
@@ -140,7 +142,7 @@ fn broken_forgotten_or_restored_lease_cannot_write() {
                 now: it.time(),
                 from_backup: true,
             };
-            crate::backups::recovery::start_timeline(&it.tables, &at).unwrap();
+            recovery::start_timeline(&it.tables, &at).unwrap();
         },
     ];
     for end in endings {

@@ -8,10 +8,9 @@ mod uploads;
 
 use common::ids::DirectoryId;
 use common::time::ClusterTime;
-use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 use proto::mounts::v1::{Inode, LockMode, Node, Outcome, Pair, Place, Step, Target};
-use proto::mounts::{CHOSEN_NUMBER_MIN, ROOT_NUMBER};
+use proto::mounts::{CHOSEN_NUMBER_MIN, ROOT_NUMBER, v1 as wire};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -20,9 +19,11 @@ use rusqlite::Connection;
 use service::row;
 
 use super::read::nodes;
-use super::{inode, lock, registration};
-use crate::machine::error::ApplyError;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
+use crate::model::error::ApplyError;
+use crate::model::mounts::{lock, registration};
+use crate::model::names::inode;
+use crate::model::versions::version;
 
 const LEASE_MILLIS: u64 = 3000;
 const TIME_NANOS: i64 = 1_234_567;
@@ -202,7 +203,7 @@ pub(crate) fn check_tables(group: &TestGroup) {
         assert_eq!(group.count(wrong), 0, "{wrong}");
     }
     let query = "SELECT * FROM versions WHERE version_id IN (SELECT version_id FROM files)";
-    let files: Vec<crate::files::version::Version> = row::all(&group.tables, query, []).unwrap();
+    let files: Vec<version::Version> = row::all(&group.tables, query, []).unwrap();
     let numbers: std::collections::BTreeSet<u64> = files.iter().map(|row| inode::of_version(row).number).collect();
     assert_eq!(numbers.len(), files.len(), "two files share an inode number");
 }

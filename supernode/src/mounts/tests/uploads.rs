@@ -4,9 +4,9 @@ use common::ids::UploadId;
 use proto::objects::v1::Write;
 
 use super::*;
-use crate::audit::audit_log;
-use crate::machine::levels;
-use crate::replication::backlog;
+use crate::model::audit::audit_log;
+use crate::model::clusters::backlog;
+use crate::model::levels;
 use crate::replication::tests::World;
 use crate::uploads::read;
 

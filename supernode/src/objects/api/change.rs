@@ -13,13 +13,12 @@ use rusqlite::Connection;
 
 use super::FEATURES;
 use crate::access::api::public;
-use crate::access::api::session::LoginSession;
-use crate::access::rules;
-use crate::api::batch;
-use crate::api::serve::Call;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
-use crate::objects::access;
+use crate::context::batch;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
+use crate::model::access::{by_key, rules};
+use crate::model::levels;
 
 pub(crate) async fn handle(
     call: Call,
@@ -73,7 +72,7 @@ async fn refuse_public_access(call: &Call, session: LoginSession, changes: &[wir
             Some(Action::SetPolicy(_) | Action::SetPublicAcl(true)) => {
                 public::require_allowed(call, &format!("/{}", change.bucket))?;
             }
-            Some(Action::CopyObject(copy)) => sources.extend(access::key_path(&change.bucket, &copy.source_key).ok()),
+            Some(Action::CopyObject(copy)) => sources.extend(by_key::key_path(&change.bucket, &copy.source_key).ok()),
             Some(Action::CopyFile(copy)) => sources.extend(copy.from.parse::<RemotePath>().ok()),
             _ => {}
         }
@@ -86,7 +85,7 @@ async fn refuse_public_access(call: &Call, session: LoginSession, changes: &[wir
         for path in sources {
             let (_, rules) = rules::rules(tables, caller, &path)?;
             if rules.rights(caller).without(rules.own_rights(caller)).contains(Rights::READ) {
-                return Err(access::denied(&path).into());
+                return Err(by_key::denied(&path).into());
             }
         }
         Ok(())

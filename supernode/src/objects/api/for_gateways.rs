@@ -8,10 +8,10 @@ use rusqlite::Connection;
 use super::FEATURES;
 use crate::access::api::keys::find_key;
 use crate::access::core::signature;
-use crate::api::serve::Call;
-use crate::buckets::{bucket, settings};
-use crate::machine::levels;
-use crate::objects::access;
+use crate::context::call::Call;
+use crate::model::access::by_key;
+use crate::model::buckets::{bucket, settings};
+use crate::model::levels;
 
 pub(crate) async fn authenticate(
     call: Call,
@@ -32,7 +32,7 @@ pub(crate) async fn authenticate(
 pub(crate) async fn cors_rules(call: Call, request: wire::GetCorsRulesRequest) -> Result<wire::CorsRules, RpcError> {
     call.require_gateway()?;
     call.context.confirm_level(levels::OBJECTS, FEATURES).await?;
-    let query = move |tables: &Connection| match access::bucket_path(&request.bucket)
+    let query = move |tables: &Connection| match by_key::bucket_path(&request.bucket)
         .map_or(Ok(None), |path| bucket::resolve(tables, &path))?
     {
         Some(bucket) => Ok(settings::configuration(tables, bucket.id)?.rules.0.cors),

@@ -7,23 +7,23 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::{authenticate, to_wire};
-use crate::access::api::session::LoginSession;
-use crate::access::core::permission::Caller;
-use crate::access::rules::{self, Permit};
-use crate::access::{public, user};
-use crate::api::serve::Call;
-use crate::api::{batch, convert};
-use crate::buckets::settings;
+use crate::context::call::Call;
+use crate::context::encryption_status::all_servers_encrypt;
+use crate::context::login_session::LoginSession;
+use crate::context::{batch, convert};
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::files::api::resolve;
-use crate::files::read::resolve::{Resolved, find_version, locate};
-use crate::machine::error::ApplyError;
-use crate::machine::levels;
-use crate::objects::history::{self, SelectedVersion};
+use crate::model::access::rules::{self, Permit};
+use crate::model::access::{by_key, public, user};
+use crate::model::buckets::settings;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::names::history::{self, SelectedVersion};
+use crate::model::names::real_key;
+use crate::model::names::slot::Slot;
+use crate::model::versions::resolve::{Resolved, find_version, locate};
 use crate::objects::read::Object;
-use crate::objects::slot::Slot;
-use crate::objects::{access, real_key};
-use crate::status::encryption_status::all_servers_encrypt;
 
 /// A version, its content if the request asked for it, and the settings of its bucket.
 type Found = (Object, Option<Resolved>, wire::BucketSettings);
@@ -61,11 +61,11 @@ fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -
         let content = read_offset.map(|_| locate(tables, &permit, &path, &row, read_offset)).transpose()?;
         return with_settings(tables, &permit, object, content);
     }
-    let (path, key) = (access::key_path(bucket, key)?, key.clone());
-    let permit = access::authorize(tables, caller, &path, Rights::READ)?;
+    let (path, key) = (by_key::key_path(bucket, key)?, key.clone());
+    let permit = by_key::authorize(tables, caller, &path, Rights::READ)?;
     let (bucket, slot) = (&permit.bucket, Slot::of_key(tables, &permit.bucket, &key)?);
     let selected =
-        access::select_version(tables, caller, &permit, &slot, version)?.ok_or_else(|| Refusal::no_path(&path))?;
+        by_key::select_version(tables, caller, &permit, &slot, version)?.ok_or_else(|| Refusal::no_path(&path))?;
     let object = match &selected {
         SelectedVersion::Current(row) => Object::current(tables, bucket.view, key, slot.path(), row.id)?,
         SelectedVersion::Earlier(row, _) | SelectedVersion::Marker(row) => {
@@ -108,10 +108,10 @@ pub(crate) async fn bucket_settings(
     let session = authenticate(&call).await?;
     let wire::GetBucketSettingsRequest { bucket, with_rules, with_encryption } = request;
     let query = move |tables: &Connection| {
-        let (caller, path) = (session.caller(tables)?, access::bucket_path(&bucket)?);
+        let (caller, path) = (session.caller(tables)?, by_key::bucket_path(&bucket)?);
         let bucket = match with_rules {
-            true => access::authorize_manage(tables, caller, &bucket)?.bucket,
-            false => access::authorize_in_bucket(tables, caller, &bucket, Rights::ALL)?.bucket,
+            true => by_key::authorize_manage(tables, caller, &bucket)?.bucket,
+            false => by_key::authorize_in_bucket(tables, caller, &bucket, Rights::ALL)?.bucket,
         };
         // A grant to everyone reveals only that the bucket exists.
         if !with_rules && !rules::has_any_below(tables, caller.with_public(false), &path, Rights::ALL)? {

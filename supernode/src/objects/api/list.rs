@@ -7,16 +7,15 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::{authenticate, to_wire};
-use crate::access::user;
-use crate::api::serve::Call;
+use crate::context::call::Call;
 use crate::core::refusal::Refusal;
-use crate::files::version;
-use crate::objects::access;
-use crate::objects::extents::{self, Extent};
-use crate::objects::history::SelectedVersion;
-use crate::objects::multipart::{self, Multipart};
+use crate::model::access::{by_key, user};
+use crate::model::names::history::SelectedVersion;
+use crate::model::names::slot::Slot;
+use crate::model::versions::extents::{self, Extent};
+use crate::model::versions::multipart::{self, Multipart};
+use crate::model::versions::version;
 use crate::objects::read::list;
-use crate::objects::slot::Slot;
 
 pub(crate) async fn objects(call: Call, request: wire::ListObjectsRequest) -> Result<wire::ListObjectsReply, RpcError> {
     let session = authenticate(&call).await?;
@@ -59,13 +58,13 @@ pub(crate) async fn parts(call: Call, request: wire::ListPartsRequest) -> Result
     let session = authenticate(&call).await?;
     let wire::ListPartsRequest { bucket, key, id, completed, after_number, limit } = request;
     let query = move |tables: &Connection| {
-        let (path, needs) = (access::key_path(&bucket, &key)?, if completed { Rights::READ } else { Rights::WRITE });
+        let (path, needs) = (by_key::key_path(&bucket, &key)?, if completed { Rights::READ } else { Rights::WRITE });
         let caller = session.caller(tables)?;
-        let permit = access::authorize(tables, caller, &path, needs)?;
+        let permit = by_key::authorize(tables, caller, &path, needs)?;
         let bucket = &permit.bucket;
         let (id, upload) = if completed {
             let selected =
-                access::select_version(tables, caller, &permit, &Slot::of_key(tables, bucket, &key)?, Some(id))?;
+                by_key::select_version(tables, caller, &permit, &Slot::of_key(tables, bucket, &key)?, Some(id))?;
             (selected.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(&path))?.id, None)
         } else {
             (VersionId::new(id), Some(describe(tables, multipart::find(tables, bucket.id, &key, id)?)?))

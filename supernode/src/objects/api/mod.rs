@@ -9,9 +9,9 @@ use proto::error::RpcError;
 use proto::objects::v1 as wire;
 
 use super::read::Object;
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
-use crate::machine::levels;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::model::levels;
 
 pub(crate) const FEATURES: &str = "the S3 API, versions and server-side copies";
 

@@ -8,18 +8,18 @@ use proto::rights::Rights;
 use service::row::NUMBER_MAX;
 
 use super::request::{AuthorizedPath, Request, outcome_of};
-use crate::access::core::permission::{Action, check};
+use crate::core::attributes::{change_retention, check_size, require_object_lock};
+use crate::core::metadata::entry_weight;
+use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::files::core::metadata::entry_weight;
-use crate::files::version;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::check_entries;
-use crate::mounts::lease;
-use crate::objects::core::attributes::{change_retention, check_size, require_object_lock};
-use crate::objects::history::{self, SelectedVersion};
-use crate::objects::slot::Slot;
-use crate::snapshots::save;
-use crate::uploads::session;
+use crate::model::error::ApplyError;
+use crate::model::fields::check_entries;
+use crate::model::mounts::lease;
+use crate::model::names::history::{self, SelectedVersion};
+use crate::model::names::slot::Slot;
+use crate::model::snapshots::save;
+use crate::model::uploads::session;
+use crate::model::versions::version;
 
 pub(super) fn set_tags(request: Request<'_>, tags: &Tags) -> Result<Outcome, ApplyError> {
     change(request, &request.authorize(Rights::WRITE)?, |attributes| {

@@ -7,10 +7,10 @@ use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, Outcome, PublicAccessBlock, PublicPath, VersioningState};
 use proto::rights::Rights;
 
-use crate::audit::audit_record::{add_caller, event, limit, store};
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::objects::slot::Slot;
+use crate::model::apply_context::ApplyContext;
+use crate::model::audit::audit_record::{add_caller, event, limit, store};
+use crate::model::error::ApplyError;
+use crate::model::names::slot::Slot;
 
 pub(super) fn record(
     at: ApplyContext<'_>,

@@ -10,23 +10,23 @@ use proto::objects::v1::Outcome;
 use proto::rights::Rights;
 
 use super::request::Request;
-use crate::access::core::permission::Caller;
 use crate::buckets;
-use crate::buckets::bucket::{self, Bucket};
-use crate::buckets::settings::Configuration;
-use crate::buckets::update::Update;
+use crate::core::node::Content;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::core::node::Content;
-use crate::files::subtree_totals;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::mounts::{inode, lease};
-use crate::objects::{access, history, multipart};
-use crate::safeguard::{self, Target};
-use crate::stores::kv_store;
-use crate::trash::apply::expire_trash;
-use crate::trash::trash_item::{self, Origin, TrashRetention};
-use crate::trash::trash_part;
+use crate::model::access::by_key;
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::buckets::settings::Configuration;
+use crate::model::buckets::update::Update;
+use crate::model::buckets::{create_delete, kv_store};
+use crate::model::error::ApplyError;
+use crate::model::mounts::lease;
+use crate::model::names::{history, inode, subtree_totals};
+use crate::model::safeguard::{self, Target};
+use crate::model::trash::trash_item::{self, Origin, TrashRetention};
+use crate::model::trash::{expire_trash, trash_part};
+use crate::model::versions::multipart;
 
 /// How many rows of each kind one step of a deletion handles.
 const ROWS_PER_STEP: u32 = 500;
@@ -42,16 +42,16 @@ pub(super) fn create(request: Request<'_>, object_lock: bool) -> Result<Outcome,
 
 /// Checks that the caller may create and delete buckets. Returns the caller without the limits of their access key.
 fn authorize_bucket_change(Request { at, caller, change, .. }: Request<'_>) -> Result<Caller, ApplyError> {
-    let path = access::bucket_path(&change.bucket)?;
-    if !access::may_create_buckets(at.tables, caller)? {
-        return Err(access::denied(&path).hint("use an access key for / with the default rights").into());
+    let path = by_key::bucket_path(&change.bucket)?;
+    if !by_key::may_create_buckets(at.tables, caller)? {
+        return Err(by_key::denied(&path).hint("use an access key for / with the default rights").into());
     }
     Ok(Caller { key: None, ..caller })
 }
 
 pub(super) fn configure(request: Request<'_>, edit: impl FnOnce(&mut Configuration)) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
-    let mut update = Update::of(access::authorize_manage(at.tables, caller, &change.bucket)?.bucket);
+    let mut update = Update::of(by_key::authorize_manage(at.tables, caller, &change.bucket)?.bucket);
     update.edit_settings(at.tables, edit)?;
     update.write(at.tables)?;
     Ok(Outcome::default())
@@ -62,18 +62,18 @@ pub(super) fn publish(
     Request { at, caller, change, .. }: Request<'_>,
     edit: impl FnOnce(&Bucket) -> Result<(), ApplyError>,
 ) -> Result<Outcome, ApplyError> {
-    edit(&access::authorize_manage(at.tables, caller, &change.bucket)?.bucket).map(|()| Outcome::default())
+    edit(&by_key::authorize_manage(at.tables, caller, &change.bucket)?.bucket).map(|()| Outcome::default())
 }
 
 pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
-    let path = access::bucket_path(&change.bucket)?;
-    let bucket = access::authorize(at.tables, caller, &path, Rights::DELETE)?.bucket;
+    let path = by_key::bucket_path(&change.bucket)?;
+    let bucket = by_key::authorize(at.tables, caller, &path, Rights::DELETE)?.bucket;
     if !authorize_bucket_change(request)?.controls(bucket.owner) {
-        return Err(access::denied(&path).into());
+        return Err(by_key::denied(&path).into());
     }
     kv_store::require_file_bucket(at.tables, &bucket)?;
-    buckets::apply::create_delete::check_no_snapshots(at.tables, &bucket)?;
+    create_delete::check_no_snapshots(at.tables, &bucket)?;
     let expired = lease::check_tree(at, path.as_str())?;
     if subtree_totals::of(at.tables, bucket.directory)?.files > 0
         || history::first_key(at.tables, bucket.id, "")?.is_some()
@@ -89,9 +89,9 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
     inode::touch(at, bucket.directory, request.command.wall_millis)?;
     discard_some(at, &bucket)?;
     let details = bucket::details(at.tables, bucket.id)?.unwrap_or_default();
-    let more = buckets::apply::create_delete::has_entries(at.tables, &bucket, details)?;
+    let more = create_delete::has_entries(at.tables, &bucket, details)?;
     if !more {
-        buckets::apply::create_delete::remove(at, &bucket, details)?;
+        create_delete::remove(at, &bucket, details)?;
     }
     Ok(Outcome { more, ..Outcome::default() })
 }

@@ -8,29 +8,29 @@ use proto::objects::{is_name, key_of_copy, split_key};
 use proto::rights::Rights;
 
 use super::request::{AuthorizedPath, Request, outcome_of};
-use crate::access::rules;
-use crate::buckets::bucket::Bucket;
+use crate::core::metadata::Metadata;
 use crate::core::refusal::Refusal;
-use crate::files::core::metadata::Metadata;
-use crate::files::read::resolve::find_version;
-use crate::files::version::Version;
-use crate::losses::loss;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::parse_path;
-use crate::objects::history::{self, SelectedVersion};
-use crate::objects::slot::Slot;
-use crate::objects::{access, extents, real_key};
+use crate::model::access::{by_key, rules};
+use crate::model::buckets::bucket::Bucket;
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::fields::parse_path;
+use crate::model::names::history::{self, SelectedVersion};
+use crate::model::names::real_key;
+use crate::model::names::slot::Slot;
+use crate::model::versions::resolve::find_version;
+use crate::model::versions::version::Version;
+use crate::model::versions::{extents, loss};
 
 pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
-    let from = access::key_path(&change.bucket, &copy.source_key)?;
-    let permit = access::authorize(at.tables, caller.with_public(true), &from, Rights::READ)?;
+    let from = by_key::key_path(&change.bucket, &copy.source_key)?;
+    let permit = by_key::authorize(at.tables, caller.with_public(true), &from, Rights::READ)?;
     let target = request.authorize(Rights::WRITE)?;
     let bucket = &target.permit.bucket;
     let of_source = Slot::of_key(at.tables, bucket, &copy.source_key)?;
     let source =
-        access::select_version(at.tables, caller.with_public(true), &permit, &of_source, Some(copy.source_version))?;
+        by_key::select_version(at.tables, caller.with_public(true), &permit, &of_source, Some(copy.source_version))?;
     let source = match source.and_then(SelectedVersion::into_version) {
         Some(source) => source,
         // The source may have been replaced since the caller looked it up.
@@ -67,7 +67,7 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     let new = request.new_version(&target, source.size_bytes, source.size_bytes)?;
     let slot = match target_key(&target, (&of_source.bucket, &from), &source)? {
         Some(key) => {
-            access::authorize(at.tables, caller, &access::key_path(&target.permit.bucket.name, &key)?, Rights::WRITE)?;
+            by_key::authorize(at.tables, caller, &by_key::key_path(&target.permit.bucket.name, &key)?, Rights::WRITE)?;
             new.resolve_key(at, &key)?
         }
         None => new.resolve_path(at)?,

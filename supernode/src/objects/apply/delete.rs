@@ -4,13 +4,13 @@ use proto::objects::v1::{Outcome, VersioningState};
 use proto::rights::Rights;
 
 use super::request::{AuthorizedPath, Request};
+use crate::core::publication::{Condition, check_condition};
 use crate::core::refusal::Refusal;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::check_entries;
-use crate::mounts::lease;
-use crate::objects::history::{self, SelectedVersion};
-use crate::objects::slot::Slot;
-use crate::uploads::core::publication::{Condition, check_condition};
+use crate::model::error::ApplyError;
+use crate::model::fields::check_entries;
+use crate::model::mounts::lease;
+use crate::model::names::history::{self, SelectedVersion};
+use crate::model::names::slot::Slot;
 
 pub(super) fn apply(request: Request<'_>) -> Result<Outcome, ApplyError> {
     let (Request { at, change, .. }, condition) = (request, request.condition());

@@ -5,15 +5,15 @@ use proto::names_log::v1 as log;
 use proto::ticket::Principal;
 
 use super::audit;
-use crate::buckets::{bucket, settings};
-use crate::files::apply::editor::Editor;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::mounts::lease;
-use crate::objects::history::{self, SelectedVersion};
-use crate::objects::multipart;
-use crate::objects::slot::Slot;
-use crate::safeguard::{self, Target, grace};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::{bucket, settings};
+use crate::model::error::ApplyError;
+use crate::model::mounts::lease;
+use crate::model::names::history::{self, SelectedVersion};
+use crate::model::names::slot::Slot;
+use crate::model::safeguard::{self, Target, grace};
+use crate::model::versions::multipart;
+use crate::model::write::editor::Editor;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireObjects) -> Result<log::Worked, ApplyError> {
     let (id, mut worked) = (BucketId::new(command.bucket_id), log::Worked::default());

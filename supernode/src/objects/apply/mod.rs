@@ -14,15 +14,14 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{ChangeObjectsReply, Outcome};
-
 use request::Request;
 
 use crate::access::apply::public;
-use crate::access::apply::review_shares::{self, Cause};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
+use crate::model::access::review_shares::{self, Cause};
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeObjects) -> Result<ChangeObjectsReply, ApplyError> {
     let caller = caller(at, command.caller)?;

@@ -4,26 +4,23 @@
 use std::collections::BTreeMap;
 
 use common::ids::VersionId;
-use common::lifecycle::{Version as State, VersionEvent};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::objects::PART_BYTES_MIN;
 use proto::objects::v1::{Attributes, CompleteMultipart, Description, Outcome};
-use proto::objects::{PART_BYTES_MIN, digest_of_parts};
 use proto::rights::Rights;
 use rusqlite::Connection;
-use service::row::{Encoded, TableRow};
+use service::row::Encoded;
 
 use super::request::{Request, outcome_of};
-use crate::clusters::cluster::ClusterNumber;
+use crate::core::metadata::Metadata;
 use crate::core::refusal::Refusal;
-use crate::files::apply::editor::Editor;
-use crate::files::core::metadata::Metadata;
-use crate::files::version::{self, Version};
-use crate::losses::loss;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
-use crate::objects::extents::{self, Extent};
-use crate::objects::multipart::{self, Multipart};
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::versions::multipart::{self, Multipart};
+use crate::model::versions::version::{self, Version};
+use crate::model::versions::{extents, loss};
+use crate::model::write::assemble::assemble;
 
 pub(super) fn create(request: Request<'_>, description: &Description) -> Result<Outcome, ApplyError> {
     let (Request { at, change, .. }, target) = (request, request.authorize(Rights::WRITE)?);
@@ -71,46 +68,6 @@ pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Re
     editor.insert(&row)?;
     editor.replace(&slot, row.id)?;
     Ok(outcome_of(&row))
-}
-
-/// Ends `upload`, discards its other parts, and returns the row to insert for the version that consists of `parts`.
-pub(crate) fn assemble(
-    editor: &Editor<'_>,
-    upload: &Multipart,
-    parts: &BTreeMap<u32, Version>,
-    mut metadata: Encoded<log::MetadataList>,
-) -> rusqlite::Result<Version> {
-    let (tables, size_bytes) = (editor.at.tables, parts.values().map(|part| part.size_bytes).sum());
-    let attributes = metadata.0.attributes.get_or_insert_default();
-    (attributes.parts, attributes.extents) = (parts.len() as u32, parts.len() as u32);
-
-    let mut start_bytes = 0;
-    for extent in upload.remove(tables)? {
-        let Some(part) = parts.get(&extent.number) else {
-            upload.discard_part(tables, extent.blob)?;
-            continue;
-        };
-        Extent { start_bytes, ..extent }.insert(tables)?;
-        version::transition(tables, part.id, VersionEvent::Trash, 0)?;
-        extents::retain(tables, part)?;
-        start_bytes += part.size_bytes;
-    }
-    let digest = match parts.values().next() {
-        Some(only) if parts.len() == 1 => only.digest,
-        _ => digest_of_parts(parts.values().map(|part| (part.size_bytes, part.digest))),
-    };
-    Ok(Version {
-        id: upload.id,
-        state: State::Published,
-        bucket: upload.bucket,
-        user: editor.user,
-        cluster: ClusterNumber::NONE,
-        size_bytes,
-        digest,
-        modified_wall_millis: editor.wall_millis,
-        metadata,
-        trash_id: 0,
-    })
 }
 
 /// The parts whose version ids are in `chosen`, keyed by part number.

@@ -6,18 +6,17 @@ use proto::names_log::v1 as log;
 use proto::objects::v1::{Change, Outcome};
 use proto::rights::Rights;
 
-use crate::access::core::permission::Caller;
-use crate::access::rules::{self, Permit};
-use crate::access::user;
-use crate::buckets::restrictions;
+use crate::core::permission::Caller;
+use crate::core::publication::Condition;
 use crate::core::refusal::Refusal;
-use crate::files::apply::editor::Editor;
-use crate::files::version::Version;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::objects::access;
-use crate::uploads::apply::destination::NewVersion;
-use crate::uploads::core::publication::Condition;
+use crate::model::access::rules::{self, Permit};
+use crate::model::access::{by_key, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::restrictions;
+use crate::model::error::ApplyError;
+use crate::model::versions::version::Version;
+use crate::model::write::destination::NewVersion;
+use crate::model::write::editor::Editor;
 
 /// One change, with its context.
 #[derive(Clone, Copy)]
@@ -38,8 +37,8 @@ pub(super) struct AuthorizedPath<'a> {
 impl<'a> Request<'a> {
     /// Checks that the caller has the rights `needs` at the change's key.
     pub(super) fn authorize(self, needs: Rights) -> Result<AuthorizedPath<'a>, ApplyError> {
-        let path = access::key_path(&self.change.bucket, &self.change.key)?;
-        let permit = access::authorize(self.at.tables, self.caller, &path, needs)?;
+        let path = by_key::key_path(&self.change.bucket, &self.change.key)?;
+        let permit = by_key::authorize(self.at.tables, self.caller, &path, needs)?;
         self.with_permit(path, permit)
     }
 

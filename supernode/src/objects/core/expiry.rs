@@ -2,7 +2,7 @@
 
 use proto::objects::v1::{HistoryLimits, LifecycleRule, Pair};
 
-use super::attributes::DAY_MILLIS;
+use crate::core::attributes::DAY_MILLIS;
 
 /// A version or delete marker.
 #[derive(Clone, Copy, Debug)]

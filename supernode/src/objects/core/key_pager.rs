@@ -3,7 +3,7 @@
 //!
 //! Invariant (P9): a key that is not visible appears neither in a result nor in a position.
 
-use crate::access::core::visible::Visible;
+use crate::core::visible::Visible;
 
 /// A page ends early once its keys are this long in total, so that the reply stays small.
 const KEY_BYTES_PER_PAGE_MAX: usize = 512 << 10;

@@ -1,6 +1,4 @@
 //! The pure decision logic for S3 objects.
 
-pub(crate) mod attributes;
 pub(crate) mod expiry;
 pub(crate) mod key_pager;
-pub(crate) mod update;

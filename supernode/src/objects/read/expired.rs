@@ -8,11 +8,12 @@ use service::row::NUMBER_MAX;
 
 use super::Object;
 use super::list::{self, Scope};
-use crate::buckets::bucket;
-use crate::objects::core::attributes::check_unlocked;
+use crate::core::attributes::check_unlocked;
+use crate::model::buckets::bucket;
+use crate::model::names::history;
+use crate::model::versions::multipart;
 use crate::objects::core::expiry::{Candidate, Policy, VersionRank};
 use crate::objects::core::key_pager::{KeyPager, KeyRanges};
-use crate::objects::{history, multipart};
 
 /// Small, so that the `ExpireObjects` command for one page does not delay requests.
 const ITEMS_PER_PAGE: u32 = if cfg!(test) { 3 } else { 256 };

@@ -10,17 +10,17 @@ use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
 use super::Object;
-use super::keys::Keys;
-use crate::access::core::permission::Caller;
-use crate::access::rules;
-use crate::buckets::bucket::Bucket;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::{tree, version};
-use crate::machine::error::ApplyError;
+use crate::model::access::{by_key, rules};
+use crate::model::buckets::bucket::Bucket;
+use crate::model::error::ApplyError;
+use crate::model::names::keys::Keys;
+use crate::model::names::slot::Slot;
+use crate::model::names::{history, tree};
+use crate::model::versions::multipart::{self, Multipart};
+use crate::model::versions::version;
 use crate::objects::core::key_pager::{KeyPager, KeyRanges};
-use crate::objects::multipart::{self, Multipart};
-use crate::objects::slot::Slot;
-use crate::objects::{access, history};
 
 /// Which versions a listing shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +54,8 @@ fn visible_keys(
     bucket: &str,
     right: Rights,
 ) -> Result<(Bucket, KeyRanges), ApplyError> {
-    let permit = access::authorize_in_bucket(tables, caller, bucket, right)?;
-    let visible = rules::visible(tables, caller, &access::bucket_path(bucket)?, right)?;
+    let permit = by_key::authorize_in_bucket(tables, caller, bucket, right)?;
+    let visible = rules::visible(tables, caller, &by_key::bucket_path(bucket)?, right)?;
     Ok((permit.bucket, KeyRanges::from_visible(&visible)))
 }
 

@@ -1,8 +1,6 @@
 //! Reads files by S3 key: one version, or a page of a listing.
 
-pub(crate) mod below;
 pub(crate) mod expired;
-mod keys;
 pub(crate) mod list;
 
 use common::ids::VersionId;
@@ -12,11 +10,11 @@ use proto::objects::v1::Attributes;
 use rusqlite::Connection;
 use service::row::unreadable;
 
-use super::history::Record;
-use crate::access::user;
-use crate::buckets::bucket::Bucket;
-use crate::files::read::entry::{self, Entry, Kind};
-use crate::snapshots::snapshot::View;
+use crate::model::access::user;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::names::entry::{self, Entry, Kind};
+use crate::model::names::history::Record;
+use crate::model::snapshots::snapshot::View;
 
 /// A version of a key, or a delete marker.
 #[derive(Clone, Debug)]

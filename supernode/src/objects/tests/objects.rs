@@ -5,13 +5,13 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{self as wire, Change, Outcome, Unit, VersioningState};
-use proto::objects::{PART_BYTES_MIN, path_of_key};
+use proto::objects::v1::{Change, Outcome, Unit, VersioningState};
+use proto::objects::{PART_BYTES_MIN, path_of_key, v1 as wire};
 use proto::rights::Rights;
 
-use crate::buckets::{bucket, settings};
-use crate::files::read::resolve::{ContentLocation, resolve};
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
+use crate::model::buckets::{bucket, settings};
+use crate::model::versions::resolve::{ContentLocation, resolve};
 use crate::objects::core::expiry::Policy;
 use crate::objects::read::expired::Scan;
 use crate::objects::read::{Object, list};

@@ -4,16 +4,16 @@ use proto::metadata::{CONTENT_TYPE, MODIFIED_NANOS, S3_MD5, S3_MODIFIED};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{self as wire, Attributes, Pair, Unit, VersioningState};
-use proto::objects::{alias, path_of_key};
+use proto::objects::v1::{Attributes, Pair, Unit, VersioningState};
+use proto::objects::{alias, path_of_key, v1 as wire};
 
 use super::objects::change;
-use crate::files::read::entry::stat;
 use crate::files::read::list::{Listing, recursive};
-use crate::files::read::walk::Budget;
 use crate::machine::fixture::TestGroup;
-use crate::machine::{counter, levels};
-use crate::objects::read::below::KEYS_MAX;
+use crate::model::names::below::KEYS_MAX;
+use crate::model::names::entry::stat;
+use crate::model::names::walk::Budget;
+use crate::model::{counter, levels};
 use crate::objects::read::list;
 use crate::trash::tests::trash_parts::restore;
 

@@ -9,18 +9,18 @@ use proto::names_log::v1::command::Body as Command;
 use proto::replication::v1 as wire;
 use rusqlite::Connection;
 
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::buckets::bucket;
-use crate::context::Context;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
+use crate::buckets::compat::api::read_bucket;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
+use crate::context::{Context, convert};
+use crate::model::buckets::bucket;
+use crate::model::clusters::backlog::{self, TaskKind, Total};
+use crate::model::clusters::condition;
+use crate::model::clusters::overview::Overview;
+use crate::model::clusters::reconcile::StoredFile;
+use crate::model::levels;
 use crate::replication::apply::change_replication::validate as validate_replication_change;
-use crate::replication::backlog::{self, TaskKind, Total};
-use crate::replication::condition;
-use crate::replication::read::Overview;
-use crate::replication::reconcile::StoredFile;
 
 const PAGE_ENTRIES_MAX: u32 = 1000;
 
@@ -141,4 +141,14 @@ fn route(context: &Context, overview: &Overview, total: &Total) -> names::Replic
     };
     let [source, target] = ends.map(|end| end.map(|one| one.name.clone()).unwrap_or_default());
     names::ReplicationRoute { source, target, files: total.files, bytes: total.bytes, problem }
+}
+
+pub(crate) async fn set_cluster_policy(
+    call: Call,
+    request: wire::SetClusterPolicyRequest,
+) -> Result<names::Bucket, RpcError> {
+    let wire::SetClusterPolicyRequest { bucket, clusters, sync, dry_run } = request;
+    let policy = log::SetClusterPolicy { bucket: bucket.clone(), clusters, sync };
+    let session = commit(&call, Change::Policy(policy), dry_run).await?;
+    read_bucket(&call, session, bucket).await
 }

@@ -1,6 +1,7 @@
 //! Tells a cluster's leader which files to copy from other clusters.
 //!
 //! Invariant (P9): the only tickets that the cluster receives are read tickets for the versions that it must store.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,17 +14,15 @@ use proto::registry::v1 as wire;
 use proto::ticket::{Principal, Purpose};
 use rusqlite::Connection;
 
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::buckets::bucket;
-use crate::clusters::api::affiliation;
-use crate::clusters::cluster::ClusterNumber;
-use crate::context::Context;
-use crate::machine::levels;
+use crate::context::call::Call;
+use crate::context::{Context, affiliation, convert};
+use crate::model::buckets::bucket;
+use crate::model::clusters::backlog;
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::clusters::overview::{Source, bytes_per_second_max, sources};
+use crate::model::clusters::reconcile::StoredFile;
+use crate::model::levels;
 use crate::replication::apply::lease_copies::is_needed as needs_lease;
-use crate::replication::backlog;
-use crate::replication::read::{Source, bytes_per_second_max, sources};
-use crate::replication::reconcile::StoredFile;
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long to wait after the backlog changes, so that one `LeaseCopies` command covers several new files.

@@ -1,4 +1,5 @@
 //! An administrator's changes to the copies across clusters: bucket policies, drains, links and the bandwidth limit.
+
 use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
@@ -6,19 +7,18 @@ use proto::names_log::v1::change_replication::Change;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
-use crate::access::core::permission::{Action, check};
 use crate::buckets::compat::apply::validate_cluster_policy;
-use crate::buckets::update::Update;
-use crate::clusters::cluster::{self, ClusterNumber};
+use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::caller;
-use crate::replication::condition::{self, ClusterCondition};
-use crate::replication::{backlog, cluster_link, policy, scan};
-use crate::stores::dropped::dropped_store;
-use crate::stores::kv_store;
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::update::Update;
+use crate::model::buckets::{dropped_store, kv_store};
+use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::clusters::condition::{self, ClusterCondition};
+use crate::model::clusters::{backlog, cluster_link, policy, scan};
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
 
 /// Below this rate, nodes would consider the transfers stalled.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 20;

@@ -2,6 +2,7 @@
 //!
 //! A lease has no timer. Instead, each request from the cluster's leader lists the copies that it is making, and
 //! unlisted copies fail. The copies of a former leader therefore fail at the new leader's first request.
+
 use std::time::Duration;
 
 use common::lifecycle::Session as State;
@@ -9,14 +10,14 @@ use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
 
-use crate::clusters::cluster::ClusterNumber;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::cluster;
-use crate::replication::backlog::{self, Task};
-use crate::replication::reconcile::Reconciler;
+use crate::model::apply_context::ApplyContext;
+use crate::model::clusters::backlog::{self, Task};
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::clusters::reconcile::Reconciler;
+use crate::model::error::ApplyError;
+use crate::model::fields::cluster;
+use crate::model::uploads::session::{self, End, UploadSession};
 use crate::uploads::apply::open_upload::open_internal;
-use crate::uploads::session::{self, End, UploadSession};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 /// The maximum backoff is this value plus 1 s per MiB of the file, because a failed copy may have written most of the

@@ -3,4 +3,3 @@
 pub(crate) mod change_replication;
 pub(crate) mod lease_copies;
 pub(crate) mod plan_copies;
-pub(crate) mod replicate;

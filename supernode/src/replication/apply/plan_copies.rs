@@ -1,11 +1,12 @@
 //! Records the leader's observations of clusters, and advances the scans that fill the backlog of copies.
+
 use proto::names_log::v1 as log;
 
-use crate::machine::context::ApplyContext;
-use crate::replication::condition::{self, ClusterCondition};
-use crate::replication::location::{self, Location};
-use crate::replication::reconcile::Reconciler;
-use crate::replication::scan;
+use crate::model::apply_context::ApplyContext;
+use crate::model::clusters::condition::{self, ClusterCondition};
+use crate::model::clusters::location::{self, Location};
+use crate::model::clusters::reconcile::Reconciler;
+use crate::model::clusters::scan;
 
 /// Maximum number of versions that one command scans.
 const SCAN_MAX: u32 = 1000;

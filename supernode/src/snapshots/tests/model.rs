@@ -16,11 +16,12 @@ use proto::objects::v1::{CopyFile, ListObjectsRequest, Pair, Tags, Unit, Version
 
 use crate::core::page;
 use crate::files::read::details::add_details;
-use crate::files::read::entry::{self, Entry};
 use crate::files::read::list::{self, Listing, Page};
 use crate::files::read::sorted::{Order, sorted};
-use crate::files::read::walk::Budget;
 use crate::machine::fixture::TestGroup;
+use crate::model::counter;
+use crate::model::names::entry::{self, Entry};
+use crate::model::names::walk::Budget;
 use crate::mounts::read::nodes;
 use crate::objects::read::list::objects;
 use crate::objects::tests::objects::change;
@@ -197,7 +198,7 @@ fn apply(group: &mut TestGroup, taken: &mut Vec<(String, Observation)>, number: 
         Step::Move(from, to) => drop(group.rename("ada", &from, &to, true)),
         Step::Delete(path) => drop(group.delete("ada", &path, true)),
         Step::Undelete(back) => {
-            let trash_id = crate::machine::counter::TRASH.get(&group.tables).unwrap().saturating_sub(back as u64 % 3);
+            let trash_id = counter::TRASH.get(&group.tables).unwrap().saturating_sub(back as u64 % 3);
             let caller = Some(group.caller("ada"));
             group.code(Command::RestoreTrash(log::RestoreTrash { caller, trash_id, ..Default::default() }));
         }

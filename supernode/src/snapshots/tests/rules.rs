@@ -10,8 +10,8 @@ use proto::objects::v1::{CopyFile, Unit};
 use proto::rights::Rights;
 use proto::snapshots::SNAPSHOTS_MAX;
 
-use crate::files::read::entry::stat;
 use crate::machine::fixture::TestGroup;
+use crate::model::names::entry::stat;
 use crate::objects::tests::objects::change;
 use crate::snapshots::read::{holder, status};
 

@@ -5,10 +5,11 @@ use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 use service::row;
 
-use crate::buckets::bucket;
 use crate::machine::fixture::TestGroup;
-use crate::snapshots::saved::Saved;
-use crate::snapshots::{held, restore, snapshot};
+use crate::model::buckets::bucket;
+use crate::model::snapshots::saved::Saved;
+use crate::model::snapshots::{held, snapshot};
+use crate::snapshots::restore;
 
 pub(crate) fn fill(group: &mut TestGroup) {
     for name in ["held", "moved", "same"] {

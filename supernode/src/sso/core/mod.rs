@@ -2,4 +2,3 @@
 
 pub(super) mod attempt;
 pub(super) mod names;
-pub(super) mod token;

@@ -7,11 +7,11 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::GROUPS_PER_USER_MAX;
 
-use crate::access::core::user_name;
-use crate::access::{group, user};
-use crate::audit::audit_log;
+use crate::core::user_name;
 use crate::machine::fixture::{TestGroup, user_command};
-use crate::machine::levels;
+use crate::model::access::{group, user};
+use crate::model::audit::audit_log;
+use crate::model::levels;
 
 /// A login with a token that no earlier login has used.
 fn login(bench: &mut TestGroup, subject: &str, name: &str, groups: &[&str]) -> log::SsoLogin {

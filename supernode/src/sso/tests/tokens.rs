@@ -9,10 +9,10 @@ use jsonwebtoken::{EncodingKey, Header};
 use serde_json::{Value, json};
 
 use crate::config::Sso;
+use crate::core::id_token::{self, Error, Expected, Verified};
 use crate::sso::api::plan_login;
 use crate::sso::core::attempt::{Attempt, Flow};
 use crate::sso::core::names;
-use crate::sso::core::token::{self, Error, Expected, Verified};
 
 const EXPECTED: Expected<'_> = Expected {
     issuer: "https://id.example",
@@ -47,7 +47,11 @@ fn sign(header: &Value, changes: &Value, seed: u8) -> String {
 }
 
 fn verify(changes: &Value, expected: &Expected<'_>) -> Result<Verified, Error> {
-    token::verify(&sign(&json!({"alg": "EdDSA", "kid": "one"}), changes, 1), &token::parse_keys(&key_set()), expected)
+    id_token::verify(
+        &sign(&json!({"alg": "EdDSA", "kid": "one"}), changes, 1),
+        &id_token::parse_keys(&key_set()),
+        expected,
+    )
 }
 
 #[test]
@@ -81,7 +85,7 @@ fn token_is_refused_unless_every_claim_fits() {
 
 #[test]
 fn token_needs_an_asymmetric_signature_of_the_provider() {
-    let check = |token: &str| token::verify(token, &token::parse_keys(&key_set()), &EXPECTED).err();
+    let check = |token: &str| id_token::verify(token, &id_token::parse_keys(&key_set()), &EXPECTED).err();
     for (header, seed, error) in [
         (json!({"alg": "EdDSA"}), 1, None),
         (json!({"alg": "EdDSA", "kid": "two"}), 1, Some(Error::Signature)),
@@ -131,16 +135,17 @@ fn attempt_expires_and_needs_its_key() {
 
 #[test]
 fn fuzzed_tokens_and_attempts_are_refused_and_fuzzed_names_are_valid() {
-    let (token, keys) = (sign(&json!({"alg": "EdDSA"}), &json!({}), 1), token::parse_keys(&key_set()));
+    let (token, keys) = (sign(&json!({"alg": "EdDSA"}), &json!({}), 1), id_token::parse_keys(&key_set()));
     let read_token = move |bytes: &[u8]| {
-        let verified = token::verify(&String::from_utf8_lossy(bytes), &keys, &EXPECTED);
+        let verified = id_token::verify(&String::from_utf8_lossy(bytes), &keys, &EXPECTED);
         verified.inspect(|verified| assert_eq!(verified.claims, claims(&json!({})))).is_ok()
     };
     let read_attempt = |bytes: &[u8]| {
         let attempt = Attempt::open(&String::from_utf8_lossy(bytes), b"seed", ClusterTime::default());
         attempt.inspect(|attempt| assert_eq!((attempt.secret, attempt.expires_millis), ([1; 32], 10))).is_some()
     };
-    let read_keys = |bytes: &[u8]| serde_json::from_slice(bytes).is_ok_and(|set| !token::parse_keys(&set).is_empty());
+    let read_keys =
+        |bytes: &[u8]| serde_json::from_slice(bytes).is_ok_and(|set| !id_token::parse_keys(&set).is_empty());
     let read_name = |bytes: &[u8]| {
         let text = String::from_utf8_lossy(bytes);
         let mut all = names::of_user(&text, "").into_iter().chain([names::simplify(&text, "group")]);

@@ -3,9 +3,9 @@
 use proto::error::RpcError;
 use proto::gateway::v1 as wire;
 
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
 use crate::context::Context;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 
 pub(crate) async fn heartbeat(call: Call, request: wire::HeartbeatRequest) -> Result<wire::HeartbeatReply, RpcError> {
     call.require_gateway()?;

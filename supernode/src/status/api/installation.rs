@@ -15,23 +15,23 @@ use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
 use super::gateways;
-use crate::access::api::session::LoginSession;
-use crate::access::core::permission::{Action, check};
-use crate::api::serve::Call;
-use crate::buckets::bucket;
-use crate::clusters::cluster::{self, Cluster};
-use crate::clusters::cluster_reports::ReportView;
 use crate::context::Context;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::memory::cluster_reports::ReportView;
+use crate::core::permission::{Action, check};
 use crate::erasure::policies::Policies;
-use crate::files::read::totals::{AccessTotals, Total, UPLOADS_COUNTED_MAX, access_totals, installation};
-use crate::files::subtree_totals;
-use crate::machine::error::ApplyError;
+use crate::model::buckets::bucket;
+use crate::model::clusters::cluster::{self, Cluster};
+use crate::model::clusters::overview::Overview;
+use crate::model::clusters::{cluster_link, location};
+use crate::model::error::ApplyError;
+use crate::model::names::subtree_totals;
+use crate::model::totals::{AccessTotals, Total, UPLOADS_COUNTED_MAX, access_totals, installation};
+use crate::model::uploads::session::open_count;
 use crate::replication;
-use crate::replication::read::Overview;
-use crate::replication::{cluster_link, location};
 use crate::stores::stranded;
 use crate::tiers::tier_status;
-use crate::uploads::read::open_count;
 
 struct StatusRows {
     clusters: Vec<Cluster>,

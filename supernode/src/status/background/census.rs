@@ -7,8 +7,8 @@ use proto::error::RpcError;
 use server::background::Step;
 
 use crate::context::Context;
-use crate::files::read::totals;
-use crate::mounts::registration;
+use crate::model::mounts::registration;
+use crate::model::totals;
 
 pub(crate) async fn count(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let mut census = context.scan_local(|tables| Ok(totals::usage_stats(tables)?)).await?;

@@ -12,8 +12,7 @@ use proto::error::RpcError;
 use proto::server::v1::InspectRequest;
 use server::background::Step;
 
-use crate::context::Context;
-use crate::status::encryption_rule;
+use crate::context::{Context, encryption_rule};
 
 const PATIENCE: Patience = Patience::of(Duration::from_secs(1));
 

@@ -7,13 +7,13 @@ use proto::names_log::v1::change_access::Change;
 use service::row::NUMBER_MAX;
 
 use super::{list, placement};
-use crate::access::api::change::commit;
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
-use crate::buckets::bucket;
 use crate::context::Context;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
+use crate::context::access_change::commit;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
+use crate::model::buckets::bucket;
+use crate::model::levels;
 use crate::stores::apply::validate as validate_store;
 
 pub(crate) async fn create(call: Call, request: wire::CreateStoreRequest) -> Result<wire::Store, RpcError> {

@@ -7,11 +7,10 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
-use crate::clusters::cluster;
 use crate::context::Context;
 use crate::core::refusal::Refusal;
-use crate::stores::dropped::dropped_store;
-use crate::stores::kv_store;
+use crate::model::buckets::{dropped_store, kv_store};
+use crate::model::clusters::cluster;
 
 /// Maximum number of purged stores in one reply.
 const DROPPED_MAX: u32 = 1000;

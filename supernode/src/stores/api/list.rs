@@ -9,16 +9,16 @@ use proto::names::v1::ClusterStatus;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use crate::access::api::session::LoginSession;
-use crate::access::core::permission::Caller;
-use crate::access::user;
-use crate::api::serve::Call;
-use crate::clusters::cluster::{self, ClusterNumber};
 use crate::context::Context;
-use crate::machine::error::ApplyError;
-use crate::machine::levels;
-use crate::stores::dropped::dropped_store::{self, DroppedStore};
-use crate::stores::kv_store::{self, KvStore};
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::core::permission::Caller;
+use crate::model::access::user;
+use crate::model::buckets::dropped_store::{self, DroppedStore};
+use crate::model::buckets::kv_store::{self, KvStore};
+use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::error::ApplyError;
+use crate::model::levels;
 use crate::stores::stranded;
 
 pub(crate) async fn handle(call: Call, request: wire::ListStoresRequest) -> Result<wire::ListStoresReply, RpcError> {

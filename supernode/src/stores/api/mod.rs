@@ -12,11 +12,11 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::unreadable;
 
-use super::kv_store::{self, KvStore};
-use crate::access::core::permission::Caller;
-use crate::access::{rules, share};
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::machine::error::ApplyError;
+use crate::model::access::{rules, share};
+use crate::model::buckets::kv_store::{self, KvStore};
+use crate::model::error::ApplyError;
 
 /// The effective rights of `caller` in `store`.
 fn rights(tables: &Connection, caller: Caller, store: &KvStore) -> rusqlite::Result<Rights> {

@@ -5,18 +5,17 @@ use std::time::Duration;
 
 use common::error::Kind;
 use proto::error::{ErrorCode, RpcError};
-use proto::kv::TICKET_LIFETIME;
-use proto::kv::v1 as wire;
+use proto::kv::{TICKET_LIFETIME, v1 as wire};
 use proto::ticket::{self, Purpose};
 use rusqlite::Connection;
 
-use crate::access::api::session::LoginSession;
-use crate::access::core::permission::Caller;
-use crate::access::{access_key, rules};
-use crate::api::serve::Call;
-use crate::clusters::cluster;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::machine::error::ApplyError;
+use crate::model::access::{access_key, rules};
+use crate::model::clusters::cluster;
+use crate::model::error::ApplyError;
 
 pub(crate) async fn handle(call: Call, request: wire::OpenStoreRequest) -> Result<wire::OpenStoreReply, RpcError> {
     let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);

@@ -6,14 +6,12 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::{NodeState, NodeStatus};
 use proto::no_key;
 
-use crate::clusters::cluster_reports::ReportView;
-use crate::context::Context;
+use crate::context::memory::cluster_reports::ReportView;
+use crate::context::{Context, encryption_rule};
 use crate::core::refusal::Refusal;
-use crate::replication::condition::{self, ClusterCondition};
-use crate::status::encryption_rule;
+use crate::model::buckets::{dropped_store, kv_store};
+use crate::model::clusters::condition::{self, ClusterCondition};
 use crate::stores::core::store_placement::{self, Candidate, Report, STARTUP_MAX};
-use crate::stores::dropped::dropped_store;
-use crate::stores::kv_store;
 
 /// Checks the cluster named `wanted`, or chooses among all clusters if `wanted` is empty.
 pub(super) async fn choose(

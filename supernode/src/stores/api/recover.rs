@@ -13,14 +13,14 @@ use service::cluster_levels;
 use service::row::NUMBER_MAX;
 
 use super::{list, placement};
-use crate::access::api::change::commit;
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
 use crate::context::Context;
+use crate::context::access_change::commit;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
-use crate::stores::kv_store::KvStore;
+use crate::model::buckets::kv_store::KvStore;
+use crate::model::levels;
 use crate::stores::stranded;
 
 pub(crate) async fn handle(call: Call, request: wire::RecoverStoreRequest) -> Result<wire::Store, RpcError> {

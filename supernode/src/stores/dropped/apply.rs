@@ -10,18 +10,18 @@ use proto::names_log::v1 as log;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use super::dropped_store::{self, DroppedStore};
-use crate::access::core::permission::{Action, Caller, check};
-use crate::access::grant::{self, Grant};
-use crate::access::{group, user};
-use crate::buckets::apply::create_delete;
-use crate::clusters::cluster::{self, ClusterNumber};
+use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::{counter, fields, levels};
+use crate::model::access::grant::{self, Grant};
+use crate::model::access::{group, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::create_delete;
+use crate::model::buckets::dropped_store::{self, DroppedStore};
+use crate::model::buckets::kv_store::{self, KvStore};
+use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::error::ApplyError;
+use crate::model::{counter, fields, levels};
 use crate::stores::apply::{check_new, insert_bucket, validate_name};
-use crate::stores::kv_store::{self, KvStore};
 
 /// Removes the bucket of a store, and begins the undo window if there is one.
 pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {

@@ -9,8 +9,8 @@ use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 use server::background::Step;
 
-use super::dropped_store;
 use crate::context::Context;
+use crate::model::buckets::dropped_store;
 
 pub(crate) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let now = context.now();

@@ -4,8 +4,6 @@
 //! its replicas until the store is *restored* or *purged*. Stopped replicas would be cheaper, but would miss drains and
 //! changes of certificates and master keys.
 
-pub(crate) mod dropped_store;
-
 pub(crate) mod apply;
 pub(crate) mod background;
 

@@ -8,11 +8,11 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
 use proto::rights::Rights;
 
-use super::dropped_store;
-use crate::access::grant;
-use crate::machine::counter::LOCATIONS_IN_DOUBT;
 use crate::machine::fixture::{ALPHA, TestGroup};
-use crate::stores::kv_store;
+use crate::model::access::grant;
+use crate::model::backups::recovery;
+use crate::model::buckets::{dropped_store, kv_store};
+use crate::model::counter::LOCATIONS_IN_DOUBT;
 use crate::stores::tests::{create, drop_store, store, tombstones, with_store};
 
 const WINDOW_MILLIS: u64 = 1000;
@@ -38,7 +38,7 @@ fn expires_after(group: &mut TestGroup, millis: u64) -> bool {
 fn rebuild_supernodes(group: &mut TestGroup) {
     let at =
         RebuildContext { timeline: Timeline::new(5000), now: ClusterTime::from_millis(group.now), from_backup: true };
-    crate::backups::recovery::start_timeline(&group.tables, &at).unwrap();
+    recovery::start_timeline(&group.tables, &at).unwrap();
 }
 
 fn rebuild_cluster(group: &mut TestGroup) {

@@ -12,16 +12,16 @@ use proto::trash::v1 as wire;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
-use crate::access::api::session::LoginSession;
-use crate::access::core::permission::Caller;
-use crate::access::rules;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::machine::error::ApplyError;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
-use crate::trash::{trash_item, trash_part};
+use crate::model::access::rules;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::trash::{trash_item, trash_part};
 
 /// Maximum number of items read for one command.
 const ITEMS_PER_STEP: u32 = 500;

@@ -7,12 +7,12 @@ use proto::names::v1::EntryKind;
 use proto::trash::v1 as wire;
 use service::row::NUMBER_MAX;
 
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::batch::page_limit;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
 use crate::core::page;
-use crate::files::api::list::page_limit;
-use crate::machine::levels;
+use crate::model::levels;
 use crate::trash::read::{ListedItem, Listing, children, list};
 
 pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wire::ListReply, RpcError> {

@@ -9,11 +9,11 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::trash::v1 as wire;
 use service::transition::{after, before};
 
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
 use crate::files::api::make_directory::read_entry;
-use crate::names_group::unexpected_reply;
 
 pub(crate) async fn handle(call: Call, request: wire::RestoreRequest) -> Result<Entry, RpcError> {
     let context = &call.context;

@@ -6,16 +6,15 @@ use std::time::Duration;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
-use crate::access::rules::Permit;
-use crate::files::core::node::Content;
-use crate::files::tree;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::authorized_path;
-use crate::mounts::inode;
-use crate::trash::deadline;
-use crate::trash::trash_item::{self, Origin, TrashRetention};
-use crate::trash::trash_part::{self, Part};
+use crate::core::node::Content;
+use crate::model::access::rules::Permit;
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields::authorized_path;
+use crate::model::names::{inode, tree};
+use crate::model::trash::deadline;
+use crate::model::trash::trash_item::{self, Origin, TrashRetention};
+use crate::model::trash::trash_part::{self, Part};
 
 /// Maximum number of items in one command.
 const ITEMS_PER_COMMAND_MAX: usize = 1000;

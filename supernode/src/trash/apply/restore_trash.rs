@@ -11,27 +11,24 @@ use proto::names_log::v1 as log;
 use proto::objects::key_of_copy;
 use proto::rights::Rights;
 
-use crate::access::core::permission::Caller;
-use crate::access::rules;
-use crate::buckets::bucket::Bucket;
-use crate::buckets::restrictions;
+use crate::core::node::Content;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::core::node::Content;
-use crate::files::tree::{self, PathLookup};
-use crate::files::{subtree_totals, version};
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::{caller, check_entries, parse_path};
-use crate::machine::levels;
-use crate::mounts::{inode, lease};
-use crate::objects::slot::{self, Slot};
-use crate::objects::{access, real_key, trashed_keys};
-use crate::stores::kv_store;
-use crate::trash::deadline;
-use crate::trash::purge;
-use crate::trash::trash_item::{self};
-use crate::trash::trash_merge::{self, Merge};
-use crate::trash::trash_part::{self, Part};
+use crate::model::access::{by_key, rules};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::buckets::{kv_store, restrictions};
+use crate::model::error::ApplyError;
+use crate::model::fields::{caller, check_entries, parse_path};
+use crate::model::levels;
+use crate::model::mounts::lease;
+use crate::model::names::slot::{self, Slot};
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::names::{inode, real_key, subtree_totals};
+use crate::model::trash::trash_merge::{self, Merge};
+use crate::model::trash::trash_part::{self, Part};
+use crate::model::trash::{deadline, purge, trash_item, trashed_keys};
+use crate::model::versions::version;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result<log::Restored, ApplyError> {
     let caller = caller(at, command.caller)?;
@@ -64,7 +61,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
     }
     let key = target_key(at, &bucket, (&parse_path(from)?, &to), content, part.as_ref())?;
     let slot = match (&key, tree::lookup(at.tables, &bucket, &to)?) {
-        (Some(key), _) => access::authorize_key(at.tables, caller, &bucket, key)?,
+        (Some(key), _) => by_key::authorize_key(at.tables, caller, &bucket, key)?,
         (None, PathLookup::BelowFile(file)) => return Err(Refusal::not_a_directory(&file).into()),
         (None, PathLookup::File { .. }) => return Err(already_exists(&to)),
         (None, mut found) => {

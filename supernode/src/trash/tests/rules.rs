@@ -11,9 +11,9 @@ use proto::rights::Rights;
 use service::row::{self, sql};
 
 use super::trash_parts::restore;
-use crate::audit::audit_log;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
-use crate::machine::levels;
+use crate::model::audit::audit_log;
+use crate::model::levels;
 
 macro_rules! only {
     ($($setting:ident: $value:expr),*) => {

@@ -8,9 +8,10 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use service::transition::{after, before};
 
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::uploads::api::status;
 use crate::uploads::read::get;
 
 pub(crate) async fn handle(call: Call, request: wire::AbortUploadRequest) -> Result<wire::UploadStatus, RpcError> {
@@ -29,7 +30,7 @@ pub(crate) async fn handle(call: Call, request: wire::AbortUploadRequest) -> Res
         })
         .await?;
     if let Some(ended) = known.filter(|upload| upload.session.state != State::Open) {
-        return Ok(convert::upload(ended));
+        return Ok(status::upload(ended));
     }
     let command = log::AbortUpload {
         caller: Some(session.to_log_caller()),
@@ -41,5 +42,5 @@ pub(crate) async fn handle(call: Call, request: wire::AbortUploadRequest) -> Res
     after(SessionEvent::Abort.transition());
     context.sessions.mark_recorded(ours, [id]);
     let upload = context.read_local(move |tables| get(tables, session.holder(tables)?, id)).await?;
-    Ok(convert::upload(upload))
+    Ok(status::upload(upload))
 }

@@ -5,9 +5,9 @@ use proto::error::RpcError;
 use proto::names::v1 as wire;
 
 use super::open_upload;
-use crate::access::api::session::LoginSession;
-use crate::api::batch;
-use crate::api::serve::Call;
+use crate::context::batch;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 
 pub(crate) async fn handle(
     call: Call,

@@ -9,11 +9,10 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1 as wire;
 
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::clusters::api::affiliation;
-use crate::files::content;
-use crate::names_group::unexpected_reply;
+use crate::context::call::Call;
+use crate::context::names_group::unexpected_reply;
+use crate::context::{affiliation, convert};
+use crate::model::versions::content;
 
 /// After this time a file is assigned to a cluster again, in case the reply was lost or the cluster's leader failed.
 const LEASE: Duration = Duration::from_secs(10);

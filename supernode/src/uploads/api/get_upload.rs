@@ -6,10 +6,11 @@ use common::ids::UploadId;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::machine::error::ApplyError;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
+use crate::model::error::ApplyError;
+use crate::uploads::api::status;
 use crate::uploads::read::get;
 
 /// Initial pause between reads of a session while a caller waits for its outcome.
@@ -49,12 +50,12 @@ async fn read_upload(call: &Call, session: LoginSession, id: UploadId) -> Result
         })
         .await?;
     match found {
-        Ok(upload) => Ok(convert::upload(upload)),
+        Ok(upload) => Ok(status::upload(upload)),
         // The session may exist only in the leader's memory.
         Err((holder, refusal)) => {
             let unrecorded = context.sessions.find(context.require_leader()?, id);
             match holder.check_upload(id, unrecorded.map(|session| session.opener())) {
-                Ok(()) => Ok(convert::open_upload(id)),
+                Ok(()) => Ok(status::open_upload(id)),
                 Err(_) => Err(refusal.into()),
             }
         }

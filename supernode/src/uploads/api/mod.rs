@@ -9,3 +9,4 @@ mod placement;
 pub(crate) mod progress;
 pub(crate) mod publish;
 pub(crate) mod put_files;
+pub(crate) mod status;

@@ -2,7 +2,7 @@
 //! when the command is applied. The same idempotency key returns the same session, with a fresh ticket each time.
 //!
 //! If the client can repeat its whole upload and the request passes a check against the tables, the leader keeps the
-//! session only in memory ([`crate::uploads::open_sessions`]). Otherwise the leader proposes a command, which opens or
+//! session only in memory ([`crate::context::memory::open_sessions`]). Otherwise the leader proposes a command, which opens or
 //! refuses the upload.
 
 use std::sync::Arc;
@@ -22,25 +22,25 @@ use proto::rights::Rights;
 use proto::ticket::{self, Purpose};
 
 use super::placement::Placement;
-use crate::access::api::session::LoginSession;
-use crate::access::core::key_id::scope_idempotency_key;
-use crate::access::core::permission::Caller;
-use crate::access::rules;
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::context::Context;
-use crate::core::fingerprint;
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::memory::open_sessions::OpenSession;
+use crate::context::names_group::unexpected_reply;
+use crate::context::{Context, convert};
+use crate::core::key_id::scope_idempotency_key;
+use crate::core::metadata::Metadata;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::core::metadata::Metadata;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::levels;
-use crate::names_group::unexpected_reply;
-use crate::objects::core::attributes;
+use crate::core::{attributes, fingerprint, update};
+use crate::model::access::rules;
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::uploads::session;
+use crate::uploads::api::status;
+use crate::uploads::apply::mount_target;
 use crate::uploads::apply::open_upload::precheck as precheck_upload;
-use crate::uploads::open_sessions::OpenSession;
-use crate::uploads::{read, session};
-use crate::{mounts, objects};
+use crate::uploads::read;
 
 /// The longest path hint in a ticket, in bytes.
 const PATH_HINT_BYTES_MAX: usize = 256;
@@ -210,16 +210,16 @@ pub(super) fn build_open_command(
 }
 
 fn build_write(context: &Context, text: &str) -> Result<Write, RpcError> {
-    context.require_level(levels::OBJECTS, objects::api::FEATURES)?;
+    context.require_level(levels::OBJECTS, "the S3 API, versions and server-side copies")?;
     let malformed = || Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed"));
     let write = Write::from_metadata(text).ok_or_else(malformed)?;
     if let Some(seen) = write.seen_metadata() {
         context.require_level(levels::SAFEGUARDS, "writes that merge metadata")?;
-        objects::core::update::check_seen(seen)?;
+        update::check_seen(seen)?;
     }
     if let Some(mount) = write.mount {
-        context.require_level(levels::MOUNTS, mounts::api::FEATURES)?;
-        mount.target.iter().try_for_each(mounts::apply::target::validate)?;
+        context.require_level(levels::MOUNTS, "mounts")?;
+        mount.target.iter().try_for_each(mount_target::validate)?;
         return Ok(Write { mount: Some(mount), ..Write::default() });
     }
     if write.by_path.is_some() {
@@ -244,7 +244,7 @@ async fn reply(
     }
     let cluster = ClusterId::try_from(opened.cluster_id.as_ref()).map_err(|_| unexpected_reply())?;
     let cluster = context.registered_cluster(epoch, cluster).await?;
-    let status = if opened.made { convert::open_upload(id) } else { read_upload_status(context, user, id).await? };
+    let status = if opened.made { status::open_upload(id) } else { read_upload_status(context, user, id).await? };
     let lifetime = context.ticket_lifetime(context.config.timings.upload_ticket_lifetime, opened.delegated);
     let ticket = match status.state() {
         // With the ticket of a published upload, a client can still ask the cluster for the outcome.
@@ -290,7 +290,7 @@ pub(super) async fn read_upload_status(
     id: UploadId,
 ) -> Result<wire::UploadStatus, RpcError> {
     let owner = Caller { id: user, admin: false, key: None, public: false };
-    Ok(convert::upload(context.read_local(move |tables| read::get(tables, owner, id)).await?))
+    Ok(status::upload(context.read_local(move |tables| read::get(tables, owner, id)).await?))
 }
 
 /// Returns the end of the path, which lets an operator who inspects a chunk identify its file.

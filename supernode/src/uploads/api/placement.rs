@@ -5,12 +5,11 @@ use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
 
-use crate::clusters::cluster;
-use crate::clusters::cluster_reports::MultipartView;
 use crate::context::Context;
+use crate::context::memory::cluster_reports::MultipartView;
 use crate::core::refusal::Refusal;
-use crate::files::version;
-use crate::objects::{extents, multipart};
+use crate::model::clusters::cluster;
+use crate::model::versions::{extents, multipart, version};
 
 pub(super) struct Placement {
     size_hint: Option<u64>,

@@ -7,11 +7,11 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
-use crate::access::api::session::LoginSession;
-use crate::api::convert;
-use crate::api::serve::Call;
+use crate::context::call::Call;
+use crate::context::convert;
+use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
-use crate::machine::levels;
+use crate::model::levels;
 use crate::uploads::apply::save_progress::validate as validate_progress;
 use crate::uploads::progress;
 

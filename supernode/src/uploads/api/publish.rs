@@ -15,12 +15,10 @@ use rusqlite::Connection;
 use service::transition::{after, before};
 use tracing::Span;
 
-use crate::api::convert;
-use crate::api::serve::Call;
-use crate::backups::origin;
-use crate::clusters::api::affiliation;
-use crate::context::Context;
-use crate::names_group::unexpected_reply;
+use crate::context::call::Call;
+use crate::context::names_group::unexpected_reply;
+use crate::context::{Context, affiliation, convert};
+use crate::model::backups::origin;
 
 /// Maximum number of uploads in one request.
 const ITEMS_MAX: usize = 1000;

@@ -13,11 +13,11 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
 use super::open_upload::{build_open_command, read_upload_status};
-use crate::access::api::session::LoginSession;
-use crate::api::serve::Call;
-use crate::api::{batch, convert};
+use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
+use crate::context::names_group::unexpected_reply;
+use crate::context::{batch, convert};
 use crate::core::refusal::Refusal;
-use crate::names_group::unexpected_reply;
 
 pub(crate) async fn handle(call: Call, request: wire::PutFilesRequest) -> Result<wire::PutFilesReply, RpcError> {
     let (call, context) = (&call, &call.context);

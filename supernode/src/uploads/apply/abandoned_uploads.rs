@@ -5,10 +5,10 @@ use common::lifecycle::Session as State;
 use proto::names_log::v1 as log;
 use service::row::NUMBER_MAX;
 
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::cluster;
-use crate::uploads::session::{self, End};
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields::cluster;
+use crate::model::uploads::session::{self, End};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::AbandonedUploads) -> Result<log::Recorded, ApplyError> {
     let cluster = cluster(at, &command.cluster_id)?;

@@ -8,11 +8,11 @@ use proto::names_log::v1 as log;
 
 use super::open_upload;
 use super::opening::{self, SessionLookup};
-use crate::access::user;
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::uploads::session::{self, End, UploadSession};
+use crate::model::access::user;
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::uploads::session::{self, End, UploadSession};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::AbortUpload) -> Result<log::UploadState, ApplyError> {
     let holder = user::holder(at.tables, command.caller.unwrap_or_default())?;

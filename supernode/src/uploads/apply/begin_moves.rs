@@ -16,17 +16,17 @@ use common::lifecycle::Session as State;
 use proto::names_log::v1 as log;
 
 use super::open_upload::open_internal;
-use crate::buckets::bucket;
-use crate::clusters::cluster::Cluster;
 use crate::core::refusal::Refusal;
-use crate::files::{content, version};
-use crate::machine::context::ApplyContext;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::cluster;
-use crate::replication::policy;
-use crate::uploads::moves::{self, UnfinishedMove};
-use crate::uploads::session::{self, End};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket;
+use crate::model::clusters::cluster::Cluster;
+use crate::model::clusters::policy;
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::fields::cluster;
+use crate::model::uploads::moves::{self, UnfinishedMove};
+use crate::model::uploads::session::{self, End};
+use crate::model::versions::{content, version};
 
 /// Maximum number of moves that one command begins.
 const MOVES_PER_COMMAND_MAX: usize = 64;

@@ -5,9 +5,9 @@
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::uploads::session::{self, End};
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::uploads::session::{self, End};
 
 /// Maximum number of sessions that one command ends.
 const SESSIONS_PER_COMMAND_MAX: u32 = 1000;

@@ -9,13 +9,13 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use crate::core::refusal::Refusal;
-use crate::files::{content, version};
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::replication::apply::replicate::{self, Progress};
-use crate::replication::held::HeldUpload;
-use crate::uploads::moves;
-use crate::uploads::session::UploadSession;
+use crate::model::apply_context::ApplyContext;
+use crate::model::clusters::held::HeldUpload;
+use crate::model::clusters::replicate::{self, Progress};
+use crate::model::error::ApplyError;
+use crate::model::uploads::moves;
+use crate::model::uploads::session::UploadSession;
+use crate::model::versions::{content, version};
 
 pub(super) fn apply(
     at: ApplyContext<'_>,

@@ -11,11 +11,11 @@ use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 
 use crate::core::dedupe;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::{counter, requests};
-use crate::uploads::lost;
-use crate::uploads::session::{self, UploadSession};
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::uploads::lost;
+use crate::model::uploads::session::{self, UploadSession};
+use crate::model::{counter, requests};
 
 /// Maximum number of sessions, and of replies, that one command deletes.
 const ROWS_PER_COMMAND_MAX: u32 = 1000;

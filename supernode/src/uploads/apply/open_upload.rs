@@ -17,26 +17,26 @@ use proto::rights::Rights;
 use proto::ticket::Principal;
 use service::row::Encoded;
 
-use super::destination::{NewVersion, quota_at};
-use crate::access::core::permission::Caller;
-use crate::access::core::quota::Quota;
-use crate::access::rules::{self, Permit};
-use crate::access::user::{self, User};
-use crate::audit::audit_log;
-use crate::buckets::restrictions;
-use crate::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::core::dedupe;
 use crate::core::limits::VERSION_BYTES_MAX;
+use crate::core::next_step::ClusterPolicy;
+use crate::core::permission::Caller;
+use crate::core::publication::Condition;
+use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::{parse_cluster_id, parse_key, parse_path};
-use crate::machine::{counter, levels, requests};
-use crate::mounts;
-use crate::replication::core::next_step::ClusterPolicy;
-use crate::replication::policy;
-use crate::uploads::core::publication::Condition;
-use crate::uploads::session::{self, UploadSession, UploadTerms};
+use crate::model::access::rules::{self, Permit};
+use crate::model::access::user::{self, User};
+use crate::model::apply_context::ApplyContext;
+use crate::model::audit::audit_log;
+use crate::model::buckets::restrictions;
+use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
+use crate::model::clusters::policy;
+use crate::model::error::ApplyError;
+use crate::model::fields::{parse_cluster_id, parse_key, parse_path};
+use crate::model::uploads::session::{self, UploadSession, UploadTerms};
+use crate::model::write::destination::{NewVersion, quota_at};
+use crate::model::{counter, levels, requests};
+use crate::uploads::apply::mount_upload;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<log::UploadState, ApplyError> {
     let (user, caller) = user::caller(at.tables, command.caller)?;
@@ -185,7 +185,7 @@ fn check_opening(
     let quota = permit.quota(at.tables, &owner, 0)?;
     let write = command.write.as_ref();
     let quota = if let Some(write) = mount_write(write) {
-        let quota = mounts::apply::upload::admit(at, caller, write, (&path, &permit), quota)?;
+        let quota = mount_upload::admit(at, caller, write, (&path, &permit), quota)?;
         quota.admit(size_bytes).map(|()| quota)?
     } else {
         let entries = owner.entries;
@@ -251,7 +251,7 @@ fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) 
     let owner = user::by_id(at.tables, permit.bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?;
     let quota = permit.quota(at.tables, &owner, session.bytes_reserved_for(owner.id))?;
     let quota = match mount_write(session.metadata.0.write.as_ref()) {
-        Some(write) => mounts::apply::upload::admit(at, caller, write, (&path, &permit), quota)?,
+        Some(write) => mount_upload::admit(at, caller, write, (&path, &permit), quota)?,
         None => quota_at(at, &permit, quota, &path, session.metadata.0.write.as_ref())?,
     };
     Ok(terms(&permit, quota, policy::of(at.tables, permit.bucket.id)?))

@@ -10,15 +10,15 @@ use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
 use super::open_upload;
-use crate::access::{rules, user};
-use crate::audit::audit_log;
-use crate::clusters::cluster;
-use crate::machine::context::ApplyContext;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::{parse_cluster_id, parse_key, parse_path};
-use crate::uploads::lost;
-use crate::uploads::session::{self, UploadSession};
+use crate::model::access::{rules, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::audit::audit_log;
+use crate::model::clusters::cluster;
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::fields::{parse_cluster_id, parse_key, parse_path};
+use crate::model::uploads::lost;
+use crate::model::uploads::session::{self, UploadSession};
 
 /// Maximum number of upload ids that one command reserves or closes.
 const NUMBERS_PER_COMMAND_MAX: u64 = 10_000;

@@ -14,33 +14,33 @@ use proto::objects::v1::{Attributes, Write};
 use proto::rights::Rights;
 use service::row::{Encoded, NUMBER_MAX};
 
-use super::destination::{Destination, NewVersion};
 use super::finish_move;
 use super::open_upload::mount_write;
 use super::opening::{self, SessionLookup};
-use super::plan::Plan;
-use crate::access::user::{self, User};
-use crate::access::{access_key, rules};
-use crate::audit::{audit_log, audit_record};
-use crate::backups::recovery;
-use crate::buckets::bucket::Bucket;
-use crate::buckets::restrictions;
-use crate::clusters::cluster::Cluster;
 use crate::core::limits::VERSION_BYTES_MAX;
+use crate::core::publication::Condition;
 use crate::core::refusal::Refusal;
-use crate::files::apply::editor::Editor;
-use crate::files::version;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::{cluster, parse_path};
-use crate::machine::{counter, levels};
-use crate::mounts;
-use crate::objects::core::update;
-use crate::replication::apply::replicate::{self, Progress};
-use crate::replication::held::HeldUpload;
-use crate::uploads::core::publication::Condition;
-use crate::uploads::lost;
-use crate::uploads::session::{self, End, UploadSession};
+use crate::core::update;
+use crate::model::access::user::{self, User};
+use crate::model::access::{access_key, rules};
+use crate::model::apply_context::ApplyContext;
+use crate::model::audit::{audit_log, audit_record};
+use crate::model::backups::recovery;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::buckets::restrictions;
+use crate::model::clusters::cluster::Cluster;
+use crate::model::clusters::held::HeldUpload;
+use crate::model::clusters::replicate::{self, Progress};
+use crate::model::error::ApplyError;
+use crate::model::fields::{cluster, parse_path};
+use crate::model::uploads::lost;
+use crate::model::uploads::session::{self, End, UploadSession};
+use crate::model::versions::version;
+use crate::model::write::destination::{Destination, NewVersion};
+use crate::model::write::editor::Editor;
+use crate::model::write::plan::Plan;
+use crate::model::{counter, levels};
+use crate::uploads::apply::mount_upload;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Publish) -> Result<log::PublishOutcomes, ApplyError> {
     let cluster = cluster(at, &command.cluster_id)?;
@@ -246,7 +246,7 @@ pub(super) fn plan<'a>(
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, message).into());
     }
     if let Some(write) = mount_write(session.metadata.0.write.as_ref()) {
-        return mounts::apply::upload::plan(at, caller, (session, write), (item, digest), trash_keep_millis);
+        return mount_upload::plan(at, caller, (session, write), (item, digest), trash_keep_millis);
     }
     let permit = rules::authorize(at.tables, caller, &path, Rights::WRITE)?;
     restrictions::of(at.tables, permit.bucket.id)?.check(&path, item.size)?;

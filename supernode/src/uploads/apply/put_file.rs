@@ -10,16 +10,16 @@ use proto::names_log::v1 as log;
 
 use super::open_upload::{admit_key, answer_retry, new_session};
 use super::publish::plan;
-use crate::access::user;
-use crate::buckets::bucket::Bucket;
-use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
-use crate::files::content;
-use crate::machine::context::ApplyContext;
-use crate::machine::counter;
-use crate::machine::error::ApplyError;
-use crate::machine::fields::parse_key;
-use crate::uploads::session::{self, End, UploadSession, UploadTerms};
+use crate::model::access::user;
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::fields::parse_key;
+use crate::model::uploads::session::{self, End, UploadSession, UploadTerms};
+use crate::model::versions::content::{self, check_inline};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log::UploadState, ApplyError> {
     let upload =
@@ -53,21 +53,4 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log:
     session::insert_ended(at.tables, &session, &End::Published { recorded: true }, at.now)?;
     let terms = UploadTerms { copies, ..UploadTerms::default() };
     Ok(log::UploadState { state: u32::from(State::Published.code()), ..session.reply(None, terms, true) })
-}
-
-/// Checks whether a file may be stored inline, where it gets `copies` and all files together may have `bytes_max`.
-pub(crate) fn check_inline(
-    at: ApplyContext<'_>,
-    bucket: &Bucket,
-    size_bytes: u64,
-    (copies, bytes_max): (u32, u64),
-) -> Result<(), ApplyError> {
-    if bucket.copies > copies {
-        return Err(Refusal::not_inline("the bucket needs more copies than the supernodes guarantee").into());
-    }
-    let kept = counter::INLINE_BYTES.get(at.tables)?;
-    if kept.saturating_add(size_bytes) > bytes_max {
-        return Err(Refusal::not_inline("the supernodes' inline storage is full").into());
-    }
-    Ok(())
 }

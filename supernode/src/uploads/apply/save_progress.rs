@@ -9,11 +9,11 @@ use proto::names_log::v1 as log;
 use service::row::{self, TableRow, sql};
 
 use crate::core::refusal::Refusal;
-use crate::machine::context::ApplyContext;
-use crate::machine::error::ApplyError;
-use crate::machine::fields;
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields;
+use crate::model::uploads::session;
 use crate::uploads::progress::{self, Progress};
-use crate::uploads::session;
 
 const HEADER_BYTES_MAX: usize = 32 << 10;
 const PART_BYTES_MAX: usize = 1 << 10;

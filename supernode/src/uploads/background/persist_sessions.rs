@@ -10,7 +10,7 @@ use proto::names_log::v1::command::Body as Command;
 use server::background::Step;
 
 use crate::context::Context;
-use crate::uploads::open_sessions::OpenSession;
+use crate::context::memory::open_sessions::OpenSession;
 
 /// How long a session may exist only in the leader's memory. If the leader fails during this time, the client resends
 /// its data.

@@ -13,13 +13,13 @@ use proto::names_log::v1::reply::Body as Reply;
 use server::background::Step;
 use service::transition::{after, before};
 
-use crate::clusters::cluster;
 use crate::context::Context;
 use crate::core::dedupe;
-use crate::machine::counter;
-use crate::machine::requests::{has_replies_before, keys_refused_before};
+use crate::model::clusters::cluster;
+use crate::model::counter;
+use crate::model::requests::{has_replies_before, keys_refused_before};
+use crate::model::uploads::session;
 use crate::uploads::read::prunable;
-use crate::uploads::session;
 
 /// Maximum number of sessions or replies that one command ends or deletes.
 const ROWS_PER_STEP: u32 = 500;

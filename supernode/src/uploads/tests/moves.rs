@@ -6,10 +6,10 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
-use crate::clusters::cluster;
-use crate::files::read::resolve::{ContentLocation, resolve};
-use crate::files::version;
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
+use crate::model::clusters::cluster;
+use crate::model::versions::resolve::{ContentLocation, resolve};
+use crate::model::versions::version;
 
 const LEASE_MILLIS: u64 = 500;
 

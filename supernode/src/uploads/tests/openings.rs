@@ -5,9 +5,9 @@ use common::lifecycle::Session;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
-use crate::machine::counter;
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
-use crate::uploads::{lost, session};
+use crate::model::counter;
+use crate::model::uploads::{lost, session};
 
 fn id(opening: &log::Opening) -> UploadId {
     UploadId::new(opening.upload_id)

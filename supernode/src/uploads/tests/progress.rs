@@ -6,7 +6,8 @@ use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
 
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
-use crate::uploads::{progress, session};
+use crate::model::uploads::session;
+use crate::uploads::progress;
 
 /// Builds a command with parts at the indexes `from` and `to`. The header and each part contain the single byte `to`.
 fn save_command(group: &TestGroup, user: &str, id: UploadId, from: u8, to: u8) -> log::SaveProgress {

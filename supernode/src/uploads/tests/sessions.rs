@@ -7,9 +7,9 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use rusqlite::params;
 
-use crate::files::version;
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
-use crate::uploads::session;
+use crate::model::uploads::session;
+use crate::model::versions::version;
 
 fn abandon_command(id: UploadId) -> Command {
     Command::AbandonedUploads(log::AbandonedUploads { cluster_id: ALPHA.to_vec().into(), upload_ids: vec![id.get()] })

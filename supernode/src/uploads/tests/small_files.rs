@@ -6,11 +6,11 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
-use crate::files::read::resolve::{ContentLocation, resolve};
-use crate::files::{content, version};
-use crate::machine::counter;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
-use crate::uploads::session;
+use crate::model::counter;
+use crate::model::uploads::session;
+use crate::model::versions::resolve::{ContentLocation, resolve};
+use crate::model::versions::{content, version};
 
 fn read(bench: &TestGroup, path: &str) -> Option<Vec<u8>> {
     let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, None).ok()?;

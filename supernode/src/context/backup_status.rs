@@ -1,0 +1,41 @@
+//! The status of backups and recoveries.
+
+use proto::backup::v1::BackupStatus;
+use proto::error::RpcError;
+
+use crate::context::Context;
+use crate::model::backups::backup;
+use crate::model::clusters::cluster::Cluster;
+use crate::model::counter::LOCATIONS_IN_DOUBT;
+use crate::model::levels;
+
+impl Context {
+    /// The name under which a tier holds the backups of this installation.
+    pub(crate) fn backup_group(&self) -> String {
+        hex::encode(self.group.status().cluster_id.bytes())
+    }
+
+    /// `None` below level `BACKUPS`.
+    pub(crate) async fn backup_status(&self) -> Result<Option<BackupStatus>, RpcError> {
+        if self.group.level() < levels::BACKUPS {
+            return Ok(None);
+        }
+        let (latest, is_unconfirmed) = self
+            .read_local(|tables| Ok((backup::LATEST.get(tables)?, service::recovery::is_unconfirmed(tables)?)))
+            .await?;
+        let mut unconfirmed = Vec::from_iter(is_unconfirmed.then(|| proto::SUPERNODES.to_owned()));
+        let (clusters, reports) = (self.active_clusters().await?, self.reports.all(self.policy()));
+        let waits = |one: &Cluster| reports.get(&one.id).is_some_and(|report| report.status.recovery_unconfirmed);
+        unconfirmed.extend(clusters.into_iter().filter(waits).map(|cluster| cluster.name));
+        // If a rebuilt cluster was retired before its rebuild was confirmed, the confirmation is still needed. The
+        // retired cluster is not listed, so report the supernodes as unconfirmed instead.
+        if unconfirmed.is_empty() && self.read_local(|tables| Ok(LOCATIONS_IN_DOUBT.get(tables)?)).await? > 0 {
+            unconfirmed.push(proto::SUPERNODES.to_owned());
+        }
+        let age = self.now().as_millis().saturating_sub(latest);
+        let interval_millis = self.config.backup.is_scheduled().then(|| self.config.backup.interval.as_millis());
+        let overdue = interval_millis.is_some_and(|interval| age / 2 > interval);
+        let (age_millis, key_without_backup) = ((latest > 0).then_some(age), self.key_without_backup().await?);
+        Ok(Some(BackupStatus { age_millis, interval_millis, overdue, unconfirmed, key_without_backup }))
+    }
+}

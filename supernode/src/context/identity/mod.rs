@@ -1,0 +1,4 @@
+//! The client of the identity provider.
+
+pub(crate) mod limits;
+pub(crate) mod provider;

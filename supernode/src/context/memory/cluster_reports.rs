@@ -1,0 +1,366 @@
+//! The last report of every cluster: soft state of the supernode leader, which a new leader rebuilds within one
+//! heartbeat.
+//!
+//! Invariants:
+//! - A report from an earlier epoch of a cluster does not replace a report from a later epoch, with one exception. If
+//!   reports from both epochs keep arriving, both are accepted. A deposed leader stops reporting, so in that case one
+//!   of the senders must be claiming a false epoch. Without the exception, a process could lock out the real leader by
+//!   claiming a very high epoch.
+//! - Choosing a cluster and adding the file to its in-flight bytes is one atomic step, so that many uploads opened
+//!   between two heartbeats spread over the clusters.
+//! - Reports received in another epoch of the names group are discarded.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::error::Kind;
+use common::ids::{ClusterId, Epoch, NodeId, VersionId};
+use common::random::Random;
+use common::time::{Clock, Instant};
+use consensus::FeatureLevel;
+use parking_lot::{Mutex, MutexGuard};
+use proto::error::ErrorCode;
+use proto::names::v1::ClusterStatus;
+use proto::no_space;
+
+use crate::core::part_placement::{self, Choice, Part};
+use crate::core::placement::{Candidate, Policy, choose, load_bytes, refusal_reason};
+use crate::core::refusal::Refusal;
+use crate::model::clusters::cluster::Cluster;
+
+#[derive(Debug)]
+pub(crate) struct ClusterReports {
+    clock: Clock,
+    /// Guards the reports received in one epoch of the names group.
+    received: Mutex<EpochReports>,
+}
+
+/// A cluster's leader is forgotten after this much silence. A deposed leader stops reporting in less time than this.
+const LEADER_SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The number of multipart uploads whose cluster is remembered. The oldest uploads are forgotten first.
+const MULTIPARTS_MAX: usize = 10_000;
+
+/// An unfinished multipart upload, according to the tables.
+#[derive(Clone, Debug)]
+pub(crate) struct MultipartView {
+    pub(crate) id: VersionId,
+    /// The cluster of its last published part.
+    pub(crate) stored_in: Option<ClusterId>,
+    /// All clusters that are not retired.
+    pub(crate) clusters: Vec<ClusterId>,
+}
+
+#[derive(Debug, Default)]
+struct EpochReports {
+    epoch: Option<Epoch>,
+    since: Instant,
+    reports: BTreeMap<ClusterId, Report>,
+    conflicts: BTreeMap<ClusterId, EpochConflict>,
+    /// The cluster that the latest part of each multipart upload was assigned to.
+    multiparts: BTreeMap<VersionId, ClusterId>,
+}
+
+/// Tracks reports from an earlier epoch of a cluster that keep arriving while a later leader also reports.
+#[derive(Clone, Copy, Debug)]
+struct EpochConflict {
+    since: Instant,
+    latest: Instant,
+    is_logged: bool,
+}
+
+/// Total size of the files that were assigned to a cluster, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+struct AssignedBytes {
+    /// The total used for balancing. Files of unknown size count with an assumed size.
+    load: u64,
+    /// The total used to check for free space. It excludes files of unknown size.
+    known: u64,
+}
+
+/// The last report of one cluster.
+#[derive(Debug)]
+struct Report {
+    /// The epoch of the cluster's leader.
+    epoch: Epoch,
+    level: FeatureLevel,
+    received: Instant,
+    /// When the first report of the cluster's current leader arrived.
+    first_received: Instant,
+    /// When the cluster last reported that it accepts files. Defaults to the start of the names group's epoch.
+    accepted: Instant,
+    status: Arc<ClusterStatus>,
+    registered: Arc<Cluster>,
+    /// The size of the files assigned between the last two reports. It is kept because the cluster's own count lags
+    /// behind by up to one report.
+    assigned_before: AssignedBytes,
+    assigned_since: AssignedBytes,
+}
+
+/// A report with its age, and whether the cluster receives new files.
+#[derive(Clone, Debug)]
+pub(crate) struct ReportView {
+    /// The report, exactly as the cluster sent it.
+    pub(crate) status: Arc<ClusterStatus>,
+    pub(crate) age: Duration,
+    /// The time since the first report of the cluster's current leader.
+    pub(crate) reporting_for: Duration,
+    /// The feature level in force in the cluster. A cluster that reports none counts as being at the first level.
+    pub(crate) level: FeatureLevel,
+    /// Why the cluster receives no new files; `None` if it does.
+    pub(crate) refuses_because: Option<String>,
+    /// See [`Candidate::strength`].
+    pub(crate) strength: f64,
+    /// The cluster has only just begun to refuse files, as it does for a moment after an election.
+    pub(crate) refuses_briefly: bool,
+}
+
+impl ClusterReports {
+    pub(crate) fn new(clock: Clock) -> Self {
+        Self { clock, received: Mutex::default() }
+    }
+
+    /// Stores a cluster's report together with the cluster's updated row. `epoch` is the cluster's epoch when it sent
+    /// the report; `ours` is the names group's epoch when the report arrived.
+    /// Errors: `Stale`: the cluster has reported in a later epoch already.
+    pub(crate) fn record_report(
+        &self,
+        ours: Epoch,
+        epoch: Epoch,
+        level: FeatureLevel,
+        status: ClusterStatus,
+        registered: Cluster,
+    ) -> Result<(), Refusal> {
+        let received = self.clock.now();
+        let id = registered.id;
+        let mut current = self.lock_for_epoch(ours);
+        current.check_epoch(id, epoch, received)?;
+        let accepted_before = current.reports.get(&id).map_or(current.since, |last| last.accepted);
+        let same_leader = current.reports.get(&id).filter(|last| last.epoch == epoch);
+        let report = Report {
+            first_received: same_leader.map_or(received, |last| last.first_received),
+            accepted: if status.accepts_files { received } else { accepted_before },
+            epoch,
+            level,
+            received,
+            status: Arc::new(status),
+            registered: Arc::new(registered),
+            assigned_before: current.reports.get(&id).map(|last| last.assigned_since).unwrap_or_default(),
+            assigned_since: AssignedBytes::default(),
+        };
+        current.reports.insert(id, report);
+        Ok(())
+    }
+
+    /// Checks that the cluster has not reported an epoch later than `epoch` during our epoch `ours`.
+    /// Errors: `Stale`: the cluster has reported a later epoch.
+    pub(crate) fn check_epoch(&self, ours: Epoch, id: ClusterId, epoch: Epoch) -> Result<(), Refusal> {
+        self.lock_for_epoch(ours).check_epoch(id, epoch, self.clock.now())
+    }
+
+    /// Time since the cluster's last report. If the cluster has not reported during our epoch `ours`, the time since
+    /// that epoch began.
+    pub(crate) fn silence(&self, ours: Epoch, id: ClusterId) -> Duration {
+        let current = self.lock_for_epoch(ours);
+        let last = current.reports.get(&id).map_or(current.since, |report| report.received);
+        self.clock.now().since(last)
+    }
+
+    /// Chooses a cluster for a file of `size_hint` bytes (`None`: unknown) and adds the file to the cluster's
+    /// in-flight bytes. The client's `home` cluster is chosen if it can take the file.
+    /// Errors: `Full` or `Retry`: see [`choose`].
+    pub(crate) fn assign(
+        &self,
+        ours: Epoch,
+        size_hint: Option<u64>,
+        home: Option<ClusterId>,
+        policy: Policy,
+        random: &Random,
+    ) -> Result<ClusterId, Refusal> {
+        let now = self.clock.now();
+        let mut current = self.lock_for_epoch(ours);
+        let candidates: Vec<_> = current.reports.iter().map(|(id, report)| report.candidate(*id, now)).collect();
+        let home = candidates.iter().find(|one| Some(one.id) == home && one.can_take(size_hint, policy));
+        let chosen = home.map_or_else(|| choose(&candidates, size_hint, policy, random), |home| Ok(home.id));
+        let chosen = chosen.map_err(|refusal| current.add_full_disk_hint(refusal))?;
+        current.count_assignment(chosen, size_hint);
+        Ok(chosen)
+    }
+
+    /// Like [`ClusterReports::assign`], for a part of `multipart`.
+    pub(crate) fn assign_part(
+        &self,
+        ours: Epoch,
+        multipart: &MultipartView,
+        size_hint: Option<u64>,
+        home: Option<ClusterId>,
+        policy: Policy,
+        random: &Random,
+    ) -> Result<ClusterId, Refusal> {
+        let now = self.clock.now();
+        let mut current = self.lock_for_epoch(ours);
+        let candidates: Vec<_> = current.reports.iter().map(|(id, report)| report.candidate(*id, now)).collect();
+        let is_new_leader = now.since(current.since) <= policy.silence_max;
+        let unreported = multipart.clusters.iter().filter(|id| is_new_leader && !current.reports.contains_key(*id));
+        let pausing = current.reports.iter().filter(|(_, report)| {
+            report.refuses_briefly(now, policy) && !no_space::is_reason(&report.status.refuses_because)
+        });
+        let part = Part {
+            multipart: multipart.id,
+            size_hint,
+            earlier: multipart.stored_in.into_iter().chain(current.multiparts.get(&multipart.id).copied()).collect(),
+            home,
+            unreported: unreported.copied().collect(),
+            pausing: pausing.map(|(id, _)| *id).collect(),
+        };
+        let chosen = match part_placement::choose(&candidates, &part, policy) {
+            Choice::Cluster(id) => id,
+            Choice::Wait => return Err(Refusal::no_available_cluster()),
+            // The ordinary placement gives the reason.
+            Choice::Nowhere => {
+                choose(&candidates, size_hint, policy, random).map_err(|refusal| current.add_full_disk_hint(refusal))?
+            }
+        };
+        current.count_assignment(chosen, size_hint);
+        current.multiparts.insert(multipart.id, chosen);
+        if current.multiparts.len() > MULTIPARTS_MAX {
+            current.multiparts.pop_first();
+        }
+        Ok(chosen)
+    }
+
+    /// Whether the cluster `id` has reported recently, accepts files and has free space.
+    pub(crate) fn accepts_files(&self, id: ClusterId, policy: Policy) -> bool {
+        let candidate = self.received.lock().reports.get(&id).map(|report| report.candidate(id, self.clock.now()));
+        candidate.is_some_and(|candidate| refusal_reason(&candidate, policy).is_none())
+    }
+
+    /// The row of a cluster that has reported in our epoch `ours`.
+    pub(crate) fn registered_cluster(&self, ours: Epoch, id: ClusterId) -> Option<Arc<Cluster>> {
+        self.lock_for_epoch(ours).reports.get(&id).map(|report| Arc::clone(&report.registered))
+    }
+
+    /// The node that leads the cluster, according to the cluster's last report.
+    pub(crate) fn leader_of(&self, id: ClusterId) -> Option<NodeId> {
+        self.received.lock().reports.get(&id)?.status.leader_node_id.map(NodeId::new)
+    }
+
+    pub(crate) fn all(&self, policy: Policy) -> BTreeMap<ClusterId, ReportView> {
+        let now = self.clock.now();
+        let view = |(id, report): (&ClusterId, &Report)| {
+            let reason = refusal_reason(&report.candidate(*id, now), policy);
+            let own = report.status.refuses_because.as_str();
+            // The cluster's own reason is more specific, unless its report is outdated.
+            let use_own = !own.is_empty() && now.since(report.received) <= policy.silence_max;
+            let shown = ReportView {
+                level: report.level,
+                refuses_briefly: report.refuses_briefly(now, policy),
+                strength: report.candidate(*id, now).strength(),
+                status: Arc::clone(&report.status),
+                age: now.since(report.received),
+                reporting_for: now.since(report.first_received),
+                refuses_because: reason.map(|reason| if use_own { own.to_owned() } else { reason }),
+            };
+            (*id, shown)
+        };
+        self.received.lock().reports.iter().map(view).collect()
+    }
+
+    /// Discards the reports received in other epochs of the names group.
+    pub(crate) fn enter_epoch(&self, ours: Epoch) {
+        drop(self.lock_for_epoch(ours));
+    }
+
+    /// The reports of epoch `ours` of the names group. Discards those received in other epochs.
+    fn lock_for_epoch(&self, ours: Epoch) -> MutexGuard<'_, EpochReports> {
+        let mut current = self.received.lock();
+        if current.epoch != Some(ours) {
+            *current = EpochReports { epoch: Some(ours), since: self.clock.now(), ..EpochReports::default() };
+        }
+        current
+    }
+}
+
+impl EpochReports {
+    fn count_assignment(&mut self, id: ClusterId, size_hint: Option<u64>) {
+        if let Some(Report { assigned_since, .. }) = self.reports.get_mut(&id) {
+            assigned_since.load = assigned_since.load.saturating_add(load_bytes(size_hint));
+            assigned_since.known = assigned_since.known.saturating_add(size_hint.unwrap_or(0));
+        }
+    }
+
+    /// If a metadata disk is full, names that disk in the hint of an out-of-space refusal. Adding chunk disks would not
+    /// help in that case.
+    fn add_full_disk_hint(&self, refusal: Refusal) -> Refusal {
+        let mut reasons = self.reports.values().map(|report| report.status.refuses_because.as_str());
+        match reasons.find(|reason| no_space::is_node_metadata(reason)) {
+            Some(reason) if refusal.kind() == Kind::Full => refusal.hint(format!("{reason}: free some space there")),
+            _ => refusal,
+        }
+    }
+
+    /// Checks that the cluster has no leader with an epoch later than `epoch`.
+    /// Errors: `Stale`: a later leader has reported.
+    fn check_epoch(&mut self, id: ClusterId, epoch: Epoch, now: Instant) -> Result<(), Refusal> {
+        let is_over = |then: Instant| now.since(then) > LEADER_SILENCE_MAX;
+        let later = self.reports.get(&id).filter(|last| last.epoch > epoch && !is_over(last.received));
+        let Some(known) = later.map(|last| last.epoch) else {
+            return Ok(());
+        };
+        let begun = EpochConflict { since: now, latest: now, is_logged: false };
+        let conflict = self.conflicts.entry(id).or_insert(begun);
+        if is_over(conflict.latest) {
+            *conflict = begun;
+        }
+        conflict.latest = now;
+        if is_over(conflict.since) {
+            if !conflict.is_logged {
+                conflict.is_logged = true;
+                tracing::error!(
+                    cluster = %id,
+                    "two processes claim to lead the cluster: find out who uses a certificate of its nodes"
+                );
+            }
+            return Ok(());
+        }
+        Err(Refusal::new(
+            Kind::Stale,
+            ErrorCode::ClusterEpoch,
+            format!("cluster {id} has a later leader: epoch {known}, not {epoch}"),
+        ))
+    }
+}
+
+impl Report {
+    fn refuses_briefly(&self, now: Instant, policy: Policy) -> bool {
+        !self.status.accepts_files && now.since(self.accepted) <= policy.silence_max
+    }
+
+    fn candidate(&self, id: ClusterId, now: Instant) -> Candidate<ClusterId> {
+        let load = self.status.load.unwrap_or_default();
+        Candidate {
+            id,
+            silent_for: now.since(self.received),
+            accepts_files: self.status.accepts_files,
+            is_full: no_space::is_reason(&self.status.refuses_because),
+            cpu_permille: load.cpu_permille,
+            memory_permille: load.memory_permille,
+            capacity_bytes: load.capacity_bytes,
+            free_bytes: load.free_bytes,
+            in_flight_bytes: load
+                .in_flight_bytes
+                .saturating_add(self.assigned_before.load)
+                .saturating_add(self.assigned_since.load),
+            known_in_flight_bytes: load
+                .in_flight_bytes
+                .saturating_add(self.assigned_before.known)
+                .saturating_add(self.assigned_since.known),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
+
+/// A report older than this is treated as missing.
+pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);

@@ -1,0 +1,187 @@
+//! The state that all requests and loops of a supernode share, and the context of one call (`call.rs`).
+
+pub(crate) mod access_change;
+pub(crate) mod affiliation;
+pub(crate) mod backup_status;
+pub(crate) mod batch;
+pub(crate) mod call;
+pub(crate) mod clusters;
+pub(crate) mod convert;
+pub(crate) mod encryption_rule;
+pub(crate) mod encryption_status;
+pub(crate) mod identity;
+pub(crate) mod login_session;
+pub(crate) mod master_key;
+pub(crate) mod memory;
+pub(crate) mod names_group;
+pub(crate) mod trail;
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::{ClusterId, Epoch};
+use common::random::Random;
+use common::time::Clock;
+use common::units::{ByteCount, Span};
+use parking_lot::Mutex;
+use proto::control::GroupClient;
+use proto::error::RpcError;
+use server::admission::Admission;
+use server::background::PeriodicLoop;
+use server::dispatch::Dispatcher;
+
+use crate::config::Config;
+use crate::context::identity::provider::Provider;
+use crate::context::memory::active_users::ActiveUsers;
+use crate::context::memory::audit_queue::AuditQueue;
+use crate::context::memory::backup_state::BackupState;
+use crate::context::memory::cluster_orders::ClusterOrders;
+use crate::context::memory::cluster_reports::ClusterReports;
+use crate::context::memory::copy_progress::CopyProgress;
+use crate::context::memory::encryption_reports::EncryptionReports;
+use crate::context::memory::gateway_registry::GatewayRegistry;
+use crate::context::memory::group_conflicts::GroupConflicts;
+use crate::context::memory::key_limits::KeyLimits;
+use crate::context::memory::keyring::Keyring;
+use crate::context::memory::login_limits::LoginLimits;
+use crate::context::memory::open_sessions::OpenSessions;
+use crate::context::memory::passwords::Passwords;
+use crate::context::memory::watch_state::WatchState;
+use crate::context::names_group::NamesGroup;
+use crate::core::placement::Policy;
+use crate::metrics::Metrics;
+use crate::model::access::key;
+use crate::model::clusters::cluster::Cluster;
+use crate::model::search::index::SearchIndex;
+use crate::model::totals::UsageStats;
+use crate::model::{counter, levels};
+
+/// The shared state of one running supernode. It dereferences to the names group, which nearly every request and loop
+/// reads or changes.
+pub(crate) struct Context {
+    pub(crate) config: Config,
+    pub(crate) names: NamesGroup,
+    pub(crate) clock: Clock,
+    pub(crate) random: Random,
+    /// Keys that sign tickets.
+    pub(crate) keyring: Keyring,
+    /// The last report of every cluster.
+    pub(crate) reports: ClusterReports,
+    pub(crate) cluster_orders: ClusterOrders,
+    pub(crate) copies: CopyProgress,
+    pub(crate) conflicts: GroupConflicts,
+    pub(crate) encryption: EncryptionReports,
+    pub(crate) gateways: GatewayRegistry,
+    /// Upload sessions that have no row yet.
+    pub(crate) sessions: OpenSessions,
+    pub(crate) search_index: Arc<SearchIndex>,
+    pub(crate) passwords: Passwords,
+    pub(crate) logins: LoginLimits,
+    /// Separate from `logins`, so that guessing the password of a share link delays no user's login.
+    pub(crate) link_logins: LoginLimits,
+    pub(crate) key_logins: KeyLimits,
+    pub(crate) provider: Provider,
+    /// Limits concurrent calls that wait for the identity provider, so that it cannot delay other calls.
+    pub(crate) sso_logins: Admission,
+    pub(crate) audit: AuditQueue,
+    pub(crate) backups: BackupState,
+    pub(crate) losses: WatchState,
+    /// Calls the other supernodes.
+    pub(crate) peers: GroupClient,
+    pub(crate) dispatcher: Dispatcher,
+    /// Limits concurrent client requests that may be slow.
+    pub(crate) clients: Admission,
+    /// Limits concurrent client requests that read a few rows. Users are served round-robin, so that one busy user
+    /// barely delays the others.
+    pub(crate) lookups: Admission,
+    /// Like `lookups`, for requests that commit one command.
+    pub(crate) changes: Admission,
+    pub(crate) active_users: ActiveUsers,
+    /// Limits concurrent requests of clusters.
+    pub(crate) clusters: Admission,
+    /// Limits concurrent calls that wait for an upload's outcome.
+    pub(crate) waits: Admission,
+    /// Limits concurrent requests that read many rows.
+    pub(crate) scans: Admission,
+    pub(crate) metrics: Metrics,
+    /// Guards the last count of files and users.
+    pub(crate) census: Mutex<Option<UsageStats>>,
+    /// Guards the status of the tiers that the metrics show.
+    pub(crate) tiers: Mutex<Vec<proto::tier::v1::TierStatus>>,
+    /// Wakes the trash expiry loop when an item is expired early.
+    pub(crate) trash_due: Arc<tokio::sync::Notify>,
+    /// Wakes the loop that applies history limits and lifecycle rules.
+    pub(crate) expiry_due: Arc<tokio::sync::Notify>,
+    /// Wakes the loop that maintains snapshots.
+    pub(crate) snapshots_due: Arc<tokio::sync::Notify>,
+}
+
+impl std::fmt::Debug for Context {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Context({:?})", self.group)
+    }
+}
+
+impl Deref for Context {
+    type Target = NamesGroup;
+
+    fn deref(&self) -> &NamesGroup {
+        &self.names
+    }
+}
+
+impl Context {
+    /// Creates a background loop that uses this supernode's clock and metrics.
+    pub(crate) fn periodic_loop(&self, name: &'static str, period: Duration) -> PeriodicLoop {
+        PeriodicLoop::new(name, period, self.clock.clone(), self.random.clone(), self.metrics.loops.clone())
+    }
+
+    /// Loads the signing keys from the local tables into the keyring.
+    pub(crate) async fn load_signing_keys(&self) -> Result<(), RpcError> {
+        let seeds = self.read_local(|tables| Ok(key::all(tables)?)).await?;
+        self.keyring.replace_keys(&seeds);
+        Ok(())
+    }
+
+    /// The lifetime of a ticket: `normal`, or less if the access depends on a grant or an access key. Nodes do not know
+    /// about grants on paths, so a revocation affects a running transfer only when its ticket is renewed.
+    pub(crate) fn ticket_lifetime(&self, normal: Span, delegated: bool) -> Span {
+        if delegated { normal.min(self.config.timings.shared_ticket_lifetime) } else { normal }
+    }
+
+    /// The configured rules for placing new files.
+    pub(crate) fn policy(&self) -> Policy {
+        Policy {
+            silence_max: self.config.placement.cluster_silence_max.get(),
+            high_water_permille: self.config.placement.high_water_percent * 10,
+        }
+    }
+
+    /// The largest file that this group stores inline; 0 while inline storage is unavailable.
+    pub(crate) fn inline_file_bytes_max(&self) -> ByteCount {
+        let keeps = self.group.level() >= levels::INLINE_FILES && self.group.copies() >= 2;
+        if keeps { self.config.limits.inline_file_bytes_max } else { ByteCount::new(0) }
+    }
+
+    /// The total size of inline files above which the oldest files move to clusters, to make room for new files.
+    pub(crate) fn inline_high_water_bytes(&self) -> u64 {
+        self.config.limits.inline_total_bytes_max.get() / 10 * 9
+    }
+
+    /// Whether inline files need to move to a cluster, and the cluster `id` accepts new files.
+    pub(crate) async fn has_moves_for(&self, id: ClusterId) -> Result<bool, RpcError> {
+        if self.group.level() < levels::INLINE_MOVES || !self.reports.accepts_files(id, self.policy()) {
+            return Ok(false);
+        }
+        Ok(self.read_local(|tables| Ok(counter::INLINE_BYTES.get(tables)?)).await? > self.inline_high_water_bytes())
+    }
+
+    /// Returns the row of a cluster, from the cache of reports in epoch `ours` or else from the local tables.
+    pub(crate) async fn registered_cluster(&self, ours: Epoch, id: ClusterId) -> Result<Arc<Cluster>, RpcError> {
+        match self.reports.registered_cluster(ours, id) {
+            Some(registered) => Ok(registered),
+            None => self.cluster(id).await.map(Arc::new),
+        }
+    }
+}

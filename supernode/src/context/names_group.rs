@@ -1,0 +1,217 @@
+//! Reads from the names group, proposes commands to it, and converts its errors for callers.
+
+use std::time::Duration;
+
+use common::error::Kind;
+use common::ids::{ClusterId, Epoch};
+use common::time::ClusterTime;
+use consensus::{FeatureLevel, Group, level_of_tables};
+use proto::audit::v1::Source;
+use proto::error::{ErrorCode, RpcError};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::reply::Body as Reply;
+use proto::rights::BUCKETS_PER_USER_MAX;
+use rusqlite::Connection;
+
+use crate::core::refusal::Refusal;
+use crate::model::apply_context::decode_refusal;
+use crate::model::clusters::cluster::{self, Cluster};
+use crate::model::error::ApplyError;
+use crate::model::levels;
+
+/// Retry delay that callers get while the group cannot answer.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// Retry delay that callers get while no cluster accepts new files.
+const NO_CLUSTER_RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// A handle to the names group.
+#[derive(Clone, Debug)]
+pub(crate) struct NamesGroup {
+    pub(crate) group: Group<NamesMachine>,
+    /// Maximum number of files and directories per user.
+    pub(crate) entries_per_user_max: u64,
+    pub(crate) buckets_per_user_max: u64,
+}
+
+impl NamesGroup {
+    pub(crate) fn now(&self) -> ClusterTime {
+        self.group.now()
+    }
+
+    /// How many buckets one user may own at the group's feature level.
+    pub(crate) fn buckets_max(&self) -> u64 {
+        if self.group.level() >= levels::BUCKET_LIMIT { self.buckets_per_user_max } else { BUCKETS_PER_USER_MAX }
+    }
+
+    /// The epoch in which this supernode leads.
+    /// Errors: `NotLeader`, with the leader's address if it is known.
+    pub(crate) fn require_leader(&self) -> Result<Epoch, RpcError> {
+        self.group.epoch().ok_or_else(|| {
+            let other = self.group.other_leader();
+            RpcError::not_leader(other.map(|leader| leader.record.control)).retry_after(RETRY_AFTER)
+        })
+    }
+
+    /// Checks that this supernode is the leader, and that its group has the `level` that `features` need.
+    pub(crate) fn require_level(&self, level: FeatureLevel, features: &str) -> Result<(), RpcError> {
+        self.require_leader()?;
+        if self.group.level() >= level { Ok(()) } else { Err(self.level_error(level, features)) }
+    }
+
+    /// Like [`NamesGroup::require_level`], on any supernode. A follower may not have applied the latest level yet, so
+    /// a linearizable read confirms a refusal.
+    pub(crate) async fn confirm_level(&self, level: FeatureLevel, features: &str) -> Result<(), RpcError> {
+        if self.group.level() >= level || self.read(|tables| Ok(level_of_tables(tables)?)).await? >= level {
+            return Ok(());
+        }
+        Err(self.level_error(level, features))
+    }
+
+    /// The error is retryable if the group is about to raise its feature level.
+    fn level_error(&self, level: FeatureLevel, features: &str) -> RpcError {
+        let is_due = self.group.status().members.iter().all(|member| !member.active || member.record.level >= level);
+        let kind = if is_due { Kind::Retry } else { Kind::Invalid };
+        let message = format!("{features} need feature level {level}");
+        RpcError::new(kind, ErrorCode::FeatureLevel, message).hint("upgrade all supernodes")
+    }
+
+    /// Waits until this supernode is no longer the leader, and returns the error of [`NamesGroup::require_leader`].
+    pub(crate) async fn leadership_lost(&self) -> RpcError {
+        let mut status = self.group.watch();
+        loop {
+            if let Err(error) = self.require_leader() {
+                return error;
+            }
+            if status.changed().await.is_err() {
+                return group_error(consensus::Error::Closed);
+            }
+        }
+    }
+
+    /// Runs `query` on tables that hold every write acknowledged before this call, by any supernode (linearizable).
+    /// Errors: the refusal of the query, or an error if the group cannot answer now.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
+    ) -> Result<T, RpcError> {
+        to_rpc_result(self.group.read(move |tables| split_refusal(query(tables))).await)
+    }
+
+    /// Like [`NamesGroup::read`], but for a query that reads many rows. The query does not block short queries.
+    pub(crate) async fn scan<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
+    ) -> Result<T, RpcError> {
+        to_rpc_result(self.group.scan(move |tables| split_refusal(query(tables))).await)
+    }
+
+    /// Runs `query` on the tables as applied on this supernode. On the leader they hold every write that it
+    /// acknowledged; on a follower they may be stale.
+    pub(crate) async fn read_local<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
+    ) -> Result<T, RpcError> {
+        to_rpc_result(self.group.read_local(move |tables| split_refusal(query(tables))).await)
+    }
+
+    /// Like [`NamesGroup::read_local`], but for a query that reads many rows.
+    pub(crate) async fn scan_local<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
+    ) -> Result<T, RpcError> {
+        to_rpc_result(self.group.scan_local(move |tables| split_refusal(query(tables))).await)
+    }
+
+    /// Runs `query` on a snapshot that may miss the most recently applied commands. Use it only for checks that are
+    /// repeated when the command is applied.
+    pub(crate) async fn read_lagging<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
+    ) -> Result<T, RpcError> {
+        to_rpc_result(self.group.read_lagging(move |tables| split_refusal(query(tables))).await)
+    }
+
+    /// The registered cluster with this id, from the local tables.
+    /// Errors: `Retry`: the cluster is not registered.
+    pub(crate) async fn cluster(&self, id: ClusterId) -> Result<Cluster, RpcError> {
+        let found = self.read_local(move |tables| Ok(cluster::by_id(tables, id)?)).await?;
+        Ok(found.ok_or_else(Refusal::unknown_cluster)?)
+    }
+
+    /// Commits `body` and returns the state machine's reply.
+    /// Errors: the command was refused, or the group failed, in which case the outcome may be unknown.
+    pub(crate) async fn propose(&self, body: Command, dedupe: Option<log::Dedupe>) -> Result<Reply, RpcError> {
+        reply_body(self.propose_from(None, body, dedupe).await?)
+    }
+
+    /// Like [`NamesGroup::propose`], with the `source` for the audit log. A refusal is returned as a reply.
+    pub(crate) async fn propose_from(
+        &self,
+        source: Option<Source>,
+        body: Command,
+        dedupe: Option<log::Dedupe>,
+    ) -> Result<log::Reply, RpcError> {
+        let entries_per_user_max = Some(self.entries_per_user_max);
+        let buckets_per_user_max = Some(self.buckets_max()).filter(|max| *max != BUCKETS_PER_USER_MAX);
+        let command = log::Command { dedupe, entries_per_user_max, source, body: Some(body), buckets_per_user_max };
+        self.group.propose(command).await.map_err(group_error)
+    }
+
+    /// Like [`NamesGroup::propose`], but for work that belongs to one epoch: the command is refused if `epoch` has
+    /// ended before it is applied.
+    /// Errors: the same as for [`NamesGroup::propose`], and `NotLeader` if `epoch` has ended.
+    pub(crate) async fn propose_in(&self, epoch: Epoch, body: Command) -> Result<Reply, RpcError> {
+        let command = log::Command { body: Some(body), ..log::Command::default() };
+        reply_body(self.group.propose_in(epoch, command).await.map_err(group_error)?)
+    }
+}
+
+/// Separates refusals from SQLite errors. The group handles the SQLite errors.
+pub(crate) fn split_refusal<T>(outcome: Result<T, ApplyError>) -> rusqlite::Result<Result<T, Refusal>> {
+    match outcome {
+        Ok(value) => Ok(Ok(value)),
+        Err(ApplyError::Refused(refusal)) => Ok(Err(refusal)),
+        Err(ApplyError::Sql(error)) => Err(error),
+    }
+}
+
+fn to_rpc_result<T>(outcome: Result<Result<T, Refusal>, consensus::Error>) -> Result<T, RpcError> {
+    Ok(outcome.map_err(group_error)??)
+}
+
+/// The content of a reply, or the refusal.
+pub(crate) fn reply_body(reply: log::Reply) -> Result<Reply, RpcError> {
+    match reply.refusal {
+        Some(refusal) => Err(decode_refusal(refusal).into()),
+        None => reply.body.ok_or_else(unexpected_reply),
+    }
+}
+
+/// The error for a reply whose type does not match the command.
+pub(crate) fn unexpected_reply() -> RpcError {
+    RpcError::new(Kind::Fatal, ErrorCode::Internal, "the reply of the names group does not match the command")
+}
+
+impl From<Refusal> for RpcError {
+    fn from(refusal: Refusal) -> Self {
+        let wait = match refusal.kind() {
+            Kind::Busy => RETRY_AFTER,
+            Kind::Retry => NO_CLUSTER_RETRY_AFTER,
+            _ => Duration::ZERO,
+        };
+        RpcError::new(refusal.kind(), refusal.code(), refusal.message()).hint(refusal.hint_text()).retry_after(wait)
+    }
+}
+
+/// Converts an error of the names group into the error that the caller gets.
+pub(crate) fn group_error(error: consensus::Error) -> RpcError {
+    let error = service::group_error::group_error(&error);
+    let wait = if error.kind.is_passing() { RETRY_AFTER } else { Duration::ZERO };
+    error.retry_after(wait)
+}
+
+/// The state machine of the names group. Its only state is in the tables. `machine/` implements it, above the features
+/// to which it dispatches.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct NamesMachine;

@@ -1,0 +1,203 @@
+//! Writes the audit records of one request, for events without a Raft command of their own: logins, reads,
+//! administrators' orders, and requests that are denied before a command is proposed.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::error::Kind;
+use common::ids::RequestId;
+use parking_lot::Mutex;
+use proto::audit::v1::{Record, Source};
+use proto::error::RpcError;
+use proto::trace::TraceParent;
+
+use crate::context::Context;
+use crate::core::key_id::AccessKeyId;
+use crate::core::permission::ANONYMOUS_NAME;
+use crate::core::refusal::Refusal;
+use crate::model::audit::audit_log;
+use crate::model::levels;
+
+/// How long a reply waits for the commit of its records. After that time, the records stay queued.
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Trail {
+    context: Arc<Context>,
+    /// The name of the RPC.
+    pub(crate) call: &'static str,
+    peer: Option<SocketAddr>,
+    /// Replaces the id of the call's trace.
+    request_id: Option<RequestId>,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The user's name and access key. Requests without an identity are not recorded.
+    identity: Option<(String, Option<AccessKeyId>)>,
+    /// The sequence number of this request's latest record in the audit queue.
+    latest: Option<u64>,
+    has_denial: bool,
+}
+
+impl Trail {
+    pub(crate) fn new(context: &Arc<Context>, call: &'static str, peer: Option<SocketAddr>) -> Self {
+        Self { context: Arc::clone(context), call, peer, request_id: None, state: Arc::default() }
+    }
+
+    /// The trail of one item of a batch, whose records get the item's `request_id`.
+    pub(crate) fn of_item(&self, request_id: RequestId) -> Self {
+        Self { request_id: Some(request_id), ..self.clone() }
+    }
+
+    pub(crate) fn identify(&self, user: &str, key: Option<AccessKeyId>) {
+        self.state.lock().identity = Some((user.to_owned(), key));
+    }
+
+    /// The time, address and request id for an audit record. `None` below level `AUDIT_LOG`.
+    pub(crate) fn source(&self) -> Option<Source> {
+        let request_id = self.request_id.or_else(|| TraceParent::handled().map(TraceParent::id));
+        (self.context.group.level() >= levels::AUDIT_LOG).then(|| Source {
+            wall_millis: self.context.clock.wall().as_millis(),
+            address: self.peer.map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default(),
+            request_id: request_id.map(|id| id.to_string()).unwrap_or_default(),
+        })
+    }
+
+    /// Queues `record`, adding the request's source, identity and action.
+    pub(crate) fn record(&self, record: Record) {
+        let identity = self.state.lock().identity.clone();
+        let Some(((user, key), source)) = identity.zip(self.source()) else { return };
+        // Anyone can cause anonymous denials, so they cause no commit.
+        if record.denied && user == ANONYMOUS_NAME {
+            self.state.lock().has_denial = true;
+            return self.context.metrics.anonymous_denials.inc();
+        }
+        if record.denied {
+            self.count_denial();
+        }
+        let access_key_id = key.map(|key| key.to_string()).unwrap_or_default();
+        let mut record = Record { source: Some(source), user, access_key_id, action: action(self.call), ..record };
+        audit_log::limit_texts(&mut record);
+        match self.context.audit.push(record) {
+            Some(number) => self.state.lock().latest = Some(number),
+            None => self.context.metrics.audit_dropped.inc(),
+        }
+    }
+
+    /// Counts a denial and marks it as recorded, so that [`Trail::record_if_denied`] does not record it again.
+    pub(crate) fn count_denial(&self) {
+        self.state.lock().has_denial = true;
+        self.context.metrics.denials.inc();
+    }
+
+    /// Keeps the request's error out of the audit log and the metrics.
+    pub(crate) fn omit_denial(&self) {
+        self.state.lock().has_denial = true;
+    }
+
+    /// Converts `refusal` for the caller, and records it if it is a denial.
+    pub(crate) fn refuse(&self, refusal: Refusal) -> RpcError {
+        if let Some(path) = refusal.denied_path() {
+            let detail = if refusal.kind() == Kind::Denied { refusal.message() } else { "" };
+            self.record(Record { path: path.to_owned(), detail: detail.to_owned(), denied: true, ..Record::default() });
+        }
+        refusal.into()
+    }
+
+    /// Records the error of the request, if it is a denial that has no record yet.
+    pub(crate) fn record_if_denied(&self, error: &RpcError) {
+        if error.kind == Kind::Denied && !self.state.lock().has_denial {
+            self.record(Record { detail: error.message.clone(), denied: true, ..Record::default() });
+        }
+    }
+
+    pub(crate) async fn wait_for_commit(&self) {
+        let latest = self.state.lock().latest;
+        if let Some(number) = latest {
+            self.context.clock.timeout(COMMIT_WAIT_MAX, self.context.audit.wait_for(number)).await;
+        }
+    }
+}
+
+/// Returns the audit action name for an RPC, spelled as in `machine/describe.rs`.
+fn action(call: &str) -> String {
+    let action = match call {
+        "LoginWithKey" | "Authenticate" | "FinishSso" => "login",
+        "Resolve" | "BatchResolve" | "GetObject" | "BatchGetObject" | "Lookup" => "download",
+        "OpenUpload" | "BatchOpenUpload" | "PutFiles" | "GetUpload" | "AbortUpload" => "upload",
+        "BatchStat" | "GetSpace" => "stat",
+        "ListObjects" | "ListMultipartUploads" | "ListParts" | "ReadDirectory" => "list",
+        "GetBucketSettings" | "GetCorsRules" => "bucket.list",
+        "ChangeObjects" => "object.change",
+        "ChangeFiles" => "mount.change",
+        "Register" => "mount.begin",
+        "ListMounts" => "lease.list",
+        "BreakLease" => "lease.break",
+        "BatchDelete" => "delete",
+        "MakeDirectory" => "mkdir",
+        "Rename" => "move",
+        "ListTrash" => "trash.list",
+        "RestoreTrash" => "trash.restore",
+        "EmptyTrash" => "trash.empty",
+        "CreateUser" => "user.add",
+        "RemoveUser" => "user.remove",
+        "ListUsers" => "user.list",
+        "SetPassword" => "user.password",
+        "SetUserEnabled" => "user.enable",
+        "SetRole" => "user.role",
+        "SetQuota" => "user.quota",
+        "CreateBucket" => "bucket.create",
+        "ConfigureBucket" | "SetBucket" | "SetClusterPolicy" | "UpdateBucket" => "bucket.set",
+        "ListSnapshots" => "snapshot.list",
+        "DiffSnapshots" => "snapshot.diff",
+        "ChangeSnapshot" => "snapshot.change",
+        "DeleteBucket" => "bucket.delete",
+        "ListBuckets" | "ListBucketConfigs" => "bucket.list",
+        "CreateGroup" => "group.create",
+        "DeleteGroup" => "group.delete",
+        "ChangeMembers" => "group.members",
+        "ListGroups" => "group.list",
+        "ChangeGrant" => "grant.change",
+        "ListGrants" => "grant.list",
+        "Explain" => "grant.explain",
+        "CreateKey" => "key.create",
+        "RevokeKey" => "key.revoke",
+        "ListKeys" => "key.list",
+        "CreateShare" => "share.create",
+        "ListShares" | "ListSharesBelow" => "share.list",
+        "RevokeShare" => "share.revoke",
+        "OpenShare" => "share.open",
+        "SaveUploadProgress" | "LoadUploadProgress" => "upload",
+        "CreateStore" => "kv.create",
+        "UpdateStore" => "kv.set",
+        "RecoverStore" => "kv.recover",
+        "DropStore" => "kv.drop",
+        "RestoreStore" => "kv.restore",
+        "PurgeStore" => "kv.purge",
+        "ListStores" => "kv.list",
+        "OpenStore" => "kv.open",
+        "ReadSnapshot" => "backup.read",
+        "RecordBackup" => "backup.create",
+        "ListBackups" => "backup.list",
+        "ListAffected" | "Reconcile" => "backup.report",
+        "ConfirmRecovery" => "backup.confirm",
+        "ListReferences" => "heal.status",
+        "WriteOff" => "heal.write-off",
+        "ReadAudit" => "audit.read",
+        "RetireCluster" => "cluster.retire",
+        "DrainCluster" => "cluster.drain",
+        "LinkClusters" => "cluster.link",
+        "LimitReplication" => "replication.limit",
+        "GetReplication" | "ListBacklog" => "replication.status",
+        "ChangeTiers" => "tier.change",
+        "ListTiers" => "tier.list",
+        "SetRepair" => "cluster.repair",
+        "LocateGateway" => "status",
+        "OrderNode" => "node.order",
+        other => other,
+    };
+    action.to_ascii_lowercase()
+}

@@ -1,0 +1,89 @@
+//! Reads the grants to everyone, and decides which of them are in force.
+//!
+//! Such a grant is a row of `grants` with a reserved grantee. No caller has a reserved grantee as its id, so the rows
+//! count only through this module.
+
+use common::ids::UserId;
+use common::path::RemotePath;
+use consensus::level_of_tables;
+use proto::objects::v1::PublicAccessBlock;
+use proto::rights::{GRANT_PATH_BYTES_MAX, Rights};
+use rusqlite::Connection;
+use service::row::{self, NUMBER_MAX, sql};
+
+use crate::core::visible::prefixes;
+use crate::model::access::grant::{self, Grant};
+use crate::model::buckets::settings;
+use crate::model::levels;
+
+/// The grantee of `dbfs grant add --everyone` and of bucket policies.
+pub(crate) const EVERYONE: UserId = UserId::new(NUMBER_MAX);
+/// The grantee of the ACL `public-read`, which has its own flags in the public access block.
+pub(crate) const EVERYONE_BY_ACL: UserId = UserId::new(NUMBER_MAX - 1);
+/// The block that `dbfs bucket set --public off` sets.
+pub(crate) const FULL_BLOCK: PublicAccessBlock =
+    PublicAccessBlock { block_acls: true, ignore_acls: true, block_policy: true, restrict_policy: true };
+
+pub(crate) fn is_everyone(grantee: UserId) -> bool {
+    grantee >= EVERYONE_BY_ACL
+}
+
+/// Whether the bucket's public access block suspends `grant`, which is a grant to everyone.
+pub(crate) fn is_blocked(tables: &Connection, grant: &Grant) -> rusqlite::Result<bool> {
+    let block = settings::of_bucket(tables, grant.bucket)?.public_access_block.unwrap_or_default();
+    Ok(if grant.grantee == EVERYONE_BY_ACL { block.ignore_acls } else { block.restrict_policy })
+}
+
+/// The grants at `path` and its ancestors, including suspended ones, ordered by prefix and grantee.
+pub(crate) fn applicable_at(tables: &Connection, path: &RemotePath) -> rusqlite::Result<Vec<Grant>> {
+    let mut found = Vec::new();
+    if level_of_tables(tables)? >= levels::PUBLIC_READ {
+        let (query, whole) =
+            ("SELECT * FROM grants WHERE prefix = ?1 AND grantee >= ?2 ORDER BY grantee", grant::prefix_of(path));
+        for prefix in prefixes(&whole).skip(1).take_while(|prefix| prefix.len() <= GRANT_PATH_BYTES_MAX + 1) {
+            found.extend(row::all::<Grant>(tables, query, (prefix, sql(EVERYONE_BY_ACL)))?);
+        }
+    }
+    Ok(found)
+}
+
+/// Up to `limit` grants at or below `prefix` that include one of `rights`, including suspended ones. They are ordered
+/// by prefix and grantee, and start after the pair `after`.
+pub(crate) fn below(
+    tables: &Connection,
+    prefix: &str,
+    rights: Rights,
+    after: (&str, UserId),
+    limit: usize,
+) -> rusqlite::Result<Vec<Grant>> {
+    let (mut found, range) = (Vec::new(), (prefix.max(after.0), grant::end_of(prefix)));
+    for grantee in [EVERYONE_BY_ACL, EVERYONE] {
+        found.extend(grant::of_grantee(tables, grantee, (range.0, &range.1), rights, limit + 1)?);
+    }
+    found.retain(|grant| grant.position() > after);
+    found.sort_by(|one, other| one.position().cmp(&other.position()));
+    found.truncate(limit);
+    Ok(found)
+}
+
+/// Leaves out the grants that their bucket suspends.
+pub(crate) fn in_force(tables: &Connection, grants: Vec<Grant>) -> rusqlite::Result<Vec<Grant>> {
+    let keep = |grant: Grant| is_blocked(tables, &grant).map(|blocked| (!blocked).then_some(grant)).transpose();
+    grants.into_iter().filter_map(keep).collect()
+}
+
+/// The rights of the bucket's ACL, even if it is ignored.
+pub(crate) fn acl_rights(tables: &Connection, bucket: &str) -> rusqlite::Result<Rights> {
+    Ok(grant::find(tables, &format!("/{bucket}/"), EVERYONE_BY_ACL)?.map_or(Rights::NONE, |grant| grant.rights))
+}
+
+/// The bucket's grants that do not come from its ACL, in order of path.
+pub(crate) fn of_policy(tables: &Connection, bucket: &str) -> rusqlite::Result<Vec<Grant>> {
+    let prefix = format!("/{bucket}/");
+    let limit = proto::rights::GRANTS_PER_BUCKET_MAX as usize;
+    grant::of_grantee(tables, EVERYONE, (&prefix, &grant::end_of(&prefix)), Rights::PUBLIC, limit)
+}
+
+pub(crate) fn count(tables: &Connection) -> rusqlite::Result<u64> {
+    row::one(tables, "SELECT count(*) FROM grants WHERE grantee IN (?1, ?2)", [sql(EVERYONE_BY_ACL), sql(EVERYONE)])
+}

@@ -1,0 +1,148 @@
+//! Ends the share links that a command has made meaningless, and applies the link rules of buckets to existing links.
+//!
+//! Invariant (P9): between commands, every link names the file or directory for which it was created, its creator has
+//! its rights, and its bucket allows it. A link that fails this check is deleted, so it cannot work again later.
+//!
+//! Triggers mark the links to check (`share_targets.sql`). The check runs after the whole change, because replacing a
+//! file or a grant deletes its row and inserts it again.
+
+use common::time::ClusterTime;
+use consensus::level_of_tables;
+use proto::audit::v1::{Record, Source};
+use proto::names_log::v1::command::Body as Command;
+use proto::rights::Rights;
+use rusqlite::Connection;
+use service::row::{self, sql, unreadable};
+
+use crate::model::access::share::{self, Share};
+use crate::model::access::share_target::{self, Location, ShareTarget};
+use crate::model::access::{access_key, revoke_keys};
+use crate::model::apply_context::ApplyContext;
+use crate::model::audit::audit_log;
+use crate::model::audit::audit_record::event;
+use crate::model::buckets::{bucket, settings};
+use crate::model::levels;
+
+/// The change after which the links are checked.
+#[derive(Clone, Copy)]
+pub(crate) struct Cause {
+    pub(crate) wall_millis: u64,
+    /// Whether the change addresses S3 keys. It then removes a directory merely because its last file is gone.
+    pub(crate) by_key: bool,
+}
+
+impl Cause {
+    pub(crate) fn of(command: &Command, source: Option<&Source>) -> Self {
+        let wall_millis = match command {
+            Command::ExpireObjects(it) => return Self { wall_millis: it.wall_millis, by_key: true },
+            Command::ConfigureBucket(it) => it.wall_millis,
+            Command::Publish(it) => it.items.last().map_or(0, |item| item.modified_wall_millis),
+            _ => source.map_or(0, |source| source.wall_millis),
+        };
+        Self { wall_millis, by_key: false }
+    }
+}
+
+/// Checks every marked link.
+pub(crate) fn apply(at: ApplyContext<'_>, cause: Cause) -> rusqlite::Result<()> {
+    if level_of_tables(at.tables)? < levels::SHARE_TARGETS {
+        return Ok(());
+    }
+    while let Some(target) = share_target::first_marked(at.tables)? {
+        let share = share::by_login(at.tables, target.id.login())?;
+        review(at, cause, &share.ok_or_else(|| unreadable("a share target has no link"))?, &target)?;
+    }
+    Ok(())
+}
+
+/// Ends the link, or clears its mark.
+fn review(at: ApplyContext<'_>, cause: Cause, share: &Share, target: &ShareTarget) -> rusqlite::Result<()> {
+    let path = share.key.scope()?;
+    let Some(bucket) = bucket::by_name(at.tables, path.bucket().unwrap_or_default())? else {
+        return end(at, cause, share, "bucket_deleted");
+    };
+    let (location, rules) = (Location::of(at.tables, &path)?, settings::of_bucket(at.tables, bucket.id)?);
+    // An upload link keeps working after an S3 client has collected the uploaded files.
+    let is_same = location.directories.contains(&target.directory) || (cause.by_key && is_upload(share));
+    if !is_same || !has_kind(share, &location) {
+        return end(at, cause, share, "deleted_or_moved");
+    }
+    if !share.is_authorized(at.tables, &share.creator(at.tables)?)? {
+        return end(at, cause, share, "rights_lost");
+    }
+    if rules.forbids_links {
+        return end(at, cause, share, "links_off");
+    }
+    let mut created = target.created;
+    if let Some(max) = rules.link_millis_max {
+        // Only the wall clock knows the age of a link that is older than the table.
+        let age = match created {
+            Some(created) => at.now.as_millis().saturating_sub(created.as_millis()),
+            None => cause.wall_millis.saturating_sub(share.key.created_wall_millis),
+        };
+        let left = max.saturating_sub(age);
+        if share.key.millis_left(at.now).is_none_or(|old| left < old) {
+            let expires = ClusterTime::from_millis(at.now.as_millis().saturating_add(left).min(row::NUMBER_MAX));
+            if left == 0 {
+                return end(at, cause, share, "too_old");
+            }
+            access_key::set_expiry(at.tables, target.id, expires)?;
+        }
+        created = created.or(at.now.as_millis().checked_sub(age).map(ClusterTime::from_millis));
+    }
+    location.bind(at.tables, target.id, created)
+}
+
+fn is_upload(share: &Share) -> bool {
+    share.key.rights == Rights::WRITE
+}
+
+/// Whether the path holds the kind of entry for which the link was created.
+fn has_kind(share: &Share, location: &Location<'_>) -> bool {
+    is_upload(share) || if share.key.rights == Rights::READ { location.is_file } else { location.is_directory }
+}
+
+fn end(at: ApplyContext<'_>, cause: Cause, share: &Share, reason: &str) -> rusqlite::Result<()> {
+    let key = &share.key;
+    if !key.is_valid_at(at.now) {
+        return access_key::remove(at.tables, key.id);
+    }
+    let detail = format!("reason={reason} creator={}", share.creator(at.tables)?.name);
+    let source = Some(Source { wall_millis: cause.wall_millis, ..Source::default() });
+    let record = Record { source, ..event("share.end", &key.path, &format!("share:{}", key.id), &detail) };
+    audit_log::append(at.tables, record)?;
+    revoke_keys::revoke_share_key(at, key)
+}
+
+/// Binds the links that were created below [`levels::SHARE_TARGETS`], and deletes those that have lost their meaning.
+/// A file that was deleted and created again cannot be told from an overwritten one, so its link stays.
+pub(crate) fn migrate(tables: &Connection) -> rusqlite::Result<()> {
+    let (query, mut last) = ("SELECT key_id FROM shares WHERE key_id > ?1 ORDER BY key_id LIMIT 1", 0);
+    while let Some(id) = row::first::<u64>(tables, query, [sql(last)])? {
+        last = id;
+        let share = share::by_login(tables, id)?.ok_or_else(|| unreadable("a share link has no key"))?;
+        let path = share.key.scope()?;
+        let location = Location::of(tables, &path)?;
+        if !location.directories.is_empty()
+            && has_kind(&share, &location)
+            && !has_newer_directory(tables, &share, &location)?
+            && share.is_authorized(tables, &share.creator(tables)?)?
+        {
+            location.bind(tables, share.key.id, None)?;
+        } else {
+            access_key::remove(tables, share.key.id)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a directory that existed when the link was created has been replaced. An upload link needs only its bucket.
+fn has_newer_directory(tables: &Connection, share: &Share, location: &Location<'_>) -> rusqlite::Result<bool> {
+    for directory in location.directories.iter().take(if is_upload(share) { 1 } else { usize::MAX }) {
+        let query = "SELECT created_wall_millis FROM directories WHERE directory_id = ?1";
+        if row::one::<u64>(tables, query, [sql(*directory)])? > share.key.created_wall_millis {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,90 @@
+//! Rows that bind each share link to its file or directory. They exist from [`SHARE_TARGETS`], and `share_targets.sql`
+//! describes them.
+//!
+//! [`SHARE_TARGETS`]: crate::model::levels::SHARE_TARGETS
+
+use common::ids::DirectoryId;
+use common::path::RemotePath;
+use common::time::ClusterTime;
+use rusqlite::Connection;
+use service::row::{self, TableRow, sql};
+
+use crate::core::key_id::AccessKeyId;
+use crate::model::access::grant;
+use crate::model::names::tree;
+use crate::model::schema::ROOT;
+
+service::row! {
+    #[derive(Clone, Debug)]
+    pub(crate) struct ShareTarget in share_targets {
+        pub(crate) id: AccessKeyId = key_id,
+        pub(crate) prefix: String,
+        /// The deepest directory on the link's path, when the link was last checked.
+        pub(crate) directory: DirectoryId = directory_id,
+        /// `None` for a link that is older than the table.
+        pub(crate) created: Option<ClusterTime> = created_millis,
+        /// Whether the current command may have affected the link.
+        pub(crate) marked: bool,
+    }
+}
+
+/// The existing entries along a path.
+pub(crate) struct Location<'a> {
+    path: &'a RemotePath,
+    /// The directories on the path, starting with that of the bucket. Empty if the bucket does not exist.
+    pub(crate) directories: Vec<DirectoryId>,
+    pub(crate) is_directory: bool,
+    pub(crate) is_file: bool,
+}
+
+impl<'a> Location<'a> {
+    pub(crate) fn of(tables: &Connection, path: &'a RemotePath) -> rusqlite::Result<Self> {
+        let (mut directories, mut parent) = (Vec::new(), DirectoryId::new(ROOT));
+        for name in path.components() {
+            let Some(child) = tree::child(tables, parent, name)? else { break };
+            directories.push(child);
+            parent = child;
+        }
+        let missing = path.components().count() - directories.len();
+        let is_file = missing == 1 && tree::file(tables, parent, path.name().unwrap_or_default())?.is_some();
+        Ok(Self { path, directories, is_directory: missing == 0, is_file })
+    }
+
+    /// Binds the link `id` to these entries, and clears its mark.
+    pub(crate) fn bind(
+        &self,
+        tables: &Connection,
+        id: AccessKeyId,
+        created: Option<ClusterTime>,
+    ) -> rusqlite::Result<()> {
+        row::execute(tables, "DELETE FROM share_targets WHERE key_id = ?1", [sql(id)])?;
+        row::execute(tables, "DELETE FROM share_components WHERE key_id = ?1", [sql(id)])?;
+        let root = DirectoryId::new(ROOT);
+        for (parent, name) in [root].iter().chain(&self.directories).zip(self.path.components()) {
+            let statement = "INSERT INTO share_components (directory_id, name, key_id) VALUES (?1, ?2, ?3)";
+            row::execute(tables, statement, (sql(*parent), name, sql(id)))?;
+        }
+        let directory = self.directories.last().copied().unwrap_or(root);
+        ShareTarget { id, prefix: grant::prefix_of(self.path), directory, created, marked: false }.insert(tables)
+    }
+}
+
+pub(crate) fn first_marked(tables: &Connection) -> rusqlite::Result<Option<ShareTarget>> {
+    row::first(tables, "SELECT * FROM share_targets WHERE marked = 1 ORDER BY key_id LIMIT 1", [])
+}
+
+/// Up to `limit` targets of unexpired links at or below `prefix`, ordered by prefix and id, starting after the pair
+/// `after`.
+pub(crate) fn below(
+    tables: &Connection,
+    prefix: &str,
+    after: (&str, u64),
+    now: ClusterTime,
+    limit: usize,
+) -> rusqlite::Result<Vec<ShareTarget>> {
+    let (start, id) = after.max((prefix, 0));
+    let query = "SELECT * FROM share_targets t WHERE (prefix, key_id) > (?1, ?2) AND prefix < ?3
+        AND EXISTS (SELECT 1 FROM access_keys k WHERE k.key_id = t.key_id AND k.expires_millis > ?4)
+        ORDER BY prefix, key_id LIMIT +?5";
+    row::all(tables, query, (start, sql(id), grant::end_of(prefix), sql(now), sql(limit as u64)))
+}

@@ -1,0 +1,65 @@
+//! The context in which commands of the names log are applied, and the conversion of their outcomes to replies.
+
+use common::time::ClusterTime;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
+use proto::rights::BUCKETS_PER_USER_MAX;
+use rusqlite::Connection;
+
+use crate::core::refusal::Refusal;
+use crate::model::error::ApplyError;
+
+/// The tables and the time with which a command is applied.
+#[derive(Clone, Copy)]
+pub(crate) struct ApplyContext<'a> {
+    /// The transaction of the batch.
+    pub(crate) tables: &'a Connection,
+    /// Cluster time of the names group, the same on every member.
+    pub(crate) now: ClusterTime,
+    /// Maximum number of files and directories per user ([`crate::core::metadata::entry_weight`]).
+    pub(crate) entries_max: u64,
+    /// Maximum number of buckets per user.
+    pub(crate) buckets_max: u64,
+    pub(crate) mount: MountContext,
+}
+
+impl<'a> ApplyContext<'a> {
+    pub(crate) fn new(tables: &'a Connection, now: ClusterTime, entries_max: u64) -> Self {
+        Self { tables, now, entries_max, buckets_max: BUCKETS_PER_USER_MAX, mount: MountContext::default() }
+    }
+}
+
+/// Describes a change that a mount makes. Other changes have the default.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct MountContext {
+    /// The registered mount whose lease and locks apply.
+    pub(crate) id: Option<u64>,
+    /// The time for the directories that change.
+    pub(crate) time_nanos: Option<i64>,
+}
+
+pub(crate) fn reply(outcome: Result<Reply, ApplyError>) -> rusqlite::Result<log::Reply> {
+    match outcome {
+        Ok(body) => Ok(log::Reply { body: Some(body), ..log::Reply::default() }),
+        Err(ApplyError::Refused(refusal)) => {
+            Ok(log::Reply { refusal: Some(encode_refusal(&refusal)), ..log::Reply::default() })
+        }
+        Err(ApplyError::Sql(error)) => Err(error),
+    }
+}
+
+/// Converts a refusal for the reply of the log.
+fn encode_refusal(refusal: &Refusal) -> log::Refusal {
+    log::Refusal {
+        kind: refusal.kind().code(),
+        code: refusal.code().to_string(),
+        message: refusal.message().to_owned(),
+        hint: refusal.hint_text().to_owned(),
+    }
+}
+
+/// The inverse of [`encode_refusal`].
+pub(crate) fn decode_refusal(refusal: log::Refusal) -> Refusal {
+    let kind = common::error::Kind::from_code(refusal.kind);
+    Refusal::new(kind, refusal.code.into(), refusal.message).hint(refusal.hint)
+}

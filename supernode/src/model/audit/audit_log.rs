@@ -1,0 +1,142 @@
+//! Rows of the audit log.
+//!
+//! Records fall into four classes, each with a quarter of the size limit. A flood of denials or uploads therefore
+//! cannot evict the history of permission changes. A row's key is its class followed by its sequence number, so the
+//! table needs no index.
+//!
+//! The audit log is replicated because it must survive a failover: local log files are lost with their machine.
+
+use common::ids::UploadId;
+use prost::Message;
+use proto::audit::v1::{Record, Source};
+use rusqlite::Connection;
+use service::counter::Counter;
+use service::row::{self, Encoded, amount, sql};
+
+use crate::core::key_id::AccessKeyId;
+use crate::model::access::key_details;
+use crate::model::counter;
+
+const SEQUENCE_BITS: u32 = 56;
+const SEQUENCE_MAX: u64 = (1 << SEQUENCE_BITS) - 1;
+/// The space that a row takes in addition to its record.
+const ROW_BYTES: u64 = 20;
+/// The longest text in the record of a denial, in bytes. The texts come from unchecked input.
+const DENIAL_TEXT_BYTES_MAX: usize = 1024;
+/// Maximum number of rows per class that one command deletes.
+const TRIM_ROWS_MAX: u32 = 1000;
+
+#[derive(Clone, Copy)]
+struct Class {
+    number: u64,
+    bytes: Counter,
+}
+
+const PERMISSIONS: Class = Class { number: 0, bytes: Counter("audit_permission_bytes") };
+const READS: Class = Class { number: 1, bytes: Counter("audit_read_bytes") };
+const DENIALS: Class = Class { number: 2, bytes: Counter("audit_denial_bytes") };
+/// The busiest class comes last, because SQLite appends fastest at the end of a table.
+const DATA: Class = Class { number: 3, bytes: Counter("audit_data_bytes") };
+const CLASSES: [Class; 4] = [PERMISSIONS, READS, DENIALS, DATA];
+
+impl Class {
+    fn of(record: &Record) -> Self {
+        match record.action.as_str() {
+            _ if record.denied => DENIALS,
+            "login" | "logout" | "download" | "share.open" | "share.download" | "mount.begin" | "mount.end" => READS,
+            "upload" | "mkdir" | "move" | "delete" | "attributes" | "trash.restore" | "trash.empty" | "trash.purge" => {
+                DATA
+            }
+            _ => PERMISSIONS,
+        }
+    }
+
+    fn position(self, sequence: u64) -> u64 {
+        self.number << SEQUENCE_BITS | sequence.min(SEQUENCE_MAX)
+    }
+
+    fn excess(self, tables: &Connection, bytes_max: u64) -> rusqlite::Result<u64> {
+        Ok(self.bytes.get(tables)?.saturating_sub(bytes_max / CLASSES.len() as u64))
+    }
+
+    /// The positions and sizes of the first `limit` rows after `sequence`.
+    fn rows_after(self, tables: &Connection, sequence: u64, limit: u32) -> rusqlite::Result<Vec<(u64, u64)>> {
+        let query = "SELECT position, length(record) FROM audit WHERE position > ?1 AND position <= ?2
+            ORDER BY position LIMIT ?3";
+        row::all(tables, query, (sql(self.position(sequence)), sql(self.position(SEQUENCE_MAX)), limit))
+    }
+}
+
+/// Truncates the path, target and detail of `record` if it records a denied request.
+pub(crate) fn limit_texts(record: &mut Record) {
+    if record.denied {
+        for text in [&mut record.path, &mut record.target, &mut record.detail] {
+            text.truncate(text.floor_char_boundary(DENIAL_TEXT_BYTES_MAX));
+            text.shrink_to_fit();
+        }
+    }
+}
+
+pub(crate) fn append(tables: &Connection, mut record: Record) -> rusqlite::Result<()> {
+    limit_texts(&mut record);
+    if let Some(key) = AccessKeyId::parse(&record.access_key_id) {
+        record.access_key_id = key_details::of_key(tables, key)?.shown_id();
+    }
+    record.sequence = counter::AUDIT.next(tables)?;
+    let (class, bytes) = (Class::of(&record), record.encode_to_vec());
+    class.bytes.add(tables, amount(ROW_BYTES + bytes.len() as u64)?)?;
+    let statement = "INSERT INTO audit (position, record) VALUES (?1, ?2)";
+    row::execute(tables, statement, (sql(class.position(record.sequence)), bytes))
+}
+
+/// Reads the first `limit` records after `sequence`, one at a time.
+pub(crate) fn after(
+    tables: &Connection,
+    sequence: u64,
+    limit: u32,
+) -> rusqlite::Result<impl Iterator<Item = rusqlite::Result<Record>>> {
+    let mut rows = Vec::new();
+    for class in CLASSES {
+        rows.extend(class.rows_after(tables, sequence, limit)?);
+    }
+    rows.sort_by_key(|(position, _)| position & SEQUENCE_MAX);
+    let query = "SELECT record FROM audit WHERE position = ?1";
+    let read = move |(position, _)| Ok(row::one::<Encoded<Record>>(tables, query, [sql::<u64>(position)])?.0);
+    Ok(rows.into_iter().take(limit as usize).map(read))
+}
+
+pub(crate) fn size_bytes(tables: &Connection) -> rusqlite::Result<u64> {
+    CLASSES.iter().map(|class| class.bytes.get(tables)).sum()
+}
+
+/// Whether a class exceeds its share of `bytes_max`.
+pub(crate) fn needs_trim(tables: &Connection, bytes_max: u64) -> rusqlite::Result<bool> {
+    Ok(CLASSES.iter().map(|class| class.excess(tables, bytes_max)).sum::<rusqlite::Result<u64>>()? > 0)
+}
+
+/// Deletes a bounded number of the oldest records of each class that exceeds its share of `bytes_max`.
+pub(crate) fn trim(tables: &Connection, bytes_max: u64) -> rusqlite::Result<()> {
+    for class in CLASSES {
+        let (excess, mut freed) = (class.excess(tables, bytes_max)?, 0);
+        for (position, bytes) in class.rows_after(tables, 0, TRIM_ROWS_MAX)? {
+            if freed >= excess {
+                break;
+            }
+            row::execute(tables, "DELETE FROM audit WHERE position = ?1", [sql(position)])?;
+            freed += ROW_BYTES + bytes;
+        }
+        class.bytes.add(tables, -amount(freed)?)?;
+    }
+    Ok(())
+}
+
+/// Stores the audit `Source` of the request that opened an upload. The record of the upload's publication needs it.
+pub(crate) fn save_source(tables: &Connection, upload: UploadId, source: Option<Source>) -> rusqlite::Result<()> {
+    let statement = "INSERT INTO upload_sources (upload_id, source) VALUES (?1, ?2)";
+    source.map_or(Ok(()), |source| row::execute(tables, statement, (sql(upload), sql(Encoded(source)))))
+}
+
+pub(crate) fn load_source(tables: &Connection, upload: UploadId) -> rusqlite::Result<Option<Source>> {
+    let query = "SELECT source FROM upload_sources WHERE upload_id = ?1";
+    Ok(row::first::<Encoded<Source>>(tables, query, [sql(upload)])?.map(|source| source.0))
+}

@@ -1,0 +1,4 @@
+//! The rows of the audit log.
+
+pub(crate) mod audit_log;
+pub(crate) mod audit_record;

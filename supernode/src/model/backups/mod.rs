@@ -1,0 +1,5 @@
+//! The list of backups, and the state of a recovery.
+
+pub(crate) mod backup;
+pub(crate) mod origin;
+pub(crate) mod recovery;

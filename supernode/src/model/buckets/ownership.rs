@@ -1,0 +1,90 @@
+//! Records which timeline of each group may write to a tier.
+//!
+//! Invariant (P14): a rebuilt group may be a copy whose original still uses the tier. Its timeline is later than any
+//! that its tables record as an owner, so the tier is read-only from the first start. The rebuild itself sets no flag,
+//! so this also holds if an older build made it.
+
+use consensus::level_of_tables;
+use proto::tier::v1::Owner;
+use rusqlite::Connection;
+use service::recovery::TIMELINE;
+use service::row::{self, sql};
+
+use crate::model::backups::recovery::cluster_timeline;
+use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::levels;
+
+/// Stands for the supernodes in a list of groups.
+pub(crate) const SUPERNODES: ClusterNumber = ClusterNumber::NONE;
+
+/// A group, and its current timeline.
+pub(crate) type GroupTimeline = (ClusterNumber, u64);
+
+pub(crate) fn owning_timeline(tables: &Connection, tier: u64, group: ClusterNumber) -> rusqlite::Result<u64> {
+    let query = "SELECT timeline FROM tier_owners WHERE tier_id = ?1 AND cluster = ?2";
+    Ok(row::first(tables, query, (sql(tier), sql(group)))?.unwrap_or(0))
+}
+
+/// The owner to send to `cluster`; `None` if it has the default value.
+pub(super) fn owner(tables: &Connection, tier: u64, cluster: ClusterNumber) -> rusqlite::Result<Option<Owner>> {
+    if level_of_tables(tables)? < levels::TIER_TAKEOVER {
+        return Ok(None);
+    }
+    let names_timeline = owning_timeline(tables, tier, SUPERNODES)?;
+    let owner = Owner { names_timeline, cluster_timeline: owning_timeline(tables, tier, cluster)? };
+    Ok((owner != Owner::default()).then_some(owner))
+}
+
+/// The groups that were rebuilt since the last takeover of `tier`. The tier is read-only unless there are none.
+pub(crate) fn rebuilt_groups(tables: &Connection, tier: u64) -> rusqlite::Result<Vec<GroupTimeline>> {
+    if level_of_tables(tables)? < levels::TIER_TAKEOVER {
+        return Ok(Vec::new());
+    }
+    let (mut groups, mut rebuilt) = (vec![(SUPERNODES, TIMELINE.get(tables)?)], Vec::new());
+    for cluster in cluster::all(tables)?.iter().filter(|cluster| !cluster.retired) {
+        groups.push((cluster.number, cluster_timeline(tables, cluster.number)?));
+    }
+    for (group, timeline) in groups {
+        rebuilt.extend((timeline > owning_timeline(tables, tier, group)?).then_some((group, timeline)));
+    }
+    Ok(rebuilt)
+}
+
+pub(crate) fn take_over(tables: &Connection, tier: u64) -> rusqlite::Result<()> {
+    let statement = "INSERT OR REPLACE INTO tier_owners (tier_id, cluster, timeline) VALUES (?1, ?2, ?3)";
+    let record =
+        |(group, timeline): GroupTimeline| row::execute(tables, statement, (sql(tier), sql(group), sql(timeline)));
+    rebuilt_groups(tables, tier)?.into_iter().try_for_each(record)
+}
+
+pub(crate) fn forget(tables: &Connection, tier: u64) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? < levels::TIER_TAKEOVER {
+        return Ok(());
+    }
+    row::execute(tables, "DELETE FROM tier_owners WHERE tier_id = ?1", [sql(tier)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::counter::LOCATIONS_IN_DOUBT;
+    use crate::model::schema;
+
+    #[test]
+    fn upgrade_keeps_a_tier_writable_only_if_the_rebuild_was_confirmed() {
+        for is_confirmed in [true, false] {
+            let tables = Connection::open_in_memory().unwrap();
+            schema::create_at(&tables, levels::TRASH_RULES).unwrap();
+            tables.execute_batch("INSERT INTO tiers VALUES (1, 'cold', x'', zeroblob(32), 0, 0)").unwrap();
+            TIMELINE.set(&tables, 100).unwrap();
+            LOCATIONS_IN_DOUBT.set(&tables, u64::from(!is_confirmed)).unwrap();
+            schema::raise_level(&tables, levels::TRASH_RULES, levels::TIER_TAKEOVER).unwrap();
+            assert_eq!(rebuilt_groups(&tables, 1).unwrap().is_empty(), is_confirmed);
+
+            take_over(&tables, 1).unwrap();
+            assert_eq!(rebuilt_groups(&tables, 1).unwrap(), []);
+            TIMELINE.set(&tables, 200).unwrap();
+            assert_eq!(rebuilt_groups(&tables, 1).unwrap(), [(SUPERNODES, 200)]);
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! The registry of clusters, the locations of versions in them, and the copies that are still missing.
+
+pub(crate) mod backlog;
+pub(crate) mod cluster;
+pub(crate) mod cluster_link;
+pub(crate) mod condition;
+pub(crate) mod held;
+pub(crate) mod location;
+pub(crate) mod overview;
+pub(crate) mod policy;
+pub(crate) mod reconcile;
+pub(crate) mod replicate;
+pub(crate) mod scan;
+pub(crate) mod siblings;

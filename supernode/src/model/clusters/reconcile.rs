@@ -1,0 +1,164 @@
+//! Compares one version with its bucket's policy: releases surplus locations, and records needed copies in the backlog.
+
+use common::ids::{BucketId, Digest, UploadId, VersionId};
+use common::lifecycle::Session;
+use common::time::ClusterTime;
+use rusqlite::Connection;
+
+use crate::core::next_step::{Candidate, CopyState, NextStep, next_step};
+use crate::model::clusters::backlog::{self, Task, TaskKind};
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::clusters::condition::{self, ClusterCondition};
+use crate::model::clusters::location::{self, Location};
+use crate::model::clusters::{held, policy, siblings};
+use crate::model::safeguard::{self, Target};
+use crate::model::uploads::session::{self, End};
+use crate::model::versions::version;
+
+/// After this many failed copies, a part may go to another cluster than the other parts of its object.
+const FAILURES_BEFORE_ANY_TARGET: u32 = 3;
+
+/// A version or a held upload whose content is in at least one cluster.
+pub(crate) struct StoredFile {
+    pub(crate) bucket: BucketId,
+    pub(crate) size_bytes: u64,
+    pub(crate) digest: Digest,
+    pub(crate) locations: Vec<Location>,
+    pub(crate) held: bool,
+}
+
+impl StoredFile {
+    pub(crate) fn find(tables: &Connection, id: VersionId) -> rusqlite::Result<Option<Self>> {
+        let (bucket, size_bytes, digest, first) = match version::by_id(tables, id)? {
+            Some(row) if row.cluster == ClusterNumber::NONE => return Ok(None),
+            Some(row) => (row.bucket, row.size_bytes, row.digest, row.cluster),
+            None => match held::find(tables, id.upload())? {
+                Some(row) => (row.bucket, row.size_bytes, row.digest, ClusterNumber::NONE),
+                None => return Ok(None),
+            },
+        };
+        let locations = location::of(tables, id, first)?;
+        Ok(Some(Self { bucket, size_bytes, digest, locations, held: first == ClusterNumber::NONE }))
+    }
+
+    fn candidate<'a>(&self, cluster: &'a ClusterCondition, has_sibling: bool) -> Candidate<'a, ClusterNumber> {
+        let content = match self.locations.iter().find(|location| location.cluster == cluster.number) {
+            None => CopyState::Absent,
+            // A damaged location of a held upload counts as intact, because it is replaced only after publication.
+            Some(location) if location.damaged && !self.held => CopyState::Damaged,
+            Some(_) => CopyState::Intact,
+        };
+        let &ClusterCondition { number, reports, draining, weight, .. } = cluster;
+        Candidate { id: number, site: &cluster.site, reports, draining, weight, content, has_sibling }
+    }
+}
+
+/// Reconciles versions within one command.
+pub(crate) struct Reconciler<'a> {
+    tables: &'a Connection,
+    now: ClusterTime,
+    clusters: Vec<ClusterCondition>,
+}
+
+impl<'a> Reconciler<'a> {
+    pub(crate) fn new(tables: &'a Connection, now: ClusterTime) -> rusqlite::Result<Self> {
+        Ok(Self { tables, now, clusters: condition::all(tables)? })
+    }
+
+    pub(crate) fn accepts_copies(&self, cluster: ClusterNumber) -> bool {
+        self.clusters.iter().any(|one| one.number == cluster && one.accepts_copies())
+    }
+
+    pub(crate) fn is_draining(&self, cluster: ClusterNumber) -> bool {
+        self.clusters.iter().any(|one| one.number == cluster && one.draining)
+    }
+
+    /// Returns the version's row in the backlog, if it still needs one.
+    pub(crate) fn reconcile(&self, id: VersionId) -> rusqlite::Result<Option<Task>> {
+        let Some(file) = StoredFile::find(self.tables, id)? else {
+            return Ok(None);
+        };
+        let earlier = backlog::find(self.tables, id)?;
+        let failures = earlier.map_or(0, |task| task.failures);
+        let siblings = siblings::find(self.tables, id, file.held)?.filter(|_| failures < FAILURES_BEFORE_ANY_TARGET);
+        let has_sibling = |number| siblings.as_ref().is_some_and(|it| it.clusters.contains(&number));
+        let candidates: Vec<_> = self.clusters.iter().map(|one| file.candidate(one, has_sibling(one.number))).collect();
+        let seed = siblings.as_ref().map_or_else(|| placement_seed(id, failures), |it| placement_seed(it.object, 0));
+        let step = next_step(&candidates, policy::of(self.tables, file.bucket)?.clusters, seed);
+        let releases = matches!(&step, NextStep::Release(surplus) if !surplus.is_empty());
+        let step = if releases && !safeguard::allows(self.tables, Target::SurplusCopy)? {
+            NextStep::KeepSurplus
+        } else {
+            step
+        };
+        self.release_locations(id, &file, &step)?;
+        let is_useful = |task: &Task| matches!(step, NextStep::Copy { .. }) && self.accepts_copies(task.target);
+        let running = earlier.filter(|task| task.upload.is_some() && is_useful(task));
+        if let (Some(obsolete), None) = (earlier.and_then(|task| task.upload), running) {
+            self.abort(obsolete)?;
+        }
+        let (need, source, target) = match step {
+            NextStep::Release(_) => return backlog::remove(self.tables, id).map(|()| None),
+            NextStep::Copy { source, target } => (TaskKind::Copy, source, target),
+            NextStep::NoTarget { source } => (TaskKind::Copy, source, ClusterNumber::NONE),
+            NextStep::KeepSurplus => (TaskKind::Release, ClusterNumber::NONE, ClusterNumber::NONE),
+            NextStep::Lost => (TaskKind::Lost, ClusterNumber::NONE, ClusterNumber::NONE),
+        };
+        let continued = earlier.filter(|task| task.need == need);
+
+        let task = Task {
+            version: id,
+            need,
+            source,
+            target: running.map_or(target, |task| task.target),
+            draining: file.locations.iter().any(|location| self.is_draining(location.cluster)),
+            held: file.held,
+            size_bytes: file.size_bytes,
+            since: continued.map_or(self.now, |task| task.since),
+            due: continued.map_or(self.now, |task| task.due),
+            failures,
+            upload: running.and_then(|task| task.upload),
+        };
+        if earlier != Some(task) {
+            backlog::set(self.tables, task)?;
+        }
+        Ok(Some(task))
+    }
+
+    fn abort(&self, upload: UploadId) -> rusqlite::Result<()> {
+        match session::by_id(self.tables, upload)?.filter(|session| session.state == Session::Open) {
+            Some(open) => session::end(self.tables, &open, &End::Aborted { recorded: false }, self.now),
+            None => Ok(()),
+        }
+    }
+
+    /// Releases the surplus locations and those in retired clusters. A lost version keeps its locations for salvage.
+    fn release_locations(
+        &self,
+        id: VersionId,
+        file: &StoredFile,
+        step: &NextStep<ClusterNumber>,
+    ) -> rusqlite::Result<()> {
+        let (kept, released): (Vec<Location>, Vec<Location>) = file.locations.iter().partition(|location| {
+            let is_surplus = matches!(step, NextStep::Release(surplus) if surplus.contains(&location.cluster));
+            !is_surplus && self.clusters.iter().any(|one| one.number == location.cluster)
+        });
+        let Some(first) = kept.first().filter(|_| !file.held && !released.is_empty()) else {
+            return Ok(());
+        };
+        released.into_iter().try_for_each(|location| location::release(self.tables, location))?;
+        version::set_cluster(self.tables, id, first.cluster)
+    }
+}
+
+/// A pseudo-random number that is the same on every member. It changes after each failure, so that a retry may select
+/// another target.
+fn placement_seed(id: VersionId, failures: u32) -> u64 {
+    let mut bytes = [0; 8];
+    blake3::Hasher::new()
+        .update(&id.get().to_le_bytes())
+        .update(&failures.to_le_bytes())
+        .finalize_xof()
+        .fill(&mut bytes);
+    u64::from_le_bytes(bytes)
+}

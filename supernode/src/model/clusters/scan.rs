@@ -1,0 +1,41 @@
+//! Reconciles existing versions in bounded steps, newest first, after a policy or a cluster has changed.
+
+use common::ids::VersionId;
+use consensus::level_of_tables;
+use rusqlite::Connection;
+use service::row::{self, NUMBER_MAX, sql};
+
+use crate::model::clusters::reconcile::Reconciler;
+use crate::model::counter::{BACKLOG_SCAN, VERSION_SCAN};
+use crate::model::levels;
+
+/// Begins a scan of all versions. Does nothing below level `REPLICATION`.
+pub(crate) fn restart(tables: &Connection) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? >= levels::REPLICATION { VERSION_SCAN.set(tables, NUMBER_MAX) } else { Ok(()) }
+}
+
+/// Begins a scan of the backlog, whose copies may have a better source or target now.
+pub(crate) fn restart_backlog(tables: &Connection) -> rusqlite::Result<()> {
+    let any = "SELECT version_id FROM backlog WHERE version_id > 0 LIMIT 1";
+    if level_of_tables(tables)? >= levels::REPLICATION && row::first::<VersionId>(tables, any, [])?.is_some() {
+        BACKLOG_SCAN.set(tables, NUMBER_MAX)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn is_running(tables: &Connection) -> rusqlite::Result<bool> {
+    Ok(VERSION_SCAN.get(tables)? > 0 || BACKLOG_SCAN.get(tables)? > 0)
+}
+
+/// Advances each scan by up to `limit` versions. `limit` must not be 0.
+pub(crate) fn advance(tables: &Connection, reconciler: &Reconciler<'_>, limit: u32) -> rusqlite::Result<()> {
+    for (position, query) in [
+        (BACKLOG_SCAN, "SELECT version_id FROM backlog WHERE version_id < ?1 ORDER BY version_id DESC LIMIT ?2"),
+        (VERSION_SCAN, "SELECT version_id FROM versions WHERE version_id < ?1 ORDER BY version_id DESC LIMIT ?2"),
+    ] {
+        let page: Vec<VersionId> = row::all(tables, query, (sql(position.get(tables)?), limit))?;
+        page.iter().try_for_each(|id| reconciler.reconcile(*id).map(drop))?;
+        position.set(tables, page.last().filter(|_| page.len() == limit as usize).map_or(0, |last| last.get()))?;
+    }
+    Ok(())
+}

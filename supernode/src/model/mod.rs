@@ -1,0 +1,33 @@
+//! The model: the rows, tables and rules that features share.
+//!
+//! **Owns**: the schema and its migrations, the queries of shared tables, and the feature levels. `write/` has the only
+//! way to change a name.
+//!
+//! **Never knows**: a feature, a request, or the state in a supernode's memory.
+//!
+//! Invariant (P12): a function here behaves as the feature level of its tables requires, so its callers test no level.
+//!
+//! Read `schema/` first, then `names/tree.rs`, `versions/version.rs` and `write/`.
+
+pub(crate) mod access;
+pub(crate) mod apply_context;
+pub(crate) mod audit;
+pub(crate) mod backups;
+pub(crate) mod buckets;
+pub(crate) mod clusters;
+pub(crate) mod counter;
+pub(crate) mod error;
+pub(crate) mod fields;
+pub(crate) mod levels;
+pub(crate) mod mounts;
+pub(crate) mod names;
+pub(crate) mod requests;
+pub(crate) mod safeguard;
+pub(crate) mod schema;
+pub(crate) mod search;
+pub(crate) mod snapshots;
+pub(crate) mod totals;
+pub(crate) mod trash;
+pub(crate) mod uploads;
+pub(crate) mod versions;
+pub(crate) mod write;

@@ -1,0 +1,62 @@
+//! Finds WebDAV locks, which are registrations that hold a path instead of a mount. Works at every feature level.
+//!
+//! Unlike the lock of a mount, a path lock ends when it expires, and stays at its path when the file moves.
+
+use std::iter::successors;
+
+use common::path::RemotePath;
+use common::time::ClusterTime;
+use consensus::level_of_tables;
+use rusqlite::Connection;
+use service::row::{self, sql};
+
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::mounts::registration::Mount;
+
+/// The extent and the mode of a lock or lease.
+#[derive(Clone, Copy)]
+pub(crate) struct Claim<'a> {
+    pub(crate) path: &'a RemotePath,
+    pub(crate) is_deep: bool,
+    pub(crate) is_shared: bool,
+}
+
+/// Up to `limit` unexpired path locks that conflict with `claim`, those that cover its path first.
+pub(crate) fn conflicting(
+    tables: &Connection,
+    claim: Claim<'_>,
+    now: ClusterTime,
+    limit: usize,
+) -> rusqlite::Result<Vec<Mount>> {
+    let mut found: Vec<Mount> = Vec::new();
+    if level_of_tables(tables)? < levels::PATH_LOCKS {
+        return Ok(found);
+    }
+    let mut add = |reach: &str, path: &str| {
+        let query = format!(
+            "SELECT mounts.* FROM path_locks CROSS JOIN mounts USING (mount_id)
+             WHERE {reach} AND expires_millis > ?2 AND NOT (is_shared AND ?3)
+             ORDER BY path, path_locks.mount_id LIMIT ?4"
+        );
+        let room = sql((limit - found.len()) as u64);
+        row::all::<Mount>(tables, &query, (path, sql(now), claim.is_shared, room)).map(|more| found.extend(more))
+    };
+    add("path = ?1", claim.path.as_str())?;
+    for above in successors(claim.path.parent(), RemotePath::parent) {
+        add("path = ?1 AND is_deep", above.as_str())?;
+    }
+    if claim.is_deep {
+        add("path > ?1 || '/' AND path < ?1 || '0'", claim.path.as_str().trim_end_matches('/'))?;
+    }
+    Ok(found)
+}
+
+/// Refuses `claim` if a path lock conflicts with it. Writes nothing.
+pub(crate) fn check(at: ApplyContext<'_>, claim: Claim<'_>) -> Result<(), ApplyError> {
+    match conflicting(at.tables, claim, at.now, 1)?.first() {
+        Some(holder) => Err(holder.refuse(at.tables, &holder.description.0.path, "locked")?.into()),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,256 @@
+//! The entry at a path: a file with its current version, a directory, or a bucket.
+
+use common::ids::{Digest, DirectoryId, VersionId};
+use common::path::RemotePath;
+use consensus::level_of_tables;
+use proto::metadata::{LOST, MODIFIED_NANOS, PARTS, S3_MODIFIED, parse_seconds};
+use proto::mounts::v1::Inode;
+use proto::names::v1::EntryDetails;
+use proto::names_log::v1 as log;
+use proto::objects::v1::Attributes;
+use proto::rights::Rights;
+use rusqlite::{Connection, OptionalExtension, Row};
+use service::row::{self, Encoded, FromRow, next, sql};
+
+use crate::core::permission::{Action, Caller, check};
+use crate::core::refusal::Refusal;
+use crate::model::access::rules;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::schema::ROOT;
+use crate::model::snapshots::saved::Saved;
+use crate::model::snapshots::snapshot::View;
+use crate::model::versions::{extents, loss};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    File,
+    Directory,
+    Bucket,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Entry {
+    pub(crate) kind: Kind,
+    pub(crate) path: String,
+    /// The user who uploaded the file, or who owns the bucket.
+    pub(crate) owner: String,
+    /// When the file was modified, or the directory was created. For display only.
+    pub(crate) modified_wall_millis: u64,
+    /// The stored entries in order of key, and then the derived ones.
+    pub(crate) metadata: Vec<log::Metadata>,
+    pub(crate) file: Option<File>,
+    /// Set by `details.rs`, on request.
+    pub(crate) details: Option<Box<EntryDetails>>,
+}
+
+/// The current version of a file.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct File {
+    pub(crate) version: VersionId,
+    pub(crate) size_bytes: u64,
+    /// BLAKE3 of its content.
+    pub(crate) digest: Digest,
+    /// Name of the cluster that holds it; `None` if it is stored inline.
+    pub(crate) cluster: Option<String>,
+    /// Further clusters that hold it. [`add_clusters`] fills this field.
+    pub(crate) other_clusters: Vec<String>,
+    pub(crate) attributes: Option<Box<Attributes>>,
+    /// `None` if the inode is derived.
+    pub(crate) inode: Option<Box<Inode>>,
+}
+
+impl File {
+    fn extent_count(&self) -> u32 {
+        self.attributes.as_ref().map_or(0, |attributes| attributes.extents)
+    }
+}
+
+/// The columns that [`Entry::read_file`] reads, from `versions v`, `users u` and `clusters c`.
+pub(super) const FILE_COLUMNS: &str =
+    "v.version_id, v.size_bytes, v.digest, c.name, coalesce(u.name, '(removed)'), v.modified_wall_millis, v.metadata";
+/// The joins that [`FILE_COLUMNS`] needs after the table `versions v`.
+pub(super) const FILE_JOINS: &str =
+    "LEFT JOIN users u ON u.user_id = v.user_id LEFT JOIN clusters c ON c.cluster = v.cluster";
+
+/// The columns of the entry of a directory or bucket, from `directories d` and `users u`.
+pub(crate) const DIRECTORY_COLUMNS: &str = "d.name, d.parent_id, u.name, d.created_wall_millis, d.metadata";
+/// The joins that [`DIRECTORY_COLUMNS`] needs after the table `directories d`.
+pub(crate) const DIRECTORY_JOINS: &str =
+    "JOIN buckets b ON b.bucket_id = d.bucket_id JOIN users u ON u.user_id = b.owner";
+
+/// Reads [`DIRECTORY_COLUMNS`]. The path of the entry is only the directory's name.
+impl FromRow for Entry {
+    fn from_row(row: &Row<'_>) -> rusqlite::Result<Self> {
+        let mut at = 0;
+        let path = next(row, &mut at)?;
+        let parent: DirectoryId = next(row, &mut at)?;
+        Ok(Self {
+            kind: if parent.get() == ROOT { Kind::Bucket } else { Kind::Directory },
+            path,
+            owner: next(row, &mut at)?,
+            modified_wall_millis: next(row, &mut at)?,
+            metadata: next::<Encoded<log::MetadataList>>(row, &mut at)?.0.entries,
+            file: None,
+            details: None,
+        })
+    }
+}
+
+/// Size of an entry without its strings, in bytes.
+const ENTRY_BYTES: usize = 128;
+
+impl Entry {
+    /// Reads [`FILE_COLUMNS`], from column `at` on, as the entry of the file at `path`. `saved` replaces the metadata.
+    pub(crate) fn read_file(
+        path: String,
+        row: &Row<'_>,
+        mut at: usize,
+        saved: Option<log::MetadataList>,
+    ) -> rusqlite::Result<Self> {
+        let mut file = File {
+            version: next(row, &mut at)?,
+            size_bytes: next(row, &mut at)?,
+            digest: next(row, &mut at)?,
+            cluster: next(row, &mut at)?,
+            other_clusters: Vec::new(),
+            attributes: None,
+            inode: None,
+        };
+        let (owner, modified_wall_millis) = (next(row, &mut at)?, next(row, &mut at)?);
+        let log::MetadataList { entries: mut metadata, attributes, inode, .. } =
+            saved.map_or_else(|| next(row, &mut at).map(|Encoded(stored)| stored), Ok)?;
+        (file.attributes, file.inode) = (attributes.map(Box::new), inode.map(Box::new));
+        let value_of = |key: &str| metadata.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str());
+        if let Some(nanos) =
+            value_of(S3_MODIFIED).filter(|_| value_of(MODIFIED_NANOS).is_none()).and_then(parse_seconds)
+        {
+            metadata.push(log::Metadata { key: MODIFIED_NANOS.to_owned(), value: nanos.to_string() });
+        }
+        if file.extent_count() > 1 {
+            metadata.push(log::Metadata { key: PARTS.to_owned(), value: file.extent_count().to_string() });
+        }
+        Ok(Self { kind: Kind::File, path, owner, modified_wall_millis, metadata, file: Some(file), details: None })
+    }
+
+    /// Approximate size of the entry on the wire, in bytes.
+    pub(crate) fn weight_bytes(&self) -> usize {
+        let texts: usize = self.metadata.iter().map(|one| one.key.len() + one.value.len()).sum();
+        ENTRY_BYTES + self.path.len() + texts
+    }
+
+    /// The entry of `/`, which holds all buckets.
+    pub(crate) fn of_root() -> Self {
+        Self {
+            kind: Kind::Directory,
+            path: "/".to_owned(),
+            owner: String::new(),
+            modified_wall_millis: 0,
+            metadata: Vec::new(),
+            file: None,
+            details: None,
+        }
+    }
+}
+
+/// The entry of a file at `path` with this version, which may be published or in the trash.
+pub(crate) fn of_version(
+    connection: &Connection,
+    view: View,
+    path: String,
+    version: VersionId,
+) -> rusqlite::Result<Option<Entry>> {
+    let saved = view.saved_metadata(connection, version)?;
+    let mut entry = connection
+        .prepare_cached(&format!("SELECT {FILE_COLUMNS} FROM versions v {FILE_JOINS} WHERE v.version_id = ?1"))?
+        .query_row([sql(version)], |row| Entry::read_file(path, row, 0, saved))
+        .optional()?;
+    add_clusters(connection, entry.as_mut_slice())?;
+    Ok(entry)
+}
+
+/// Fills in the cluster names of files that are stored in several clusters or consist of extents. A file that consists
+/// of extents gets the clusters of its first extent. Marks the files that no cluster can deliver.
+pub(crate) fn add_clusters(connection: &Connection, entries: &mut [Entry]) -> rusqlite::Result<()> {
+    mark_lost(connection, entries)?;
+    let files = entries.iter_mut().filter_map(|entry| entry.file.as_mut());
+    let mut files = files.filter(|file| file.cluster.is_some() || file.extent_count() > 0).peekable();
+    if files.peek().is_none() || level_of_tables(connection)? < levels::REPLICATION {
+        return Ok(());
+    }
+    let query = "SELECT name FROM locations CROSS JOIN clusters USING (cluster) WHERE version_id = ?1 AND name != ?2";
+    for file in files {
+        let mut blob = file.version;
+        if file.extent_count() > 0 {
+            blob = extents::at(connection, file.version, 0)?.blob;
+            let query = "SELECT name FROM versions CROSS JOIN clusters USING (cluster) WHERE version_id = ?1";
+            file.cluster = row::first(connection, query, [sql(blob)])?;
+        }
+        file.other_clusters = row::all(connection, query, (sql(blob), &file.cluster))?;
+    }
+    Ok(())
+}
+
+pub(crate) fn mark_lost(connection: &Connection, entries: &mut [Entry]) -> rusqlite::Result<()> {
+    if !loss::exists(connection)? {
+        return Ok(());
+    }
+    for entry in entries {
+        let Some(file) = &entry.file else { continue };
+        if let Some(cause) = loss::of_version(connection, file.version)? {
+            entry.metadata.push(log::Metadata { key: LOST.to_owned(), value: cause.name().to_owned() });
+        }
+    }
+    Ok(())
+}
+
+/// The entry at `path`.
+/// Errors: `NotFound`: the path does not exist, or `caller` may not see it.
+pub(crate) fn stat(connection: &Connection, caller: Caller, path: &RemotePath) -> Result<Entry, ApplyError> {
+    if path.is_root() {
+        return Ok(Entry::of_root());
+    }
+    let (bucket, rules) = rules::rules(connection, caller, path)?;
+    let (sees_entry, text) = (rules.may_see_entry(caller), path.as_str().to_owned());
+    if !sees_entry && !rules::has_any_below(connection, caller, path, Rights::LIST)? {
+        check(caller, Action::Path { path, rules, needs: Rights::LIST })?;
+    }
+    let bucket = bucket.ok_or_else(|| Refusal::no_path(path))?;
+    let entry = match tree::lookup(connection, &bucket, path)? {
+        PathLookup::File { version, .. } if sees_entry => of_version(connection, bucket.view, text, version)?,
+        PathLookup::Directory(id) => directory(connection, bucket.view, text, id, sees_entry)?,
+        PathLookup::File { .. } | PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => None,
+    };
+    Ok(entry.ok_or_else(|| Refusal::no_path(path))?)
+}
+
+/// The entry of the directory or bucket `id`, which is at `path`. A directory that is visible only as the ancestor of a
+/// granted path is shown without metadata.
+pub(crate) fn directory(
+    connection: &Connection,
+    view: View,
+    path: String,
+    id: DirectoryId,
+    with_metadata: bool,
+) -> rusqlite::Result<Option<Entry>> {
+    let found: Option<Entry> = match view.saved_directory(connection, id)? {
+        Some(Saved { directory, snapshot, attributes: Encoded(saved), .. }) => {
+            let query = "SELECT u.name FROM snapshots CROSS JOIN buckets b USING (bucket_id)
+                         CROSS JOIN users u ON u.user_id = b.owner WHERE snapshot_id = ?1";
+            Some(Entry {
+                kind: if directory.get() == ROOT { Kind::Bucket } else { Kind::Directory },
+                owner: row::one(connection, query, [sql(snapshot)])?,
+                modified_wall_millis: saved.created_wall_millis,
+                metadata: saved.metadata.unwrap_or_default().entries,
+                ..Entry::of_root()
+            })
+        }
+        None => {
+            let query =
+                format!("SELECT {DIRECTORY_COLUMNS} FROM directories d {DIRECTORY_JOINS} WHERE d.directory_id = ?1");
+            row::first(connection, &query, [sql(id)])?
+        }
+    };
+    Ok(found.map(|entry| Entry { path, metadata: if with_metadata { entry.metadata } else { Vec::new() }, ..entry }))
+}

@@ -1,0 +1,192 @@
+//! The inode numbers and times of files and directories. Functions that write do nothing below [`levels::MOUNTS`].
+//!
+//! A number is stored only if it cannot be derived: a version's is twice its id, and a directory's is twice its id plus
+//! one. `/` has the directory id 0, and so the number 1. In a snapshot all numbers are derived, and have its slot in
+//! their high bits.
+//!
+//! Invariants: the supernodes never give one number to two current files. Every change of the names in a directory
+//! changes its times, so that a mount can validate a cached listing.
+
+use common::ids::{DirectoryId, VersionId};
+use consensus::level_of_tables;
+use proto::metadata::MODIFIED_NANOS;
+use proto::mounts::v1::Inode;
+use proto::mounts::{CHOSEN_NUMBER_MIN, nanos};
+use proto::names_log::v1 as log;
+use rusqlite::Connection;
+use service::row::{self, Encoded, NUMBER_MAX, sql};
+
+use crate::model::apply_context::ApplyContext;
+use crate::model::snapshots::save;
+use crate::model::snapshots::snapshot::View;
+use crate::model::versions::version::{self, Version};
+use crate::model::{counter, levels};
+
+/// A directory's time goes backwards only if it is this far ahead of a change. The clocks of writers differ.
+const SKEW_NANOS_MAX: i64 = 60_000_000_000;
+
+const fn derive(id: u64) -> u64 {
+    (id << 1) % CHOSEN_NUMBER_MIN
+}
+
+/// The lowest bit of a snapshot's slot in a number. Ids count microseconds at most, so they stay below it until 2091.
+const SLOT_SHIFT: u32 = 52;
+
+/// The number in the snapshot `view` of the entry whose derived number is `derived`.
+const fn in_snapshot(view: View, derived: u64) -> u64 {
+    (view.slot as u64) << SLOT_SHIFT | derived
+}
+
+/// Like [`of_file`], for a file in `view`.
+pub(crate) fn of_file_in(view: View, id: VersionId, wall_millis: u64, stored: Option<Inode>) -> Inode {
+    let inode = of_file(id, wall_millis, stored);
+    if view.is_live() { inode } else { Inode { number: in_snapshot(view, derive(id.get())), ..inode } }
+}
+
+/// Like [`of_directory`], for a directory in `view`.
+pub(crate) fn of_directory_in(tables: &Connection, view: View, id: DirectoryId) -> rusqlite::Result<Inode> {
+    if view.is_live() {
+        return of_directory(tables, id);
+    }
+    let saved = view.directory(tables, id)?;
+    let times =
+        saved.inode.unwrap_or_else(|| initial_times(saved.created_wall_millis, &saved.metadata.unwrap_or_default()));
+    Ok(Inode { number: in_snapshot(view, derive(id.get()) + 1), ..times })
+}
+
+/// The times of a directory that has no stored inode.
+fn initial_times(created_wall_millis: u64, metadata: &log::MetadataList) -> Inode {
+    let changed_nanos = nanos(created_wall_millis);
+    Inode { changed_nanos, modified_nanos: time_in(&metadata.entries).unwrap_or(changed_nanos), ..Inode::default() }
+}
+
+/// Splits a number into the slot of its snapshot, which is 0 for the live tree, and the rest.
+pub(crate) fn split(number: u64) -> (u32, u64) {
+    if number < CHOSEN_NUMBER_MIN { ((number >> SLOT_SHIFT) as u32, number % (1 << SLOT_SHIFT)) } else { (0, number) }
+}
+
+pub(crate) fn is_chosen(number: u64) -> bool {
+    (CHOSEN_NUMBER_MIN..=NUMBER_MAX).contains(&number)
+}
+
+pub(crate) fn is_of_file(number: u64) -> bool {
+    is_chosen(number) || (number < CHOSEN_NUMBER_MIN && number.is_multiple_of(2))
+}
+
+/// The inode of the version `id`, with every field filled in.
+pub(super) fn of_file(id: VersionId, wall_millis: u64, stored: Option<Inode>) -> Inode {
+    let derived = Inode { number: derive(id.get()), changed_nanos: nanos(wall_millis), ..Inode::default() };
+    let inode = stored.unwrap_or(derived);
+    Inode { lineage: if inode.lineage == 0 { id.get() } else { inode.lineage }, ..inode }
+}
+
+pub(crate) fn of_version(row: &Version) -> Inode {
+    of_file(row.id, row.modified_wall_millis, row.metadata.0.inode)
+}
+
+/// Gives the new version `id` the number of the version that it replaces, unless its writer has supplied an inode.
+pub(crate) fn inherit(tables: &Connection, id: VersionId, replaced: VersionId) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? < levels::MOUNTS {
+        return Ok(());
+    }
+    let row = version::referenced(tables, id)?;
+    if row.metadata.0.inode.is_some() {
+        return Ok(());
+    }
+    let number = of_version(&version::referenced(tables, replaced)?).number;
+    set(tables, &row, Inode { number, lineage: 0, ..of_version(&row) })
+}
+
+/// Renumbers a version that returns from the trash or the history. It takes the number of `replaced`, or else a new
+/// one. It also starts a new lineage, because later versions may already have appended to it.
+pub(crate) fn revive(
+    at: ApplyContext<'_>,
+    id: VersionId,
+    replaced: Option<&Version>,
+    wall_millis: u64,
+) -> rusqlite::Result<()> {
+    if level_of_tables(at.tables)? < levels::MOUNTS {
+        return Ok(());
+    }
+    let lineage = counter::next_upload_id(at.tables)?.get();
+    let number = replaced.map_or(derive(lineage), |row| of_version(row).number);
+    let inode = Inode { number, changed_nanos: nanos(wall_millis), modified_nanos: 0, lineage };
+    set(at.tables, &version::referenced(at.tables, id)?, inode)
+}
+
+fn set(tables: &Connection, row: &Version, inode: Inode) -> rusqlite::Result<()> {
+    version::set_metadata(tables, row, log::MetadataList { inode: Some(inode), ..row.metadata.0.clone() })
+}
+
+/// The directory that has `number`, if it still exists.
+pub(crate) fn directory_id(tables: &Connection, number: u64) -> rusqlite::Result<Option<DirectoryId>> {
+    if is_chosen(number) {
+        return row::first(tables, "SELECT directory_id FROM directory_inodes WHERE number = ?1", [sql(number)]);
+    }
+    Ok((number < CHOSEN_NUMBER_MIN && number % 2 == 1).then_some(DirectoryId::new(number / 2)))
+}
+
+pub(crate) fn of_directory(tables: &Connection, id: DirectoryId) -> rusqlite::Result<Inode> {
+    let derived = derive(id.get()) + 1;
+    let query = "SELECT number, modified_nanos, changed_nanos FROM directory_inodes WHERE directory_id = ?1";
+    let stored: Option<(Option<u64>, i64, i64)> = row::first(tables, query, [sql(id)])?;
+    if let Some((number, modified_nanos, changed_nanos)) = stored {
+        return Ok(Inode { number: number.unwrap_or(derived), changed_nanos, modified_nanos, lineage: 0 });
+    }
+    let query = "SELECT created_wall_millis, metadata FROM directories WHERE directory_id = ?1";
+    let (created, metadata): (u64, Encoded<log::MetadataList>) =
+        row::first(tables, query, [sql(id)])?.unwrap_or_default();
+    Ok(Inode { number: derived, ..initial_times(created, &metadata.0) })
+}
+
+pub(crate) fn store_directory(tables: &Connection, id: DirectoryId, inode: Inode) -> rusqlite::Result<()> {
+    save::directory(tables, id)?;
+    let statement = "INSERT INTO directory_inodes (directory_id, number, modified_nanos, changed_nanos)
+                     VALUES (?1, ?2, ?3, ?4) ON CONFLICT (directory_id) DO UPDATE SET number = excluded.number,
+                     modified_nanos = excluded.modified_nanos, changed_nanos = excluded.changed_nanos";
+    let chosen = Some(inode.number).filter(|number| is_chosen(*number));
+    row::execute(tables, statement, (sql(id), sql(chosen), inode.modified_nanos, inode.changed_nanos))
+}
+
+/// The modification time that `entries` set.
+pub(crate) fn time_in(entries: &[log::Metadata]) -> Option<i64> {
+    entries.iter().find(|entry| entry.key == MODIFIED_NANOS)?.value.parse().ok()
+}
+
+/// Records that a name in the directory was added, removed or renamed. `wall_millis` is 0 if the command has no time.
+pub(crate) fn touch(at: ApplyContext<'_>, id: DirectoryId, wall_millis: u64) -> rusqlite::Result<()> {
+    update(at, id, wall_millis, |_, changed_nanos| changed_nanos)
+}
+
+/// Records a change of the directory's metadata, which may set its modification time. Call this before the change.
+pub(crate) fn touch_metadata(
+    at: ApplyContext<'_>,
+    id: DirectoryId,
+    wall_millis: u64,
+    modified_nanos: Option<i64>,
+) -> rusqlite::Result<()> {
+    update(at, id, wall_millis, |old, _| modified_nanos.unwrap_or(old))
+}
+
+/// `modified` computes the modification time from its old value and the time of the change.
+fn update(
+    at: ApplyContext<'_>,
+    id: DirectoryId,
+    wall_millis: u64,
+    modified: impl FnOnce(i64, i64) -> i64,
+) -> rusqlite::Result<()> {
+    if level_of_tables(at.tables)? < levels::MOUNTS {
+        return Ok(());
+    }
+    let old = of_directory(at.tables, id)?;
+    let changed_nanos = at.mount.time_nanos.unwrap_or_else(|| next_time(old, nanos(wall_millis)));
+    let modified_nanos = modified(old.modified_nanos, changed_nanos);
+    store_directory(at.tables, id, Inode { changed_nanos, modified_nanos, ..old })
+}
+
+/// A time near `now` that differs from both times of `old`.
+fn next_time(old: Inode, now: i64) -> i64 {
+    let is_ahead = now == 0 || (0..SKEW_NANOS_MAX).contains(&old.changed_nanos.saturating_sub(now));
+    let time = if is_ahead { old.changed_nanos.wrapping_add(1) } else { now };
+    time.wrapping_add(i64::from(time == old.modified_nanos))
+}

@@ -1,0 +1,12 @@
+//! The tree of directories and files, with S3 keys, inodes and the version history.
+
+pub(crate) mod below;
+pub(crate) mod entry;
+pub(crate) mod history;
+pub(crate) mod inode;
+pub(crate) mod keys;
+pub(crate) mod real_key;
+pub(crate) mod slot;
+pub(crate) mod subtree_totals;
+pub(crate) mod tree;
+pub(crate) mod walk;

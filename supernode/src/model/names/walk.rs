@@ -1,0 +1,380 @@
+//! Walks over all files below a directory in order of their whole paths, from any position.
+//!
+//! Invariants: paths are returned in strict byte order. The next page therefore needs only the position (the last path
+//! seen), even if the tree has changed since. A walk reads a bounded number of rows for a bounded time, and then
+//! returns its position (P10).
+//!
+//! In every directory, the walk merges the files, sorted by name, with the subdirectories, sorted by name plus a
+//! trailing slash. This gives path order, because every path in a directory begins with the directory's name and a
+//! slash.
+//!
+//! In a directory that is only partly visible, the walk looks up the visible names and reads no other rows. A hidden
+//! name therefore cannot appear in a position either (P9).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use common::ids::DirectoryId;
+use common::path::PATH_BYTES_MAX;
+use common::time::{Clock, Instant};
+use rusqlite::Connection;
+use service::row::{self, sql};
+
+use crate::core::bound::Bound;
+use crate::core::visible::Visible;
+use crate::model::names::entry::{Entry, FILE_COLUMNS, FILE_JOINS};
+use crate::model::names::tree;
+use crate::model::snapshots::snapshot::View;
+use crate::model::snapshots::view::{Index, Named};
+
+/// Rows read at once from one directory.
+const ROWS_PER_FETCH: u32 = 128;
+
+/// Length of the excerpt from a path that is too long, in bytes.
+const UNNAMEABLE_SHOWN_BYTES: usize = 256;
+
+/// Where a walk begins, and which paths below it the caller may see.
+#[derive(Clone, Debug)]
+pub(crate) struct Start {
+    pub(crate) directory: DirectoryId,
+    /// A snapshot is either visible as a whole, or not at all.
+    pub(crate) view: View,
+    pub(crate) visible: Visible,
+    /// Whether directory markers count as files.
+    pub(crate) markers: bool,
+}
+
+impl Start {
+    /// Up to `limit` visible files in `directory`, whose relative path is `base`, in order of name. Each entry's path
+    /// holds only its name.
+    pub(crate) fn files(
+        &self,
+        connection: &Connection,
+        (directory, base): (DirectoryId, &str),
+        bound: &Bound,
+        limit: u64,
+    ) -> rusqlite::Result<Vec<Entry>> {
+        let hidden =
+            if self.markers { None } else { self.view.marker_name(connection, directory)? }.unwrap_or_default();
+        if !self.view.is_live() {
+            return self.view.scan(connection, (Index::Files, directory), bound, limit, |_, name, named| {
+                let shown = named.content.version().filter(|_| name != hidden);
+                shown.map_or(Ok(None), |id| super::entry::of_version(connection, self.view, name, id))
+            });
+        }
+        let Some(names) = self.visible.file_names_in(base) else {
+            return files(connection, directory, (bound, &hidden), limit);
+        };
+        let find = |name: &str| match tree::file(connection, directory, name)? {
+            Some(version) => super::entry::of_version(connection, self.view, name.to_owned(), version),
+            None => Ok(None),
+        };
+        let names = names.into_iter().filter(|name| bound.admits(name) && *name != hidden);
+        names.filter_map(|name| find(name).transpose()).take(limit as usize).collect()
+    }
+}
+
+/// Time limit of one scan. The scan then returns its position, so that waiting scans can run.
+const SCAN_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// The rows and the time that a walk may use.
+#[derive(Clone, Debug)]
+pub(crate) struct Budget {
+    /// Rows that it may still read.
+    rows: u32,
+    /// When it must pause.
+    deadline: Option<(Clock, Instant)>,
+}
+
+impl Budget {
+    /// Allows `rows` rows, without a time limit.
+    #[cfg(test)]
+    pub(crate) const fn rows(rows: u32) -> Self {
+        Self { rows, deadline: None }
+    }
+
+    /// Allows `rows` rows, and the time of one scan from now on.
+    pub(crate) fn from_now(rows: u32, clock: &Clock) -> Self {
+        Self { rows, deadline: Some((clock.clone(), clock.now() + SCAN_TIME_MAX)) }
+    }
+
+    /// A budget whose deadline has already passed.
+    #[cfg(test)]
+    pub(crate) fn expired() -> Self {
+        Self { rows: u32::MAX, deadline: Some((Clock::real(), Instant::default())) }
+    }
+
+    /// A budget with the same deadline and at most `rows` rows.
+    pub(crate) fn at_most(&self, rows: u32) -> Self {
+        Self { rows: self.rows.min(rows), deadline: self.deadline.clone() }
+    }
+
+    /// Charges one row. Returns whether the budget had a row and time left.
+    pub(crate) fn take_row(&mut self) -> bool {
+        let had_room = self.rows > 0;
+        self.rows = self.rows.saturating_sub(1);
+        had_room && !self.is_exhausted()
+    }
+
+    fn is_exhausted(&self) -> bool {
+        let deadline = self.deadline.as_ref();
+        deadline.is_some_and(|(clock, until)| clock.now() >= *until)
+    }
+}
+
+/// The next result of a walk.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// A file, with its path relative to the start of the walk.
+    File(Box<Entry>),
+    /// A directory, returned before its content. Only a walk that uses [`Walk::with_directories`] returns this.
+    Directory(String, DirectoryId),
+    /// An entry cannot be listed, because its path is too long for any request. Carries the beginning of the path.
+    Unnameable(String),
+    /// The budget is used up: continue from [`Walk::position`].
+    Paused,
+    /// Nothing is left.
+    End,
+}
+
+pub(crate) struct Walk<'c> {
+    connection: &'c Connection,
+    start: &'c Start,
+    frames: Vec<Frame>,
+    prefix: String,
+    budget: Budget,
+    position: String,
+    /// Whether the position has advanced. A walk pauses only after advancing, so that every page makes progress.
+    moved: bool,
+    directories: bool,
+}
+
+/// One directory on the way from the start to the current position.
+struct Frame {
+    source: DirectoryId,
+    /// Path of this directory relative to the start, with a trailing slash. Empty for the start directory.
+    base: String,
+    /// The paths of these entries hold only their names.
+    files: VecDeque<Entry>,
+    directories: VecDeque<(String, DirectoryId)>,
+    /// Where the next fetch begins; `None` if all names are fetched.
+    files_after: Option<Bound>,
+    directories_after: Option<Bound>,
+}
+
+impl<'c> Walk<'c> {
+    /// Walks over the files below `start` whose relative path begins with `prefix` and comes after `position`, where an
+    /// earlier walk stopped. Stays within `budget`.
+    pub(crate) fn new(
+        connection: &'c Connection,
+        start: &'c Start,
+        prefix: &str,
+        position: Option<&str>,
+        budget: Budget,
+    ) -> rusqlite::Result<Self> {
+        let from = Bound::new(prefix, position);
+        let mut walk = Self {
+            connection,
+            start,
+            frames: Vec::new(),
+            prefix: prefix.to_owned(),
+            budget,
+            position: from.text().to_owned(),
+            moved: false,
+            directories: false,
+        };
+        walk.descend(&from)?;
+        Ok(walk)
+    }
+
+    /// Makes the walk return directories as well.
+    pub(crate) fn with_directories(mut self) -> Self {
+        self.directories = true;
+        self
+    }
+
+    /// The last path that this walk has processed.
+    pub(crate) fn position(&self) -> &str {
+        &self.position
+    }
+
+    /// Builds a frame for each directory on the path to the resume position, without reading earlier entries.
+    fn descend(&mut self, from: &Bound) -> rusqlite::Result<()> {
+        let mut source = self.start.directory;
+        let mut base = String::new();
+        let mut rest = from.text();
+        while let Some((name, below)) = rest.split_once('/') {
+            let key = format!("{name}/");
+            self.budget.rows = self.budget.rows.saturating_sub(1);
+            let Some(child) = self.child(source, &base, name)? else {
+                self.frames.push(Frame::new(source, base, Bound::From(key)));
+                return Ok(());
+            };
+            let child_base = format!("{base}{key}");
+            self.frames.push(Frame::new(source, base, Bound::After(key)));
+            base = child_base;
+            source = child;
+            rest = below;
+        }
+        let bound = match from {
+            Bound::From(_) => Bound::From(rest.to_owned()),
+            Bound::After(_) => Bound::After(rest.to_owned()),
+        };
+        self.frames.push(Frame::new(source, base, bound));
+        Ok(())
+    }
+
+    pub(crate) fn step(&mut self) -> rusqlite::Result<Step> {
+        loop {
+            if self.moved && self.budget.is_exhausted() {
+                return Ok(Step::Paused);
+            }
+            let Some(mut frame) = self.frames.pop() else {
+                return Ok(Step::End);
+            };
+            if !self.fill(&mut frame)? {
+                return Ok(Step::Paused);
+            }
+            let file_first = match (frame.files.front(), frame.directories.front()) {
+                (None, None) => continue,
+                (Some(_), None) => true,
+                (None, Some(_)) => false,
+                (Some(file), Some((directory, _))) => file.path < *directory,
+            };
+            let found = if file_first {
+                frame.files.pop_front().map(ChildEntry::File)
+            } else {
+                frame.directories.pop_front().map(|(key, id)| ChildEntry::Directory(key, id))
+            };
+            let base = frame.base.clone();
+            self.frames.push(frame);
+            if let Some(step) = found.and_then(|found| self.visit(&base, found)) {
+                return Ok(step);
+            }
+        }
+    }
+
+    /// The step to return for `found`, if any. Enters directories.
+    fn visit(&mut self, base: &str, found: ChildEntry) -> Option<Step> {
+        let (ChildEntry::File(Entry { path: name, .. }) | ChildEntry::Directory(name, _)) = &found;
+        let path = format!("{base}{name}");
+        let inside = path.starts_with(&self.prefix);
+        if !inside && path > self.prefix {
+            self.frames.clear();
+            return Some(Step::End);
+        }
+        self.position.clone_from(&path);
+        self.moved = true;
+        if path.len() > PATH_BYTES_MAX {
+            // No command creates a path this long. If one exists anyway, the caller must be told that the listing is
+            // incomplete.
+            self.frames.clear();
+            let shown = path.floor_char_boundary(UNNAMEABLE_SHOWN_BYTES);
+            return Some(Step::Unnameable(path.get(..shown).unwrap_or_default().to_owned()));
+        }
+        match found {
+            ChildEntry::File(file) => inside.then(|| Step::File(Box::new(Entry { path, ..file }))),
+            ChildEntry::Directory(_, id) => {
+                let shown = self.directories && inside;
+                let step = shown.then(|| Step::Directory(path.trim_end_matches('/').to_owned(), id));
+                self.budget.rows = self.budget.rows.saturating_sub(u32::from(shown));
+                self.frames.push(Frame::new(id, path, Bound::From(String::new())));
+                step
+            }
+        }
+    }
+
+    /// Fetches the next file and the next directory of `frame`, if needed. Returns false if no more rows may be read.
+    fn fill(&mut self, frame: &mut Frame) -> rusqlite::Result<bool> {
+        let lacks_files = frame.files.is_empty() && frame.files_after.is_some();
+        let lacks_directories = frame.directories.is_empty() && frame.directories_after.is_some();
+        if (lacks_files || lacks_directories) && self.budget.rows == 0 && self.moved {
+            return Ok(false);
+        }
+        if frame.files.is_empty()
+            && let Some(bound) = frame.files_after.take()
+        {
+            let rows = self.start.files(self.connection, (frame.source, &frame.base), &bound, ROWS_PER_FETCH.into())?;
+            frame.files_after = self.charge(&rows, |file| &file.path);
+            frame.files = rows.into();
+        }
+        if frame.directories.is_empty()
+            && let Some(bound) = frame.directories_after.take()
+        {
+            let rows = self.directories(frame, &bound)?;
+            frame.directories_after = self.charge(&rows, |(key, _)| key);
+            frame.directories = rows.into();
+        }
+        Ok(true)
+    }
+
+    /// Charges `rows` to the budget. Returns where the next rows begin, if there may be more.
+    fn charge<T>(&mut self, rows: &[T], name: impl Fn(&T) -> &String) -> Option<Bound> {
+        let count = u32::try_from(rows.len()).unwrap_or(u32::MAX);
+        self.budget.rows = self.budget.rows.saturating_sub(count.max(1));
+        let full = count >= ROWS_PER_FETCH;
+        rows.last().filter(|_| full).map(|last| Bound::After(name(last).clone()))
+    }
+
+    fn directories(&self, frame: &Frame, bound: &Bound) -> rusqlite::Result<Vec<(String, DirectoryId)>> {
+        if !self.start.view.is_live() {
+            let select = |key, _, named: Named| Ok(named.content.directory().map(|id| (key, id)));
+            let index = (Index::DirectoryPaths, frame.source);
+            return self.start.view.scan(self.connection, index, bound, ROWS_PER_FETCH.into(), select);
+        }
+        if let Some(names) = self.start.visible.names_in(&frame.base) {
+            let keys = names.into_iter().map(|name| (name, format!("{name}/"))).filter(|(_, key)| bound.admits(key));
+            let find = |name, key| tree::child(self.connection, frame.source, name).map(|id| Some((key, id?)));
+            return keys.filter_map(|(name, key)| find(name, key).transpose()).take(ROWS_PER_FETCH as usize).collect();
+        }
+        let operator = bound.operator();
+        let query = format!(
+            "SELECT name || '/', directory_id FROM directories WHERE parent_id = ?1 AND name || '/' {operator} ?2
+             ORDER BY name || '/' LIMIT {ROWS_PER_FETCH}"
+        );
+        row::all(self.connection, &query, (sql(frame.source), bound.text()))
+    }
+
+    fn child(&self, parent: DirectoryId, base: &str, name: &str) -> rusqlite::Result<Option<DirectoryId>> {
+        match self.start.visible.names_in(base).is_none_or(|names| names.contains(&name)) {
+            true => self.start.view.child(self.connection, parent, name),
+            false => Ok(None),
+        }
+    }
+}
+
+/// The files in `directory`, in order of name, at most `limit`, without the name `hidden`. Each entry's path holds only
+/// its name.
+fn files(
+    connection: &Connection,
+    directory: DirectoryId,
+    (bound, hidden): (&Bound, &str),
+    limit: u64,
+) -> rusqlite::Result<Vec<Entry>> {
+    let operator = bound.operator();
+    connection
+        .prepare_cached(&format!(
+            "SELECT f.name, {FILE_COLUMNS} FROM files f CROSS JOIN versions v ON v.version_id = f.version_id {FILE_JOINS}
+             WHERE f.directory_id = ?1 AND f.name {operator} ?2 AND f.name != ?4 ORDER BY f.name LIMIT ?3"
+        ))?
+        .query_map((sql(directory), bound.text(), sql(limit), hidden), |row| Entry::read_file(row.get(0)?, row, 1, None))?
+        .collect()
+}
+
+enum ChildEntry {
+    File(Entry),
+    Directory(String, DirectoryId),
+}
+
+impl Frame {
+    fn new(source: DirectoryId, base: String, from: Bound) -> Self {
+        Self {
+            source,
+            base,
+            files: VecDeque::new(),
+            directories: VecDeque::new(),
+            files_after: Some(from.clone()),
+            directories_after: Some(from),
+        }
+    }
+}

@@ -1,0 +1,404 @@
+//! The tables of the names group, and the reasons for their design.
+//!
+//! Tables are STRICT. They have only the indices that requests need, because each index adds cost to every publication.
+//! Times that affect decisions are in cluster time. Columns named `*_wall_millis` are for display only. States are
+//! stored as the codes of `common::lifecycle`. No column holds a map or a float, because members compare their tables
+//! byte by byte.
+
+use consensus::FeatureLevel;
+use rusqlite::Connection;
+use service::row::{sql, unreadable};
+
+use crate::model::levels;
+use crate::model::trash::trashed_keys;
+
+/// The schema version of the first feature level, stored in the database (P12). Later changes are identified by feature
+/// levels.
+pub(crate) const SCHEMA_VERSION: i64 = 8;
+
+/// The parent of every bucket's directory.
+pub(crate) const ROOT: u64 = 0;
+/// The parent of every directory in the trash. Each directory there is named after the id of its trash row.
+pub(crate) const TRASH: u64 = 1;
+/// Directory ids up to this one are reserved for fixed meanings.
+const DIRECTORY_IDS_RESERVED: u64 = 15;
+
+const TABLES: &str = "
+-- The last assigned id of each kind. Numbers never repeat.
+CREATE TABLE counters (
+    name TEXT PRIMARY KEY,
+    value INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+
+-- quota_bytes: NULL means no limit. used_bytes: the versions in this user's buckets, the trash included.
+-- reserved_bytes: the bytes that open uploads into these buckets have reserved. uploads_open, uploads_failed: the
+-- sessions of this user that are open, and those that were refused or aborted and still have a row. entries: the files
+-- and directories in these buckets, the trash included, weighted by their metadata. replies_bytes: what this user's rows
+-- in `requests` take. keys_refused_before_millis: idempotency keys of this user that were created earlier are refused.
+CREATE TABLE users (
+    user_id INTEGER PRIMARY KEY,
+    name TEXT NOT NULL UNIQUE,
+    password_hash TEXT NOT NULL,
+    admin INTEGER NOT NULL,
+    enabled INTEGER NOT NULL,
+    token_generation INTEGER NOT NULL,
+    quota_bytes INTEGER,
+    used_bytes INTEGER NOT NULL,
+    reserved_bytes INTEGER NOT NULL,
+    uploads_open INTEGER NOT NULL,
+    uploads_failed INTEGER NOT NULL,
+    entries INTEGER NOT NULL,
+    replies_bytes INTEGER NOT NULL,
+    keys_refused_before_millis INTEGER NOT NULL,
+    created_wall_millis INTEGER NOT NULL
+) STRICT;
+
+CREATE INDEX users_admins ON users (enabled) WHERE admin = 1;
+
+-- copies: the replication factor for new uploads.
+CREATE TABLE buckets (
+    bucket_id INTEGER PRIMARY KEY,
+    name TEXT NOT NULL UNIQUE,
+    owner INTEGER NOT NULL,
+    directory_id INTEGER NOT NULL,
+    copies INTEGER NOT NULL
+) STRICT;
+CREATE INDEX buckets_with_one_copy ON buckets (owner) WHERE copies = 1;
+CREATE INDEX buckets_by_owner ON buckets (owner, name);
+CREATE INDEX buckets_by_path ON buckets (owner, name || '/');
+
+-- A bucket's own directory has parent 0 and the bucket's name. The second index gives whole paths in order: the content
+-- of the directory `a` comes after the file `a-b`, because a slash comes after a hyphen. `subtree_totals.rs` updates
+-- the last four columns.
+CREATE TABLE directories (
+    directory_id INTEGER PRIMARY KEY,
+    bucket_id INTEGER NOT NULL,
+    parent_id INTEGER NOT NULL,
+    name TEXT NOT NULL,
+    created_wall_millis INTEGER NOT NULL,
+    metadata BLOB NOT NULL,
+    files_below INTEGER NOT NULL,
+    bytes_below INTEGER NOT NULL,
+    longest_below INTEGER NOT NULL,
+    deepest_below INTEGER NOT NULL
+) STRICT;
+CREATE UNIQUE INDEX directories_by_name ON directories (parent_id, name);
+CREATE INDEX directories_by_path ON directories (parent_id, name || '/');
+
+-- A name in a directory is a file or a directory, never both.
+CREATE TABLE files (
+    directory_id INTEGER NOT NULL,
+    name TEXT NOT NULL,
+    version_id INTEGER NOT NULL,
+    PRIMARY KEY (directory_id, name)
+) STRICT, WITHOUT ROWID;
+
+-- Versions that are published or in the trash; a released version has no row. trash_id: its row in the trash, or 0.
+CREATE TABLE versions (
+    version_id INTEGER PRIMARY KEY,
+    state INTEGER NOT NULL,
+    bucket_id INTEGER NOT NULL,
+    user_id INTEGER NOT NULL,
+    cluster INTEGER NOT NULL,
+    size_bytes INTEGER NOT NULL,
+    digest BLOB NOT NULL,
+    modified_wall_millis INTEGER NOT NULL,
+    metadata BLOB NOT NULL,
+    trash_id INTEGER NOT NULL
+) STRICT;
+
+-- Upload sessions. reserved_bytes counts against the quota of charged_to, until the session ends or is idle. recorded: the
+-- cluster's log has recorded the outcome. login_id: the login that last opened or resumed the session.
+CREATE TABLE uploads (
+    upload_id INTEGER PRIMARY KEY,
+    state INTEGER NOT NULL,
+    user_id INTEGER NOT NULL,
+    idempotency_key BLOB NOT NULL,
+    cluster INTEGER NOT NULL,
+    generation INTEGER NOT NULL,
+    path TEXT NOT NULL,
+    charged_to INTEGER NOT NULL,
+    reserved_bytes INTEGER NOT NULL,
+    if_absent INTEGER NOT NULL,
+    if_version INTEGER,
+    if_present INTEGER NOT NULL,
+    metadata BLOB NOT NULL,
+    opened_millis INTEGER NOT NULL,
+    touched_millis INTEGER NOT NULL,
+    ended_millis INTEGER NOT NULL,
+    recorded INTEGER NOT NULL,
+    refused_code TEXT NOT NULL,
+    refused_message TEXT NOT NULL,
+    key_born_millis INTEGER NOT NULL,
+    command_digest BLOB NOT NULL,
+    login_id INTEGER NOT NULL
+) STRICT;
+CREATE UNIQUE INDEX uploads_by_key ON uploads (user_id, idempotency_key);
+CREATE INDEX uploads_open ON uploads (touched_millis) WHERE state = 1;
+CREATE INDEX uploads_reserving ON uploads (touched_millis) WHERE state = 1 AND reserved_bytes > 0;
+CREATE INDEX uploads_unrecorded ON uploads (cluster, state, upload_id) WHERE state != 1 AND recorded = 0;
+CREATE INDEX uploads_settled ON uploads (ended_millis, upload_id) WHERE state != 1 AND recorded = 1;
+
+-- Deleted and replaced content until it is due for release. Kind 1 is a version (target: version_id), kind 2 a directory
+-- (target: directory_id, whose parent is now the trash). directory_id, name and path say where it was before.
+CREATE TABLE trash (
+    trash_id INTEGER PRIMARY KEY,
+    due_millis INTEGER NOT NULL,
+    kind INTEGER NOT NULL,
+    target INTEGER NOT NULL,
+    bucket_id INTEGER NOT NULL,
+    directory_id INTEGER NOT NULL,
+    name TEXT NOT NULL,
+    path TEXT NOT NULL,
+    trashed_millis INTEGER NOT NULL
+) STRICT;
+CREATE INDEX trash_by_due ON trash (due_millis, trash_id);
+CREATE INDEX trash_by_bucket ON trash (bucket_id, trash_id) WHERE path != '';
+
+-- Releases that a cluster has not recorded yet. Each cluster has its own sequence without gaps.
+CREATE TABLE outbox (
+    cluster INTEGER NOT NULL,
+    sequence INTEGER NOT NULL,
+    version_id INTEGER NOT NULL,
+    PRIMARY KEY (cluster, sequence)
+) STRICT, WITHOUT ROWID;
+
+CREATE TABLE clusters (
+    cluster INTEGER PRIMARY KEY,
+    cluster_id BLOB NOT NULL UNIQUE,
+    name TEXT NOT NULL UNIQUE,
+    generation INTEGER NOT NULL,
+    site TEXT NOT NULL,
+    members BLOB NOT NULL,
+    releases_made INTEGER NOT NULL,
+    releases_recorded INTEGER NOT NULL,
+    retired INTEGER NOT NULL
+) STRICT;
+
+-- Current and previous secret seeds of the keys that sign tickets.
+CREATE TABLE signing_keys (
+    key_id INTEGER PRIMARY KEY,
+    seed BLOB NOT NULL,
+    made_millis INTEGER NOT NULL
+) STRICT;
+
+-- Logins that ended before their tokens expired. login_id: NULL means all logins of the user of a lower generation.
+CREATE TABLE revocations (
+    sequence INTEGER PRIMARY KEY,
+    user_id INTEGER NOT NULL,
+    login_id INTEGER,
+    generation INTEGER NOT NULL,
+    expires_millis INTEGER NOT NULL
+) STRICT;
+CREATE UNIQUE INDEX revocations_by_login ON revocations (user_id, login_id);
+CREATE INDEX revocations_by_expiry ON revocations (expires_millis);
+
+-- Replies to requests with an idempotency key, and the digest of each request. Uploads have sessions instead.
+-- latest_millis: the time of the reply, or the creation time of the key if that is later.
+CREATE TABLE requests (
+    request_id INTEGER PRIMARY KEY,
+    user_id INTEGER NOT NULL,
+    idempotency_key BLOB NOT NULL,
+    command_digest BLOB NOT NULL,
+    reply BLOB NOT NULL,
+    latest_millis INTEGER NOT NULL
+) STRICT;
+CREATE UNIQUE INDEX requests_by_key ON requests (user_id, idempotency_key);
+CREATE INDEX requests_by_age ON requests (latest_millis, request_id);
+CREATE INDEX requests_of_user ON requests (user_id, latest_millis, request_id);
+
+-- Ranges of upload numbers that a former leader had reserved for sessions in its memory. They never get rows.
+CREATE TABLE uploads_lost (
+    first INTEGER PRIMARY KEY,
+    last INTEGER NOT NULL,
+    recorded_millis INTEGER NOT NULL
+) STRICT;
+";
+
+/// Added by [`levels::INLINE_FILES`]: the content of inline files.
+const CONTENTS: &str = "
+CREATE TABLE contents (
+    version_id INTEGER PRIMARY KEY,
+    content BLOB NOT NULL
+) STRICT;
+";
+
+/// How many name changes are kept. A search index that is further behind is rebuilt.
+pub(crate) const NAME_CHANGES_KEPT: u32 = if cfg!(test) { 256 } else { 1 << 16 };
+
+/// Added by [`levels::SEARCH_INDEX`]: a log of recent changes to `files`. Rows of `files` are only
+/// inserted and deleted, never updated.
+fn create_name_changes(connection: &Connection) -> rusqlite::Result<()> {
+    connection.execute_batch(
+        "CREATE TABLE name_changes (
+             sequence INTEGER PRIMARY KEY,
+             directory_id INTEGER NOT NULL,
+             name TEXT NOT NULL
+         ) STRICT;
+         INSERT INTO name_changes (directory_id, name) VALUES (0, '');",
+    )?;
+    log_name_changes(connection, "file_added AFTER INSERT ON files", "new.directory_id, new.name")?;
+    log_name_changes(connection, "file_removed AFTER DELETE ON files", "old.directory_id, old.name")
+}
+
+/// Added by [`levels::BROWSING`]: the log also records the names of directories, except in `/` and in the trash. It
+/// starts anew, so that search indexes that lack earlier changes to directories are rebuilt.
+fn log_directory_names(connection: &Connection) -> rusqlite::Result<()> {
+    connection.execute("INSERT INTO name_changes (directory_id, name) VALUES (0, '')", [])?;
+    connection.execute("DELETE FROM name_changes WHERE sequence < (SELECT max(sequence) FROM name_changes)", [])?;
+    [
+        ("directory_name_added AFTER INSERT", "new"),
+        ("directory_name_removed AFTER DELETE", "old"),
+        ("directory_moved_from AFTER UPDATE OF parent_id, name", "old"),
+        ("directory_moved_to AFTER UPDATE OF parent_id, name", "new"),
+    ]
+    .iter()
+    .try_for_each(|(event, row)| {
+        let trigger = format!("{event} ON directories WHEN {row}.parent_id > {TRASH}");
+        log_name_changes(connection, &trigger, &format!("{row}.parent_id, {row}.name || '/'"))
+    })
+}
+
+fn log_name_changes(connection: &Connection, trigger: &str, values: &str) -> rusqlite::Result<()> {
+    connection.execute_batch(&format!(
+        "CREATE TRIGGER {trigger} BEGIN
+                 INSERT INTO name_changes (directory_id, name) VALUES ({values});
+                 DELETE FROM name_changes WHERE sequence = (SELECT max(sequence) FROM name_changes) - {NAME_CHANGES_KEPT};
+             END"
+    ))
+}
+
+/// Added by [`levels::INLINE_MOVES`]: the uploads that move content from `contents` to clusters.
+const MOVES: &str = "
+CREATE TABLE moves (
+    version_id INTEGER PRIMARY KEY,
+    upload_id INTEGER NOT NULL UNIQUE,
+    finished INTEGER NOT NULL
+) STRICT;
+CREATE INDEX moves_unfinished ON moves (version_id) WHERE finished = 0;
+";
+
+/// Added by [`levels::TRASH_PARTS`]: maps a directory in the trash (`original_id`) to a new directory at the original
+/// path. Restoring an entry of the trashed directory creates the new directory.
+const RECREATED: &str = "
+CREATE TABLE recreated_directories (
+    original_id INTEGER PRIMARY KEY,
+    directory_id INTEGER NOT NULL
+) STRICT;
+CREATE TRIGGER directory_removed AFTER DELETE ON directories BEGIN
+    DELETE FROM recreated_directories WHERE original_id = old.directory_id;
+END;
+";
+
+/// Part of [`levels::STABLE_KEYS`]: sets `MetadataList.explicit` for the directories without files. S3 leaves no such
+/// directory behind, so a user has created or emptied it by path.
+const EXPLICIT_DIRECTORIES: &str =
+    "UPDATE directories SET metadata = x'2001' WHERE files_below = 0 AND metadata = x'';";
+
+/// Migrates the tables from the previous level to `to`.
+pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
+    match to {
+        levels::INLINE_FILES => connection.execute_batch(CONTENTS).and_then(|()| create_name_changes(connection)),
+        levels::INLINE_MOVES => connection.execute_batch(MOVES),
+        levels::TRASH_PARTS => connection.execute_batch(RECREATED),
+        levels::SHARING => connection.execute_batch(include_str!("access.sql")),
+        levels::REPLICATION => {
+            connection.execute_batch(concat!(include_str!("replication.sql"), include_str!("backups.sql")))
+        }
+        levels::SHARE_LINKS => connection.execute_batch(concat!(
+            include_str!("shares.sql"),
+            include_str!("restrictions.sql"),
+            include_str!("upload_progress.sql")
+        )),
+        levels::KV_STORES => connection.execute_batch(include_str!("stores.sql")),
+        levels::CLUSTER_LINKS => connection.execute_batch(include_str!("cluster_links.sql")),
+        levels::TIERS => connection.execute_batch(include_str!("tiers.sql")),
+        levels::OBJECTS => connection.execute_batch(include_str!("objects.sql")),
+        levels::TRASH_RULES => {
+            connection.execute_batch(include_str!("trash.sql"))?;
+            connection.execute_batch(include_str!("share_targets.sql"))?;
+            connection.execute_batch(EXPLICIT_DIRECTORIES)?;
+            trashed_keys::migrate(connection)
+        }
+        levels::LOST_CONTENT => {
+            connection.execute_batch(include_str!("losses.sql"))?;
+            connection.execute_batch(include_str!("adoptions.sql"))?;
+            connection.execute_batch(include_str!("store_recovery.sql"))?;
+            connection.execute_batch(include_str!("tier_owners.sql"))
+        }
+        levels::MOUNTS => connection.execute_batch(include_str!("mounts.sql")),
+        levels::PUBLIC_READ => connection.execute_batch(include_str!("public.sql")),
+        levels::BROWSING => {
+            connection.execute_batch(include_str!("credentials.sql"))?;
+            connection.execute_batch(include_str!("marker_totals.sql"))?;
+            connection.execute_batch(include_str!("path_locks.sql"))?;
+            connection.execute_batch(include_str!("sso.sql"))?;
+            log_directory_names(connection)
+        }
+        levels::SNAPSHOTS => connection.execute_batch(include_str!("snapshots.sql")),
+        levels::SAFEGUARDS => {
+            connection.execute_batch(include_str!("safeguard.sql"))?;
+            connection.execute_batch(include_str!("dropped_stores.sql"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Creates the tables of the first feature level in a new database.
+pub(crate) fn create(connection: &Connection) -> rusqlite::Result<()> {
+    connection
+        .execute_batch("CREATE TABLE names_schema (only INTEGER PRIMARY KEY, version INTEGER NOT NULL) STRICT")?;
+    connection.execute_batch(TABLES)?;
+    connection.execute("INSERT INTO counters (name, value) VALUES ('directory', ?1)", [sql(DIRECTORY_IDS_RESERVED)])?;
+    connection.execute("INSERT INTO names_schema (only, version) VALUES (1, ?1)", [SCHEMA_VERSION])?;
+    Ok(())
+}
+
+/// Migrates tables that belong to no group from the level `from` up to `to`.
+#[cfg(test)]
+pub(crate) fn raise_level(connection: &Connection, from: FeatureLevel, to: FeatureLevel) -> rusqlite::Result<()> {
+    (from.get() + 1..=to.get()).try_for_each(|level| migrate(connection, FeatureLevel::new(level)))?;
+    consensus::set_level_of_tables(connection, to)
+}
+
+/// Like [`create`], but at the feature level `level`.
+#[cfg(test)]
+pub(crate) fn create_at(connection: &Connection, level: FeatureLevel) -> rusqlite::Result<()> {
+    create(connection)?;
+    raise_level(connection, FeatureLevel::FIRST, level)
+}
+
+/// Checks that this build can read the tables.
+/// Errors: SQLite failed, or the tables have another version.
+pub(crate) fn check(connection: &Connection) -> rusqlite::Result<()> {
+    let version: i64 = connection.query_row("SELECT version FROM names_schema WHERE only = 1", [], |row| row.get(0))?;
+    if version == SCHEMA_VERSION {
+        return Ok(());
+    }
+    Err(unreadable(format!(
+        "the names tables have version {version}; this build supports only version {SCHEMA_VERSION}"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::lifecycle::Session;
+
+    #[test]
+    fn tables_of_other_versions_are_refused() {
+        let connection = Connection::open_in_memory().unwrap();
+        create(&connection).unwrap();
+        check(&connection).unwrap();
+        for other in [SCHEMA_VERSION - 1, SCHEMA_VERSION + 1] {
+            connection.execute("UPDATE names_schema SET version = ?1", [other]).unwrap();
+            let error = check(&connection).unwrap_err().to_string();
+            assert!(error.contains(&format!("version {other}")), "{error}");
+        }
+    }
+
+    #[test]
+    fn partial_indices_name_the_states_by_their_codes() {
+        assert_eq!((Session::Open.code(), Session::Aborted.code()), (1, 4));
+    }
+}

@@ -1,0 +1,85 @@
+//! The versions that only snapshots hold.
+//!
+//! Invariant (P6): a version is not released while a saved entry refers to it. It keeps its row, so replication, drains
+//! and tiers treat it like any other version, and it counts against quotas. If a copy shares its content, it is
+//! retained for that copy instead (`model/versions/extents.rs`), so that a restored file does not count twice.
+
+use common::ids::{BucketId, VersionId};
+use consensus::level_of_tables;
+use rusqlite::Connection;
+use service::row::{self, TableRow, sql};
+
+use crate::model::levels;
+use crate::model::snapshots::saved::{self, Saved};
+use crate::model::snapshots::snapshot::{self, Snapshot};
+use crate::model::trash::trash_item;
+use crate::model::versions::version::{self, Version};
+
+/// Keeps `row`, which is due for release, if a snapshot has it. Works at every feature level.
+pub(crate) fn hold(tables: &Connection, row: &Version) -> rusqlite::Result<bool> {
+    if level_of_tables(tables)? < levels::SNAPSHOTS {
+        return Ok(false);
+    }
+    let Some(first) = saved::of_version(tables, row.id, 0)? else { return Ok(false) };
+    let after = saved::previous(tables, (first.directory, &first.name), first.snapshot)?;
+    let last = saved::last_of_version(tables, row.id)?.unwrap_or(first).snapshot;
+    let statement =
+        "INSERT INTO held_versions (version_id, bucket_id, after_id, last_id, size_bytes) VALUES (?1, ?2, ?3, ?4, ?5)";
+    row::execute(tables, statement, (sql(row.id), sql(row.bucket), sql(after), sql(last), sql(row.size_bytes)))?;
+    version::set_trash_id(tables, row.id, 0).map(|()| true)
+}
+
+/// Makes a held version due for release again, which decides anew whether to keep it. Works at every feature level.
+pub(crate) fn review(tables: &Connection, id: VersionId) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? < levels::SNAPSHOTS {
+        return Ok(());
+    }
+    let bucket = row::first(tables, "DELETE FROM held_versions WHERE version_id = ?1 RETURNING bucket_id", [sql(id)])?;
+    bucket.map_or(Ok(()), |bucket| trash_item::schedule_release(tables, bucket, id))
+}
+
+/// The bytes that only the snapshots of `bucket` hold. Works at every feature level.
+pub(crate) fn bytes(tables: &Connection, bucket: BucketId) -> rusqlite::Result<u64> {
+    if level_of_tables(tables)? < levels::SNAPSHOTS {
+        return Ok(0);
+    }
+    row::one(tables, "SELECT snapshot_bytes FROM bucket_usage WHERE bucket_id = ?1", [sql(bucket)])
+}
+
+/// For each of the bucket's `snapshots`, the bytes that no other one holds.
+pub(crate) fn exclusive_bytes(
+    tables: &Connection,
+    bucket: BucketId,
+    snapshots: &[Snapshot],
+) -> rusqlite::Result<Vec<u64>> {
+    let query = "SELECT after_id, last_id, bytes FROM held_totals WHERE bucket_id = ?1";
+    let mut totals = vec![0_u64; snapshots.len()];
+    for (after, last, bytes) in row::all::<(u64, u64, u64)>(tables, query, [sql(bucket)])? {
+        let [first, end] = [after, last].map(|id| snapshots.partition_point(|snapshot| snapshot.id <= id));
+        if let Some([total]) = totals.get_mut(first..end) {
+            *total = total.saturating_add(bytes);
+        }
+    }
+    Ok(totals)
+}
+
+/// Hands up to `limit` rows of the deleted snapshot `id` to the previous snapshot, or drops those that it does not
+/// need. Removes the snapshot after its last row.
+pub(crate) fn hand_over(tables: &Connection, bucket: BucketId, id: u64, limit: u32) -> rusqlite::Result<()> {
+    let heir = snapshot::newest(tables, bucket, id)?.map_or(0, |snapshot| snapshot.id);
+    let query = "SELECT * FROM saved_entries WHERE snapshot_id = ?1 ORDER BY directory_id, name LIMIT ?2";
+    let rows: Vec<Saved> = row::all(tables, query, (sql(id), limit))?;
+    if rows.len() < limit as usize {
+        snapshot::remove(tables, id)?;
+    }
+    for entry in rows {
+        let statement = "DELETE FROM saved_entries WHERE directory_id = ?1 AND name = ?2 AND snapshot_id = ?3";
+        row::execute(tables, statement, (sql(entry.directory), &entry.name, sql(id)))?;
+        if saved::previous(tables, (entry.directory, &entry.name), id)? < heir {
+            Saved { snapshot: heir, ..entry }.insert(tables)?;
+        } else if let Some(version) = entry.version {
+            review(tables, version)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,44 @@
+//! Releases expired trash items in bounded steps, and continues the work that other commands have left unfinished.
+
+use common::time::ClusterTime;
+use consensus::level_of_tables;
+use proto::names_log::v1 as log;
+use rusqlite::Connection;
+
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::safeguard::grace;
+use crate::model::trash::work::Work;
+use crate::model::trash::{deadline, purge, reschedule, trash_item};
+
+/// Maximum number of rows that one command changes.
+const ROWS_PER_COMMAND_MAX: u32 = 1000;
+
+pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireTrash) -> Result<log::Worked, ApplyError> {
+    let mut work = Work::new(command.limit.clamp(1, ROWS_PER_COMMAND_MAX));
+    grace::end_if_due(at.tables, at.now)?;
+    if level_of_tables(at.tables)? >= levels::TRASH_RULES {
+        reschedule::resume(at, &mut work)?;
+        purge::resume(at, &mut work)?;
+    }
+    while work.left > 0
+        && let Some(item) = trash_item::due(at.tables, at.now)?
+    {
+        if deadline::postpone(at.tables, &item, at.now)? {
+            work.left -= 1;
+        } else {
+            work.release_item(at, &item)?;
+        }
+    }
+    let more = work.left == 0 && has_work(at.tables, at.now)?;
+    Ok(log::Worked { count: work.released, more, bytes: work.bytes })
+}
+
+/// Whether the command would change something at `now`.
+pub(crate) fn has_work(tables: &Connection, now: ClusterTime) -> rusqlite::Result<bool> {
+    Ok(trash_item::due(tables, now)?.is_some()
+        || grace::is_due(tables, now)?
+        || (level_of_tables(tables)? >= levels::TRASH_RULES
+            && (reschedule::next(tables)?.is_some() || purge::next(tables)?.is_some())))
+}

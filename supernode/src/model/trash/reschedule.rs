@@ -1,0 +1,58 @@
+//! Extends the items that are already in a bucket's trash to its new trash period, counted from their deletion. A
+//! shorter period leaves them alone, because a change of a setting must not destroy files (P14).
+//!
+//! The oldest items come first, because they would be the first to expire. An item that has expired stays expired.
+
+use common::ids::BucketId;
+use common::time::ClusterTime;
+use rusqlite::Connection;
+use service::row::{self, NUMBER_MAX, TableRow, sql};
+
+use crate::model::apply_context::ApplyContext;
+use crate::model::trash::trash_item;
+use crate::model::trash::work::Work;
+
+/// Maximum number of items that the change of the period updates. `ExpireTrash` updates the others.
+const ROWS_PER_CHANGE_MAX: u32 = if cfg!(test) { 8 } else { 1000 };
+
+service::row! {
+    #[derive(Clone, Copy, Debug)]
+    pub(crate) struct Reschedule in trash_reschedules {
+        bucket: BucketId = bucket_id,
+        keep_millis: u64,
+        /// The items up to this one are done.
+        after_id: u64,
+    }
+}
+
+pub(crate) fn begin(at: ApplyContext<'_>, bucket: BucketId, keep_millis: u64) -> rusqlite::Result<()> {
+    run(at, Reschedule { bucket, keep_millis, after_id: 0 }, &mut Work::new(ROWS_PER_CHANGE_MAX))
+}
+
+pub(super) fn resume(at: ApplyContext<'_>, work: &mut Work) -> rusqlite::Result<()> {
+    while work.left > 0
+        && let Some(job) = next(at.tables)?
+    {
+        run(at, job, work)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn next(tables: &Connection) -> rusqlite::Result<Option<Reschedule>> {
+    row::first(tables, "SELECT * FROM trash_reschedules ORDER BY bucket_id LIMIT 1", [])
+}
+
+fn run(at: ApplyContext<'_>, mut job: Reschedule, work: &mut Work) -> rusqlite::Result<()> {
+    row::execute(at.tables, "DELETE FROM trash_reschedules WHERE bucket_id = ?1", [sql(job.bucket)])?;
+    while let Some(item) = trash_item::oldest_after(at.tables, job.bucket, job.after_id)? {
+        if work.left == 0 {
+            return job.insert(at.tables);
+        }
+        if item.due > at.now {
+            let due = item.trashed.as_millis().saturating_add(job.keep_millis).min(NUMBER_MAX);
+            trash_item::set_due(at.tables, item.id, item.due.max(ClusterTime::from_millis(due)))?;
+        }
+        (job.after_id, work.left) = (item.id, work.left - 1);
+    }
+    Ok(())
+}

@@ -1,0 +1,5 @@
+//! The rows of upload sessions.
+
+pub(crate) mod lost;
+pub(crate) mod moves;
+pub(crate) mod session;

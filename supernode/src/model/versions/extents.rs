@@ -1,0 +1,114 @@
+//! Versions that consist of the content of other versions: server-side copies and multipart uploads.
+//!
+//! An extent refers to the whole content of a *blob*, an ordinary version. Clusters, replication and tiers therefore
+//! see only ordinary versions.
+//!
+//! Invariant (P6): a blob is not released while an extent refers to it. A blob referenced only by extents is
+//! *retained*. Quotas count the size of every version except retained ones, so shared bytes count once for each file.
+
+use common::ids::VersionId;
+use common::lifecycle::Version as State;
+use rusqlite::Connection;
+use service::row::{self, TableRow, amount, sql};
+
+use crate::model::buckets::bucket;
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::snapshots::held;
+use crate::model::trash::trash_item;
+use crate::model::versions::version::{self, Version};
+
+service::row! {
+    #[derive(Clone, Copy, Debug)]
+    pub(crate) struct Extent in extents {
+        /// The version or multipart upload that this extent belongs to.
+        pub(crate) version: VersionId = version_id,
+        pub(crate) number: u32,
+        pub(crate) blob: VersionId = blob_id,
+        pub(crate) start_bytes: u64,
+    }
+}
+
+/// Up to `limit` extents of `version` after the number `after`.
+pub(crate) fn after(tables: &Connection, version: VersionId, after: u32, limit: u32) -> rusqlite::Result<Vec<Extent>> {
+    let query = "SELECT * FROM extents WHERE version_id = ?1 AND number > ?2 ORDER BY number LIMIT ?3";
+    row::all(tables, query, (sql(version), after, limit))
+}
+
+/// Up to `limit` extents of `version` before the number `before`, nearest first.
+pub(crate) fn before(
+    tables: &Connection,
+    version: VersionId,
+    before: u32,
+    limit: u32,
+) -> rusqlite::Result<Vec<Extent>> {
+    let query = "SELECT * FROM extents WHERE version_id = ?1 AND number < ?2 ORDER BY number DESC LIMIT ?3";
+    row::all(tables, query, (sql(version), before, limit))
+}
+
+/// The extent that refers to `blob` in the oldest version or multipart upload that has one.
+pub(crate) fn oldest_of_blob(tables: &Connection, blob: VersionId) -> rusqlite::Result<Option<Extent>> {
+    row::first(tables, "SELECT * FROM extents WHERE blob_id = ?1 ORDER BY version_id LIMIT 1", [sql(blob)])
+}
+
+pub(crate) fn all(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<Extent>> {
+    after(tables, version, 0, u32::MAX)
+}
+
+/// The extent of `version` that contains `offset`.
+pub(crate) fn at(tables: &Connection, version: VersionId, offset: u64) -> rusqlite::Result<Extent> {
+    let query = "SELECT * FROM extents WHERE version_id = ?1 AND start_bytes <= ?2
+                 ORDER BY start_bytes DESC, number DESC LIMIT 1";
+    row::one(tables, query, (sql(version), sql(offset)))
+}
+
+/// Makes the new version `copy` share the content of `source`. Returns the row to insert for `copy`.
+pub(crate) fn share(tables: &Connection, source: &Version, mut copy: Version) -> rusqlite::Result<Version> {
+    let shared = match source.extent_count() {
+        0 => vec![Extent { version: copy.id, number: 1, blob: source.id, start_bytes: 0 }],
+        _ => all(tables, source.id)?,
+    };
+    if source.extent_count() == 0 {
+        held::review(tables, source.id)?;
+    }
+    shared.into_iter().try_for_each(|extent| Extent { version: copy.id, ..extent }.insert(tables))?;
+    let attributes = copy.metadata.0.attributes.get_or_insert_default();
+    (attributes.parts, attributes.extents) = (source.attributes().parts, source.extent_count().max(1));
+    Ok(Version { state: State::Published, cluster: ClusterNumber::NONE, trash_id: 0, ..copy })
+}
+
+/// Deletes one extent, and returns its blob.
+pub(crate) fn take(tables: &Connection, version: VersionId, number: u32) -> rusqlite::Result<Option<VersionId>> {
+    let statement = "DELETE FROM extents WHERE version_id = ?1 AND number = ?2 RETURNING blob_id";
+    row::first(tables, statement, (sql(version), number))
+}
+
+/// Deletes the extents of `version`, and returns them.
+pub(crate) fn take_all(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<Extent>> {
+    let extents = all(tables, version)?;
+    row::execute(tables, "DELETE FROM extents WHERE version_id = ?1", [sql(version)])?;
+    Ok(extents)
+}
+
+pub(crate) fn is_shared(tables: &Connection, blob: VersionId) -> rusqlite::Result<bool> {
+    row::one(tables, "SELECT EXISTS (SELECT 1 FROM extents WHERE blob_id = ?1)", [sql(blob)])
+}
+
+/// Keeps `blob`, which must be in the trashed state, for the extents that refer to it.
+pub(crate) fn retain(tables: &Connection, blob: &Version) -> rusqlite::Result<()> {
+    version::set_trash_id(tables, blob.id, 0)?;
+    row::execute(tables, "INSERT INTO retained_versions (version_id) VALUES (?1)", [sql(blob.id)])?;
+    bucket::charge(tables, blob.bucket, -amount(blob.size_bytes)?, 0)
+}
+
+/// Deletes the extents of a released version. Retained blobs that lose their last extent become due for release.
+pub(crate) fn release(tables: &Connection, version: VersionId) -> rusqlite::Result<()> {
+    for Extent { blob, .. } in take_all(tables, version)? {
+        let statement = "DELETE FROM retained_versions WHERE version_id = ?1 RETURNING version_id";
+        if !is_shared(tables, blob)? && row::first::<VersionId>(tables, statement, [sql(blob)])?.is_some() {
+            let row = version::referenced(tables, blob)?;
+            bucket::charge(tables, row.bucket, amount(row.size_bytes)?, 0)?;
+            trash_item::schedule_release(tables, row.bucket, blob)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,11 @@
+//! Versions, their inline content and extents, their loss and their release.
+
+pub(crate) mod check;
+pub(crate) mod content;
+pub(crate) mod extents;
+pub(crate) mod loss;
+pub(crate) mod multipart;
+pub(crate) mod references;
+pub(crate) mod release;
+pub(crate) mod resolve;
+pub(crate) mod version;

@@ -1,0 +1,6 @@
+//! Changes names.
+
+pub(crate) mod assemble;
+pub(crate) mod destination;
+pub(crate) mod editor;
+pub(crate) mod plan;

@@ -1,0 +1,33 @@
+//! Converts the state of an upload for replies.
+
+use common::ids::UploadId;
+use common::lifecycle::Session as State;
+use proto::names::v1 as wire;
+
+use crate::context::convert::entry;
+use crate::uploads::read::Upload;
+
+pub(crate) fn upload(upload: Upload) -> wire::UploadStatus {
+    let session = upload.session;
+    wire::UploadStatus {
+        upload_id: session.id.get(),
+        state: state(session.state).into(),
+        entry: upload.entry.map(entry),
+        refused_code: session.refused_code,
+        refused_message: session.refused_message,
+        replicating: upload.held,
+    }
+}
+
+pub(crate) fn open_upload(id: UploadId) -> wire::UploadStatus {
+    wire::UploadStatus { upload_id: id.get(), state: wire::UploadState::Open.into(), ..wire::UploadStatus::default() }
+}
+
+pub(crate) const fn state(state: State) -> wire::UploadState {
+    match state {
+        State::Open => wire::UploadState::Open,
+        State::Published => wire::UploadState::Published,
+        State::Refused => wire::UploadState::Refused,
+        State::Aborted => wire::UploadState::Aborted,
+    }
+}

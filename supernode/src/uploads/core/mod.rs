@@ -1,3 +1,0 @@
-//! The pure decision logic for uploads.
-
-pub(crate) mod publication;
