@@ -26,14 +26,14 @@ use server::slots::Holder;
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 
-use crate::context::names_group::{reply_body, split_refusal};
+use crate::context::names_group::reply_body;
 use crate::context::trail::Trail;
 use crate::context::{Context, affiliation};
 use crate::core::fingerprint;
 use crate::core::key_id::scope_idempotency_key;
 use crate::core::refusal::Refusal;
 use crate::model::clusters::cluster::Cluster;
-use crate::model::error::ApplyError;
+use crate::model::error::{ApplyError, split_refusal};
 
 /// A call without its request message.
 #[derive(Clone, Debug)]

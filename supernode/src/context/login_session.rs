@@ -18,14 +18,14 @@ use proto::ticket::{self, Principal, Purpose};
 use rusqlite::Connection;
 
 use crate::context::call::Call;
-use crate::context::names_group::{reply_body, split_refusal};
+use crate::context::names_group::reply_body;
 use crate::context::{Context, convert};
 use crate::core::key_id::{AccessKeyId, password_login};
 use crate::core::permission::{ANONYMOUS, ANONYMOUS_NAME, Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::access_key::AccessKey;
 use crate::model::access::user::{self, TokenHolder, User};
-use crate::model::error::ApplyError;
+use crate::model::error::{ApplyError, split_refusal};
 use crate::model::names::entry::Entry;
 use crate::model::requests::stored_reply;
 

@@ -17,7 +17,7 @@ use rusqlite::Connection;
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::decode_refusal;
 use crate::model::clusters::cluster::{self, Cluster};
-use crate::model::error::ApplyError;
+use crate::model::error::{ApplyError, split_refusal};
 use crate::model::levels;
 
 /// Retry delay that callers get while the group cannot answer.
@@ -164,15 +164,6 @@ impl NamesGroup {
     pub(crate) async fn propose_in(&self, epoch: Epoch, body: Command) -> Result<Reply, RpcError> {
         let command = log::Command { body: Some(body), ..log::Command::default() };
         reply_body(self.group.propose_in(epoch, command).await.map_err(group_error)?)
-    }
-}
-
-/// Separates refusals from SQLite errors. The group handles the SQLite errors.
-pub(crate) fn split_refusal<T>(outcome: Result<T, ApplyError>) -> rusqlite::Result<Result<T, Refusal>> {
-    match outcome {
-        Ok(value) => Ok(Ok(value)),
-        Err(ApplyError::Refused(refusal)) => Ok(Err(refusal)),
-        Err(ApplyError::Sql(error)) => Err(error),
     }
 }
 

@@ -19,3 +19,10 @@ impl Content {
         if let Self::Directory(id) = self { Some(id) } else { None }
     }
 }
+
+/// A name in a directory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NameIn<'a> {
+    pub(crate) directory: DirectoryId,
+    pub(crate) name: &'a str,
+}

@@ -7,7 +7,6 @@ use proto::names_log::v1::change_access::Change;
 use crate::access::apply::{access_keys, grants, groups, public, remove_user, shares};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
-use crate::model::buckets::create_delete;
 use crate::model::error::ApplyError;
 use crate::model::fields;
 use crate::{buckets, stores};
@@ -18,7 +17,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result
     match command.change.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the command has no change"))? {
         Change::CreateBucket(bucket) => buckets::compat::apply::create(at, caller, bucket, command.wall_millis)?,
         Change::UpdateBucket(bucket) => buckets::compat::apply::update(at, caller, bucket)?,
-        Change::DeleteBucket(name) => create_delete::delete(at, caller, name)?,
+        Change::DeleteBucket(name) => buckets::apply::delete::apply(at, caller, name)?,
         Change::RemoveUser(name) => remove_user::apply(at, caller, name)?,
         Change::CreateGroup(name) => groups::create(at, caller, name)?,
         Change::DeleteGroup(name) => groups::delete(at, caller, name)?,

@@ -28,3 +28,12 @@ impl From<rusqlite::Error> for ApplyError {
         Self::Sql(error)
     }
 }
+
+/// Separates refusals from SQLite errors. The group handles the SQLite errors.
+pub(crate) fn split_refusal<T>(outcome: Result<T, ApplyError>) -> rusqlite::Result<Result<T, Refusal>> {
+    match outcome {
+        Ok(value) => Ok(Ok(value)),
+        Err(ApplyError::Refused(refusal)) => Ok(Err(refusal)),
+        Err(ApplyError::Sql(error)) => Err(error),
+    }
+}

@@ -5,11 +5,9 @@ use common::ids::{ClusterId, IdempotencyKey, UserId};
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
-use proto::rights::Rights;
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::model::access::rules::{self, Permit};
 use crate::model::access::user;
 use crate::model::apply_context::ApplyContext;
 use crate::model::clusters::cluster::{Cluster, by_id};
@@ -30,26 +28,13 @@ pub(crate) fn account(at: ApplyContext<'_>, claimed: Option<log::Caller>, id: u6
     Ok(UserId::new(id))
 }
 
-/// The path of a command, if the user who made the command has the rights `needs` there.
-pub(crate) fn authorized_path(
-    at: ApplyContext<'_>,
-    claimed: Option<log::Caller>,
-    text: &str,
-    needs: Rights,
-) -> Result<(RemotePath, Permit), ApplyError> {
-    let caller = caller(at, claimed)?;
-    let path = parse_path(text)?;
-    let permit = rules::authorize(at.tables, caller, &path, needs)?;
-    Ok((path, permit))
-}
-
 /// Checks that the user `owner` stays within the entry limit after adding `more` files and directories.
-pub(crate) fn check_entries(at: ApplyContext<'_>, owner: UserId, more: usize) -> Result<(), ApplyError> {
+pub(in crate::model) fn check_entries(at: ApplyContext<'_>, owner: UserId, more: usize) -> Result<(), ApplyError> {
     check_more_entries(at, user::by_id(at.tables, owner)?.map_or(0, |owner| owner.entries), more)
 }
 
 /// Like [`check_entries`], given the owner's current number of `entries`.
-pub(crate) fn check_more_entries(at: ApplyContext<'_>, entries: u64, more: usize) -> Result<(), ApplyError> {
+pub(in crate::model) fn check_more_entries(at: ApplyContext<'_>, entries: u64, more: usize) -> Result<(), ApplyError> {
     if more == 0 || entries.saturating_add(more as u64) <= at.entries_max {
         return Ok(());
     }

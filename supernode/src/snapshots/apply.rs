@@ -24,7 +24,8 @@ use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 use crate::model::snapshots::held;
 use crate::model::snapshots::snapshot::{self, SLOT_MAX, Snapshot};
-use crate::model::write::editor::Editor;
+use crate::model::write::author::Author;
+use crate::model::write::writer::Timing;
 
 /// The saved entries of a deleted snapshot that one command handles.
 const ROWS_PER_STEP: u32 = if cfg!(test) { 4 } else { 500 };
@@ -56,11 +57,12 @@ pub(crate) fn change(
         }
         Action::Delete(_) => return delete(at, &find(at.tables, bucket, &name)?).map(|()| reply),
         Action::Restore(asked) => {
-            let editor = Editor::new(at, bucket.clone(), caller.id, wall_millis, command.trash_keep_millis)?;
+            let author =
+                Author { at, caller, timing: Timing { wall_millis, trash_keep_millis: command.trash_keep_millis } };
             let take = || {
                 take(at, bucket, caller.id, &format!("before-restore-{}", schedule::stamp(wall_millis)), wall_millis)
             };
-            reply.restore = Some(restore::begin(&editor, caller, (&find(at.tables, bucket, &name)?, &asked), take)?);
+            reply.restore = Some(restore::begin(author, bucket, &find(at.tables, bucket, &name)?, &asked, take)?);
             return Ok(reply);
         }
     };
@@ -143,8 +145,8 @@ pub(crate) fn maintain(at: ApplyContext<'_>, command: &log::MaintainSnapshots) -
     if let Some(bucket) = bucket::by_id(at.tables, id)? {
         worked.count = apply_schedule(at, &bucket, command.wall_millis)?;
         if let Some(restore) = restore::unfinished(at.tables, id)? {
-            let editor = Editor::new(at, bucket, UserId::new(0), command.wall_millis, command.trash_keep_millis)?;
-            let progress = restore::step(&editor, restore)?;
+            let timing = Timing { wall_millis: command.wall_millis, trash_keep_millis: command.trash_keep_millis };
+            let progress = restore::step(at, &bucket, timing, restore)?;
             worked.more = !progress.finished && progress.waits_for.is_empty();
         }
     }

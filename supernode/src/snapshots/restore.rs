@@ -18,24 +18,24 @@ use service::row::{self, Encoded, TableRow, sql, unreadable};
 
 use super::compare::{Comparison, Pair, Visitor, entry_at, path_in};
 use crate::core::node::Content;
-use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::model::access::{rules, user};
+use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::Bucket;
-use crate::model::buckets::restrictions;
 use crate::model::counter;
-use crate::model::error::ApplyError;
-use crate::model::fields::{check_more_entries, exists, parse_path};
-use crate::model::mounts::lease;
+use crate::model::error::{ApplyError, split_refusal};
+use crate::model::fields::{exists, parse_path};
+use crate::model::mounts::lease::Leases;
 use crate::model::names::inode;
-use crate::model::names::slot::{self, Slot};
+use crate::model::names::slot::Slot;
 use crate::model::names::subtree_totals::SubtreeTotals;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::snapshots::snapshot::{self, Snapshot, View};
 use crate::model::snapshots::view::Named;
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{extents, loss};
-use crate::model::write::editor::Editor;
+use crate::model::write::author::{Address, Author};
+use crate::model::write::editor::{Editor, Exemption};
+use crate::model::write::writer::{Timing, Writer};
 
 /// The names and extents that one step handles.
 const ROWS_PER_STEP: u32 = if cfg!(test) { 4 } else { 250 };
@@ -73,17 +73,18 @@ pub(super) fn is_in_use(tables: &Connection, snapshot: &Snapshot) -> rusqlite::R
 
 /// Checks a restore from `source`, takes the first snapshot with `take`, and does the first step.
 pub(super) fn begin(
-    editor: &Editor<'_>,
-    caller: Caller,
-    (source, asked): (&Snapshot, &wire::RestoreSnapshot),
+    author: Author<'_>,
+    bucket: &Bucket,
+    source: &Snapshot,
+    asked: &wire::RestoreSnapshot,
     take: impl FnOnce() -> Result<Snapshot, ApplyError>,
 ) -> Result<wire::Restore, ApplyError> {
-    let (at, bucket) = (editor.at, &editor.bucket);
+    let at = author.at;
     let original = path_in(bucket, &asked.path)?;
     let to = if asked.to.is_empty() { original.clone() } else { parse_path(&asked.to)? };
-    let permit = rules::authorize(at.tables, caller, &to, Rights::WRITE.union(Rights::DELETE))?;
+    let target = author.authorize(Address::Path(&to), Rights::WRITE.union(Rights::DELETE))?;
     let from = original.as_str().replacen(&bucket.name, &format!("{}@{}", bucket.name, source.name), 1);
-    if permit.bucket.id != bucket.id {
+    if target.bucket.id != bucket.id {
         let refusal = Refusal::invalid(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets"));
         return Err(refusal.hint("copy it with `dbfs cp`").into());
     }
@@ -99,26 +100,24 @@ pub(super) fn begin(
     }
     let missing = || Refusal::new(Kind::NotFound, ErrorCode::NotFound, format!("there is nothing at {from}"));
     let content = entry_at(at.tables, bucket, View::of(source), &asked.path)?.ok_or_else(missing)?.content;
-    match tree::lookup(at.tables, bucket, &to)? {
+    match target.lookup()? {
         PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
         _ if to == original => {}
-        PathLookup::Nothing { missing, .. } => {
-            let totals = totals_of(at.tables, View::of(source), content)?;
-            totals.check_fits_at(&to)?;
-            if content.version().is_some() {
-                restrictions::of(at.tables, bucket.id)?.check(&to, totals.bytes)?;
-            }
-            let owner = user::by_id(at.tables, bucket.owner)?.ok_or_else(|| Refusal::no_path(&to))?;
-            permit.quota(at.tables, &owner, 0)?.admit(totals.bytes)?;
-            check_more_entries(at, owner.entries, missing.len() + totals.files as usize)?;
+        PathLookup::Nothing { .. } => {
+            target.check_room_for(content, totals_of(at.tables, View::of(source), content)?)?
         }
         _ => return Err(exists(to.as_str()).hint("restore it to a new path, or to its original path").into()),
     }
-    drop(lease::check_tree(at, to.as_str())?);
+    target.admit_tree()?;
     let undo = take()?;
     let progress = Encoded(wire::Restore { from, to: to.to_string(), undo_snapshot: undo.name, ..Default::default() });
     let (path, position) = (asked.path.clone(), Some(String::new()));
-    Ok(step(editor, Restore { bucket: bucket.id, source: source.id, undo: undo.id, path, position, progress })?)
+    Ok(step(
+        at,
+        bucket,
+        author.timing,
+        Restore { bucket: bucket.id, source: source.id, undo: undo.id, path, position, progress },
+    )?)
 }
 
 fn totals_of(tables: &Connection, view: View, content: Content) -> rusqlite::Result<SubtreeTotals> {
@@ -136,24 +135,29 @@ fn totals_of(tables: &Connection, view: View, content: Content) -> rusqlite::Res
 }
 
 /// Does the next step, unless a mount has leased the target. Returns the progress.
-pub(super) fn step(editor: &Editor<'_>, mut restore: Restore) -> rusqlite::Result<wire::Restore> {
-    let (at, bucket, progress) = (editor.at, &editor.bucket, &mut restore.progress.0);
-    match lease::check_tree(at, &progress.to) {
-        Err(ApplyError::Sql(error)) => return Err(error),
-        Err(ApplyError::Refused(refusal)) => refusal.message().clone_into(&mut progress.waits_for),
-        Ok(expired) => {
-            expired.end(at.tables)?;
-            let load =
-                |id| snapshot::newest(at.tables, bucket.id, id)?.ok_or_else(|| unreadable("a restore has no snapshot"));
-            let (undo, source) = (load(restore.undo)?, load(restore.source)?);
+pub(super) fn step(
+    at: ApplyContext<'_>,
+    bucket: &Bucket,
+    timing: Timing,
+    mut restore: Restore,
+) -> rusqlite::Result<wire::Restore> {
+    let load = |id| snapshot::newest(at.tables, bucket.id, id)?.ok_or_else(|| unreadable("a restore has no snapshot"));
+    let undo = load(restore.undo)?;
+    let progress = &mut restore.progress.0;
+    // `begin` has checked the rights and the limits for the whole restore.
+    let writer = Writer::exempt_from_rights(at, bucket.clone(), undo.user.unwrap_or(UserId::new(0)), timing)?;
+    match split_refusal(writer.admit(Leases::Tree(&progress.to), &[Exemption::Limits]))? {
+        Err(refusal) => refusal.message().clone_into(&mut progress.waits_for),
+        Ok(editor) => {
+            editor.end_leases()?;
+            let source = load(restore.source)?;
             let comparison = Comparison::new(at.tables, bucket.id, View::of(&undo), View::of(&source))?;
             let top = progress.to.splitn(3, '/').nth(2).unwrap_or_default().to_owned();
             let [old, new] = [(comparison.old, &top), (comparison.new, &restore.path)]
                 .map(|(view, path)| entry_at(at.tables, bucket, view, path));
             // Under a new name, an aliased file gets a new key.
             let new = new?.map(|named| Named { rest: named.rest.filter(|_| top == restore.path), ..named });
-            let editor = &Editor { user: undo.user.unwrap_or(UserId::new(0)), ..editor.clone() };
-            let mut step = Step { editor, comparison: &comparison, top, left: ROWS_PER_STEP, progress };
+            let mut step = Step { editor: &editor, comparison: &comparison, top, left: ROWS_PER_STEP, progress };
             restore.position =
                 comparison.walk(&mut step, &Pair { old: old?, new }, &restore.position.unwrap_or_default())?;
             (progress.finished, progress.waits_for) = (restore.position.is_none(), String::new());
@@ -174,7 +178,7 @@ struct Step<'a> {
 }
 
 impl Step<'_> {
-    const fn bucket(&self) -> &Bucket {
+    fn bucket(&self) -> &Bucket {
         &self.editor.bucket
     }
 
@@ -204,13 +208,13 @@ impl Step<'_> {
             return Ok(());
         };
         let (slot, id) = (self.slot(below, named)?, counter::next_upload_id(tables)?.version());
-        editor.insert(&extents::share(tables, &source, Version { id, metadata, ..source.clone() })?)?;
+        editor.reinstate_row(&extents::share(tables, &source, Version { id, metadata, ..source.clone() })?)?;
         let replaced = slot.current.map(|id| version::referenced(tables, id)).transpose()?;
         inode::revive(editor.at, id, replaced.as_ref(), editor.wall_millis)?;
         self.left = self.left.saturating_sub(source.extent_count().saturating_sub(1));
         self.progress.restored_files += u64::from(slot.rest() != Some(""));
         self.progress.restored_bytes = self.progress.restored_bytes.saturating_add(source.size_bytes);
-        editor.link(&slot, id)
+        editor.reinstate_current(&slot, id)
     }
 }
 
@@ -234,7 +238,7 @@ impl Visitor for Step<'_> {
                     return Ok(());
                 }
                 None if slot.current == Some(old) => {
-                    self.editor.delete(&slot)?;
+                    self.editor.revert_file(&slot)?;
                     self.progress.deleted_files += u64::from(slot.rest() != Some(""));
                 }
                 _ => {}
@@ -245,8 +249,7 @@ impl Visitor for Step<'_> {
             (_, (_, Some(id))) => {
                 if let Some(PathLookup::Nothing { above, missing }) = self.lookup(below)? {
                     let created = self.comparison.new.directory(tables, id)?.created_wall_millis;
-                    self.editor.touch(above)?;
-                    tree::create_directories(tables, self.bucket().id, above, &missing, created)?;
+                    self.editor.reinstate_directories(above, &missing, created)?;
                 }
             }
             _ => {}
@@ -263,16 +266,9 @@ impl Visitor for Step<'_> {
             (Some(PathLookup::Directory(live)), Some(id)) => {
                 let saved = self.comparison.new.directory(tables, id)?;
                 let Inode { modified_nanos, .. } = inode::of_directory_in(tables, self.comparison.new, id)?;
-                inode::touch_metadata(editor.at, live, editor.wall_millis, Some(modified_nanos))?;
-                tree::set_metadata(tables, live, saved.metadata.unwrap_or_default())?;
+                editor.reinstate_directory_metadata(live, saved.metadata.unwrap_or_default(), modified_nanos)?;
             }
-            (Some(PathLookup::Directory(live)), None) if tree::is_empty(tables, live)? => {
-                let (parent, name) =
-                    View::LIVE.place_of(tables, live)?.ok_or_else(|| unreadable("a directory has no row"))?;
-                tree::remove(tables, live)?;
-                editor.touch(parent)?;
-                slot::restore_name(tables, parent, &name)?;
-            }
+            (Some(PathLookup::Directory(live)), None) => editor.revert_directory(live)?,
             _ => {}
         }
         // A file that replaces a directory has waited for the name.

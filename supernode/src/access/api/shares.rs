@@ -17,13 +17,14 @@ use crate::context::access_change::commit;
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::{self, LoginSession};
-use crate::context::names_group::{split_refusal, unexpected_reply};
+use crate::context::names_group::unexpected_reply;
 use crate::core::key_id::AccessKeyId;
 use crate::core::page;
 use crate::core::refusal::Refusal;
 use crate::model::access::key::SEED_BYTES;
 use crate::model::access::share::{self, Share};
 use crate::model::access::user::User;
+use crate::model::error::split_refusal;
 use crate::model::levels;
 use crate::model::requests::stored_reply;
 

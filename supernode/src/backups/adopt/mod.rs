@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use common::ids::{UserId, VersionId};
 use common::lifecycle::Version as State;
+use common::path::RemotePath;
 use place::Place;
 use prost::Message;
 use proto::backup::v1::{ConfirmRecoveryReply, Origin, RecoveredFile};
@@ -36,14 +37,16 @@ use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::location;
 use crate::model::counter;
-use crate::model::error::ApplyError;
+use crate::model::error::{ApplyError, split_refusal};
+use crate::model::mounts::lease::Leases;
 use crate::model::names::history;
 use crate::model::names::slot::Slot;
 use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{check, extents};
 use crate::model::write::assemble::assemble;
-use crate::model::write::editor::Editor;
+use crate::model::write::editor::{Editor, Exemption};
+use crate::model::write::writer::{Timing, Writer};
 
 /// Limit on the files of one command.
 const FILES_MAX: usize = if cfg!(test) { 2 } else { 100 };
@@ -91,20 +94,20 @@ impl<'a> Adopter<'a> {
         }
     }
 
-    fn adopt_file(&self, found: &Found) -> rusqlite::Result<RecoveredFile> {
+    fn adopt_file(&self, found: &Found) -> Result<RecoveredFile, ApplyError> {
         let (origin, is_whole) = (&found.origin, found.is_readable() && !found.origin.maybe_partial);
-        let Place { bucket, slot } = match place::original(self.at.tables, origin)?.filter(|_| is_whole) {
+        let Place { bucket, slot } = match self.original(origin)?.filter(|_| is_whole) {
             Some(place) => place,
             None => self.lost_and_found(found.id, origin, is_whole)?,
         };
-        let editor = self.editor(bucket, origin)?;
+        let editor = self.admit(bucket, origin, Leases::Exempt)?;
         let row = insert(&editor, found, metadata(&editor, decode_metadata(origin)))?;
         link(&editor, &slot, &row)
     }
 
     /// Joins the parts of the multipart upload to which `first` belongs. Nothing records whether the upload was
     /// completed, so it counts as whole only if no part is missing and the last one is short.
-    fn adopt_parts(&self, first: Found) -> rusqlite::Result<RecoveredFile> {
+    fn adopt_parts(&self, first: Found) -> Result<RecoveredFile, ApplyError> {
         let (tables, origin) = (self.at.tables, first.origin.clone());
         let mut parts = vec![first];
         for id in staged::parts_of(tables, origin.multipart_id)? {
@@ -126,7 +129,7 @@ impl<'a> Adopter<'a> {
         sizes.extend(parts.iter().map(|part| (part.origin.part_number, part.stored.size)));
         let is_whole = is_whole(&sizes) && parts.iter().all(Found::is_readable);
         let beside = format!("{}{}", origin.key, place::suffix(id, is_whole));
-        let Place { bucket, slot } = match (place::original(tables, &origin)?.filter(|_| is_whole), home) {
+        let Place { bucket, slot } = match (self.original(&origin)?.filter(|_| is_whole), home) {
             (Some(place), _) => place,
             // The parts in the backup cannot move to another bucket.
             (None, Some(bucket)) if begun.is_some() => {
@@ -135,7 +138,7 @@ impl<'a> Adopter<'a> {
             }
             (None, _) => self.lost_and_found(id, &origin, is_whole)?,
         };
-        let editor = self.editor(bucket, &origin)?;
+        let editor = self.admit(bucket, &origin, Leases::Exempt)?;
         let upload = begun.map_or_else(|| create_upload(&editor, id, &slot, &parts), Ok)?;
         let modified_wall_millis = parts.last().map_or(0, |part| part.stored.modified_wall_millis);
         for part in &parts {
@@ -148,20 +151,29 @@ impl<'a> Adopter<'a> {
         }
         let row = assemble(&editor, &upload, &chosen, metadata(&editor, upload.metadata.0.clone()))?;
         let row = Version { modified_wall_millis, ..row };
-        editor.insert(&row)?;
+        editor.reinstate_row(&row)?;
         link(&editor, &slot, &row)
     }
 
+    /// The place of the upload, unless it is unusable or leased. No lease keeps a file from its substitute place.
+    fn original(&self, origin: &Origin) -> Result<Option<Place>, ApplyError> {
+        let Some(place) = place::original(self.at.tables, origin)? else { return Ok(None) };
+        let Ok(path) = origin.path.parse::<RemotePath>() else { return Ok(None) };
+        let admitted = self.admit(place.bucket.clone(), origin, Leases::Avoided(path.as_str()));
+        Ok(split_refusal(admitted)?.is_ok().then_some(place))
+    }
+
     fn lost_and_found(&self, id: VersionId, origin: &Origin, is_whole: bool) -> rusqlite::Result<Place> {
-        place::lost_and_found(self.at, (&self.admin, self.command.wall_millis), (id, &origin.path), is_whole)
+        place::lost_and_found(self.at, &self.admin, self.command.wall_millis, id, &origin.path, is_whole)
     }
 
     /// If the uploader was created after the backup, the bucket's owner takes their place.
-    fn editor(&self, bucket: Bucket, origin: &Origin) -> rusqlite::Result<Editor<'a>> {
+    fn admit(&self, bucket: Bucket, origin: &Origin, leases: Leases<'_>) -> Result<Editor<'a>, ApplyError> {
         let user = user::by_id(self.at.tables, UserId::new(origin.user_id))?.map_or(bucket.owner, |user| user.id);
-        let mut editor = Editor::new(self.at, bucket, user, self.command.wall_millis, self.command.trash_keep_millis)?;
-        editor.trash.keep = editor.trash.keep.max(TRASH_KEEP_MIN);
-        Ok(editor)
+        let timing =
+            Timing { wall_millis: self.command.wall_millis, trash_keep_millis: self.command.trash_keep_millis };
+        let writer = Writer::exempt_from_rights(self.at, bucket, user, timing)?.with_trash_period_min(TRASH_KEEP_MIN);
+        writer.admit(leases, &[Exemption::Limits])
     }
 }
 
@@ -211,7 +223,7 @@ fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataLis
         metadata,
         trash_id: 0,
     };
-    editor.insert(&row)?;
+    editor.reinstate_row(&row)?;
     if !matches!(found.locations.as_slice(), [only] if only.stored_as == found.id && !only.damaged) {
         found.locations.iter().try_for_each(|place| location::set(editor.at.tables, *place))?;
     }
@@ -221,7 +233,7 @@ fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataLis
 }
 
 /// Makes `row` current, unless the key was written or deleted after the rebuild, or has a newer adopted version.
-fn link(editor: &Editor<'_>, slot: &Slot, row: &Version) -> rusqlite::Result<RecoveredFile> {
+fn link(editor: &Editor<'_>, slot: &Slot, row: &Version) -> Result<RecoveredFile, ApplyError> {
     let tables = editor.at.tables;
     let latest = slot.current.or(history::newest(tables, editor.bucket.id, &slot.key)?.map(|record| record.version));
     let (rebuild, in_doubt) = (VersionId::new(TIMELINE.get(tables)?), counter::UPLOADS_IN_DOUBT.get(tables)?);
@@ -230,9 +242,9 @@ fn link(editor: &Editor<'_>, slot: &Slot, row: &Version) -> rusqlite::Result<Rec
     let superseded = latest.is_some_and(|latest| latest > rebuild)
         || current.is_some_and(|current| current.modified_wall_millis > row.modified_wall_millis);
     if superseded {
-        editor.add_earlier(slot, row.id, rebuild)?;
+        editor.reinstate_earlier(slot, row.id, rebuild)?;
     } else {
-        editor.link(slot, row.id)?;
+        editor.reinstate_current(slot, row.id)?;
     }
     Ok(RecoveredFile { path: slot.path(), version: row.id.get(), size: row.size_bytes, superseded, multipart_id: 0 })
 }

@@ -15,7 +15,6 @@ use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::{create_delete, kv_store, settings};
-use crate::model::mounts::lease;
 use crate::model::names::slot::Slot;
 use crate::model::names::tree;
 
@@ -32,12 +31,12 @@ pub(super) fn original_bucket(tables: &Connection, origin: &Origin) -> rusqlite:
     Ok(bucket::by_id(tables, BucketId::new(origin.bucket_id))?.filter(|bucket| bucket.owner.get() == origin.owner_id))
 }
 
-/// Returns `None` if the bucket is gone, or if the path is a directory, lies below a file or is leased.
+/// Returns `None` if the bucket is gone, or if the path is a directory or lies below a file.
 pub(super) fn original(tables: &Connection, origin: &Origin) -> rusqlite::Result<Option<Place>> {
     let (Some(bucket), Ok(path)) = (original_bucket(tables, origin)?, origin.path.parse::<RemotePath>()) else {
         return Ok(None);
     };
-    let slot = if path.bucket() != Some(bucket.name.as_str()) || lease::above(tables, path.as_str())?.is_some() {
+    let slot = if path.bucket() != Some(bucket.name.as_str()) {
         None
     } else if origin.key.is_empty() {
         Slot::of_path(tables, &path, tree::lookup(tables, &bucket, &path)?)?
@@ -57,8 +56,10 @@ pub(super) fn suffix(id: VersionId, is_whole: bool) -> String {
 /// An unused path in `lost+found`. As in `dbfs salvage`, the newest version of a path gets the plain name.
 pub(super) fn lost_and_found(
     at: ApplyContext<'_>,
-    (admin, wall_millis): (&User, u64),
-    (id, path): (VersionId, &str),
+    admin: &User,
+    wall_millis: u64,
+    id: VersionId,
+    path: &str,
     is_whole: bool,
 ) -> rusqlite::Result<Place> {
     let (tables, suffix) = (at.tables, suffix(id, is_whole));

@@ -5,10 +5,10 @@ use proto::access::v1 as wire;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1::change_access::Change;
 
+use crate::buckets::apply::delete::is_releasing;
 use crate::context::access_change::{authenticate, authenticate_and_commit};
 use crate::context::call::Call;
 use crate::core::refusal::Refusal;
-use crate::model::buckets::create_delete::is_releasing;
 
 pub(crate) async fn handle(call: Call, request: wire::DeleteBucketRequest) -> Result<wire::Changed, RpcError> {
     let (session, context) = (authenticate(&call).await?, &call.context);

@@ -1,3 +1,4 @@
 //! The log commands for buckets.
 
 pub(crate) mod configure;
+pub(crate) mod delete;

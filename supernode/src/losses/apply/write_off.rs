@@ -3,15 +3,14 @@
 //! Invariant: this is the only command that overrides a compliance lock or changes a snapshot. It skips every version
 //! that is not recorded as lost, and is refused while a recovery may still bring content back.
 
-use std::time::Duration;
-
 use common::error::Kind as ErrorKind;
-use common::ids::{DirectoryId, UserId, VersionId};
+use common::ids::{DirectoryId, VersionId};
 use proto::error::ErrorCode;
 use proto::loss::v1::{Holder, Kind};
 use proto::names_log::v1 as log;
 
 use crate::core::attributes;
+use crate::core::node::Content;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
@@ -19,16 +18,18 @@ use crate::model::audit::{audit_log, audit_record};
 use crate::model::buckets::bucket;
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
-use crate::model::mounts::lease;
+use crate::model::mounts::lease::Leases;
 use crate::model::names::history::{self, SelectedVersion};
 use crate::model::names::slot::{self, Slot};
-use crate::model::names::tree;
 use crate::model::safeguard::{self, Target};
 use crate::model::snapshots::lost;
-use crate::model::trash::trash_item::{self, Origin};
+use crate::model::trash::trash_item;
+use crate::model::trash::trash_part::Part;
 use crate::model::versions::references::{self, Name};
 use crate::model::versions::{extents, loss, multipart, version};
-use crate::model::write::editor::Editor;
+use crate::model::write::delete::Deletion;
+use crate::model::write::editor::{Editor, Exemption};
+use crate::model::write::writer::{Timing, Writer};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::WriteOff) -> Result<log::Worked, ApplyError> {
     let (tables, admin) = (at.tables, caller(at, command.caller)?);
@@ -36,16 +37,23 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::WriteOff) -> Result<log
     if !safeguard::allows(tables, Target::LostVersion)? {
         return Err(unconfirmed_recovery().into());
     }
-    let mut expired = Vec::new();
+    let timing =
+        Timing { wall_millis: command.source.as_ref().map_or(0, |source| source.wall_millis), ..Timing::default() };
+    let writer_in = |id| {
+        bucket::by_id(tables, id)?.map(|bucket| Writer::exempt_from_rights(at, bucket, admin.id, timing)).transpose()
+    };
+    // One lease refuses the whole command, so all of them are checked before the first deletion.
+    let mut admitted = Vec::new();
     for holder in &command.holders {
         if loss::of_version(tables, VersionId::new(holder.version))?.is_some()
-            && let Some(Name { kind: Kind::Current, path, .. }) = references::name_of(tables, holder, at.now)?
+            && let Some(Name { kind: Kind::Current, path, bucket, .. }) = references::name_of(tables, holder, at.now)?
+            && let Some(writer) = writer_in(bucket)?
         {
-            expired.push(lease::check(at, &path)?);
+            admitted.push(writer.admit(Leases::Entry(&path), &[])?);
         }
     }
-    expired.into_iter().try_for_each(|leases| leases.end(tables))?;
-    let (wall_millis, mut count) = (command.source.as_ref().map_or(0, |source| source.wall_millis), 0);
+    admitted.iter().try_for_each(Editor::end_leases)?;
+    let mut count = 0;
     for holder in &command.holders {
         let id = VersionId::new(holder.version);
         let Some((cause, name)) = loss::of_version(tables, id)?.zip(references::name_of(tables, holder, at.now)?)
@@ -54,7 +62,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::WriteOff) -> Result<log
         };
         let lock = version::by_id(tables, id)?.map(|row| row.attributes()).unwrap_or_default();
         let locked = if attributes::check_unlocked("", &lock, at.now, false).is_err() { " locked" } else { "" };
-        if delete(at, (admin.id, wall_millis), holder, &name)? {
+        let Some(writer) = writer_in(name.bucket)? else { continue };
+        if delete(&writer.admit(Leases::Exempt, &[Exemption::ObjectLock])?, holder, &name)? {
             // This comes last, because the deletion of a current file saves its entry.
             version::by_id(tables, id)?.map_or(Ok(()), |row| lost::remove(tables, &row))?;
             let detail = format!("version={id} cause={}{locked}", cause.name());
@@ -74,16 +83,10 @@ pub(in crate::losses) fn unconfirmed_recovery() -> Refusal {
 }
 
 /// Makes the version due for release, or the lost parts of a multipart upload. Returns whether it did.
-fn delete(
-    at: ApplyContext<'_>,
-    (user, wall_millis): (UserId, u64),
-    holder: &Holder,
-    name: &Name,
-) -> rusqlite::Result<bool> {
-    let (tables, id, directory) = (at.tables, VersionId::new(holder.version), DirectoryId::new(holder.directory_id));
-    let Some(bucket) = bucket::by_id(tables, name.bucket)? else { return Ok(false) };
-    let mut editor = Editor::new(at, bucket, user, wall_millis, 0)?;
-    editor.trash.keep = Duration::ZERO;
+fn delete(editor: &Editor<'_>, holder: &Holder, name: &Name) -> Result<bool, ApplyError> {
+    let tables = editor.at.tables;
+    let id = VersionId::new(holder.version);
+    let directory = DirectoryId::new(holder.directory_id);
     match name.kind {
         Kind::Current => {
             let rest = slot::key_of_alias(tables, directory, &holder.name)?.unwrap_or_else(|| holder.name.clone());
@@ -93,23 +96,19 @@ fn delete(
             if slot.current != Some(id) {
                 return Ok(false);
             }
-            // A delete marker keeps an earlier version from silently taking the place of the lost one.
-            editor.discard_current(&slot, id)?;
-            editor.mark_deleted(&slot)?;
+            editor.delete_file(&slot, id, Deletion::Permanent)?;
         }
         Kind::Earlier => {
             let Some(record) = history::by_version(tables, id)? else { return Ok(false) };
             let slot = Slot::of_key(tables, &editor.bucket, &record.key)?;
-            editor.remove(&slot, &SelectedVersion::from_record(tables, record)?)?;
+            editor.delete_version(&slot, &SelectedVersion::from_record(tables, record)?, Deletion::Permanent)?;
         }
         Kind::Trash if holder.directory_id == 0 => {
-            trash_item::delete_permanently(tables, version::referenced(tables, id)?.trash_id, at.now)?;
+            trash_item::delete_permanently(tables, version::referenced(tables, id)?.trash_id, editor.at.now)?;
         }
         Kind::Trash => {
-            editor.touch(directory)?;
-            tree::unlink(tables, directory, &holder.name)?;
-            let origin = Origin { bucket: name.bucket, directory, name: &holder.name, path: "" };
-            trash_item::put_version(tables, id, &origin, editor.trash)?;
+            let part = Part { parent: directory, name: holder.name.clone(), content: Content::Version(id) };
+            editor.delete_trash_part(&part, "")?;
         }
         Kind::Snapshot => {}
         Kind::Upload => {

@@ -5,7 +5,6 @@
 
 use common::error::Kind;
 use common::ids::{BucketId, DirectoryId, UserId};
-use common::time::ClusterTime;
 use consensus::level_of_tables;
 use proto::COPIES_DEFAULT;
 use proto::error::ErrorCode;
@@ -18,14 +17,12 @@ use crate::model::access::user::{self, UsageDelta, User};
 use crate::model::access::{grant, revoke_keys};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket, Details};
-use crate::model::buckets::{kv_store, settings};
+use crate::model::buckets::settings;
 use crate::model::error::ApplyError;
-use crate::model::mounts::lease;
 use crate::model::names::subtree_totals::SubtreeTotals;
 use crate::model::names::{history, inode, tree};
 use crate::model::schema::ROOT;
 use crate::model::snapshots::snapshot::{self, View};
-use crate::model::trash::trash_item;
 use crate::model::versions::multipart;
 use crate::model::{counter, levels};
 
@@ -64,32 +61,10 @@ pub(crate) fn insert(at: ApplyContext<'_>, name: &str, owner: UserId, wall_milli
         at.tables,
         &Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT, view: View::LIVE },
     )?;
-    tree::insert(at.tables, (directory, id, DirectoryId::new(ROOT)), name, wall_millis, SubtreeTotals::NOTHING)?;
+    tree::insert(at.tables, directory, id, DirectoryId::new(ROOT), name, wall_millis, SubtreeTotals::NOTHING)?;
     inode::touch(at, DirectoryId::new(ROOT), wall_millis)?;
     settings::insert_initial(at.tables, id)?;
     Ok(id)
-}
-
-pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {
-    let (bucket, details) = find(at.tables, caller, name)?;
-    if kv_store::is_store(at.tables, bucket.id)? {
-        return Err(Refusal::store_bucket(name)
-            .hint(format!("delete it and its keys with `dbfs kv drop {name}`"))
-            .into());
-    }
-    let expired = lease::check_tree(at, &format!("/{}", bucket.name))?;
-    check_no_snapshots(at.tables, &bucket)?;
-    if has_entries(at.tables, &bucket, details)? {
-        let place = match tree::is_empty(at.tables, bucket.directory)? {
-            true if has_history(at.tables, bucket.id)? => "the version history of bucket",
-            true => "the trash of bucket",
-            false => "bucket",
-        };
-        let refusal = Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, format!("{place} '{name}' is not empty"));
-        return Err(refusal.hint("`dbfs bucket delete --force` deletes its content and its trash permanently").into());
-    }
-    expired.end(at.tables)?;
-    Ok(remove(at, &bucket, details)?)
 }
 
 /// Deletes the rows and the grants of an empty bucket.
@@ -103,23 +78,8 @@ pub(crate) fn remove(at: ApplyContext<'_>, bucket: &Bucket, details: Details) ->
     grant::remove_below(at.tables, &format!("/{}/", bucket.name))
 }
 
-/// Whether the bucket holds only expired trash, and can therefore be deleted as soon as that trash is released.
-pub(crate) fn is_releasing(
-    tables: &Connection,
-    caller: Caller,
-    name: &str,
-    now: ClusterTime,
-) -> Result<bool, ApplyError> {
-    let (bucket, details) = find(tables, caller, name)?;
-    Ok(has_entries(tables, &bucket, details)?
-        && tree::is_empty(tables, bucket.directory)?
-        && !has_history(tables, bucket.id)?
-        && !snapshot::exists_in(tables, bucket.id)?
-        && !trash_item::has_restorable(tables, bucket.id, now)?)
-}
-
 /// Whether the bucket has earlier versions, delete markers or unfinished multipart uploads.
-fn has_history(tables: &Connection, bucket: BucketId) -> rusqlite::Result<bool> {
+pub(crate) fn has_history(tables: &Connection, bucket: BucketId) -> rusqlite::Result<bool> {
     Ok(level_of_tables(tables)? >= levels::OBJECTS
         && (history::first_key(tables, bucket, "")?.is_some() || multipart::next(tables, bucket, "", 0)?.is_some()))
 }

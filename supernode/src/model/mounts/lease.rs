@@ -15,13 +15,29 @@ use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::mounts::registration::{self, Mount};
 
+/// The leases that conflict with a change.
+#[derive(Clone, Copy)]
+pub(crate) enum Leases<'a> {
+    /// The entry at this path changes.
+    Entry(&'a str),
+    /// The whole tree at this path is deleted or replaced. Not even its holder may do that to a leased directory.
+    Tree(&'a str),
+    /// Like `Tree`, at both paths.
+    Move { from: &'a str, to: &'a str },
+    /// Like `Entry`, but an expired lease refuses the change too. For changes that no user waits for.
+    Avoided(&'a str),
+    /// No lease refuses the change, for example because mounts show neither the trash nor the history.
+    Exempt,
+}
+
 /// The mounts whose expired leases conflict with a change.
+#[derive(Clone)]
 #[must_use = "end these leases if the change is applied"]
 pub(crate) struct Expired(Vec<u64>);
 
 impl Expired {
-    pub(crate) fn end(self, tables: &Connection) -> rusqlite::Result<()> {
-        self.0.into_iter().try_for_each(|id| registration::remove(tables, id))
+    pub(crate) fn end(&self, tables: &Connection) -> rusqlite::Result<()> {
+        self.0.iter().try_for_each(|id| registration::remove(tables, *id))
     }
 }
 
@@ -40,26 +56,17 @@ fn of_another(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<Option<Mount
     Ok(above(at.tables, path)?.filter(|mount| Some(mount.id) != at.mount.id))
 }
 
-/// Checks a change of the entry at `path`. Writes nothing.
-pub(crate) fn check(at: ApplyContext<'_>, path: &str) -> Result<Expired, ApplyError> {
-    judge(at, of_another(at, path)?)
-}
-
-/// Checks a change that moves, deletes or replaces the whole tree at `path`. Not even its holder may do that to a
-/// leased directory. Writes nothing.
-pub(crate) fn check_tree(at: ApplyContext<'_>, path: &str) -> Result<Expired, ApplyError> {
-    if level_of_tables(at.tables)? < levels::MOUNTS {
-        return Ok(Expired(Vec::new()));
-    }
-    let query = "SELECT * FROM mounts WHERE lease >= ?1 || '/' AND lease < ?1 || '0' ORDER BY lease";
-    let below: Vec<Mount> = row::all(at.tables, query, [path])?;
-    if below.is_empty() { check(at, path) } else { judge(at, below) }
-}
-
-fn judge(at: ApplyContext<'_>, holders: impl IntoIterator<Item = Mount>) -> Result<Expired, ApplyError> {
+/// Checks a change against the leases of other mounts. Writes nothing.
+pub(in crate::model) fn check(at: ApplyContext<'_>, leases: Leases<'_>) -> Result<Expired, ApplyError> {
+    let holders = match leases {
+        Leases::Entry(path) | Leases::Avoided(path) => Vec::from_iter(of_another(at, path)?),
+        Leases::Tree(path) => of_tree(at, path)?,
+        Leases::Move { from, to } => [of_tree(at, from)?, of_tree(at, to)?].concat(),
+        Leases::Exempt => Vec::new(),
+    };
     let mut expired = Vec::new();
     for mount in holders {
-        if mount.is_live(at.now) || Some(mount.id) == at.mount.id {
+        if mount.is_live(at.now) || Some(mount.id) == at.mount.id || matches!(leases, Leases::Avoided(_)) {
             return Err(mount.refuse(at.tables, &mount.description.0.path, "leased")?.into());
         }
         expired.push(mount.id);
@@ -67,7 +74,17 @@ fn judge(at: ApplyContext<'_>, holders: impl IntoIterator<Item = Mount>) -> Resu
     Ok(Expired(expired))
 }
 
+/// The leases at or below `path`, or else the lease of another mount above it.
+fn of_tree(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<Vec<Mount>> {
+    if level_of_tables(at.tables)? < levels::MOUNTS {
+        return Ok(Vec::new());
+    }
+    let query = "SELECT * FROM mounts WHERE lease >= ?1 || '/' AND lease < ?1 || '0' ORDER BY lease";
+    let below: Vec<Mount> = row::all(at.tables, query, [path])?;
+    Ok(if below.is_empty() { Vec::from_iter(of_another(at, path)?) } else { below })
+}
+
 /// Ends the lease of another mount on `path`, where a file is about to be stored.
-pub(crate) fn displace(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<()> {
+pub(in crate::model) fn displace(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<()> {
     of_another(at, path)?.map_or(Ok(()), |mount| registration::remove(at.tables, mount.id))
 }

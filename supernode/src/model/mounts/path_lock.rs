@@ -13,6 +13,8 @@ use service::row::{self, sql};
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::levels;
+use crate::model::mounts::lease::{self, Leases};
+use crate::model::mounts::lock::{self, Lock};
 use crate::model::mounts::registration::Mount;
 
 /// The extent and the mode of a lock or lease.
@@ -59,4 +61,19 @@ pub(crate) fn check(at: ApplyContext<'_>, claim: Claim<'_>) -> Result<(), ApplyE
         Some(holder) => Err(holder.refuse(at.tables, &holder.description.0.path, "locked")?.into()),
         None => Ok(()),
     }
+}
+
+/// Makes way for a new lock or lease: ends the expired leases and `locks` that conflict with `claim`, or none of them if
+/// one is live. `subject` names the locked file in a refusal.
+pub(crate) fn take_over(
+    at: ApplyContext<'_>,
+    claim: Claim<'_>,
+    subject: &str,
+    locks: &[Lock],
+) -> Result<(), ApplyError> {
+    let path = claim.path.as_str();
+    let expired = lease::check(at, if claim.is_deep { Leases::Tree(path) } else { Leases::Entry(path) })?;
+    check(at, claim)?;
+    lock::take_over(at, subject, locks)?;
+    Ok(expired.end(at.tables)?)
 }

@@ -67,7 +67,7 @@ impl Directory {
     }
 
     /// Checks a change of the entry `name`, which may be empty.
-    pub(crate) fn authorize(
+    pub(in crate::model) fn authorize(
         &self,
         tables: &Connection,
         caller: Caller,
@@ -102,7 +102,7 @@ pub(crate) fn require(place: Option<&Place>) -> Result<&Place, Refusal> {
 }
 
 /// Checks a change of the name at `place`.
-pub(crate) fn authorize(
+pub(in crate::model) fn authorize(
     tables: &Connection,
     caller: Caller,
     place: Option<&Place>,

@@ -113,12 +113,12 @@ pub(crate) fn first_key(tables: &Connection, bucket: BucketId, from: &str) -> ru
 }
 
 /// Adds `record` as the newest row of its key. A marker counts as one entry of the bucket.
-pub(crate) fn push(tables: &Connection, record: Record) -> rusqlite::Result<()> {
+pub(in crate::model) fn push(tables: &Connection, record: Record) -> rusqlite::Result<()> {
     bucket::charge(tables, record.bucket, 0, record.marker.into())?;
     Record { sequence: counter::HISTORY.next(tables)?, ..record }.insert(tables)
 }
 
-pub(crate) fn remove(tables: &Connection, record: &Record) -> rusqlite::Result<()> {
+pub(in crate::model) fn remove(tables: &Connection, record: &Record) -> rusqlite::Result<()> {
     bucket::charge(tables, record.bucket, 0, -i64::from(record.marker))?;
     row::execute(tables, "DELETE FROM history WHERE version_id = ?1", [sql(record.version)])
 }

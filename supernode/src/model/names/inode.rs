@@ -154,12 +154,12 @@ pub(crate) fn time_in(entries: &[log::Metadata]) -> Option<i64> {
 }
 
 /// Records that a name in the directory was added, removed or renamed. `wall_millis` is 0 if the command has no time.
-pub(crate) fn touch(at: ApplyContext<'_>, id: DirectoryId, wall_millis: u64) -> rusqlite::Result<()> {
+pub(in crate::model) fn touch(at: ApplyContext<'_>, id: DirectoryId, wall_millis: u64) -> rusqlite::Result<()> {
     update(at, id, wall_millis, |_, changed_nanos| changed_nanos)
 }
 
 /// Records a change of the directory's metadata, which may set its modification time. Call this before the change.
-pub(crate) fn touch_metadata(
+pub(in crate::model) fn touch_metadata(
     at: ApplyContext<'_>,
     id: DirectoryId,
     wall_millis: u64,

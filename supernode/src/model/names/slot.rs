@@ -20,6 +20,7 @@ use proto::objects::{alias, is_name, split_key};
 use rusqlite::Connection;
 use service::row::{self, sql};
 
+use crate::core::node::NameIn;
 use crate::core::publication::Target;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::levels;
@@ -133,7 +134,7 @@ impl Slot {
     }
 
     /// Creates the missing directories, and returns the file's directory.
-    pub(crate) fn make_parents(
+    pub(in crate::model) fn make_parents(
         &self,
         tables: &Connection,
         bucket: &Bucket,
@@ -146,26 +147,35 @@ impl Slot {
     }
 
     /// Creates the file in `directory`, which [`Slot::make_parents`] has returned. The name must be unused.
-    pub(crate) fn link(&self, tables: &Connection, directory: DirectoryId, id: VersionId) -> rusqlite::Result<()> {
+    pub(in crate::model) fn link(
+        &self,
+        tables: &Connection,
+        directory: DirectoryId,
+        id: VersionId,
+    ) -> rusqlite::Result<()> {
         link(tables, directory, &self.name, self.rest.as_ref().unwrap_or(&self.name), id)
     }
 
     /// Removes the current version from its directory.
-    pub(crate) fn unlink(&self, tables: &Connection) -> rusqlite::Result<()> {
+    pub(in crate::model) fn unlink(&self, tables: &Connection) -> rusqlite::Result<()> {
         tree::unlink(tables, self.above, self.old_alias.as_ref().unwrap_or(&self.name))
     }
 }
 
 /// If `directory` has a file called `name`, gives that file an alias.
-pub(crate) fn free_for_directory(tables: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<()> {
+pub(in crate::model) fn free_for_directory(
+    tables: &Connection,
+    directory: DirectoryId,
+    name: &str,
+) -> rusqlite::Result<()> {
     let version = tree::file(tables, directory, name)?;
-    version.map_or(Ok(()), |version| move_file(tables, (directory, name), directory, version))
+    version.map_or(Ok(()), |version| move_file(tables, NameIn { directory, name }, directory, version))
 }
 
 /// Moves a file to the directory `into`, and keeps the remainder of its key. The file gets an alias if it needs one.
-pub(crate) fn move_file(
+pub(in crate::model) fn move_file(
     tables: &Connection,
-    (directory, name): (DirectoryId, &str),
+    NameIn { directory, name }: NameIn<'_>,
     into: DirectoryId,
     id: VersionId,
 ) -> rusqlite::Result<()> {
@@ -181,7 +191,7 @@ pub(crate) fn marker_name(tables: &Connection, directory: DirectoryId) -> rusqli
 }
 
 /// Gives a file its real name back, after the directory `name` was removed from `parent`.
-pub(crate) fn restore_name(tables: &Connection, parent: DirectoryId, name: &str) -> rusqlite::Result<()> {
+pub(in crate::model) fn restore_name(tables: &Connection, parent: DirectoryId, name: &str) -> rusqlite::Result<()> {
     if let Some((alias, version)) = find(tables, parent, name)? {
         tree::unlink(tables, parent, &alias)?;
         tree::link(tables, parent, name, version)?;

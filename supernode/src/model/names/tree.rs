@@ -104,7 +104,7 @@ pub(crate) fn is_empty(connection: &Connection, directory: DirectoryId) -> rusql
 }
 
 /// Creates the nested directories `names` under `above`. Returns the id of the innermost one.
-pub(crate) fn create_directories(
+pub(in crate::model) fn create_directories(
     connection: &Connection,
     bucket: BucketId,
     above: DirectoryId,
@@ -121,7 +121,7 @@ pub(crate) fn create_directories(
     let mut current = above;
     for (name, inside) in chain.into_iter().rev() {
         let id = DirectoryId::new(counter::DIRECTORY.next(connection)?);
-        insert(connection, (id, bucket, current), name, wall_millis, inside)?;
+        insert(connection, id, bucket, current, name, wall_millis, inside)?;
         current = id;
     }
     if !names.is_empty() {
@@ -139,9 +139,11 @@ fn adjust_entry_count(connection: &Connection, bucket: BucketId, entries: i64) -
 
 /// Inserts the row of one directory, without metadata. Does not update the totals of its ancestors or its owner's entry
 /// count.
-pub(crate) fn insert(
+pub(in crate::model) fn insert(
     connection: &Connection,
-    (id, bucket, parent): (DirectoryId, BucketId, DirectoryId),
+    id: DirectoryId,
+    bucket: BucketId,
+    parent: DirectoryId,
     name: &str,
     wall_millis: u64,
     inside: SubtreeTotals,
@@ -160,7 +162,7 @@ pub(crate) fn metadata(connection: &Connection, directory: DirectoryId) -> rusql
     Ok(row::one::<Encoded<log::MetadataList>>(connection, query, [sql(directory)])?.0)
 }
 
-pub(crate) fn set_metadata(
+pub(in crate::model) fn set_metadata(
     connection: &Connection,
     directory: DirectoryId,
     metadata: log::MetadataList,
@@ -178,7 +180,7 @@ pub(crate) fn is_explicit(connection: &Connection, directory: DirectoryId) -> ru
     row::one(connection, "SELECT length(metadata) > 0 FROM directories WHERE directory_id = ?1", [sql(directory)])
 }
 
-pub(crate) fn make_explicit(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
+pub(in crate::model) fn make_explicit(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
     save::directory(connection, directory)?;
     let statement = "UPDATE directories SET metadata = ?2 WHERE directory_id = ?1 AND metadata = x''";
     let metadata = log::MetadataList { explicit: true, ..log::MetadataList::default() };
@@ -197,7 +199,7 @@ pub(crate) fn parent_of(connection: &Connection, directory: DirectoryId) -> rusq
 }
 
 /// Moves a directory with everything in it: changes one row, and the totals of the directories above.
-pub(crate) fn move_directory(
+pub(in crate::model) fn move_directory(
     connection: &Connection,
     directory: DirectoryId,
     parent: DirectoryId,
@@ -214,7 +216,7 @@ pub(crate) fn move_directory(
     subtree_totals::add(connection, parent, SubtreeTotals::for_directory(name, inside))
 }
 
-pub(crate) fn remove(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
+pub(in crate::model) fn remove(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
     save::before_move(connection, directory, None)?;
     let statement = "DELETE FROM directories WHERE directory_id = ?1 RETURNING bucket_id, length(metadata)";
     let (bucket, metadata_bytes) = row::one(connection, statement, [sql(directory)])?;
@@ -222,7 +224,7 @@ pub(crate) fn remove(connection: &Connection, directory: DirectoryId) -> rusqlit
 }
 
 /// Creates the file `name` in `directory`, pointing at `version`. The name must be unused.
-pub(crate) fn link(
+pub(in crate::model) fn link(
     connection: &Connection,
     directory: DirectoryId,
     name: &str,
@@ -238,7 +240,7 @@ pub(crate) fn link(
 }
 
 /// Removes the file `name` from `directory`. Its version must still have a row.
-pub(crate) fn unlink(connection: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<()> {
+pub(in crate::model) fn unlink(connection: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<()> {
     save::before_unlink(connection, directory, name)?;
     let version = row::one(
         connection,

@@ -86,13 +86,13 @@ pub(crate) struct TrashRetention {
 }
 
 /// Moves a published version to the trash. The caller must ensure that no path still refers to the version.
-pub(crate) fn put_version(
+pub(in crate::model) fn put_version(
     connection: &Connection,
     id: VersionId,
     origin: &Origin<'_>,
     retention: TrashRetention,
 ) -> rusqlite::Result<()> {
-    let trash_id = insert(connection, (KIND_VERSION, id.get()), origin, retention)?;
+    let trash_id = insert(connection, Content::Version(id), origin, retention)?;
     version::transition(connection, id, VersionEvent::Trash, trash_id)
 }
 
@@ -101,26 +101,30 @@ pub(crate) fn put_version(
 pub(crate) fn schedule_release(connection: &Connection, bucket: BucketId, id: VersionId) -> rusqlite::Result<()> {
     let origin = Origin { bucket, directory: DirectoryId::new(0), name: "", path: "" };
     let retention = TrashRetention { now: ClusterTime::default(), keep: Duration::ZERO };
-    version::set_trash_id(connection, id, insert(connection, (KIND_VERSION, id.get()), &origin, retention)?)
+    version::set_trash_id(connection, id, insert(connection, Content::Version(id), &origin, retention)?)
 }
 
 /// Moves a directory with everything in it to the trash, as one row.
-pub(crate) fn put_directory(
+pub(in crate::model) fn put_directory(
     connection: &Connection,
     id: DirectoryId,
     origin: &Origin<'_>,
     retention: TrashRetention,
 ) -> rusqlite::Result<()> {
-    let trash_id = insert(connection, (KIND_DIRECTORY, id.get()), origin, retention)?;
+    let trash_id = insert(connection, Content::Directory(id), origin, retention)?;
     tree::move_directory(connection, id, DirectoryId::new(TRASH), &trash_id.to_string())
 }
 
 fn insert(
     connection: &Connection,
-    (kind, target): (u32, u64),
+    content: Content,
     origin: &Origin<'_>,
     retention: TrashRetention,
 ) -> rusqlite::Result<u64> {
+    let (kind, target) = match content {
+        Content::Version(id) => (KIND_VERSION, id.get()),
+        Content::Directory(id) => (KIND_DIRECTORY, id.get()),
+    };
     let due = retention.now + retention.keep;
     let item = Item {
         id: counter::TRASH.next(connection)?,

@@ -14,7 +14,7 @@ use proto::error::ErrorCode;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use crate::core::node::Content;
+use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
 use crate::model::levels;
@@ -28,7 +28,7 @@ const ENTRIES_MAX: usize = if cfg!(test) { 20 } else { 10_000 };
 
 /// Records that `recreated` was created in place of `original`. Does the same for their ancestors, for up to `count`
 /// levels in total.
-pub(crate) fn record(
+pub(in crate::model) fn record(
     connection: &Connection,
     mut original: DirectoryId,
     mut recreated: DirectoryId,
@@ -99,13 +99,15 @@ impl Merge {
     }
 
     /// Moves the entries and removes the recreated directory, which frees its name.
-    pub(crate) fn run(self, at: ApplyContext<'_>, wall_millis: u64) -> rusqlite::Result<()> {
+    pub(in crate::model) fn run(self, at: ApplyContext<'_>, wall_millis: u64) -> rusqlite::Result<()> {
         let connection = at.tables;
         let keeps_keys = level_of_tables(connection)? >= levels::STABLE_KEYS;
         for (Part { parent, name, content }, into) in self.moves {
             inode::touch(at, into, wall_millis)?;
             match content {
-                Content::Version(id) if keeps_keys => slot::move_file(connection, (parent, &name), into, id)?,
+                Content::Version(id) if keeps_keys => {
+                    slot::move_file(connection, NameIn { directory: parent, name: &name }, into, id)?
+                }
                 Content::Version(id) => {
                     tree::unlink(connection, parent, &name)?;
                     tree::link(connection, into, &name, id)?;

@@ -49,18 +49,27 @@ pub(crate) fn remove(connection: &Connection, version: VersionId) -> rusqlite::R
     counter::INLINE_BYTES.add(connection, -amount(bytes)?)
 }
 
-/// Checks whether a file may be stored inline, where it gets `copies` and all files together may have `bytes_max`.
+/// The inline storage that the leader has put into a command.
+#[derive(Clone, Copy)]
+pub(crate) struct InlineStorage {
+    /// The number of copies that the supernodes guarantee.
+    pub(crate) copies: u32,
+    /// The limit on all inline files together.
+    pub(crate) bytes_max: u64,
+}
+
+/// Checks whether a file may be stored inline.
 pub(crate) fn check_inline(
     at: ApplyContext<'_>,
     bucket: &Bucket,
     size_bytes: u64,
-    (copies, bytes_max): (u32, u64),
+    storage: InlineStorage,
 ) -> Result<(), ApplyError> {
-    if bucket.copies > copies {
+    if bucket.copies > storage.copies {
         return Err(Refusal::not_inline("the bucket needs more copies than the supernodes guarantee").into());
     }
     let kept = counter::INLINE_BYTES.get(at.tables)?;
-    if kept.saturating_add(size_bytes) > bytes_max {
+    if kept.saturating_add(size_bytes) > storage.bytes_max {
         return Err(Refusal::not_inline("the supernodes' inline storage is full").into());
     }
     Ok(())

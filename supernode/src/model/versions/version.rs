@@ -73,7 +73,7 @@ pub(crate) fn referenced(connection: &Connection, id: VersionId) -> rusqlite::Re
 }
 
 /// Applies the lifecycle `event` to the version. `trash_id` is the id of its new trash row, or 0 if it has none.
-pub(crate) fn transition(
+pub(in crate::model) fn transition(
     connection: &Connection,
     id: VersionId,
     event: VersionEvent,
@@ -91,7 +91,11 @@ pub(crate) fn set_trash_id(connection: &Connection, id: VersionId, trash_id: u64
     row::execute(connection, "UPDATE versions SET trash_id = ?2 WHERE version_id = ?1", (sql(id), sql(trash_id)))
 }
 
-pub(crate) fn set_metadata(connection: &Connection, row: &Version, new: log::MetadataList) -> rusqlite::Result<()> {
+pub(in crate::model) fn set_metadata(
+    connection: &Connection,
+    row: &Version,
+    new: log::MetadataList,
+) -> rusqlite::Result<()> {
     let weight = amount(entry_weight(new.encoded_len() as u64))?;
     bucket::charge(connection, row.bucket, 0, weight - row.totals()?.entries)?;
     row::execute(

@@ -1,6 +1,39 @@
-//! Changes names.
+//! The one checked entry for writes. Only an [`editor::Editor`] can change a name, and only `Writer::admit` makes one.
+//!
+//! A write takes three steps, and nothing is written before all of its checks have passed:
+//!
+//! 1. `Author::authorize` checks the caller's **rights**, and loads the bucket with its settings (`author.rs`).
+//! 2. `Writer::admit` checks the **leases**, and returns the editor (`editor.rs`).
+//! 3. Each operation of the editor checks the **restrictions**, **object locks** and **quotas** that concern it. A new
+//!    version gets steps 2 and 3 from `new_version.rs`, which also runs when an upload is opened.
+//!
+//! A write that skips a check says so with an argument:
+//!
+//! | write | exempt from | argument |
+//! |---|---|---|
+//! | upload, completed multipart upload | the quota for bytes that are already charged | `Credit` |
+//! | S3 deletion that bypasses governance | retention in governance mode | `Exemption::Governance` |
+//! | mount | its own lease; the history and the trash | `MountContext`, `Disposal` |
+//! | lifecycle rule | rights | `Writer::exempt_from_rights` |
+//! | step of a snapshot's restore, adoption | rights, restrictions and quotas | the same, and `Exemption::Limits` |
+//! | write-off | rights and object locks | the same, and `Exemption::ObjectLock` |
+//!
+//! Invariant (P12): refusals are replicated. Changing the order of two checks, or the text of a refusal, needs a new
+//! feature level. That is why the steps are separate calls: commands check their own conditions between them.
 
 pub(crate) mod assemble;
-pub(crate) mod destination;
+pub(crate) mod author;
+pub(crate) mod by_mount;
+pub(crate) mod copy;
+pub(crate) mod delete;
 pub(crate) mod editor;
-pub(crate) mod plan;
+pub(crate) mod inherit;
+pub(crate) mod make_directory;
+pub(crate) mod new_version;
+pub(crate) mod reinstate;
+pub(crate) mod rename;
+pub(crate) mod restore;
+pub(crate) mod room;
+pub(crate) mod set_metadata;
+pub(crate) mod versioning;
+pub(crate) mod writer;

@@ -1,8 +1,6 @@
 //! Changes the metadata of a file or directory in place, and sets locks.
 
 use common::ids::DirectoryId;
-use common::path::RemotePath;
-use prost::Message;
 use proto::error::ErrorCode;
 use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::v1::{Inode, LockMode, Pair, Place, SetAttributes, SetLock};
@@ -11,51 +9,53 @@ use proto::rights::Rights;
 use service::row::TableRow;
 
 use super::request::{Applied, Request, parse_metadata};
-use crate::core::metadata::entry_weight;
+use crate::core::node::NameIn;
 use crate::core::refusal::Refusal;
-use crate::model::access::rules::{self, Permit};
-use crate::model::buckets::kv_store;
+use crate::model::access::rules;
 use crate::model::error::ApplyError;
-use crate::model::fields::check_entries;
 use crate::model::mounts::lock::{self, Lock};
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::place::{self, Directory};
-use crate::model::mounts::{lease, registration};
+use crate::model::mounts::registration;
 use crate::model::names::{inode, tree};
-use crate::model::snapshots::save;
 use crate::model::versions::version::{self, Version};
+use crate::model::write::author::{Address, Authorized};
 
 const LOCKS_PER_MOUNT_MAX: u64 = if cfg!(test) { 4 } else { 10_000 };
 
 /// A directory, or a file in it.
-struct Subject {
-    path: RemotePath,
-    permit: Permit,
+struct Subject<'a> {
+    target: Authorized<'a>,
     directory: DirectoryId,
     file: Option<Version>,
 }
 
 /// Finds the entry at `place`, where the caller must have one of the rights `wanted`. A file must have `number`.
-fn find(request: Request<'_>, place: Option<&Place>, number: u64, wanted: Rights) -> Result<Subject, ApplyError> {
+fn find<'a>(
+    request: Request<'a>,
+    place: Option<&Place>,
+    number: u64,
+    wanted: Rights,
+) -> Result<Subject<'a>, ApplyError> {
     let (tables, caller, place) = (request.at.tables, request.caller, place::require(place)?);
     let directory = Directory::find(tables, caller, place.directory)?;
     let held = rules::rights(tables, caller, &directory.join(&place.name)?)?.intersection(wanted);
     let needs = if held.is_empty() { wanted } else { held };
-    let (path, permit) = directory.authorize(tables, caller, &place.name, needs)?;
+    let target = request.author().authorize(Address::Entry { directory: &directory, name: &place.name }, needs)?;
     let file = tree::file(tables, directory.id, &place.name)?.map(|id| version::referenced(tables, id)).transpose()?;
     if !place.name.is_empty() && file.as_ref().is_none_or(|row| inode::of_version(row).number != number) {
-        return Err(place::absent(&path).into());
+        return Err(place::absent(&target.path).into());
     }
-    Ok(Subject { path, permit, directory: directory.id, file })
+    Ok(Subject { target, directory: directory.id, file })
 }
 
 pub(super) fn set(request: Request<'_>, asked: &SetAttributes) -> Result<Applied, ApplyError> {
-    let Request { at, caller, command, time_nanos } = request;
-    let Subject { path, permit, directory, file } = find(request, asked.place.as_ref(), asked.number, Rights::WRITE)?;
-    if file.as_ref().is_some_and(|row| !permit.sees_entry && row.user != caller.id) {
-        return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
+    let Request { at, caller, time_nanos, .. } = request;
+    let Subject { target, directory, file } = find(request, asked.place.as_ref(), asked.number, Rights::WRITE)?;
+    if file.as_ref().is_some_and(|row| row.user != caller.id) {
+        target.require_visible()?;
     }
-    let expired = lease::check(at, path.as_str())?;
+    let editor = target.admit_entry()?;
     let old = file.as_ref().map_or_else(|| tree::metadata(at.tables, directory), |row| Ok(row.metadata.0.clone()))?;
     let kept = old.entries.iter().filter(|entry| !asked.remove.contains(&entry.key));
     let kept: Vec<Pair> = kept.map(|entry| Pair { key: entry.key.clone(), value: entry.value.clone() }).collect();
@@ -63,21 +63,16 @@ pub(super) fn set(request: Request<'_>, asked: &SetAttributes) -> Result<Applied
         entries: parse_metadata(kept.iter().chain(&asked.set))?,
         inode: file.as_ref().map(|row| Inode { changed_nanos: time_nanos, ..inode::of_version(row) }),
         explicit: file.is_none(),
-        ..old.clone()
+        ..old
     };
-    let [before, after] = [&old, &new].map(|it| entry_weight(it.encoded_len() as u64));
-    check_entries(at, permit.bucket.owner, after.saturating_sub(before) as usize)?;
     if let Some(row) = &file {
-        save::name(at.tables, directory, path.name().unwrap_or_default())?;
-        version::set_metadata(at.tables, row, new)?;
+        editor.set_file_metadata(Some(NameIn { directory, name: target.path.name().unwrap_or_default() }), row, new)?;
     } else {
-        kv_store::require_file_bucket(at.tables, &permit.bucket)?;
         let sets_time = asked.set.iter().any(|pair| pair.key == MODIFIED_NANOS);
-        inode::touch_metadata(at, directory, command.wall_millis, inode::time_in(&new.entries).filter(|_| sets_time))?;
-        tree::set_metadata(at.tables, directory, new)?;
+        let modified_nanos = inode::time_in(&new.entries).filter(|_| sets_time);
+        editor.set_directory_metadata(directory, new, modified_nanos)?;
     }
-    expired.end(at.tables)?;
-    Ok(Applied::audited(&path, "", ""))
+    Ok(Applied::audited(&target.path, "", ""))
 }
 
 pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied, ApplyError> {
@@ -87,7 +82,7 @@ pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied,
         at.mount.id.map(|id| lock::release(at.tables, id, asked.number)).transpose()?;
         return Ok(Applied::default());
     }
-    let Subject { path, permit, directory, file } =
+    let Subject { target: Authorized { path, permit, .. }, directory, file } =
         find(request, asked.place.as_ref(), asked.number, Rights::READ.union(Rights::WRITE))?;
     let mount = at.mount.id.map(|id| registration::by_id(at.tables, id)).transpose()?.flatten();
     let mount =
@@ -98,11 +93,9 @@ pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied,
     if mount.lock_count >= LOCKS_PER_MOUNT_MAX && !locks.iter().any(|lock| lock.mount == mount.id) {
         return Err(Refusal::access_limit(format!("the mount already holds {LOCKS_PER_MOUNT_MAX} locks")).into());
     }
-    let expired = lease::check(at, path.as_str())?;
-    path_lock::check(at, Claim { path: &path, is_deep: false, is_shared: !is_exclusive })?;
     locks.retain(|lock| is_exclusive || lock.is_exclusive);
-    lock::take_over(at, path.as_str(), &locks)?;
-    expired.end(at.tables)?;
+    let claim = Claim { path: &path, is_deep: false, is_shared: !is_exclusive };
+    path_lock::take_over(at, claim, path.as_str(), &locks)?;
     lock::release(at.tables, mount.id, number)?;
     Lock { mount: mount.id, number, bucket, directory, is_exclusive, path: path.to_string() }.insert(at.tables)?;
     Ok(Applied::default())

@@ -18,7 +18,7 @@ use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 use crate::model::mounts::registration;
-use crate::model::versions::content;
+use crate::model::versions::content::{self, InlineStorage};
 use crate::uploads::apply::mount_target::{self, NewFile};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<ChangeFilesReply, ApplyError> {
@@ -65,24 +65,27 @@ fn run(request: Request<'_>, action: Option<&Action>) -> (&'static str, Result<A
 }
 
 /// Unlike `PutFile`, this creates no upload session: the request's idempotency key covers the whole batch.
-fn put(Request { at, caller, command, time_nanos }: Request<'_>, put: &Put) -> Result<Applied, ApplyError> {
+fn put(request: Request<'_>, put: &Put) -> Result<Applied, ApplyError> {
+    let Request { at, command, time_nanos, .. } = request;
     let size_bytes = put.content.len() as u64;
     let new = NewFile {
-        caller,
         entries: parse_metadata(&put.metadata)?,
         size_bytes,
         digest: put.digest.as_ref().try_into().map_err(|error| Refusal::invalid(ErrorCode::Digest, error))?,
         changed_nanos: time_nanos,
-        wall_millis: command.wall_millis,
-        trash_keep_millis: command.trash_keep_millis,
         session: None,
     };
-    let (plan, is_conflict) = mount_target::plan(at, put.target.as_ref(), new)?;
+    let (plan, is_conflict) = mount_target::plan(request.author(), put.target.as_ref(), new)?;
     if size_bytes > command.inline_file_bytes_max {
         return Err(Refusal::not_inline("it exceeds the size limit for inline files").into());
     }
     if size_bytes > 0 {
-        content::check_inline(at, &plan.editor.bucket, size_bytes, (command.copies, command.inline_bytes_max))?;
+        content::check_inline(
+            at,
+            plan.bucket(),
+            size_bytes,
+            InlineStorage { copies: command.copies, bytes_max: command.inline_bytes_max },
+        )?;
     }
     let applied = Applied::audited(&plan.path, "", &format!("size={size_bytes}"));
     let id = counter::next_upload_id(at.tables)?.version();

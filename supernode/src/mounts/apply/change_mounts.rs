@@ -18,9 +18,9 @@ use crate::model::apply_context::{ApplyContext, MountContext};
 use crate::model::buckets::{bucket, kv_store};
 use crate::model::error::ApplyError;
 use crate::model::fields::{caller, parse_path};
+use crate::model::mounts::lock;
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::registration::{self, Mount};
-use crate::model::mounts::{lease, lock};
 use crate::model::names::entry;
 
 const MOUNTS_PER_USER_MAX: usize = if cfg!(test) { 4 } else { 1000 };
@@ -93,7 +93,7 @@ fn register(
         lock_count: 0,
     };
     if mount.is_path_lock() || known.as_ref().is_some_and(Mount::is_path_lock) {
-        return lock_path::register(at, caller, step, (known, mount));
+        return lock_path::register(at, caller, step, known, mount);
     }
     match known {
         Some(known) if known.lease == mount.lease => renew(at, caller, mount).map(|()| false),
@@ -163,10 +163,8 @@ fn insert(at: ApplyContext<'_>, caller: Caller, mount: &Mount, step: Step) -> Re
         let bucket = rules::authorize(tables, caller, &path, needs)?.bucket;
         kv_store::require_file_bucket(tables, &bucket)?;
         if mount.lease.is_some() {
-            let expired = lease::check_tree(at, path.as_str())?;
-            path_lock::check(at, Claim { path: &path, is_deep: true, is_shared: false })?;
-            lock::take_over(at, &format!("a file in {path}"), &lock::below(tables, bucket.id, &path)?)?;
-            expired.end(tables)?;
+            let claim = Claim { path: &path, is_deep: true, is_shared: false };
+            path_lock::take_over(at, claim, &format!("a file in {path}"), &lock::below(tables, bucket.id, &path)?)?;
         }
     }
     evicted.map(|oldest| registration::remove(tables, oldest.id)).transpose()?;

@@ -16,7 +16,6 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::kv_store;
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_path;
-use crate::model::mounts::lease;
 use crate::model::mounts::lock::{self, Lock};
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::registration::{self, Mount};
@@ -33,7 +32,8 @@ pub(super) fn register(
     at: ApplyContext<'_>,
     caller: Caller,
     step: Step,
-    (known, new): (Option<Mount>, Mount),
+    known: Option<Mount>,
+    new: Mount,
 ) -> Result<bool, ApplyError> {
     let (tables, description) = (at.tables, &new.description.0);
     let is_valid = |lock: &&PathLock| lock.owner.len() <= OWNER_BYTES_MAX && !description.exclusive;
@@ -61,12 +61,11 @@ pub(super) fn register(
         return Err(Refusal::access_limit(format!("you already hold {LOCKS_PER_USER_MAX} WebDAV locks")).into());
     }
     let claim = Claim { path: &path, is_deep: lock.deep, is_shared: lock.shared };
+    // If a lease conflicts too, the refusal names the WebDAV lock.
     path_lock::check(at, claim)?;
-    let expired = if lock.deep { lease::check_tree(at, path.as_str())? } else { lease::check(at, path.as_str())? };
     let mut locks = locks_of_mounts(at, bucket.id, tree::lookup(tables, &bucket, &path)?, &path, lock.deep)?;
     locks.retain(|other| other.is_exclusive || !lock.shared);
-    lock::take_over(at, path.as_str(), &locks)?;
-    expired.end(tables)?;
+    path_lock::take_over(at, claim, path.as_str(), &locks)?;
     ended.iter().try_for_each(|it| registration::remove(tables, it.id))?;
     let statement = "INSERT INTO path_locks (mount_id, path, is_deep, is_shared) VALUES (?1, ?2, ?3, ?4)";
     row::execute(tables, statement, (sql(new.id), path.as_str(), lock.deep, lock.shared))?;

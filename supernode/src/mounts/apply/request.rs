@@ -8,10 +8,10 @@ use proto::names_log::v1 as log;
 use crate::core::metadata::Metadata;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::model::access::rules::Permit;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record;
-use crate::model::write::editor::Editor;
+use crate::model::write::author::Author;
+use crate::model::write::writer::Timing;
 
 /// One change, with its context.
 #[derive(Clone, Copy)]
@@ -23,9 +23,10 @@ pub(super) struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    pub(super) fn editor(self, permit: &Permit) -> rusqlite::Result<Editor<'a>> {
-        let log::ChangeFiles { wall_millis, trash_keep_millis, .. } = *self.command;
-        Editor::new(self.at, permit.bucket.clone(), self.caller.id, wall_millis, trash_keep_millis)
+    pub(super) const fn author(self) -> Author<'a> {
+        let timing =
+            Timing { wall_millis: self.command.wall_millis, trash_keep_millis: self.command.trash_keep_millis };
+        Author { at: self.at, caller: self.caller, timing }
     }
 }
 

@@ -2,24 +2,20 @@
 
 use common::ids::UploadId;
 use common::lifecycle::Session as State;
-use prost::Message;
 use proto::objects::v1::{Attributes, Outcome, Retention, SetDigests, Tags};
 use proto::rights::Rights;
 use service::row::NUMBER_MAX;
 
-use super::request::{AuthorizedPath, Request, outcome_of};
+use super::request::{Request, outcome_of};
 use crate::core::attributes::{change_retention, check_size, require_object_lock};
-use crate::core::metadata::entry_weight;
+use crate::core::node::NameIn;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
-use crate::model::fields::check_entries;
-use crate::model::mounts::lease;
 use crate::model::names::history::{self, SelectedVersion};
 use crate::model::names::slot::Slot;
-use crate::model::snapshots::save;
 use crate::model::uploads::session;
-use crate::model::versions::version;
+use crate::model::write::author::Authorized;
 
 pub(super) fn set_tags(request: Request<'_>, tags: &Tags) -> Result<Outcome, ApplyError> {
     change(request, &request.authorize(Rights::WRITE)?, |attributes| {
@@ -30,17 +26,17 @@ pub(super) fn set_tags(request: Request<'_>, tags: &Tags) -> Result<Outcome, App
 
 pub(super) fn set_retention(request: Request<'_>, new: Option<Retention>) -> Result<Outcome, ApplyError> {
     let target = request.authorize(Rights::WRITE)?;
-    require_object_lock(&target.editor.settings)?;
-    let bypass = request.bypasses_governance(&target.path)?;
+    require_object_lock(&target.settings)?;
+    let bypass = request.bypasses_governance(&target)?;
     change(request, &target, |attributes| {
-        attributes.retention = change_retention(attributes, new, target.editor.command_time(), bypass)?;
+        attributes.retention = change_retention(attributes, new, target.command_time(), bypass)?;
         Ok(())
     })
 }
 
 pub(super) fn set_legal_hold(request: Request<'_>, on: bool) -> Result<Outcome, ApplyError> {
     let target = request.authorize(if on { Rights::WRITE } else { Rights::MANAGE })?;
-    require_object_lock(&target.editor.settings)?;
+    require_object_lock(&target.settings)?;
     change(request, &target, |attributes| {
         attributes.legal_hold = on;
         Ok(())
@@ -49,26 +45,18 @@ pub(super) fn set_legal_hold(request: Request<'_>, on: bool) -> Result<Outcome, 
 
 fn change(
     Request { at, change, .. }: Request<'_>,
-    AuthorizedPath { path, permit, .. }: &AuthorizedPath<'_>,
+    target: &Authorized<'_>,
     edit: impl FnOnce(&mut Attributes) -> Result<(), Refusal>,
 ) -> Result<Outcome, ApplyError> {
-    // The caller must be allowed to see the entry, because the outcome reveals which versions exist (P9).
-    if !permit.sees_entry {
-        return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
-    }
-    let expired = lease::check(at, path.as_str())?;
-    let slot = Slot::of_key(at.tables, &permit.bucket, &change.key)?;
-    let found = history::select(at.tables, permit.bucket.id, &slot, change.version)?;
-    let row = found.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(path))?;
+    target.require_visible()?;
+    let editor = target.admit_entry()?;
+    let slot = Slot::of_key(at.tables, &target.bucket, &change.key)?;
+    let found = history::select(at.tables, target.bucket.id, &slot, change.version)?;
+    let row = found.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(&target.path))?;
     let mut metadata = row.metadata.0.clone();
     edit(metadata.attributes.get_or_insert_default())?;
-    let [before, after] = [&row.metadata.0, &metadata].map(|it| entry_weight(it.encoded_len() as u64));
-    check_entries(at, permit.bucket.owner, after.saturating_sub(before) as usize)?;
-    if slot.current == Some(row.id) {
-        save::name(at.tables, slot.above, &slot.name)?;
-    }
-    version::set_metadata(at.tables, &row, metadata)?;
-    expired.end(at.tables)?;
+    let name = (slot.current == Some(row.id)).then_some(NameIn { directory: slot.above, name: &slot.name });
+    editor.set_file_metadata(name, &row, metadata)?;
     Ok(outcome_of(&row))
 }
 

@@ -1,7 +1,5 @@
 //! Creates, configures and deletes buckets as S3 does.
 
-use std::time::Duration;
-
 use common::error::Kind;
 use proto::buckets::v1::BucketConfig;
 use proto::error::ErrorCode;
@@ -11,22 +9,20 @@ use proto::rights::Rights;
 
 use super::request::Request;
 use crate::buckets;
-use crate::core::node::Content;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::by_key;
-use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::settings::Configuration;
 use crate::model::buckets::update::Update;
 use crate::model::buckets::{create_delete, kv_store};
 use crate::model::error::ApplyError;
-use crate::model::mounts::lease;
-use crate::model::names::{history, inode, subtree_totals};
+use crate::model::names::{history, subtree_totals};
 use crate::model::safeguard::{self, Target};
-use crate::model::trash::trash_item::{self, Origin, TrashRetention};
-use crate::model::trash::{expire_trash, trash_part};
+use crate::model::trash::{expire_trash, trash_item};
 use crate::model::versions::multipart;
+use crate::model::write::author::Address;
+use crate::model::write::editor::Editor;
 
 /// How many rows of each kind one step of a deletion handles.
 const ROWS_PER_STEP: u32 = 500;
@@ -66,15 +62,16 @@ pub(super) fn publish(
 }
 
 pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
-    let Request { at, caller, change, .. } = request;
+    let Request { at, change, .. } = request;
     let path = by_key::bucket_path(&change.bucket)?;
-    let bucket = by_key::authorize(at.tables, caller, &path, Rights::DELETE)?.bucket;
+    let target = request.author().authorize(Address::S3(&path), Rights::DELETE)?;
+    let bucket = &target.bucket;
     if !authorize_bucket_change(request)?.controls(bucket.owner) {
         return Err(by_key::denied(&path).into());
     }
-    kv_store::require_file_bucket(at.tables, &bucket)?;
-    create_delete::check_no_snapshots(at.tables, &bucket)?;
-    let expired = lease::check_tree(at, path.as_str())?;
+    kv_store::require_file_bucket(at.tables, bucket)?;
+    create_delete::check_no_snapshots(at.tables, bucket)?;
+    let editor = target.admit_tree()?;
     if subtree_totals::of(at.tables, bucket.directory)?.files > 0
         || history::first_key(at.tables, bucket.id, "")?.is_some()
     {
@@ -85,29 +82,24 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
         let message = "buckets cannot be deleted until an administrator confirms the recovery";
         return Err(Refusal::new(Kind::Conflict, ErrorCode::BucketState, message).into());
     }
-    expired.end(at.tables)?;
-    inode::touch(at, bucket.directory, request.command.wall_millis)?;
-    discard_some(at, &bucket)?;
+    discard_some(&editor)?;
     let details = bucket::details(at.tables, bucket.id)?.unwrap_or_default();
-    let more = create_delete::has_entries(at.tables, &bucket, details)?;
+    let more = create_delete::has_entries(at.tables, bucket, details)?;
     if !more {
-        create_delete::remove(at, &bucket, details)?;
+        create_delete::remove(at, bucket, details)?;
     }
     Ok(Outcome { more, ..Outcome::default() })
 }
 
 /// Cleans up a bucket that has no files. Each call releases a bounded number of unfinished uploads, empty directories
 /// and trash items.
-fn discard_some(at: ApplyContext<'_>, bucket: &Bucket) -> Result<(), ApplyError> {
+fn discard_some(editor: &Editor<'_>) -> Result<(), ApplyError> {
+    let at = editor.at;
+    let bucket = &editor.bucket;
     if let Some(upload) = multipart::next(at.tables, bucket.id, "", 0)? {
         upload.abort(at.tables)?;
     }
-    for child in trash_part::children(at.tables, bucket.directory, "", ROWS_PER_STEP as usize)? {
-        if let Content::Directory(id) = child.content {
-            let origin = Origin { bucket: bucket.id, directory: bucket.directory, name: &child.name, path: "" };
-            trash_item::put_directory(at.tables, id, &origin, TrashRetention { now: at.now, keep: Duration::ZERO })?;
-        }
-    }
+    editor.delete_top_directories(ROWS_PER_STEP as usize)?;
     for item in trash_item::items(at.tables, bucket.id, service::row::NUMBER_MAX, ROWS_PER_STEP)? {
         trash_item::delete_permanently(at.tables, item.id, item.due.min(at.now))?;
     }

@@ -1,49 +1,47 @@
 //! Deletes the current version of a key, or one given version.
 
+use common::ids::VersionId;
 use proto::objects::v1::{Outcome, VersioningState};
 use proto::rights::Rights;
 
-use super::request::{AuthorizedPath, Request};
+use super::request::Request;
 use crate::core::publication::{Condition, check_condition};
-use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
-use crate::model::fields::check_entries;
-use crate::model::mounts::lease;
+use crate::model::mounts::lease::Leases;
 use crate::model::names::history::{self, SelectedVersion};
 use crate::model::names::slot::Slot;
+use crate::model::write::delete::Deletion;
+use crate::model::write::editor::Exemption;
 
 pub(super) fn apply(request: Request<'_>) -> Result<Outcome, ApplyError> {
-    let (Request { at, change, .. }, condition) = (request, request.condition());
-    let AuthorizedPath { path, permit, editor } = request.authorize(Rights::DELETE)?;
-    if condition != Condition::default() && !permit.sees_entry {
-        return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
+    let Request { at, change, .. } = request;
+    let target = request.authorize(Rights::DELETE)?;
+    if request.condition() != Condition::default() {
+        target.require_visible()?;
     }
-    let expired = lease::check(at, path.as_str())?;
-    let slot = Slot::of_key(at.tables, &editor.bucket, &change.key)?;
-    let (version, versioned, delete_marker) = if change.version.is_some() {
-        let Some(selected) = history::select(at.tables, editor.bucket.id, &slot, change.version)? else {
-            return Ok(Outcome::default());
-        };
-        let removed = match &selected {
-            SelectedVersion::Current(row) | SelectedVersion::Earlier(_, row) => {
-                editor.check_unlocked(&slot, row, request.bypasses_governance(&path)?)?;
-                (row.id.get(), row.is_versioned(), false)
-            }
-            SelectedVersion::Marker(record) => (record.version.get(), record.versioned, true),
-        };
-        editor.remove(&slot, &selected)?;
-        removed
-    } else {
-        check_condition(path.as_str(), condition, slot.current)?;
-        // Deleting a file must succeed even at the entry limit. Adding a delete marker for a key that has no file may
-        // be refused.
-        check_entries(at, editor.bucket.owner, usize::from(editor.keeps_history() && slot.current.is_none()))?;
-        match editor.delete(&slot)? {
-            Some(marker) => (marker.get(), editor.settings.versioning() == VersioningState::Enabled, true),
-            None => (slot.current.filter(|_| permit.sees_entry).map_or(0, |id| id.get()), false, false),
-        }
+    let exemptions: &[Exemption] = if request.bypasses_governance(&target)? { &[Exemption::Governance] } else { &[] };
+    let editor = target.admit(Leases::Entry(target.path.as_str()), exemptions)?;
+    let slot = Slot::of_key(at.tables, &target.bucket, &change.key)?;
+    if change.version.is_none() {
+        check_condition(target.path.as_str(), request.condition(), slot.current)?;
+        let version = slot.current.filter(|_| target.permit.sees_entry).map_or(0, |id| id.get());
+        return Ok(match editor.delete_key(&slot)? {
+            Some(marker) => outcome_of_marker(marker, target.settings.versioning() == VersioningState::Enabled),
+            None => Outcome { version, ..Outcome::default() },
+        });
+    }
+    let Some(selected) = history::select(at.tables, target.bucket.id, &slot, change.version)? else {
+        return Ok(Outcome::default());
     };
-    editor.prune(&slot, Some(request.caller))?;
-    expired.end(at.tables)?;
-    Ok(Outcome { version, versioned, delete_marker, ..Outcome::default() })
+    editor.delete_version(&slot, &selected, Deletion::Restorable)?;
+    Ok(match selected {
+        SelectedVersion::Current(row) | SelectedVersion::Earlier(_, row) => {
+            Outcome { version: row.id.get(), versioned: row.is_versioned(), ..Outcome::default() }
+        }
+        SelectedVersion::Marker(record) => outcome_of_marker(record.version, record.versioned),
+    })
+}
+
+fn outcome_of_marker(id: VersionId, versioned: bool) -> Outcome {
+    Outcome { version: id.get(), versioned, delete_marker: true, ..Outcome::default() }
 }

@@ -7,13 +7,14 @@ use proto::ticket::Principal;
 use super::audit;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::{bucket, settings};
-use crate::model::error::ApplyError;
-use crate::model::mounts::lease;
+use crate::model::error::{ApplyError, split_refusal};
+use crate::model::mounts::lease::Leases;
 use crate::model::names::history::{self, SelectedVersion};
 use crate::model::names::slot::Slot;
 use crate::model::safeguard::{self, Target, grace};
 use crate::model::versions::multipart;
-use crate::model::write::editor::Editor;
+use crate::model::write::delete::Deletion;
+use crate::model::write::writer::{Timing, Writer};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireObjects) -> Result<log::Worked, ApplyError> {
     let (id, mut worked) = (BucketId::new(command.bucket_id), log::Worked::default());
@@ -28,12 +29,13 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireObjects) -> Resul
             upload.abort(at.tables)?;
         }
     }
-    let mut editor = Editor::new(at, bucket, Principal::NOBODY.user, command.wall_millis, command.trash_keep_millis)?;
+    let timing = Timing { wall_millis: command.wall_millis, trash_keep_millis: command.trash_keep_millis };
+    let writer = Writer::exempt_from_rights(at, bucket, Principal::NOBODY.user, timing)?;
     // A rebuild may have lost a legal hold or a change of the rules.
-    editor.trash.keep = editor.trash.keep.max(grace::remaining(at.tables, at.now)?);
+    let writer = writer.with_trash_period_min(grace::remaining(at.tables, at.now)?);
     for expired in &command.versions {
-        let slot = Slot::of_key(at.tables, &editor.bucket, &expired.key)?;
-        if expire(&editor, &slot, expired)? {
+        let slot = Slot::of_key(at.tables, &writer.bucket, &expired.key)?;
+        if split_refusal(expire(&writer, &slot, expired))? == Ok(true) {
             audit::record_expiry(at, &slot, expired.version, command.wall_millis)?;
             worked.count += 1;
         }
@@ -41,10 +43,10 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireObjects) -> Resul
     Ok(worked)
 }
 
-/// Returns false if the version is gone, held, locked or leased, or has changed its place among the versions of its
-/// key.
-fn expire(editor: &Editor<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> rusqlite::Result<bool> {
-    let (tables, bucket) = (editor.at.tables, editor.bucket.id);
+/// Returns false if the version is gone or held, or has changed its place among the versions of its key.
+/// Errors: the version is locked or leased.
+fn expire(writer: &Writer<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> Result<bool, ApplyError> {
+    let (tables, bucket) = (writer.at.tables, writer.bucket.id);
     let Some(selected) = history::select(tables, bucket, slot, Some(expired.version))? else {
         return Ok(false);
     };
@@ -56,12 +58,12 @@ fn expire(editor: &Editor<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> ru
         return Ok(false);
     }
     let is_due = match &selected {
-        SelectedVersion::Current(_) if expired.latest && lease::above(tables, &slot.path())?.is_none() => {
-            editor.delete(slot)?;
-            return editor.prune(slot, None).map(|()| true);
+        SelectedVersion::Current(_) if expired.latest => {
+            writer.admit(Leases::Avoided(&slot.path()), &[])?.delete_key(slot)?;
+            return Ok(true);
         }
         SelectedVersion::Current(_) => false,
-        SelectedVersion::Earlier(_, row) => !expired.latest && editor.check_unlocked(slot, row, false).is_ok(),
+        SelectedVersion::Earlier(..) => !expired.latest,
         // Removing the latest marker would bring an older version back.
         SelectedVersion::Marker(record) => {
             slot.current.is_some()
@@ -70,7 +72,7 @@ fn expire(editor: &Editor<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> ru
         }
     };
     if is_due {
-        editor.remove(slot, &selected)?;
+        writer.admit(Leases::Exempt, &[])?.delete_version(slot, &selected, Deletion::Restorable)?;
     }
     Ok(is_due)
 }

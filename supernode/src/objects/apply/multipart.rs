@@ -21,21 +21,22 @@ use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{extents, loss};
 use crate::model::write::assemble::assemble;
+use crate::model::write::new_version::{Credit, NewVersion};
 
 pub(super) fn create(request: Request<'_>, description: &Description) -> Result<Outcome, ApplyError> {
     let (Request { at, change, .. }, target) = (request, request.authorize(Rights::WRITE)?);
-    request.new_version(&target, 0, 0)?.resolve_key(at, &change.key)?;
-    let (editor, attributes) = (&target.editor, description.attributes.clone());
+    target.offer(request.new_version(0))?.admit_at_key(&change.key)?;
+    let attributes = description.attributes.clone();
     // This call only checks the attributes. Defaults are filled in when the version is published.
-    editor.build_metadata(Vec::new(), attributes.clone())?;
+    target.build_metadata(Vec::new(), attributes.clone())?;
     let entries = Metadata::from_pairs(description.metadata.clone())?.into_log();
     let upload = Multipart {
         id: counter::next_upload_id(at.tables)?.version(),
-        bucket: editor.bucket.id,
+        bucket: target.bucket.id,
         key: change.key.clone(),
-        user: editor.user,
+        user: target.user,
         metadata: Encoded(log::MetadataList { entries, attributes, ..log::MetadataList::default() }),
-        created_wall_millis: editor.wall_millis,
+        created_wall_millis: target.wall_millis,
         touched: at.now,
     };
     upload.create(at.tables)?;
@@ -50,8 +51,8 @@ pub(super) fn abort(request: Request<'_>, id: u64) -> Result<Outcome, ApplyError
 
 pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Result<Outcome, ApplyError> {
     let (Request { at, change, .. }, target) = (request, request.authorize(Rights::WRITE)?);
-    let (tables, editor) = (at.tables, &target.editor);
-    let upload = multipart::find(tables, editor.bucket.id, &change.key, complete.multipart_id)?;
+    let tables = at.tables;
+    let upload = multipart::find(tables, target.bucket.id, &change.key, complete.multipart_id)?;
     let parts = choose_parts(tables, &upload, &complete.parts)?;
     for (number, part) in &parts {
         if loss::of_version(tables, part.id)?.is_some() {
@@ -60,13 +61,13 @@ pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Re
         }
     }
     let size_bytes = parts.values().map(|part| part.size_bytes).sum();
-    let slot = request.new_version(&target, size_bytes, 0)?.resolve_key(at, &change.key)?;
+    let admitted = target
+        .offer(NewVersion { credit: Credit::Parts, ..request.new_version(size_bytes) })?
+        .admit_at_key(&change.key)?;
     let log::MetadataList { entries, attributes, .. } = upload.metadata.0.clone();
     let attributes = Attributes { digests: complete.digests.clone(), ..attributes.unwrap_or_default() };
-    let entries = editor.keep_access(&slot, entries)?;
-    let row = assemble(editor, &upload, &parts, editor.build_metadata(entries, Some(attributes))?)?;
-    editor.insert(&row)?;
-    editor.replace(&slot, row.id)?;
+    let row = assemble(&admitted.editor, &upload, &parts, admitted.metadata_of_object(entries, attributes)?)?;
+    admitted.store(&row)?;
     Ok(outcome_of(&row))
 }
 

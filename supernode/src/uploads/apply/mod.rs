@@ -10,6 +10,7 @@ pub(crate) mod mount_target;
 pub(crate) mod mount_upload;
 pub(crate) mod open_upload;
 pub(crate) mod opening;
+pub(crate) mod plan;
 pub(crate) mod publish;
 pub(crate) mod put_file;
 pub(crate) mod save_progress;

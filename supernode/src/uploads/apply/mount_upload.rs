@@ -1,51 +1,36 @@
 //! The steps of an upload that differ if a mount writes the file.
 
 use common::ids::Digest;
-use common::path::RemotePath;
 use proto::mounts::v1::{MountWrite, Place, SizeLimits};
-use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
 use crate::core::permission::Caller;
 use crate::core::quota::Quota;
-use crate::core::refusal::Refusal;
-use crate::model::access::rules::Permit;
-use crate::model::access::user;
 use crate::model::apply_context::ApplyContext;
-use crate::model::buckets::restrictions;
-use crate::model::error::ApplyError;
-use crate::model::mounts::{lease, place, registration};
-use crate::model::names::tree;
+use crate::model::error::{ApplyError, split_refusal};
+use crate::model::mounts::registration;
 use crate::model::uploads::session::UploadSession;
-use crate::model::write::destination::without_replaced;
-use crate::model::write::editor::Editor;
-use crate::model::write::plan::Plan;
+use crate::model::write::author::{Address, Author, Authorized};
+use crate::model::write::writer::Timing;
 use crate::uploads::apply::mount_target::{self, NewFile};
+use crate::uploads::apply::plan::Plan;
 
-/// Checks the leases for an upload that was opened at `path`, and returns the quota that limits its size. The target's
-/// directory may not exist yet, so everything else is checked at publication. Writes nothing.
-pub(crate) fn admit(
-    at: ApplyContext<'_>,
-    caller: Caller,
-    write: &MountWrite,
-    (path, permit): (&RemotePath, &Permit),
-    quota: Quota,
-) -> Result<Quota, ApplyError> {
-    let at = registration::enter(at, caller, write.mount_id, write.exclusive)?;
+/// Checks the leases for an upload that was opened at `opened`, and returns the quota that limits its size. The
+/// target's directory may not exist yet, so everything else is checked at publication. Writes nothing.
+pub(super) fn admit(opened: &Authorized<'_>, write: &MountWrite, quota: Quota) -> Result<Quota, ApplyError> {
+    let at = registration::enter(opened.at, opened.caller, write.mount_id, write.exclusive)?;
+    let author = Author { at, caller: opened.caller, timing: Timing::default() };
     let place = write.target.as_ref().and_then(|target| target.place.as_ref());
-    let (path, permit) = match place::authorize(at.tables, caller, place, Rights::WRITE) {
-        Ok((path, found)) if found.bucket.id == permit.bucket.id => (path, found),
-        Ok(_) | Err(ApplyError::Refused(_)) => (path.clone(), permit.clone()),
-        Err(stop) => return Err(stop),
+    let target = match split_refusal(author.authorize(Address::Place(place), Rights::WRITE))? {
+        Ok(found) if found.bucket.id == opened.bucket.id => found,
+        _ => author.authorize(Address::Path(&opened.path), Rights::WRITE)?,
     };
-    drop(lease::check(at, path.as_str())?);
+    target.admit_entry()?;
     if !quota.is_limited() {
         return Ok(quota);
     }
-    let editor = Editor::new(at, permit.bucket.clone(), caller.id, 0, 0)?;
-    let asked = write.target.as_ref().and_then(|target| target.replaced);
-    let released = mount_target::disposal(&editor, caller, &path, asked)?.released();
-    Ok(without_replaced(at, &permit, quota, &tree::lookup(at.tables, &permit.bucket, &path)?.target(), released)?)
+    let disposal = target.disposal(write.target.as_ref().and_then(|target| target.replaced))?;
+    Ok(target.quota_without(quota, &target.lookup()?.target(), disposal)?)
 }
 
 /// The sizes up to which `write` could be published at `place`. Reveals no more than the ticket of an upload (P9).
@@ -56,33 +41,29 @@ pub(crate) fn size_limits(
     place: Option<&Place>,
     write: &MountWrite,
 ) -> Result<SizeLimits, ApplyError> {
-    let (path, permit) = place::authorize(at.tables, caller, place, Rights::WRITE)?;
-    let restrictions = restrictions::of(at.tables, permit.bucket.id)?;
-    restrictions.check_name(&path)?;
-    let owner = user::by_id(at.tables, permit.bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?;
+    let target = Author { at, caller, timing: Timing::default() }.authorize(Address::Place(place), Rights::WRITE)?;
+    let restrictions = target.restrictions()?;
+    restrictions.check_name(&target.path)?;
     // Reservations do not count, because they may end before the file is closed.
-    let quota = admit(at, caller, write, (&path, &permit), permit.quota(at.tables, &owner, u64::MAX)?)?;
+    let quota = admit(&target, write, target.quota(u64::MAX)?)?;
     Ok(SizeLimits { quota_bytes: quota.size_max(), file_bytes: restrictions.max_file_bytes })
 }
 
 /// Decides whether and where the upload of `session` may be published. Writes nothing.
-pub(crate) fn plan<'a>(
-    at: ApplyContext<'a>,
-    caller: Caller,
-    (session, write): (&UploadSession, &MountWrite),
-    (item, digest): (&log::PublishItem, Digest),
-    trash_keep_millis: u64,
+pub(super) fn plan<'a>(
+    author: Author<'a>,
+    session: &UploadSession,
+    write: &MountWrite,
+    size_bytes: u64,
+    digest: Digest,
 ) -> Result<Plan<'a>, ApplyError> {
-    let at = registration::enter(at, caller, write.mount_id, write.exclusive)?;
+    let at = registration::enter(author.at, author.caller, write.mount_id, write.exclusive)?;
     let new = NewFile {
-        caller,
         entries: session.metadata.0.entries.clone(),
-        size_bytes: item.size,
+        size_bytes,
         digest,
-        changed_nanos: proto::mounts::nanos(item.modified_wall_millis),
-        wall_millis: item.modified_wall_millis,
-        trash_keep_millis,
+        changed_nanos: proto::mounts::nanos(author.timing.wall_millis),
         session: Some(session),
     };
-    Ok(mount_target::plan(at, write.target.as_ref(), new)?.0)
+    Ok(mount_target::plan(Author { at, ..author }, write.target.as_ref(), new)?.0)
 }

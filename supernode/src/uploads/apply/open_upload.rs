@@ -24,17 +24,18 @@ use crate::core::permission::Caller;
 use crate::core::publication::Condition;
 use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
-use crate::model::access::rules::{self, Permit};
+use crate::model::access::rules::Permit;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_log;
-use crate::model::buckets::restrictions;
 use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 use crate::model::fields::{parse_cluster_id, parse_key, parse_path};
 use crate::model::uploads::session::{self, UploadSession, UploadTerms};
-use crate::model::write::destination::{NewVersion, quota_at};
+use crate::model::write::author::{Address, Author, Authorized};
+use crate::model::write::new_version::NewVersion;
+use crate::model::write::writer::Timing;
 use crate::model::{counter, levels, requests};
 use crate::uploads::apply::mount_upload;
 
@@ -51,7 +52,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<lo
     let session = UploadSession {
         charged_to: terms.charged_to.unwrap_or(user.id),
         reserved_bytes: reservation(&command),
-        ..new_session(at, id, caller.id, key, (cluster.number, cluster.generation), &command)
+        ..new_session(at, id, caller.id, key, cluster.number, cluster.generation, &command)
     };
     session::insert(at.tables, &session)?;
     audit_log::save_source(at.tables, id, command.source)?;
@@ -63,19 +64,27 @@ pub(crate) fn open_internal(at: ApplyContext<'_>, cluster: &Cluster) -> rusqlite
     let id = counter::next_upload_id(at.tables)?;
     // The session is never looked up by its key, so the key only has to be unique.
     let key = IdempotencyKey::new(u128::from(id.get()).to_be_bytes());
-    let place = (cluster.number, cluster.generation);
-    let session = new_session(at, id, Principal::NOBODY.user, key, place, &log::OpenUpload::default());
+    let session = new_session(
+        at,
+        id,
+        Principal::NOBODY.user,
+        key,
+        cluster.number,
+        cluster.generation,
+        &log::OpenUpload::default(),
+    );
     session::insert(at.tables, &session).map(|()| id)
 }
 
 /// Builds the open session that `upload` requests, without a reservation. `cluster` is the cluster that receives the
-/// data, with its generation.
+/// data.
 pub(super) fn new_session(
     at: ApplyContext<'_>,
     id: UploadId,
     user: UserId,
     key: IdempotencyKey,
-    cluster: (ClusterNumber, ClusterGeneration),
+    cluster: ClusterNumber,
+    generation: ClusterGeneration,
     upload: &log::OpenUpload,
 ) -> UploadSession {
     let condition = condition(upload);
@@ -87,8 +96,8 @@ pub(super) fn new_session(
         key,
         key_born: ClusterTime::from_millis(upload.key_born_millis),
         command_digest: upload.command_digest.to_vec(),
-        cluster: cluster.0,
-        generation: cluster.1,
+        cluster,
+        generation,
         path: upload.path.clone(),
         charged_to: user,
         reserved_bytes: 0,
@@ -143,9 +152,7 @@ fn check_opening(
     caller: Caller,
     command: &log::OpenUpload,
 ) -> Result<UploadTerms, ApplyError> {
-    let path = parse_path(&command.path)?;
-    let permit = rules::authorize(at.tables, caller, &path, Rights::WRITE)?;
-    let bucket = &permit.bucket;
+    let target = authorize(at, caller, &command.path)?;
     if user.uploads_open >= command.open_per_user_max {
         return Err(Refusal::new(
             Kind::Busy,
@@ -168,8 +175,8 @@ fn check_opening(
     if size_bytes > VERSION_BYTES_MAX {
         return Err(Refusal::too_large(size_bytes).into());
     }
-    restrictions::of(at.tables, bucket.id)?.check(&path, size_bytes)?;
     let condition = condition(command);
+    let candidate = target.offer(NewVersion { size_bytes, condition, ..NewVersion::default() })?;
     if condition.contradicts_itself() {
         return Err(Refusal::invalid(
             ErrorCode::Condition,
@@ -177,27 +184,19 @@ fn check_opening(
         )
         .into());
     }
-    let owner = if bucket.owner == caller.id {
-        user.clone()
-    } else {
-        user::by_id(at.tables, bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?
-    };
-    let quota = permit.quota(at.tables, &owner, 0)?;
     let write = command.write.as_ref();
     let quota = if let Some(write) = mount_write(write) {
-        let quota = mount_upload::admit(at, caller, write, (&path, &permit), quota)?;
+        let quota = mount_upload::admit(&target, write, candidate.quota)?;
         quota.admit(size_bytes).map(|()| quota)?
     } else {
-        let entries = owner.entries;
-        NewVersion { caller, permit: &permit, path: &path, condition, size_bytes, quota, entries, released: None }
-            .resolve_destination(at, write)?;
-        quota_at(at, &permit, quota, &path, write)?
+        candidate.admit_upload(write)?;
+        target.quota_of_upload(candidate.quota, write)?
     };
-    let policy = policy::of(at.tables, bucket.id)?;
+    let policy = policy::of(at.tables, target.bucket.id)?;
     if !policy::is_attainable(at.tables, policy)? {
         return Err(Refusal::not_enough_clusters(policy.clusters, "too few clusters accept files").into());
     }
-    Ok(terms(&permit, quota, policy))
+    Ok(terms(&target.permit, quota, policy))
 }
 
 pub(super) fn mount_write(write: Option<&Write>) -> Option<&MountWrite> {
@@ -246,15 +245,18 @@ pub(super) fn answer_retry(
 }
 
 fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) -> Result<UploadTerms, ApplyError> {
-    let path = parse_path(&session.path)?;
-    let permit = rules::authorize(at.tables, caller, &path, Rights::WRITE)?;
-    let owner = user::by_id(at.tables, permit.bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?;
-    let quota = permit.quota(at.tables, &owner, session.bytes_reserved_for(owner.id))?;
-    let quota = match mount_write(session.metadata.0.write.as_ref()) {
-        Some(write) => mount_upload::admit(at, caller, write, (&path, &permit), quota)?,
-        None => quota_at(at, &permit, quota, &path, session.metadata.0.write.as_ref())?,
+    let target = authorize(at, caller, &session.path)?;
+    let quota = target.quota(session.bytes_reserved_for(target.bucket.owner))?;
+    let write = session.metadata.0.write.as_ref();
+    let quota = match mount_write(write) {
+        Some(write) => mount_upload::admit(&target, write, quota)?,
+        None => target.quota_of_upload(quota, write)?,
     };
-    Ok(terms(&permit, quota, policy::of(at.tables, permit.bucket.id)?))
+    Ok(terms(&target.permit, quota, policy::of(at.tables, target.bucket.id)?))
+}
+
+fn authorize<'a>(at: ApplyContext<'a>, caller: Caller, path: &str) -> Result<Authorized<'a>, ApplyError> {
+    Author { at, caller, timing: Timing::default() }.authorize(Address::Path(&parse_path(path)?), Rights::WRITE)
 }
 
 /// The reply about a session that existed before the command.

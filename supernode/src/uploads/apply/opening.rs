@@ -63,8 +63,8 @@ pub(super) fn find(
     let Some(number) = cluster::number_of(at.tables, parse_cluster_id(&upload.cluster_id)?)? else {
         return Ok(SessionLookup::Nothing);
     };
-    let cluster = (number, ClusterGeneration::new(opening.generation));
-    let session = open_upload::new_session(at, id, user, key, cluster, upload);
+    let generation = ClusterGeneration::new(opening.generation);
+    let session = open_upload::new_session(at, id, user, key, number, generation, upload);
     Ok(SessionLookup::Unrecorded(session))
 }
 

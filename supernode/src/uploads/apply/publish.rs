@@ -5,29 +5,23 @@
 //! decided does not block the others.
 
 use common::error::Kind;
-use common::ids::{ClusterGeneration, Digest, UploadId, VersionId};
+use common::ids::{ClusterGeneration, Digest, UploadId};
 use common::lifecycle::Session as State;
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
-use proto::objects::v1::{Attributes, Write};
 use proto::rights::Rights;
-use service::row::{Encoded, NUMBER_MAX};
+use service::row::NUMBER_MAX;
 
 use super::finish_move;
 use super::open_upload::mount_write;
 use super::opening::{self, SessionLookup};
 use crate::core::limits::VERSION_BYTES_MAX;
-use crate::core::publication::Condition;
 use crate::core::refusal::Refusal;
-use crate::core::update;
-use crate::model::access::user::{self, User};
-use crate::model::access::{access_key, rules};
+use crate::model::access::{access_key, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::{audit_log, audit_record};
 use crate::model::backups::recovery;
-use crate::model::buckets::bucket::Bucket;
-use crate::model::buckets::restrictions;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::clusters::held::HeldUpload;
 use crate::model::clusters::replicate::{self, Progress};
@@ -36,11 +30,12 @@ use crate::model::fields::{cluster, parse_path};
 use crate::model::uploads::lost;
 use crate::model::uploads::session::{self, End, UploadSession};
 use crate::model::versions::version;
-use crate::model::write::destination::{Destination, NewVersion};
-use crate::model::write::editor::Editor;
-use crate::model::write::plan::Plan;
+use crate::model::write::author::{Address, Author};
+use crate::model::write::new_version::{Credit, NewVersion};
+use crate::model::write::writer::Timing;
 use crate::model::{counter, levels};
 use crate::uploads::apply::mount_upload;
+use crate::uploads::apply::plan::Plan;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Publish) -> Result<log::PublishOutcomes, ApplyError> {
     let cluster = cluster(at, &command.cluster_id)?;
@@ -206,11 +201,11 @@ fn publish_open(
         return if is_copy { Ok(Progress::Published) } else { finish_move::apply(at, session, item) };
     }
     let (id, plan) = (session.id.version(), plan(at, session, item, trash_keep_millis)?);
-    let upload = HeldUpload { id, bucket: plan.editor.bucket.id, size_bytes: item.size, digest: plan.digest };
+    let upload = HeldUpload { id, bucket: plan.bucket().id, size_bytes: item.size, digest: plan.digest };
     if replicate::hold_for_copies(at, session, upload)? {
         return Ok(Progress::Held);
     }
-    let is_rewrite = plan.editor.disposal.discarded.is_some();
+    let is_rewrite = plan.admitted.is_rewrite();
     session.path = plan.path.to_string();
     plan.store(id, session.cluster, item.size)?;
     let progress = replicate::record_copies(at, session.id, id)?;
@@ -245,89 +240,20 @@ pub(super) fn plan<'a>(
         let message = "the access key that began the upload was revoked or has expired";
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, message).into());
     }
-    if let Some(write) = mount_write(session.metadata.0.write.as_ref()) {
-        return mount_upload::plan(at, caller, (session, write), (item, digest), trash_keep_millis);
+    let author = Author { at, caller, timing: Timing { wall_millis: item.modified_wall_millis, trash_keep_millis } };
+    let write = session.metadata.0.write.as_ref();
+    if let Some(write) = mount_write(write) {
+        return mount_upload::plan(author, session, write, item.size, digest);
     }
-    let permit = rules::authorize(at.tables, caller, &path, Rights::WRITE)?;
-    restrictions::of(at.tables, permit.bucket.id)?.check(&path, item.size)?;
-    let owner = owner(at, &permit.bucket, uploader)?;
-    let reserved = if level_of_tables(at.tables)? >= levels::SHARING {
-        session.bytes_reserved_for(owner.id)
-    } else {
-        session.reserved_bytes
-    };
-    let (condition, quota) = (session.condition(), permit.quota(at.tables, &owner, reserved)?);
-    let log::MetadataList { entries, write, .. } = session.metadata.0.clone();
     let new = NewVersion {
-        caller,
-        permit: &permit,
-        path: &path,
-        condition,
         size_bytes: item.size,
-        quota,
-        entries: owner.entries,
-        released: None,
+        condition: session.condition(),
+        credit: Credit::Reserved(session),
+        ..NewVersion::default()
     };
-    let destination = new.resolve_destination(at, write.as_ref())?;
-    let editor = Editor::new(at, permit.bucket, session.user, item.modified_wall_millis, trash_keep_millis)?;
-    let metadata = match &destination {
-        Destination::File(slot) => {
-            let replaced = slot.current.filter(|_| permit.sees_entry);
-            let entries = match replaced.zip(write.as_ref().and_then(Write::seen_metadata)) {
-                Some((id, seen)) => {
-                    update::merge(&entries, seen, &version::referenced(at.tables, id)?.metadata.0.entries)?
-                }
-                None => editor.keep_access(slot, entries)?,
-            };
-            file_metadata(&editor, (entries, write), (replaced, condition), digest)?
-        }
-        Destination::Part(..) => {
-            let asked = write.and_then(|write| write.attributes);
-            let attributes = Attributes { digests: asked.and_then(|asked| asked.digests), ..Attributes::default() };
-            Encoded(log::MetadataList { attributes: Some(attributes), ..log::MetadataList::default() })
-        }
-    };
-    Ok(Plan { editor, path, destination, metadata, digest })
-}
-
-/// Builds the metadata of a file with the content `digest`. `replaced` is the current version, if the writer may see
-/// it.
-fn file_metadata(
-    editor: &Editor<'_>,
-    (mut entries, write): (Vec<log::Metadata>, Option<Write>),
-    (replaced, condition): (Option<VersionId>, Condition),
-    digest: Digest,
-) -> Result<Encoded<log::MetadataList>, ApplyError> {
-    let is_update = write.as_ref().is_some_and(Write::is_update);
-    // Earlier clients do not announce an update, but always give it a condition.
-    let may_be_update = write.is_none() && (condition.if_present || condition.if_version.is_some());
-    let Write { attributes, by_path, .. } = write.unwrap_or_default();
-    let mut attributes = attributes.unwrap_or_default();
-    if by_path.is_some_and(|it| !it.digest.is_empty() && it.digest.as_ref() != digest.bytes()) {
-        attributes.digests = None;
-    }
-    if let Some(id) = replaced.filter(|_| is_update || may_be_update)
-        && editor.has_stable_keys()?
-    {
-        let old = version::referenced(editor.at.tables, id)?;
-        if is_update || old.digest != digest {
-            update::drop_stale_entries(&mut entries, &old.metadata.0);
-        }
-        if is_update {
-            update::inherit(&mut entries, &mut attributes, &old.metadata.0);
-        }
-    }
-    Ok(editor.build_metadata(entries, Some(attributes))?)
-}
-
-fn owner(at: ApplyContext<'_>, bucket: &Bucket, uploader: User) -> Result<User, ApplyError> {
-    if bucket.owner == uploader.id {
-        return Ok(uploader);
-    }
-    let owner = user::by_id(at.tables, bucket.owner)?;
-    owner.ok_or_else(|| {
-        ApplyError::Refused(Refusal::new(Kind::Denied, ErrorCode::Denied, "the owner of the bucket does not exist"))
-    })
+    let admitted = author.authorize(Address::Path(&path), Rights::WRITE)?.offer(new)?.admit_upload(write)?;
+    let metadata = admitted.metadata_of_upload(session, digest)?;
+    Ok(Plan { admitted, path, metadata, digest })
 }
 
 /// The refusal for an in-memory session that was lost in a leader change, or for an upload that was opened twice.

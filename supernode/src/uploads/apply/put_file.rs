@@ -19,7 +19,7 @@ use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_key;
 use crate::model::uploads::session::{self, End, UploadSession, UploadTerms};
-use crate::model::versions::content::{self, check_inline};
+use crate::model::versions::content::{self, InlineStorage, check_inline};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log::UploadState, ApplyError> {
     let upload =
@@ -30,8 +30,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log:
         return answer_retry(at, caller, &found, upload);
     }
     admit_key(at, upload)??;
-    let no_cluster = (ClusterNumber::NONE, ClusterGeneration::default());
-    let session = new_session(at, UploadId::new(0), caller.id, key, no_cluster, upload);
+    let session =
+        new_session(at, UploadId::new(0), caller.id, key, ClusterNumber::NONE, ClusterGeneration::default(), upload);
     let item = log::PublishItem {
         upload_id: 0,
         size: command.content.len() as u64,
@@ -40,8 +40,13 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log:
         opening: None,
     };
     let plan = plan(at, &session, &item, command.trash_keep_millis)?;
-    let Bucket { copies, owner, .. } = plan.editor.bucket;
-    check_inline(at, &plan.editor.bucket, item.size, (command.copies, command.inline_bytes_max))?;
+    let Bucket { copies, owner, .. } = *plan.bucket();
+    check_inline(
+        at,
+        plan.bucket(),
+        item.size,
+        InlineStorage { copies: command.copies, bytes_max: command.inline_bytes_max },
+    )?;
     let session = UploadSession {
         id: counter::next_upload_id(at.tables)?,
         charged_to: owner,

@@ -6,17 +6,16 @@ use common::path::RemotePath;
 use proto::names_log::v1 as log;
 use service::row::Encoded;
 
+use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::versions::version::Version;
-use crate::model::write::destination::Destination;
-use crate::model::write::editor::Editor;
+use crate::model::write::new_version::Admitted;
 
 /// The changes that an accepted publication will write.
 pub(crate) struct Plan<'a> {
-    pub(crate) editor: Editor<'a>,
+    pub(crate) admitted: Admitted<'a>,
     /// Differs from the path of the session only if a mount writes the file.
     pub(crate) path: RemotePath,
-    pub(crate) destination: Destination,
     pub(crate) metadata: Encoded<log::MetadataList>,
     pub(crate) digest: Digest,
 }
@@ -24,8 +23,9 @@ pub(crate) struct Plan<'a> {
 impl Plan<'_> {
     /// Stores the version `id`, as the current version of its path or as a part of a multipart upload.
     pub(crate) fn store(self, id: VersionId, cluster: ClusterNumber, size_bytes: u64) -> rusqlite::Result<()> {
-        let Self { editor, destination, metadata, digest, .. } = self;
-        editor.insert(&Version {
+        let Self { admitted, metadata, digest, .. } = self;
+        let editor = &admitted.editor;
+        let row = Version {
             id,
             state: VersionState::Published,
             bucket: editor.bucket.id,
@@ -36,13 +36,11 @@ impl Plan<'_> {
             modified_wall_millis: editor.wall_millis,
             metadata,
             trash_id: 0,
-        })?;
-        match destination {
-            Destination::File(slot) => editor.replace(&slot, id),
-            Destination::Part(upload, number) => {
-                upload.add_part(editor.at.tables, number, id, editor.at.now)?;
-                editor.make_room()
-            }
-        }
+        };
+        admitted.store(&row)
+    }
+
+    pub(crate) fn bucket(&self) -> &Bucket {
+        &self.admitted.editor.bucket
     }
 }

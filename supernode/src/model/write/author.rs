@@ -1,0 +1,120 @@
+//! The first step of a write: checks the caller's rights, and loads the bucket.
+
+use std::cell::OnceCell;
+use std::ops::Deref;
+
+use common::path::RemotePath;
+use proto::mounts::v1::Place;
+use proto::names_log::v1 as log;
+use proto::rights::Rights;
+
+use crate::core::permission::Caller;
+use crate::core::refusal::Refusal;
+use crate::model::access::by_key;
+use crate::model::access::rules::{self, Permit};
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields;
+use crate::model::mounts::lease::Leases;
+use crate::model::mounts::place::{self, Directory};
+use crate::model::names::slot::Slot;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::write::editor::Editor;
+use crate::model::write::writer::{Timing, Writer};
+
+/// The caller of a command that writes.
+#[derive(Clone, Copy)]
+pub(crate) struct Author<'a> {
+    pub(crate) at: ApplyContext<'a>,
+    pub(crate) caller: Caller,
+    pub(crate) timing: Timing,
+}
+
+/// How a request names an entry. Each interface has its own refusals for a missing right (P9).
+#[derive(Clone, Copy)]
+pub(crate) enum Address<'a> {
+    Path(&'a RemotePath),
+    /// The path of an S3 bucket or key.
+    S3(&'a RemotePath),
+    /// A mount's name in a directory that is given by its inode number.
+    Place(Option<&'a Place>),
+    /// Like `Place`, with a directory that is already found. An empty name means the directory itself.
+    Entry {
+        directory: &'a Directory,
+        name: &'a str,
+    },
+}
+
+impl<'a> Author<'a> {
+    /// Errors: the login of `claimed` has ended.
+    pub(crate) fn load(at: ApplyContext<'a>, claimed: Option<log::Caller>, timing: Timing) -> Result<Self, ApplyError> {
+        Ok(Self { at, caller: fields::caller(at, claimed)?, timing })
+    }
+
+    /// Checks that the caller has all of the rights `needs` at `address`.
+    pub(crate) fn authorize(self, address: Address<'_>, needs: Rights) -> Result<Authorized<'a>, ApplyError> {
+        let Self { at, caller, timing } = self;
+        let (path, permit) = match address {
+            Address::Path(path) => (path.clone(), rules::authorize(at.tables, caller, path, needs)?),
+            Address::S3(path) => (path.clone(), by_key::authorize(at.tables, caller, path, needs)?),
+            Address::Place(place) => place::authorize(at.tables, caller, place, needs)?,
+            Address::Entry { directory, name } => directory.authorize(at.tables, caller, name, needs)?,
+        };
+        let mut writer = Writer::exempt_from_rights(at, permit.bucket.clone(), caller.id, timing)?;
+        writer.rights_of = Some(caller);
+        Ok(Authorized { writer, caller, path, permit, found: OnceCell::new() })
+    }
+}
+
+/// A path at which the caller has the rights that a write needs.
+pub(crate) struct Authorized<'a> {
+    writer: Writer<'a>,
+    pub(crate) caller: Caller,
+    pub(crate) path: RemotePath,
+    pub(crate) permit: Permit,
+    found: OnceCell<PathLookup>,
+}
+
+impl<'a> Deref for Authorized<'a> {
+    type Target = Writer<'a>;
+
+    fn deref(&self) -> &Writer<'a> {
+        &self.writer
+    }
+}
+
+impl<'a> Authorized<'a> {
+    /// Admits a change of the entry at the path, without exemptions.
+    pub(crate) fn admit_entry(&self) -> Result<Editor<'a>, ApplyError> {
+        self.admit(Leases::Entry(self.path.as_str()), &[])
+    }
+
+    /// Admits a change that deletes or replaces the whole tree at the path, without exemptions.
+    pub(crate) fn admit_tree(&self) -> Result<Editor<'a>, ApplyError> {
+        self.admit(Leases::Tree(self.path.as_str()), &[])
+    }
+
+    /// The entry at the path before the write. The directory chain is read only once.
+    pub(crate) fn lookup(&self) -> rusqlite::Result<PathLookup> {
+        if let Some(found) = self.found.get() {
+            return Ok(found.clone());
+        }
+        let found = tree::lookup(self.at.tables, &self.bucket, &self.path)?;
+        Ok(self.found.get_or_init(|| found).clone())
+    }
+
+    /// Returns `None` if the path is a directory, or lies below a file.
+    pub(crate) fn slot(&self) -> rusqlite::Result<Option<Slot>> {
+        Slot::of_path(self.at.tables, &self.path, self.lookup()?)
+    }
+
+    /// Refuses a caller who may not see the entry. Call this if the outcome of a write reveals a version (P9).
+    pub(crate) fn require_visible(&self) -> Result<(), Refusal> {
+        if self.permit.sees_entry { Ok(()) } else { Err(Refusal::needs_rights(self.path.as_str(), Rights::READ)) }
+    }
+
+    /// Whether the caller also has `rights` at the path.
+    pub(crate) fn has_rights(&self, rights: Rights) -> rusqlite::Result<bool> {
+        Ok(rules::rights(self.at.tables, self.caller, &self.path)?.contains(rights))
+    }
+}

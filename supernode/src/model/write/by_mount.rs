@@ -1,0 +1,70 @@
+//! The decisions that only the writes of mounts need: whether a version is discarded, and whether a write conflicts.
+
+use common::ids::Digest;
+use consensus::level_of_tables;
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::Target;
+use proto::rights::Rights;
+
+use crate::model::levels;
+use crate::model::mounts::{lease, lock, registration};
+use crate::model::names::inode;
+use crate::model::names::tree::PathLookup;
+use crate::model::versions::version::{self, Version};
+use crate::model::write::author::Authorized;
+use crate::model::write::editor::Disposal;
+use crate::model::write::versioning::SHARED_KEEP;
+
+impl Authorized<'_> {
+    /// The part of `asked` that applies to the file at this path.
+    pub(crate) fn disposal(&self, asked: Option<wire::Disposal>) -> rusqlite::Result<Disposal> {
+        let wire::Disposal { discard_version, is_open } = asked.unwrap_or_default();
+        if discard_version != 0
+            && self.settings.object_lock.is_none()
+            && let PathLookup::File { version, .. } = self.lookup()?
+            && version.get() == discard_version
+            && let row = version::referenced(self.at.tables, version)?
+            && row.user == self.user
+            && self.has_rights(Rights::DELETE)?
+        {
+            let is_shared =
+                level_of_tables(self.at.tables)? >= levels::SAFEGUARDS && self.may_be_base_of_other_mount(&row)?;
+            return Ok(Disposal { discarded: Some(version), is_open, is_shared });
+        }
+        Ok(Disposal { is_open, ..Disposal::default() })
+    }
+
+    /// Whether `if_digest` and `if_locked` of `target` hold, for a new version with the content `digest`.
+    pub(crate) fn meets_conditions(&self, target: &Target, digest: Digest) -> rusqlite::Result<bool> {
+        let number = target.inode.unwrap_or_default().number;
+        if target.if_locked && !self.holds_lock(number)? {
+            return Ok(false);
+        }
+        if target.if_digest.is_empty() {
+            return Ok(true);
+        }
+        let PathLookup::File { version, .. } = self.lookup()? else { return Ok(false) };
+        let row = version::referenced(self.at.tables, version)?;
+        let accepts_equal_content = level_of_tables(self.at.tables)? < levels::SAFEGUARDS;
+        // The answer must not reveal the content of a file that the caller may not see (P9).
+        Ok((self.permit.sees_entry || row.user == self.user)
+            && inode::of_version(&row).number == number
+            && ((accepts_equal_content && row.digest == digest) || row.digest.bytes() == target.if_digest.as_ref()))
+    }
+
+    /// Whether another mount may have unpublished changes on top of `row`. Opening a file commits nothing, so every
+    /// mount that can write here counts, unless the caller has excluded the other writers with a lease or a lock.
+    fn may_be_base_of_other_mount(&self, row: &Version) -> rusqlite::Result<bool> {
+        if row.size_bytes == 0 || self.holds_lock(inode::of_version(row).number)? {
+            return Ok(false);
+        }
+        registration::has_other_writer(self.at, &self.path, SHARED_KEEP)
+    }
+
+    /// Whether the calling mount has a lock on the file `number`, or a lease above it.
+    fn holds_lock(&self, number: u64) -> rusqlite::Result<bool> {
+        let at = self.at;
+        Ok(lock::of_file(at.tables, self.bucket.id, number)?.iter().any(|lock| Some(lock.mount) == at.mount.id)
+            || lease::above(at.tables, self.path.as_str())?.is_some_and(|mount| Some(mount.id) == at.mount.id))
+    }
+}

@@ -1,0 +1,199 @@
+//! Moves a file, or a directory with everything in it, to the trash. In both cases one row is added to the trash. A
+//! permanent deletion does the same with a retention of zero; `expire_trash` then releases the versions in bounded
+//! steps.
+//!
+//! In a bucket with versioning, a file goes to the history instead, unless the deletion is permanent.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use common::error::Kind;
+use common::ids::{DirectoryId, VersionId};
+use common::path::RemotePath;
+use consensus::level_of_tables;
+use proto::error::ErrorCode;
+
+use crate::core::node::Content;
+use crate::core::refusal::Refusal;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::names::history::SelectedVersion;
+use crate::model::names::slot::{self, Slot};
+use crate::model::names::{below, subtree_totals, tree};
+use crate::model::trash::trash_item::{self, Origin, TrashRetention};
+use crate::model::trash::trash_part::{self, Part};
+use crate::model::write::editor::Editor;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Deletion {
+    /// The content goes to the history or the trash.
+    Restorable,
+    Permanent,
+}
+
+impl Editor<'_> {
+    /// Deletes the file `version` by its path, which an object lock forbids.
+    pub(crate) fn delete_file(&self, slot: &Slot, version: VersionId, deletion: Deletion) -> Result<(), ApplyError> {
+        self.check_movable(slot, version)?;
+        self.end_leases()?;
+        Ok(self.for_deletion(deletion).unlink_file(slot, version, deletion)?)
+    }
+
+    /// Deletes an S3 key, which need not exist. A locked version stays in the history. Returns the delete marker, if
+    /// the bucket gets one.
+    pub(crate) fn delete_key(&self, slot: &Slot) -> Result<Option<VersionId>, ApplyError> {
+        // Deleting a file must succeed even at the entry limit. Adding a delete marker for a key that has no file may
+        // be refused.
+        self.check_entries(usize::from(self.keeps_history() && slot.current.is_none()))?;
+        self.end_leases()?;
+        let marker = self.delete(slot)?;
+        self.prune(slot)?;
+        Ok(marker)
+    }
+
+    /// Deletes one version or delete marker of a key.
+    pub(crate) fn delete_version(
+        &self,
+        slot: &Slot,
+        selected: &SelectedVersion,
+        deletion: Deletion,
+    ) -> Result<(), ApplyError> {
+        if let SelectedVersion::Current(row) | SelectedVersion::Earlier(_, row) = selected {
+            self.check_unlocked(slot, row)?;
+        }
+        self.end_leases()?;
+        self.for_deletion(deletion).remove(slot, selected)?;
+        if matches!(selected, SelectedVersion::Current(_)) {
+            self.prune(slot)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the directory `id` at `path` with everything in it.
+    pub(crate) fn delete_directory(
+        &self,
+        id: DirectoryId,
+        path: &RemotePath,
+        deletion: Deletion,
+    ) -> Result<(), ApplyError> {
+        self.for_deletion(deletion).unlink_directory(id, path, deletion)
+    }
+
+    /// Deletes a directory that holds at most its marker, and leaves nothing to restore.
+    pub(crate) fn delete_empty_directory(&self, id: DirectoryId, path: &RemotePath) -> Result<(), ApplyError> {
+        self.check_empty(id, path)?;
+        self.without_trash().unlink_directory(id, path, Deletion::Restorable)
+    }
+
+    /// Permanently deletes a part of a directory in the trash: it becomes an item with `path` that expires at once.
+    pub(crate) fn delete_trash_part(&self, part: &Part, path: &str) -> rusqlite::Result<()> {
+        self.touch(part.parent)?;
+        self.discard_part(part, path)
+    }
+
+    /// Permanently deletes up to `limit` directories at the top of a bucket that has no files.
+    pub(crate) fn delete_top_directories(&self, limit: usize) -> rusqlite::Result<()> {
+        self.end_leases()?;
+        self.touch(self.bucket.directory)?;
+        let children = trash_part::children(self.at.tables, self.bucket.directory, "", limit)?;
+        let mut directories = children.iter().filter(|child| matches!(child.content, Content::Directory(_)));
+        directories.try_for_each(|directory| self.discard_part(directory, ""))
+    }
+
+    fn discard_part(&self, part: &Part, path: &str) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        let origin = Origin { bucket: self.bucket.id, directory: part.parent, name: &part.name, path };
+        let retention = TrashRetention { now: self.at.now, keep: Duration::ZERO };
+        match part.content {
+            Content::Version(id) => {
+                tree::unlink(tables, part.parent, &part.name)?;
+                trash_item::put_version(tables, id, &origin, retention)
+            }
+            Content::Directory(id) => trash_item::put_directory(tables, id, &origin, retention),
+        }
+    }
+
+    /// Refuses the directory of the bucket itself, which is at `path`.
+    pub(crate) fn check_not_bucket(&self, id: DirectoryId, path: &RemotePath) -> Result<(), ApplyError> {
+        if id != self.bucket.directory {
+            return Ok(());
+        }
+        if level_of_tables(self.at.tables)? < levels::SHARING {
+            let message = format!("{path} is a bucket, which stays as long as its user");
+            return Err(Refusal::invalid(ErrorCode::Bucket, message).hint("delete what is in it").into());
+        }
+        let refusal = Refusal::invalid(ErrorCode::Bucket, format!("{path} is a bucket"));
+        Err(refusal.hint("delete its content, or use `dbfs bucket delete`").into())
+    }
+
+    pub(crate) fn check_empty(&self, id: DirectoryId, path: &RemotePath) -> Result<(), ApplyError> {
+        let marker = slot::marker_name(self.at.tables, id)?;
+        if trash_part::children(self.at.tables, id, "", 2)?.iter().any(|child| Some(&child.name) != marker.as_ref()) {
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, format!("{path} is not empty"))
+                .hint("ask for a recursive deletion")
+                .into());
+        }
+        Ok(())
+    }
+
+    fn unlink_directory(&self, id: DirectoryId, path: &RemotePath, deletion: Deletion) -> Result<(), ApplyError> {
+        let (tables, name) = (self.at.tables, path.name().unwrap_or_default());
+        let files = subtree_totals::of(tables, id)?.files;
+        if files > 0 && self.keeps_history() {
+            self.end_histories(path, files, deletion)?;
+        }
+        self.end_leases()?;
+        let parent = tree::parent_of(tables, id)?;
+        self.touch(parent)?;
+        if tree::is_empty(tables, id)? {
+            tree::remove(tables, id)?;
+        } else {
+            let origin = Origin { bucket: self.bucket.id, directory: parent, name, path: path.as_str() };
+            trash_item::put_directory(tables, id, &origin, self.trash)?;
+        }
+        if self.has_stable_keys()? {
+            slot::restore_name(tables, parent, name)?;
+        }
+        Ok(())
+    }
+
+    /// Records the deletion of the `files` below `path` in their histories. Refuses if the client must delete them one by
+    /// one. Clients do not see directory markers, so this function deletes those.
+    fn end_histories(&self, path: &RemotePath, files: u64, deletion: Deletion) -> Result<(), ApplyError> {
+        let (tables, bucket) = (self.at.tables, &self.bucket);
+        let one_by_one = || {
+            let message = format!("the bucket keeps versions, so the files in {path} must be deleted one by one");
+            ApplyError::from(Refusal::new(Kind::Conflict, ErrorCode::Versioned, message))
+        };
+        let needs_each_file = deletion == Deletion::Restorable || self.settings.object_lock.is_some();
+        if !self.has_stable_keys()? {
+            return if needs_each_file { Err(one_by_one()) } else { Ok(()) };
+        }
+        if !needs_each_file {
+            let slots = below::with_history(tables, bucket, path)?.ok_or_else(one_by_one)?;
+            return Ok(slots.iter().try_for_each(|slot| self.mark_deleted(slot))?);
+        }
+        let keys =
+            below::markers(tables, bucket, path)?.filter(|keys| keys.len() as u64 == files).ok_or_else(one_by_one)?;
+        let slots = keys.iter().map(|key| Slot::of_key(tables, bucket, key)).collect::<Result<Vec<_>, _>>()?;
+        let markers = || slots.iter().filter_map(|slot| Some((slot, slot.current?)));
+        markers().try_for_each(|(slot, id)| self.check_movable(slot, id))?;
+        Ok(markers().try_for_each(|(slot, id)| self.unlink_file(slot, id, deletion))?)
+    }
+
+    fn unlink_file(&self, slot: &Slot, version: VersionId, deletion: Deletion) -> rusqlite::Result<()> {
+        if deletion == Deletion::Restorable {
+            return self.delete(slot).map(drop);
+        }
+        self.discard_current(slot, version)?;
+        // A delete marker keeps an earlier version from silently taking the place of this one.
+        self.mark_deleted(slot)
+    }
+
+    fn for_deletion(&self, deletion: Deletion) -> Cow<'_, Self> {
+        match deletion {
+            Deletion::Restorable => Cow::Borrowed(self),
+            Deletion::Permanent => Cow::Owned(self.without_trash()),
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Builds the metadata of a new version, with the parts that it inherits from the version that it replaces (P13, P15).
+//!
+//! Invariant (P9): a writer who may not see the replaced version inherits at most its mode, owner and group.
+
+use common::ids::Digest;
+use consensus::level_of_tables;
+use proto::metadata::OF_CONTENT;
+use proto::mounts::v1::{SeenMetadata, Target};
+use proto::names_log::v1 as log;
+use proto::objects::v1::{Attributes, Write};
+use service::row::Encoded;
+
+use crate::core::update;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::mounts::place;
+use crate::model::names::{inode, tree};
+use crate::model::uploads::session::UploadSession;
+use crate::model::versions::version::{self, Version};
+use crate::model::write::new_version::Admitted;
+
+/// The parts of the replaced version's metadata that a new version gets.
+#[derive(Default)]
+struct Inheritance<'a> {
+    /// The entries as the writer saw them. Changes that others have made since then are kept.
+    seen: Option<&'a SeenMetadata>,
+    /// Without `seen`: keeps the mode, the owner and the group, where the writer sets none.
+    keeps_access: bool,
+    /// Removes the entries that describe the old content.
+    drops_stale: bool,
+    /// Keeps the content type, the headers and the tags.
+    keeps_attributes: bool,
+}
+
+impl Admitted<'_> {
+    /// The metadata of a copy or of a completed multipart upload.
+    pub(crate) fn metadata_of_object(
+        &self,
+        entries: Vec<log::Metadata>,
+        attributes: Attributes,
+    ) -> Result<Encoded<log::MetadataList>, ApplyError> {
+        self.inherit(entries, attributes, |_| Inheritance { keeps_access: true, ..Inheritance::default() })
+    }
+
+    /// The metadata of the version with the content `digest` that `session` has uploaded.
+    pub(crate) fn metadata_of_upload(
+        &self,
+        session: &UploadSession,
+        digest: Digest,
+    ) -> Result<Encoded<log::MetadataList>, ApplyError> {
+        let write = session.metadata.0.write.as_ref();
+        let mut attributes = write.and_then(|write| write.attributes.clone()).unwrap_or_default();
+        if self.slot().is_none() {
+            let attributes = Some(Attributes { digests: attributes.digests, ..Attributes::default() });
+            return Ok(Encoded(log::MetadataList { attributes, ..log::MetadataList::default() }));
+        }
+        let by_path = write.and_then(|write| write.by_path.as_ref());
+        if by_path.is_some_and(|it| !it.digest.is_empty() && it.digest.as_ref() != digest.bytes()) {
+            attributes.digests = None;
+        }
+        let is_update = write.is_some_and(Write::is_update);
+        // Earlier clients do not announce an update, but always give it a condition.
+        let may_be_update = write.is_none() && (session.if_present || session.if_version.is_some());
+        self.inherit(session.metadata.0.entries.clone(), attributes, |old| Inheritance {
+            seen: write.and_then(Write::seen_metadata),
+            keeps_access: true,
+            drops_stale: is_update || (may_be_update && old.digest != digest),
+            keeps_attributes: is_update,
+        })
+    }
+
+    /// The metadata of the version with the content `digest` that a mount has written to `target`.
+    pub(crate) fn metadata_of_mount(
+        &self,
+        entries: Vec<log::Metadata>,
+        target: &Target,
+        digest: Digest,
+    ) -> Result<Encoded<log::MetadataList>, ApplyError> {
+        self.inherit(entries, Attributes::default(), |old| Inheritance {
+            seen: target.seen.as_ref().filter(|_| is_same_file(target, old)),
+            keeps_access: false,
+            drops_stale: old.digest != digest,
+            keeps_attributes: is_same_file(target, old),
+        })
+    }
+
+    /// The metadata of a conflict copy, which lies beside the file of `target`. It has content of both writers' files,
+    /// so its mode allows only what both modes allow.
+    pub(crate) fn metadata_of_conflict(
+        &self,
+        written: &[log::Metadata],
+        target: &Target,
+    ) -> Result<Encoded<log::MetadataList>, ApplyError> {
+        let tables = self.editor.at.tables;
+        let mut entries = written.to_vec();
+        if level_of_tables(tables)? >= levels::SAFEGUARDS
+            && let Some(slot) = self.slot().filter(|slot| slot.parents.is_empty())
+            && let Some(id) = tree::file(tables, slot.above, &place::require(target.place.as_ref())?.name)?
+        {
+            let other = version::referenced(tables, id)?;
+            if let Some(seen) = target.seen.as_ref().filter(|_| self.sees_replaced && is_same_file(target, &other)) {
+                entries = update::merge(written, seen, &other.metadata.0.entries)?;
+            }
+            entries = update::restrict_mode(&update::restrict_mode(&entries, written)?, &other.metadata.0.entries)?;
+        }
+        entries.retain(|entry| !OF_CONTENT.contains(&entry.key.as_str()));
+        Ok(self.editor.build_metadata(entries, None)?)
+    }
+
+    fn inherit<'a>(
+        &self,
+        mut entries: Vec<log::Metadata>,
+        mut attributes: Attributes,
+        choose: impl FnOnce(&Version) -> Inheritance<'a>,
+    ) -> Result<Encoded<log::MetadataList>, ApplyError> {
+        let tables = self.editor.at.tables;
+        if let Some(id) = self.slot().and_then(|slot| slot.current)
+            && self.editor.has_stable_keys()?
+        {
+            let old = version::referenced(tables, id)?;
+            let inheritance = choose(&old);
+            if level_of_tables(tables)? >= levels::SAFEGUARDS {
+                if let Some(seen) = inheritance.seen.filter(|_| self.sees_replaced) {
+                    entries = update::merge(&entries, seen, &old.metadata.0.entries)?;
+                } else if inheritance.keeps_access {
+                    entries = update::keep_access(&entries, &old.metadata.0.entries)?;
+                }
+            }
+            if self.sees_replaced && inheritance.drops_stale {
+                update::drop_stale_entries(&mut entries, &old.metadata.0);
+            }
+            if self.sees_replaced && inheritance.keeps_attributes {
+                update::inherit(&mut entries, &mut attributes, &old.metadata.0);
+            }
+        }
+        Ok(self.editor.build_metadata(entries, Some(attributes))?)
+    }
+}
+
+fn is_same_file(target: &Target, row: &Version) -> bool {
+    inode::of_version(row).number == target.inode.unwrap_or_default().number
+}

@@ -1,0 +1,66 @@
+//! Creates a directory and its missing parents. An existing directory is not an error: its metadata is replaced if the
+//! command has any.
+
+use common::ids::DirectoryId;
+use consensus::level_of_tables;
+use prost::Message;
+use proto::names_log::v1 as log;
+
+use crate::core::metadata::entry_weight;
+use crate::core::refusal::Refusal;
+use crate::core::update;
+use crate::model::buckets::kv_store;
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::names::inode;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::write::author::Authorized;
+use crate::model::write::editor::Editor;
+
+impl Editor<'_> {
+    pub(crate) fn make_directory(
+        &self,
+        target: &Authorized<'_>,
+        mut entries: Vec<log::Metadata>,
+    ) -> Result<DirectoryId, ApplyError> {
+        let at = self.at;
+        kv_store::require_file_bucket(at.tables, &self.bucket)?;
+        let found = target.lookup()?;
+        if let PathLookup::Directory(id) = found
+            && !entries.is_empty()
+            && level_of_tables(at.tables)? >= levels::SAFEGUARDS
+        {
+            entries = update::keep_directory_access(&entries, &tree::metadata(at.tables, id)?.entries)?;
+        }
+        let metadata = log::MetadataList { entries, ..log::MetadataList::default() };
+        let weight = entry_weight(metadata.encoded_len() as u64);
+        let (directory, created) = match found {
+            PathLookup::Directory(id) => {
+                if !metadata.entries.is_empty() {
+                    let (_, before) = tree::bucket_and_weight(at.tables, id)?;
+                    self.check_entries(weight.saturating_sub(before) as usize)?;
+                }
+                (id, 0)
+            }
+            PathLookup::File { .. } => return Err(Refusal::not_a_directory(target.path.as_str()).into()),
+            PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
+            PathLookup::Nothing { above, missing } => {
+                self.check_entries(missing.len() + weight as usize - 1)?;
+                self.touch(above)?;
+                (tree::create_directories(at.tables, self.bucket.id, above, &missing, self.wall_millis)?, missing.len())
+            }
+        };
+        if !metadata.entries.is_empty() {
+            inode::touch_metadata(at, directory, self.wall_millis, inode::time_in(&metadata.entries))?;
+            tree::set_metadata(at.tables, directory, metadata)?;
+        }
+        if level_of_tables(at.tables)? >= levels::STABLE_KEYS {
+            (0..created.max(1)).try_fold(directory, |id, _| {
+                tree::make_explicit(at.tables, id)?;
+                tree::parent_of(at.tables, id)
+            })?;
+        }
+        self.end_leases()?;
+        Ok(directory)
+    }
+}

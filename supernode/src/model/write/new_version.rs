@@ -1,0 +1,170 @@
+//! Finds the place of a new version, and checks that the version may be stored there.
+
+use consensus::level_of_tables;
+use proto::error::ErrorCode;
+use proto::objects::PARTS_MAX;
+use proto::objects::v1::Write;
+
+use crate::core::attributes;
+use crate::core::publication::{Condition, Publication, Target, check_blind_condition, check_publication};
+use crate::core::quota::Quota;
+use crate::core::refusal::Refusal;
+use crate::model::access::by_key;
+use crate::model::error::ApplyError;
+use crate::model::fields::check_more_entries;
+use crate::model::levels;
+use crate::model::names::slot::Slot;
+use crate::model::trash::purge;
+use crate::model::uploads::session::UploadSession;
+use crate::model::versions::multipart::{self, Multipart};
+use crate::model::versions::version::Version;
+use crate::model::write::author::Authorized;
+use crate::model::write::editor::{Disposal, Editor};
+
+enum Destination {
+    File(Slot),
+    /// A part of a multipart upload, with its number.
+    Part(Box<Multipart>, u32),
+}
+
+/// The bytes of a new version that already count against the quota.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum Credit<'a> {
+    #[default]
+    Nothing,
+    /// The reservation of the version's upload.
+    Reserved(&'a UploadSession),
+    /// All of them, because the version consists of stored parts.
+    Parts,
+}
+
+/// A request to store a version.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct NewVersion<'a> {
+    pub(crate) size_bytes: u64,
+    pub(crate) condition: Condition,
+    pub(crate) credit: Credit<'a>,
+    /// Applies to the replaced version.
+    pub(crate) disposal: Disposal,
+}
+
+/// A new version that meets the bucket's restrictions, and still needs a place.
+pub(crate) struct Candidate<'a, 'b> {
+    target: &'b Authorized<'a>,
+    new: NewVersion<'b>,
+    pub(crate) quota: Quota,
+    /// The number of entries that the bucket's owner has.
+    entries: u64,
+}
+
+/// A new version that has passed all checks.
+pub(crate) struct Admitted<'a> {
+    pub(crate) editor: Editor<'a>,
+    destination: Destination,
+    /// Whether the writer may see the version that this one replaces.
+    pub(super) sees_replaced: bool,
+}
+
+impl<'a> Authorized<'a> {
+    /// Checks the bucket's restrictions, and loads the quota.
+    pub(crate) fn offer<'b>(&'b self, new: NewVersion<'b>) -> Result<Candidate<'a, 'b>, ApplyError> {
+        let tables = self.at.tables;
+        self.restrictions()?.check(&self.path, new.size_bytes)?;
+        let owner = self.owner()?;
+        let reserved_bytes = match new.credit {
+            Credit::Reserved(session) if level_of_tables(tables)? < levels::SHARING => session.reserved_bytes,
+            Credit::Reserved(session) => session.bytes_reserved_for(owner.id),
+            Credit::Nothing | Credit::Parts => 0,
+        };
+        Ok(Candidate {
+            target: self,
+            new,
+            quota: self.permit.quota(tables, &owner, reserved_bytes)?,
+            entries: owner.entries,
+        })
+    }
+}
+
+impl<'a> Candidate<'a, '_> {
+    /// Admits the version of an upload: at its path, at the key of `write`, or as a part of a multipart upload.
+    pub(crate) fn admit_upload(&self, write: Option<&Write>) -> Result<Admitted<'a>, ApplyError> {
+        let target = self.target;
+        let Some(write) = write.filter(|write| write.by_path.is_none()) else {
+            return self.admit_at_path();
+        };
+        if by_key::key_path(&target.bucket.name, &write.key)? != target.path {
+            return Err(Refusal::invalid(ErrorCode::Path, "the upload's path is not the path of its key").into());
+        }
+        if let Some(versioning) = write.assumes_versioning {
+            attributes::check_assumption(&target.settings, versioning)?;
+        }
+        let Some(id) = write.multipart_id else {
+            return self.admit_at_key(&write.key);
+        };
+        if !(1..=PARTS_MAX).contains(&write.part_number) {
+            return Err(Refusal::invalid(ErrorCode::Part, format!("part numbers are 1 to {PARTS_MAX}")).into());
+        }
+        let upload = multipart::find(target.at.tables, target.bucket.id, &write.key, id)?;
+        let editor = self.check(Target::Nothing, 1)?;
+        Ok(Admitted {
+            editor,
+            destination: Destination::Part(Box::new(upload), write.part_number),
+            sees_replaced: false,
+        })
+    }
+
+    pub(crate) fn admit_at_path(&self) -> Result<Admitted<'a>, ApplyError> {
+        let found = self.target.lookup()?;
+        let slot = self.target.slot()?;
+        let editor = self.check(slot.as_ref().map_or_else(|| found.target(), Slot::target), found.new_entry_count())?;
+        let slot = slot.ok_or_else(|| Refusal::is_a_directory(self.target.path.as_str()))?;
+        Ok(Admitted { editor, destination: Destination::File(slot), sees_replaced: self.target.permit.sees_entry })
+    }
+
+    /// The caller must have the right to write `key`.
+    pub(crate) fn admit_at_key(&self, key: &str) -> Result<Admitted<'a>, ApplyError> {
+        let slot = by_key::slot_for_write(self.target.at.tables, self.target.caller, &self.target.bucket, key)?;
+        let editor = self.check(slot.target(), slot.parents.len() + 1)?;
+        Ok(Admitted { editor, destination: Destination::File(slot), sees_replaced: self.target.permit.sees_entry })
+    }
+
+    fn check(&self, replaced: Target, new_entries: usize) -> Result<Editor<'a>, ApplyError> {
+        let NewVersion { size_bytes, condition, credit, disposal } = self.new;
+        let path = self.target.path.as_str();
+        let editor = self.target.admit_entry()?.with_disposal(disposal);
+        let quota = self.target.quota_without(self.quota, &replaced, disposal)?;
+        if !self.target.permit.sees_entry {
+            check_blind_condition(path, condition, &replaced)?;
+        }
+        let size_bytes = if matches!(credit, Credit::Parts) { 0 } else { size_bytes };
+        check_publication(&Publication { path, target: replaced, condition, size_bytes, quota })?;
+        check_more_entries(editor.at, self.entries, new_entries)?;
+        Ok(editor)
+    }
+}
+
+impl Admitted<'_> {
+    /// Returns `None` for a part of a multipart upload.
+    pub(super) const fn slot(&self) -> Option<&Slot> {
+        match &self.destination {
+            Destination::File(slot) => Some(slot),
+            Destination::Part(..) => None,
+        }
+    }
+
+    /// Whether a mount discards the version that this one replaces.
+    pub(crate) const fn is_rewrite(&self) -> bool {
+        self.editor.disposal.discarded.is_some()
+    }
+
+    /// Stores `row` as the current version of its name, or as a part. Purges trash if it has exceeded a quota.
+    pub(crate) fn store(self, row: &Version) -> rusqlite::Result<()> {
+        let Self { editor, destination, .. } = self;
+        editor.insert(row)?;
+        match destination {
+            Destination::File(slot) => editor.link(&slot, row.id)?,
+            Destination::Part(upload, number) => upload.add_part(editor.at.tables, number, row.id, editor.at.now)?,
+        }
+        purge::make_room(editor.at, &editor.bucket, editor.user, editor.wall_millis)
+    }
+}

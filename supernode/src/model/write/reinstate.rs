@@ -1,0 +1,92 @@
+//! Brings back content that a bucket has had before: from a snapshot, or from the clusters after a rebuild.
+//!
+//! Invariant (P14): these operations are never refused and purge no trash, so they need [`Exemption::Limits`]. Every
+//! version that they replace stays in the history or the trash.
+
+use common::ids::{DirectoryId, VersionId};
+use proto::names_log::v1 as log;
+use proto::objects::v1::VersioningState;
+use service::row::unreadable;
+
+use crate::model::names::history::{self, Record};
+use crate::model::names::slot::{self, Slot};
+use crate::model::names::{inode, tree};
+use crate::model::snapshots::snapshot::View;
+use crate::model::versions::version::Version;
+use crate::model::write::editor::{Editor, Exemption};
+
+impl Editor<'_> {
+    /// Inserts the row of a version that has no name yet.
+    pub(crate) fn reinstate_row(&self, row: &Version) -> rusqlite::Result<()> {
+        self.begin_reinstating()?;
+        self.insert(row)
+    }
+
+    /// Makes the version `id` the current version of `slot`.
+    pub(crate) fn reinstate_current(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        self.begin_reinstating()?;
+        self.link(slot, id)
+    }
+
+    /// Stores the new version `id` as if the later writes to `slot` had replaced it. Those have ids above `written`.
+    pub(crate) fn reinstate_earlier(&self, slot: &Slot, id: VersionId, written: VersionId) -> rusqlite::Result<()> {
+        self.begin_reinstating()?;
+        if self.settings.versioning() != VersioningState::Enabled {
+            return self.put_in_trash(slot, id);
+        }
+        let (tables, mut records) = (self.at.tables, Vec::new());
+        while let Some(later) = history::newest(tables, self.bucket.id, &slot.key)?.filter(|it| it.version > written) {
+            history::remove(tables, &later)?;
+            records.push(later);
+        }
+        records.push(Record { marker: false, ..self.marker_record(slot, id) });
+        records.into_iter().rev().try_for_each(|record| history::push(tables, record))
+    }
+
+    /// Creates the nested directories `names` in `above`, with their original time.
+    pub(crate) fn reinstate_directories(
+        &self,
+        above: DirectoryId,
+        names: &[String],
+        created_wall_millis: u64,
+    ) -> rusqlite::Result<()> {
+        self.begin_reinstating()?;
+        self.touch(above)?;
+        tree::create_directories(self.at.tables, self.bucket.id, above, names, created_wall_millis).map(drop)
+    }
+
+    pub(crate) fn reinstate_directory_metadata(
+        &self,
+        id: DirectoryId,
+        metadata: log::MetadataList,
+        modified_nanos: i64,
+    ) -> rusqlite::Result<()> {
+        self.begin_reinstating()?;
+        inode::touch_metadata(self.at, id, self.wall_millis, Some(modified_nanos))?;
+        tree::set_metadata(self.at.tables, id, metadata)
+    }
+
+    /// Deletes a file that the reinstated tree does not have.
+    pub(crate) fn revert_file(&self, slot: &Slot) -> rusqlite::Result<()> {
+        self.begin_reinstating()?;
+        self.delete(slot).map(drop)
+    }
+
+    /// Removes a directory that the reinstated tree does not have, if it is empty.
+    pub(crate) fn revert_directory(&self, id: DirectoryId) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        self.begin_reinstating()?;
+        if !tree::is_empty(tables, id)? {
+            return Ok(());
+        }
+        let (parent, name) = View::LIVE.place_of(tables, id)?.ok_or_else(|| unreadable("a directory has no row"))?;
+        tree::remove(tables, id)?;
+        self.touch(parent)?;
+        slot::restore_name(tables, parent, &name)
+    }
+
+    fn begin_reinstating(&self) -> rusqlite::Result<()> {
+        assert!(self.is_exempt_from(Exemption::Limits), "only a write that is exempt from limits may reinstate");
+        self.end_leases()
+    }
+}

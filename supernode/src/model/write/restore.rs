@@ -1,0 +1,149 @@
+//! Moves a file or directory from the trash back into the tree. It never replaces a file.
+
+use common::ids::DirectoryId;
+use common::lifecycle::VersionEvent;
+use common::path::RemotePath;
+use consensus::level_of_tables;
+use proto::objects::key_of_copy;
+
+use crate::core::node::Content;
+use crate::core::refusal::Refusal;
+use crate::model::access::by_key;
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields::{exists, parse_path};
+use crate::model::levels;
+use crate::model::names::slot::{self, Slot};
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::names::{inode, real_key, subtree_totals};
+use crate::model::trash::trash_item::{self, Item};
+use crate::model::trash::trash_merge::{self, Merge};
+use crate::model::trash::trash_part::Part;
+use crate::model::trash::{purge, trashed_keys};
+use crate::model::versions::version;
+use crate::model::write::author::Authorized;
+use crate::model::write::editor::Editor;
+
+/// A trash item, or a part of a deleted directory.
+pub(crate) struct Trashed<'a> {
+    pub(crate) item: &'a Item,
+    pub(crate) part: Option<Part>,
+    /// Its path before the deletion.
+    pub(crate) path: &'a str,
+}
+
+impl Editor<'_> {
+    /// Restores `trashed` to `target` in the same bucket, and creates missing parents. Returns the new path.
+    pub(crate) fn restore(&self, trashed: &Trashed<'_>, target: &Authorized<'_>) -> Result<String, ApplyError> {
+        let tables = self.at.tables;
+        let to = &target.path;
+        let part = trashed.part.as_ref();
+        let content = part.map_or_else(|| trashed.item.content(), |part| Ok(part.content))?;
+        purge::admit_restore(self.at, &self.bucket, content)?;
+        match content {
+            Content::Directory(id) => subtree_totals::check_move(tables, id, to)??,
+            Content::Version(_) => self.restrictions()?.check_name(to)?,
+        }
+        let slot = match target_key(target, &parse_path(trashed.path)?, content, part)? {
+            Some(key) => by_key::authorize_key(tables, target.caller, &self.bucket, &key)?,
+            None => free_slot(target, content)?,
+        };
+        if matches!(content, Content::Version(_)) && slot.current.is_some() {
+            return Err(already_exists(&parse_path(&slot.path())?));
+        }
+        self.check_entries(slot.parents.len())?;
+
+        self.end_leases()?;
+        for directory in part.iter().map(|part| part.parent).chain([slot.above]) {
+            self.touch(directory)?;
+        }
+        let parent = slot.make_parents(tables, &self.bucket, self.wall_millis)?;
+        let path = match content {
+            Content::Version(id) => {
+                match part {
+                    // A file inside a deleted directory is still in the published state.
+                    Some(part) => tree::unlink(tables, part.parent, &part.name)?,
+                    None => version::transition(tables, id, VersionEvent::Restore, 0)?,
+                }
+                inode::revive(self.at, id, None, self.wall_millis)?;
+                slot.link(tables, parent, id).map(|()| slot.path())?
+            }
+            Content::Directory(id) => {
+                let name = to.name().unwrap_or_default();
+                slot::free_for_directory(tables, parent, name)?;
+                tree::move_directory(tables, id, parent, name).map(|()| to.to_string())?
+            }
+        };
+        match part {
+            None => trash_item::remove(tables, trashed.item.id)?,
+            Some(part) if to.as_str() == trashed.path => {
+                trash_merge::record(tables, part.parent, parent, slot.parents.len())?
+            }
+            Some(_) => {}
+        }
+        Ok(path)
+    }
+}
+
+/// The key to restore `content` to, if the target's path is an alias, or collides with an S3 object.
+fn target_key(
+    target: &Authorized<'_>,
+    from: &RemotePath,
+    content: Content,
+    part: Option<&Part>,
+) -> rusqlite::Result<Option<String>> {
+    if !target.has_stable_keys()? {
+        return Ok(None);
+    }
+    let tables = target.at.tables;
+    let rest = match (content, part) {
+        (Content::Directory(_), _) => None,
+        (Content::Version(_), Some(part)) => slot::key_of_alias(tables, part.parent, &part.name)?,
+        (Content::Version(id), None) => trashed_keys::rest(tables, version::referenced(tables, id)?.trash_id)?,
+    };
+    let key = real_key::with_rest(from, rest);
+    if *from == target.path && real_key::collides_with_object(tables, &target.bucket, from, content.version())? {
+        return Ok(Some(key));
+    }
+    let is_below_file = matches!(target.lookup()?, PathLookup::BelowFile(_));
+    Ok(key_of_copy(&key, from, &target.path).filter(|_| !is_below_file))
+}
+
+/// The slot at the target's path. A directory there is merged into `content`, after which no check can fail.
+fn free_slot(target: &Authorized<'_>, content: Content) -> Result<Slot, ApplyError> {
+    let to = &target.path;
+    let found = match target.lookup()? {
+        PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
+        PathLookup::File { .. } => return Err(already_exists(to)),
+        PathLookup::Directory(existing) => {
+            merge(target.at, content, existing, to, target.wall_millis)?;
+            tree::lookup(target.at.tables, &target.bucket, to)?
+        }
+        nothing @ PathLookup::Nothing { .. } => nothing,
+    };
+    Slot::of_path(target.at.tables, to, found)?.ok_or_else(|| already_exists(to))
+}
+
+/// Moves the entries of the directory `existing` into the restored directory `content`, and removes `existing`. This is
+/// allowed only if an earlier partial restore created `existing` as a substitute for `content`.
+fn merge(
+    at: ApplyContext<'_>,
+    content: Content,
+    existing: DirectoryId,
+    to: &RemotePath,
+    wall_millis: u64,
+) -> Result<(), ApplyError> {
+    match content {
+        Content::Directory(id)
+            if level_of_tables(at.tables)? >= levels::TRASH_PARTS
+                && trash_merge::recreated(at.tables, id)? == Some(existing) =>
+        {
+            Ok(Merge::plan(at.tables, id, existing, to)??.run(at, wall_millis)?)
+        }
+        Content::Directory(_) | Content::Version(_) => Err(already_exists(to)),
+    }
+}
+
+fn already_exists(path: &RemotePath) -> ApplyError {
+    exists(path.as_str()).hint("restore it under another path").into()
+}

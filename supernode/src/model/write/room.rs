@@ -1,0 +1,67 @@
+//! The room that the quotas leave for a write.
+
+use proto::objects::v1::{VersioningState, Write};
+
+use crate::core::node::Content;
+use crate::core::publication::Target;
+use crate::core::quota::Quota;
+use crate::core::refusal::Refusal;
+use crate::model::access::user::{self, User};
+use crate::model::buckets::usage;
+use crate::model::error::ApplyError;
+use crate::model::names::slot::Slot;
+use crate::model::names::subtree_totals::SubtreeTotals;
+use crate::model::snapshots::snapshot;
+use crate::model::versions::version;
+use crate::model::write::author::Authorized;
+use crate::model::write::editor::Disposal;
+
+impl Authorized<'_> {
+    pub(super) fn owner(&self) -> Result<User, ApplyError> {
+        Ok(user::by_id(self.at.tables, self.bucket.owner)?.ok_or_else(|| Refusal::no_path(&self.path))?)
+    }
+
+    /// The tighter of the bucket's quota and its owner's. The usage excludes `reserved_bytes`.
+    pub(crate) fn quota(&self, reserved_bytes: u64) -> Result<Quota, ApplyError> {
+        Ok(self.permit.quota(self.at.tables, &self.owner()?, reserved_bytes)?)
+    }
+
+    /// The quota that limits the size of an upload, for its ticket.
+    pub(crate) fn quota_of_upload(&self, quota: Quota, write: Option<&Write>) -> rusqlite::Result<Quota> {
+        let replaced = match write.filter(|write| write.by_path.is_none()) {
+            _ if !quota.is_limited() => Target::Nothing,
+            None => self.lookup()?.target(),
+            Some(write) if write.multipart_id.is_some() => Target::Nothing,
+            Some(write) => Slot::of_key(self.at.tables, &self.bucket, &write.key)?.target(),
+        };
+        self.quota_without(quota, &replaced, Disposal::default())
+    }
+
+    /// Stops counting the `replaced` version if it is released at once, or moves to a trash that may be purged. A
+    /// caller who may not see that version gets no such room, because the room would reveal its size (P9).
+    pub(crate) fn quota_without(&self, quota: Quota, replaced: &Target, disposal: Disposal) -> rusqlite::Result<Quota> {
+        let tables = self.at.tables;
+        let replaced = match replaced {
+            Target::File(id) if quota.is_limited() && self.permit.sees_entry => version::referenced(tables, *id)?,
+            _ => return Ok(quota),
+        };
+        let goes_to_trash = match self.settings.versioning() {
+            VersioningState::Off => true,
+            VersioningState::Suspended => !replaced.is_versioned(),
+            VersioningState::Enabled => false,
+        };
+        let is_released = disposal.released() == Some(replaced.id) && !snapshot::exists_in(tables, self.bucket.id)?;
+        let is_freed = is_released || (goes_to_trash && usage::may_purge(tables, self.bucket.id, &self.settings)?);
+        Ok(if is_freed { quota.without(replaced.size_bytes) } else { quota })
+    }
+
+    /// Checks the limits in advance for a copy of `content` that later steps write to this unused path.
+    pub(crate) fn check_room_for(&self, content: Content, totals: SubtreeTotals) -> Result<(), ApplyError> {
+        totals.check_fits_at(&self.path)?;
+        if content.version().is_some() {
+            self.restrictions()?.check(&self.path, totals.bytes)?;
+        }
+        self.quota(0)?.admit(totals.bytes)?;
+        self.check_entries(self.lookup()?.new_entry_count() + totals.files as usize)
+    }
+}

@@ -1,0 +1,52 @@
+//! Changes the metadata of a version or directory in place.
+
+use common::ids::DirectoryId;
+use prost::Message;
+use proto::names_log::v1 as log;
+
+use crate::core::metadata::entry_weight;
+use crate::core::node::NameIn;
+use crate::model::buckets::kv_store;
+use crate::model::error::ApplyError;
+use crate::model::names::{inode, tree};
+use crate::model::snapshots::save;
+use crate::model::versions::version::{self, Version};
+use crate::model::write::editor::Editor;
+
+impl Editor<'_> {
+    /// `name` is the name of the version, if the version is current.
+    pub(crate) fn set_file_metadata(
+        &self,
+        name: Option<NameIn<'_>>,
+        row: &Version,
+        new: log::MetadataList,
+    ) -> Result<(), ApplyError> {
+        self.check_growth(&row.metadata.0, &new)?;
+        self.end_leases()?;
+        if let Some(NameIn { directory, name }) = name {
+            save::name(self.at.tables, directory, name)?;
+        }
+        Ok(version::set_metadata(self.at.tables, row, new)?)
+    }
+
+    /// Also sets the time of modification, if `modified_nanos` has one.
+    pub(crate) fn set_directory_metadata(
+        &self,
+        id: DirectoryId,
+        new: log::MetadataList,
+        modified_nanos: Option<i64>,
+    ) -> Result<(), ApplyError> {
+        let tables = self.at.tables;
+        self.check_growth(&tree::metadata(tables, id)?, &new)?;
+        kv_store::require_file_bucket(tables, &self.bucket)?;
+        self.end_leases()?;
+        inode::touch_metadata(self.at, id, self.wall_millis, modified_nanos)?;
+        Ok(tree::set_metadata(tables, id, new)?)
+    }
+
+    /// Large metadata counts as several entries.
+    fn check_growth(&self, old: &log::MetadataList, new: &log::MetadataList) -> Result<(), ApplyError> {
+        let weight = |metadata: &log::MetadataList| entry_weight(metadata.encoded_len() as u64);
+        self.check_entries(weight(new).saturating_sub(weight(old)) as usize)
+    }
+}

@@ -1,0 +1,248 @@
+//! Replaces and deletes files according to their bucket's versioning. These steps check nothing, so only the
+//! editor's operations use them.
+//!
+//! Invariants: with versioning enabled, a replaced or deleted version goes to the history, unless a mount discards it.
+//! A version removed from the history goes to the trash (P6). A locked version stays at its key, as the current version
+//! or in the history.
+
+use std::time::Duration;
+
+use common::ids::{DirectoryId, VersionId};
+use common::lifecycle::VersionEvent;
+use common::path::{PATH_BYTES_MAX, RemotePath};
+use consensus::level_of_tables;
+use proto::objects::NULL_VERSION;
+use proto::objects::v1::VersioningState;
+use proto::rights::Rights;
+use service::row::{TableRow, unreadable};
+
+use crate::model::access::{rules, user};
+use crate::model::mounts::lease;
+use crate::model::names::history::{self, Record, SelectedVersion};
+use crate::model::names::slot::{self, Slot};
+use crate::model::names::{below, inode, tree};
+use crate::model::safeguard::{self, Target};
+use crate::model::trash::trash_item::{self, Origin, TrashRetention};
+use crate::model::trash::trashed_keys;
+use crate::model::versions::version::{self, Version};
+use crate::model::versions::{extents, release};
+use crate::model::write::editor::Editor;
+use crate::model::{counter, levels};
+
+/// How long the trash keeps a version that a program still has open.
+const OPEN_KEEP: Duration = Duration::from_secs(24 * 3600);
+/// How long the trash keeps a discarded version that another mount may be changing.
+pub(super) const SHARED_KEEP: Duration = Duration::from_secs(3600);
+
+impl Editor<'_> {
+    /// Inserts the row of a new version, and charges it to the bucket's owner.
+    pub(super) fn insert(&self, row: &Version) -> rusqlite::Result<()> {
+        row.insert(self.at.tables)?;
+        user::adjust_usage(self.at.tables, self.bucket.owner, row.totals()?)
+    }
+
+    /// Records that a name in `directory` has changed.
+    pub(super) fn touch(&self, directory: DirectoryId) -> rusqlite::Result<()> {
+        inode::touch(self.at, directory, self.wall_millis)
+    }
+
+    /// Creates the missing parents of `slot` and removes its current version. Returns the slot's directory. Ends the
+    /// lease of another mount, so the caller must have checked that it has expired.
+    pub(super) fn vacate(&self, slot: &Slot) -> rusqlite::Result<DirectoryId> {
+        lease::displace(self.at, &slot.path())?;
+        if !slot.keeps_name() {
+            self.touch(slot.above)?;
+        }
+        let directory = slot.make_parents(self.at.tables, &self.bucket, self.wall_millis)?;
+        self.displace_current(slot)?;
+        Ok(directory)
+    }
+
+    /// Makes the new version `id` the current version of `slot`.
+    pub(super) fn link(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        slot.current.map(|replaced| inode::inherit(self.at.tables, id, replaced)).transpose()?;
+        slot.link(self.at.tables, self.vacate(slot)?, id)
+    }
+
+    /// Deletes the current version of `slot`, if there is one. Returns the delete marker, if the bucket gets one.
+    pub(super) fn delete(&self, slot: &Slot) -> rusqlite::Result<Option<VersionId>> {
+        slot.current.map(|_| self.touch(slot.above)).transpose()?;
+        self.displace_current(slot)?;
+        if slot.current.is_some() && slot.current == self.disposal.discarded {
+            return self.mark_deleted(slot).map(|()| None);
+        }
+        self.keeps_history().then(|| self.add_marker(slot)).transpose()
+    }
+
+    /// Adds a delete marker if the key of `slot` has a history. Call this after the current version was moved away or
+    /// deleted permanently.
+    pub(super) fn mark_deleted(&self, slot: &Slot) -> rusqlite::Result<()> {
+        if self.has_history(slot)? {
+            if self.has_stable_keys()? {
+                self.discard_null_version(slot)?;
+            }
+            self.add_marker(slot)?;
+        }
+        Ok(())
+    }
+
+    /// Prepares the move of the file `id` away from `slot`. If the key has a history, that history ends as if the file
+    /// had been deleted, and a copy takes the file's place. Returns the version to move.
+    pub(super) fn close_history(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<VersionId> {
+        let (tables, row) = (self.at.tables, version::referenced(self.at.tables, id)?);
+        let is_enabled = self.settings.versioning() == VersioningState::Enabled;
+        if !self.has_stable_keys()? || !self.has_history(slot)? || !(is_enabled || row.is_versioned()) {
+            return self.mark_deleted(slot).map(|()| id);
+        }
+        let mut copy = Version { id: counter::next_upload_id(self.at.tables)?.version(), ..row.clone() };
+        copy.metadata.0.attributes.get_or_insert_default().versioned = is_enabled;
+        if level_of_tables(tables)? >= levels::MOUNTS {
+            copy.metadata.0.inode = Some(inode::of_version(&row));
+        }
+        let copy = extents::share(tables, &row, copy)?;
+        self.insert(&copy)?;
+        self.displace_current(slot)?;
+        self.add_marker(slot)?;
+        slot.link(tables, slot.above, copy.id).map(|()| copy.id)
+    }
+
+    /// Moves one version to the trash, or drops a delete marker. If the removed entry was the key's latest, the next
+    /// newest entry takes its place.
+    pub(super) fn remove(&self, slot: &Slot, selected: &SelectedVersion) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        let was_latest = match selected {
+            SelectedVersion::Current(row) => self.discard_current(slot, row.id).map(|()| true)?,
+            SelectedVersion::Earlier(record, _) | SelectedVersion::Marker(record) => {
+                let newest = history::newest(tables, self.bucket.id, &slot.key)?;
+                self.discard_earlier(slot, record)?;
+                record.marker && slot.current.is_none() && newest.is_some_and(|it| it.version == record.version)
+            }
+        };
+        if was_latest && let Some(next) = history::newest(tables, self.bucket.id, &slot.key)?.filter(|it| !it.marker) {
+            history::remove(tables, &next)?;
+            let replaced = if let SelectedVersion::Current(row) = selected { Some(row) } else { None };
+            inode::revive(self.at, next.version, replaced, self.wall_millis)?;
+            self.touch(slot.above)?;
+            slot.link(tables, slot.make_parents(tables, &self.bucket, self.wall_millis)?, next.version)?;
+        }
+        Ok(())
+    }
+
+    /// Moves the current version to the trash, bypassing the history.
+    pub(super) fn discard_current(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        self.touch(slot.above)?;
+        slot.unlink(self.at.tables)?;
+        self.put_in_trash(slot, id)
+    }
+
+    /// Removes the directories above a deleted file that are now empty, because S3 has no directories. Keeps those that
+    /// the caller may not delete. Keeps explicit directories too, except one whose marker the caller has deleted.
+    pub(super) fn prune(&self, slot: &Slot) -> rusqlite::Result<()> {
+        let caller = self.rights_of;
+        let (tables, mut directory) = (self.at.tables, slot.above);
+        let mut path: RemotePath = slot.directory_path.parse().map_err(unreadable)?;
+        let is_named = caller.is_some() && slot.rest() == Some("") && self.has_stable_keys()?;
+        while slot.current.is_some()
+            && directory != self.bucket.directory
+            && tree::is_empty(tables, directory)?
+            && ((is_named && directory == slot.above) || !tree::is_explicit(tables, directory)?)
+            && caller.map_or(Ok(Rights::ALL), |caller| rules::rights(tables, caller, &path))?.contains(Rights::DELETE)
+        {
+            let parent = tree::parent_of(tables, directory)?;
+            tree::remove(tables, directory)?;
+            self.touch(parent)?;
+            slot::restore_name(tables, parent, path.name().unwrap_or_default())?;
+            (directory, path) = (parent, path.parent().unwrap_or_else(RemotePath::root));
+        }
+        Ok(())
+    }
+
+    /// Moves the current version to the history or the trash, to make room for a newer version or a delete marker.
+    fn displace_current(&self, slot: &Slot) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        self.discard_null_version(slot)?;
+        let Some(id) = slot.current else { return Ok(()) };
+        slot.unlink(tables)?;
+        if self.disposal.released() == Some(id) {
+            return self.release(id);
+        }
+        if !self.keeps_history() || self.disposal.discarded == Some(id) {
+            return self.put_in_trash(slot, id);
+        }
+        let versioned = version::referenced(tables, id)?.is_versioned();
+        if self.settings.versioning() == VersioningState::Suspended && !versioned {
+            return self.put_in_trash(slot, id);
+        }
+        history::push(tables, Record { versioned, marker: false, ..self.marker_record(slot, id) })
+    }
+
+    /// Releases a version that has just lost its name. After a restore, that waits for the confirmation (P6).
+    fn release(&self, id: VersionId) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        version::transition(tables, id, VersionEvent::Trash, 0)?;
+        if !safeguard::allows(tables, Target::Deleted)? {
+            return trash_item::schedule_release(tables, self.bucket.id, id);
+        }
+        release::release(tables, id).map(drop)
+    }
+
+    /// While versioning is suspended, each new version or marker replaces the null version in the key's history.
+    fn discard_null_version(&self, slot: &Slot) -> rusqlite::Result<()> {
+        if self.settings.versioning() == VersioningState::Suspended
+            && let Some(null) = history::find(self.at.tables, self.bucket.id, &slot.key, NULL_VERSION)?
+        {
+            self.discard_earlier(slot, &null)?;
+        }
+        Ok(())
+    }
+
+    fn add_marker(&self, slot: &Slot) -> rusqlite::Result<VersionId> {
+        let id = counter::next_upload_id(self.at.tables)?.version();
+        history::push(self.at.tables, self.marker_record(slot, id)).map(|()| id)
+    }
+
+    /// The row of a delete marker.
+    pub(super) fn marker_record(&self, slot: &Slot, version: VersionId) -> Record {
+        Record {
+            bucket: self.bucket.id,
+            key: slot.key.clone(),
+            sequence: 0,
+            version,
+            marker: true,
+            versioned: self.settings.versioning() == VersioningState::Enabled,
+            user: self.user,
+            wall_millis: self.wall_millis,
+            since: self.at.now,
+        }
+    }
+
+    fn discard_earlier(&self, slot: &Slot, record: &Record) -> rusqlite::Result<()> {
+        history::remove(self.at.tables, record)?;
+        if record.marker { Ok(()) } else { self.put_in_trash(slot, record.version) }
+    }
+
+    pub(super) fn put_in_trash(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        // Record directory id 0 if the directory no longer exists.
+        let directory = if slot.parents.is_empty() { slot.above } else { DirectoryId::new(0) };
+        // The trash needs a valid path, but the alias under which a key is stored can push a long path over the length
+        // limit.
+        let path = Some(slot.path()).filter(|path| path.len() <= PATH_BYTES_MAX);
+        let path = path.unwrap_or_else(|| format!("/{}/{}", self.bucket.name, slot.name));
+        let origin = Origin { bucket: self.bucket.id, directory, name: &slot.name, path: &path };
+        let (tables, mut trash) = (self.at.tables, self.trash);
+        if self.disposal.is_open {
+            trash.keep = if self.disposal.discarded == Some(id) { OPEN_KEEP } else { trash.keep.max(OPEN_KEEP) };
+        } else if self.disposal.is_shared && self.disposal.discarded == Some(id) {
+            trash.keep = SHARED_KEEP;
+        }
+        match slot.rest() {
+            Some(rest) if self.has_stable_keys()? => {
+                // A directory marker has no content to restore.
+                let keep = if below::is_marker(tables, &slot.key, id)? { Duration::ZERO } else { trash.keep };
+                trash_item::put_version(tables, id, &origin, TrashRetention { keep, ..trash })?;
+                trashed_keys::insert(tables, id, rest)
+            }
+            _ => trash_item::put_version(tables, id, &origin, trash),
+        }
+    }
+}
