@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::Epoch;
+use consensus::FeatureLevel;
 use proto::error::RpcError;
 use server::background::{Loops, Step};
 
 use crate::access::background::{admin_bootstrap, admin_key, signing_keys};
 use crate::context::Context;
+use crate::model::levels;
 use crate::status::background::{census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
 use crate::{audit, backups, clusters, losses, mounts, objects, replication, search, snapshots, stores, tiers, trash};
@@ -22,13 +24,15 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     let mut loops = Loops::new(Arc::clone(context));
 
     loops.start(every(second, "signing_keys"), signing_keys::refresh);
-    loops.start(every(second, "search_index"), search::background::update);
+    loops.start(every(second, "search_index"), |it| since(levels::SEARCH_INDEX, it, search::background::update));
     loops.start(every(second, "peer_encryption"), peer_encryption::inspect);
     loops.start_own(clusters::background::run);
     loops.start(every(second * 10, "census"), |it| run_as_leader(it, census::count));
 
     loops.start(every(second * 10, "admin_bootstrap"), |it| run_as_leader(it, admin_bootstrap::create));
-    loops.start(every(second * 10, "admin_key"), |it| run_as_leader(it, admin_key::ensure));
+    loops.start(every(second * 10, "admin_key"), |it| {
+        since(levels::CHOSEN_KEYS, it, |it| run_as_leader(it, admin_key::ensure))
+    });
     loops.start(every(second / 2, "persist_sessions"), |it| run_as_leader(it, persist_sessions::record));
     loops.start(every(tidy, "session_expiry"), |it| run_as_leader(it, session_expiry::expire));
     loops.start(every(tidy, "audit_commit").or_on_notify(&context.audit.pushed), audit::background::commit);
@@ -40,15 +44,17 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     let loss_check = every(second, "loss_check").or_on_notify(&context.losses.check_due);
     loops.start(loss_check, |it| run_as_leader(it, losses::background::check));
     let loss_watch = every(second, "loss_watch").or_on_notify(&context.losses.watch_due);
-    loops.start(loss_watch, |it| run_as_leader(it, losses::background::watch));
+    loops.start(loss_watch, |it| since(levels::LOST_CONTENT, it, |it| run_as_leader(it, losses::background::watch)));
     loops.start(every(second, "watch_tiers"), |it| run_as_leader(it, tiers::background::watch));
     loops.start(every(second, "tier_secrets"), |it| run_as_leader(it, tiers::secrets::maintain));
     loops.start(every(second, "backup"), |it| run_as_leader(it, backups::background::write_if_due));
     loops.start(every(tidy, "backup_status"), |it| run_as_leader(it, backups::background::refresh_metrics));
     let lifecycle = every(context.config.timings.lifecycle_period.get(), "lifecycle").or_on_notify(&context.expiry_due);
-    loops.start(lifecycle, |it| run_as_leader(it, objects::background::expire));
+    loops.start(lifecycle, |it| since(levels::OBJECTS, it, |it| run_as_leader(it, objects::background::expire)));
     let snapshots_due = every(second * 5, "snapshots").or_on_notify(&context.snapshots_due);
-    loops.start(snapshots_due, |it| run_as_leader(it, snapshots::background::maintain));
+    loops.start(snapshots_due, |it| {
+        since(levels::SNAPSHOTS, it, |it| run_as_leader(it, snapshots::background::maintain))
+    });
     let trash_expiry = every(tidy, "trash_expiry").or_on_notify(&context.trash_due);
     loops.start(trash_expiry, |it| run_as_leader(it, trash::background::expire));
     loops
@@ -65,4 +71,12 @@ where
         Some(epoch) => step(context, epoch).await,
         None => Ok(Step::NotYet),
     }
+}
+
+/// Runs `step` if the group has the feature level `level`.
+async fn since<F>(level: FeatureLevel, context: Arc<Context>, step: fn(Arc<Context>) -> F) -> Result<Step, RpcError>
+where
+    F: Future<Output = Result<Step, RpcError>>,
+{
+    if context.group.level() >= level { step(context).await } else { Ok(Step::NotYet) }
 }

@@ -5,6 +5,7 @@
 //!
 //! Read `context/call.rs` first.
 
+mod gate;
 mod hello;
 mod weight;
 
@@ -43,9 +44,10 @@ use crate::access::api::{
     create_user, get_ticket_rules, list_users, login, logout, set_password, set_quota, set_role, set_user_enabled,
     who_am_i,
 };
+use crate::api::gate::Gate as _;
 use crate::clusters::api::{heartbeat, order_node, retire_cluster, set_repair};
 use crate::context::Context;
-use crate::context::call::serve;
+use crate::context::call::{Call, serve};
 use crate::files::api::{
     batch_delete, batch_resolve, batch_stat, delete, list, make_directory, rename, report_cache_use, resolve, stat,
 };
@@ -124,16 +126,26 @@ macro_rules! handler {
 
 /// Implements a gRPC service. Each call is counted under its name, admitted to a lane, and answered by a handler
 /// function in its module. A call takes one permit of the lane, or as many permits as `$weight` computes from the
-/// request. `$finish` runs after the permits are released.
+/// request. `$gate` and `$fit` are items of `gate.rs`. `$finish` runs after the permits are released.
 macro_rules! calls {
     ($service:ident for $server:ident {
-        $($call:ident($request:ty) -> $reply:ty = $name:literal $($module:ident)::+ in $lane:ident $(* $weight:path)? $(, then $finish:path)?;)+
+        $($call:ident($request:ty) -> $reply:ty = $name:literal $($module:ident)::+ in $lane:ident
+            $(* $weight:path)? $(, needs $gate:ident $(, fit $fit:ident)?)? $(, then $finish:path)?;)+
     }) => {
         server::calls! { $service for $server(Context) {
             $($call($request) -> $reply = |context, request| Box::pin(async move {
                 let lane = &context.$lane;
                 $(let lane = &lane.weighted($weight(request.get_ref()));)?
-                let answer = serve(context, lane, $name, request, handler!($($module)::+)).await;
+                let handle = handler!($($module)::+);
+                $(let handle = move |call: Call, request: $request| async move {
+                    gate::$gate.need(&request).confirm(&call.context).await?;
+                    $(
+                        let mut request = request;
+                        gate::$fit(&mut request, call.context.group.level());
+                    )?
+                    handle(call, request).await
+                };)?
+                let answer = serve(context, lane, $name, request, handle).await;
                 $($finish(context, &answer).await;)?
                 answer
             });)+
@@ -145,34 +157,41 @@ calls! { Names for NamesService {
     hello(wire::HelloRequest) -> wire::HelloReply = "Hello" hello in lookups;
     login(wire::LoginRequest) -> wire::LoginReply = "Login" login in clients, then login::delay_refusal;
     who_am_i(wire::WhoAmIRequest) -> wire::User = "WhoAmI" who_am_i in lookups;
-    create_user(wire::CreateUserRequest) -> wire::User = "CreateUser" create_user in clients;
+    create_user(wire::CreateUserRequest) -> wire::User = "CreateUser" create_user in clients, needs create_user;
     list_users(wire::ListUsersRequest) -> wire::ListUsersReply = "ListUsers" list_users in clients;
     set_password(wire::SetPasswordRequest) -> wire::User = "SetPassword" set_password in clients;
     set_user_enabled(wire::SetUserEnabledRequest) -> wire::User = "SetUserEnabled" set_user_enabled in clients;
     set_role(wire::SetRoleRequest) -> wire::User = "SetRole" set_role in clients;
     set_quota(wire::SetQuotaRequest) -> wire::User = "SetQuota" set_quota in clients;
     logout(wire::LogoutRequest) -> wire::User = "Logout" logout in clients;
-    list_buckets(wire::ListBucketsRequest) -> wire::ListBucketsReply = "ListBuckets" buckets::compat::api::list in clients;
+    list_buckets(wire::ListBucketsRequest) -> wire::ListBucketsReply
+            = "ListBuckets" buckets::compat::api::list in clients;
     set_bucket(wire::SetBucketRequest) -> wire::Bucket = "SetBucket" buckets::compat::api::set_copies in clients;
     retire_cluster(wire::RetireClusterRequest) -> wire::RetireClusterReply = "RetireCluster" retire_cluster in clients;
     set_repair(wire::SetRepairRequest) -> wire::SetRepairReply = "SetRepair" set_repair in clients;
     order_node(wire::OrderNodeRequest) -> wire::OrderNodeReply = "OrderNode" order_node in clients;
     open_upload(wire::OpenUploadRequest) -> wire::UploadSession = "OpenUpload" open_upload in changes;
-    batch_open_upload(wire::BatchOpenUploadRequest) -> wire::BatchOpenUploadReply = "BatchOpenUpload" batch_open_upload in changes * weight::batch_open_upload;
+    batch_open_upload(wire::BatchOpenUploadRequest) -> wire::BatchOpenUploadReply
+            = "BatchOpenUpload" batch_open_upload in changes * weight::batch_open_upload;
     put_files(wire::PutFilesRequest) -> wire::PutFilesReply = "PutFiles" put_files in changes * weight::put_files;
     get_upload(wire::GetUploadRequest) -> wire::UploadStatus = "GetUpload" get_upload in clients;
-    abort_upload(wire::AbortUploadRequest) -> wire::UploadStatus = "AbortUpload" abort_upload in changes * weight::abort_upload;
+    abort_upload(wire::AbortUploadRequest) -> wire::UploadStatus
+            = "AbortUpload" abort_upload in changes * weight::abort_upload;
     resolve(wire::ResolveRequest) -> wire::ResolveReply = "Resolve" resolve in lookups;
-    report_cache_use(wire::ReportCacheUseRequest) -> wire::ReportCacheUseReply = "ReportCacheUse" report_cache_use in lookups;
-    stat(wire::StatRequest) -> wire::Entry = "Stat" stat in lookups;
-    list(wire::ListRequest) -> wire::ListReply = "List" list in clients;
-    search(wire::SearchRequest) -> wire::SearchReply = "Search" search::api::handle in clients;
+    report_cache_use(wire::ReportCacheUseRequest) -> wire::ReportCacheUseReply
+            = "ReportCacheUse" report_cache_use in lookups;
+    stat(wire::StatRequest) -> wire::Entry = "Stat" stat in lookups, needs stat;
+    list(wire::ListRequest) -> wire::ListReply = "List" list in clients, needs list;
+    search(wire::SearchRequest) -> wire::SearchReply = "Search" search::api::handle in clients, needs search;
     make_directory(wire::MakeDirectoryRequest) -> wire::Entry = "MakeDirectory" make_directory in changes;
     rename(wire::RenameRequest) -> wire::Entry = "Rename" rename in changes;
     delete(wire::DeleteRequest) -> wire::DeleteReply = "Delete" delete in changes;
-    batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply = "BatchStat" batch_stat in lookups * weight::batch_stat;
-    batch_resolve(wire::BatchResolveRequest) -> wire::BatchResolveReply = "BatchResolve" batch_resolve in lookups * weight::batch_resolve;
-    batch_delete(wire::BatchDeleteRequest) -> wire::BatchDeleteReply = "BatchDelete" batch_delete in changes * weight::batch_delete;
+    batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply
+            = "BatchStat" batch_stat in lookups * weight::batch_stat, needs batch_stat;
+    batch_resolve(wire::BatchResolveRequest) -> wire::BatchResolveReply
+            = "BatchResolve" batch_resolve in lookups * weight::batch_resolve;
+    batch_delete(wire::BatchDeleteRequest) -> wire::BatchDeleteReply
+            = "BatchDelete" batch_delete in changes * weight::batch_delete;
     status(wire::StatusRequest) -> wire::StatusReply = "Status" status::api::installation::handle in clients;
 } }
 
@@ -186,115 +205,131 @@ calls! { Registry for RegistryService {
     heartbeat(registry::HeartbeatRequest) -> registry::HeartbeatReply = "Heartbeat" heartbeat in clusters;
     publish(registry::PublishRequest) -> registry::PublishReply = "Publish" publish in clusters;
     begin_moves(registry::BeginMovesRequest) -> registry::BeginMovesReply = "BeginMoves" begin_moves in clusters;
-    poll_copies(registry::PollCopiesRequest) -> registry::PollCopiesReply = "PollCopies" poll_copies in clusters;
-    get_tier_rules(registry::TierRulesRequest) -> registry::TierRulesReply = "GetTierRules" tiers::api::rules in clusters;
-    get_ticket_rules(registry::TicketRulesRequest) -> registry::TicketRules = "GetTicketRules" get_ticket_rules in clusters;
+    poll_copies(registry::PollCopiesRequest) -> registry::PollCopiesReply
+            = "PollCopies" poll_copies in clusters, needs REPLICATION;
+    get_tier_rules(registry::TierRulesRequest) -> registry::TierRulesReply
+            = "GetTierRules" tiers::api::rules in clusters;
+    get_ticket_rules(registry::TicketRulesRequest) -> registry::TicketRules
+            = "GetTicketRules" get_ticket_rules in clusters;
 } }
 
 calls! {
     Access for AccessService {
         create_bucket(sharing::CreateBucketRequest) -> wire::Bucket
-            = "CreateBucket" buckets::compat::api::create in changes;
+            = "CreateBucket" buckets::compat::api::create in changes, needs SHARING;
         update_bucket(sharing::UpdateBucketRequest) -> wire::Bucket
-            = "UpdateBucket" buckets::compat::api::update in changes;
+            = "UpdateBucket" buckets::compat::api::update in changes, needs update_bucket;
         delete_bucket(sharing::DeleteBucketRequest) -> sharing::Changed
-            = "DeleteBucket" buckets::api::delete::handle in changes;
+            = "DeleteBucket" buckets::api::delete::handle in changes, needs SHARING;
         remove_user(sharing::RemoveUserRequest) -> sharing::Changed
-            = "RemoveUser" access::api::groups::remove_user in changes;
+            = "RemoveUser" access::api::groups::remove_user in changes, needs SHARING;
         create_group(sharing::CreateGroupRequest) -> sharing::Changed
-            = "CreateGroup" access::api::groups::create in changes;
+            = "CreateGroup" access::api::groups::create in changes, needs SHARING;
         delete_group(sharing::DeleteGroupRequest) -> sharing::Changed
-            = "DeleteGroup" access::api::groups::delete in changes;
+            = "DeleteGroup" access::api::groups::delete in changes, needs SHARING;
         change_members(sharing::ChangeMembersRequest) -> sharing::Changed
-            = "ChangeMembers" access::api::groups::change_members in changes;
+            = "ChangeMembers" access::api::groups::change_members in changes, needs SHARING;
         list_groups(sharing::ListGroupsRequest) -> sharing::ListGroupsReply
-            = "ListGroups" access::api::groups::list in clients;
+            = "ListGroups" access::api::groups::list in clients, needs SHARING;
         change_grant(sharing::ChangeGrantRequest) -> sharing::Changed
-            = "ChangeGrant" access::api::grants::change in changes;
+            = "ChangeGrant" access::api::grants::change in changes, needs change_grant;
         list_grants(sharing::ListGrantsRequest) -> sharing::ListGrantsReply
-            = "ListGrants" access::api::grants::list in clients;
+            = "ListGrants" access::api::grants::list in clients, needs list_grants;
         explain(sharing::ExplainRequest) -> sharing::ExplainReply
-            = "Explain" access::api::grants::explain in clients;
+            = "Explain" access::api::grants::explain in clients, needs SHARING;
         create_key(sharing::CreateKeyRequest) -> sharing::CreateKeyReply
-            = "CreateKey" access::api::keys::create in changes;
+            = "CreateKey" access::api::keys::create in changes, needs create_key;
         list_keys(sharing::ListKeysRequest) -> sharing::ListKeysReply
-            = "ListKeys" access::api::keys::list in lookups;
+            = "ListKeys" access::api::keys::list in lookups, needs SHARING;
         revoke_key(sharing::RevokeKeyRequest) -> sharing::Changed
-            = "RevokeKey" access::api::keys::revoke in changes;
+            = "RevokeKey" access::api::keys::revoke in changes, needs SHARING;
         login_with_key(sharing::LoginWithKeyRequest) -> wire::LoginReply
-            = "LoginWithKey" access::api::keys::login in lookups, then login::delay_refusal;
+            = "LoginWithKey" access::api::keys::login in lookups, needs KEY_LOGIN, then login::delay_refusal;
         login_anonymously(sharing::LoginAnonymouslyRequest) -> wire::LoginReply
-            = "LoginAnonymously" access::api::public::login in lookups;
+            = "LoginAnonymously" access::api::public::login in lookups, needs ANONYMOUS_LOGIN;
         describe_sso(sharing::DescribeSsoRequest) -> sharing::DescribeSsoReply
             = "DescribeSso" sso::api::describe in lookups;
         begin_sso(sharing::BeginSsoRequest) -> sharing::BeginSsoReply
-            = "BeginSso" sso::api::begin in sso_logins;
+            = "BeginSso" sso::api::begin in sso_logins, needs SINGLE_SIGN_ON;
         finish_sso(sharing::FinishSsoRequest) -> sharing::FinishSsoReply
-            = "FinishSso" sso::api::finish in sso_logins;
+            = "FinishSso" sso::api::finish in sso_logins, needs SINGLE_SIGN_ON;
         create_share(sharing::CreateShareRequest) -> sharing::Share
-            = "CreateShare" access::api::shares::create in changes;
+            = "CreateShare" access::api::shares::create in changes, needs create_share, fit share_lifetime;
         list_shares(sharing::ListSharesRequest) -> sharing::ListSharesReply
-            = "ListShares" access::api::shares::list in clients;
+            = "ListShares" access::api::shares::list in clients, needs SHARE_LINKS;
         list_shares_below(sharing::ListSharesBelowRequest) -> sharing::ListSharesBelowReply
-            = "ListSharesBelow" access::api::shares::list_below in clients;
+            = "ListSharesBelow" access::api::shares::list_below in clients, needs LINKS_BY_PATH;
         revoke_share(sharing::RevokeShareRequest) -> sharing::Changed
-            = "RevokeShare" access::api::shares::revoke in changes;
+            = "RevokeShare" access::api::shares::revoke in changes, needs SHARE_LINKS;
         open_share(sharing::OpenShareRequest) -> sharing::OpenShareReply
-            = "OpenShare" access::api::shares::open in clients;
+            = "OpenShare" access::api::shares::open in clients, needs SHARE_LINKS;
         save_upload_progress(sharing::SaveUploadProgressRequest) -> sharing::Changed
-            = "SaveUploadProgress" uploads::api::progress::save in changes;
+            = "SaveUploadProgress" uploads::api::progress::save in changes, needs UPLOAD_PROGRESS;
         load_upload_progress(sharing::LoadUploadProgressRequest) -> sharing::LoadUploadProgressReply
-            = "LoadUploadProgress" uploads::api::progress::load in clients;
+            = "LoadUploadProgress" uploads::api::progress::load in clients, needs UPLOAD_PROGRESS;
         read_audit(sharing::ReadAuditRequest) -> sharing::ReadAuditReply
-            = "ReadAudit" audit::api::read in clients;
+            = "ReadAudit" audit::api::read in clients, needs SHARING;
     }
 }
 
 calls! {
     Objects for ObjectsService {
         authenticate(object::AuthenticateRequest) -> object::AuthenticateReply
-            = "Authenticate" objects::api::for_gateways::authenticate in lookups;
+            = "Authenticate" objects::api::for_gateways::authenticate in lookups, needs OBJECTS;
         get_cors_rules(object::GetCorsRulesRequest) -> object::CorsRules
-            = "GetCorsRules" objects::api::for_gateways::cors_rules in lookups;
+            = "GetCorsRules" objects::api::for_gateways::cors_rules in lookups, needs OBJECTS;
         get_bucket_settings(object::GetBucketSettingsRequest) -> object::GetBucketSettingsReply
-            = "GetBucketSettings" objects::api::get::bucket_settings in lookups;
-        get_object(object::GetObjectRequest) -> object::GetObjectReply = "GetObject" objects::api::get::object in lookups;
+            = "GetBucketSettings" objects::api::get::bucket_settings in lookups, needs OBJECTS;
+        get_object(object::GetObjectRequest) -> object::GetObjectReply
+            = "GetObject" objects::api::get::object in lookups, needs OBJECTS, fit object_path;
         batch_get_object(object::BatchGetObjectRequest) -> object::BatchGetObjectReply
-            = "BatchGetObject" objects::api::get::batch in lookups * weight::batch_get_object;
+            = "BatchGetObject" objects::api::get::batch in lookups * weight::batch_get_object, needs OBJECT_BATCHES;
         list_objects(object::ListObjectsRequest) -> object::ListObjectsReply
-            = "ListObjects" objects::api::list::objects in clients;
+            = "ListObjects" objects::api::list::objects in clients, needs OBJECTS;
         list_multipart_uploads(object::ListMultipartUploadsRequest) -> object::ListMultipartUploadsReply
-            = "ListMultipartUploads" objects::api::list::multipart_uploads in clients;
-        list_parts(object::ListPartsRequest) -> object::ListPartsReply = "ListParts" objects::api::list::parts in clients;
+            = "ListMultipartUploads" objects::api::list::multipart_uploads in clients, needs OBJECTS;
+        list_parts(object::ListPartsRequest) -> object::ListPartsReply
+            = "ListParts" objects::api::list::parts in clients, needs OBJECTS;
         change_objects(object::ChangeObjectsRequest) -> object::ChangeObjectsReply
-            = "ChangeObjects" objects::api::change::handle in changes * weight::change_objects;
+            = "ChangeObjects" objects::api::change::handle in changes * weight::change_objects,
+            needs change_objects, fit lifecycle_form;
     }
 }
 
 calls! {
     Mounts for MountsService {
-        lookup(mount::LookupRequest) -> mount::LookupReply = "Lookup" mounts::api::read::lookup in lookups;
+        lookup(mount::LookupRequest) -> mount::LookupReply
+            = "Lookup" mounts::api::read::lookup in lookups, needs MOUNTS;
         read_directory(mount::ReadDirectoryRequest) -> mount::ReadDirectoryReply
-            = "ReadDirectory" mounts::api::read::directory in lookups;
-        get_space(mount::GetSpaceRequest) -> mount::Space = "GetSpace" mounts::api::read::space in lookups;
+            = "ReadDirectory" mounts::api::read::directory in lookups, needs MOUNTS;
+        get_space(mount::GetSpaceRequest) -> mount::Space
+            = "GetSpace" mounts::api::read::space in lookups, needs MOUNTS;
         change_files(mount::ChangeFilesRequest) -> mount::ChangeFilesReply
-            = "ChangeFiles" mounts::api::change_files::handle in changes * weight::change_files;
+            = "ChangeFiles" mounts::api::change_files::handle in changes * weight::change_files, needs MOUNTS;
         // A renewal must not wait behind the mount's own changes.
-        register(mount::RegisterRequest) -> mount::RegisterReply = "Register" mounts::api::register::handle in clients;
-        list_mounts(mount::ListMountsRequest) -> mount::ListMountsReply = "ListMounts" mounts::api::read::mounts in clients;
+        register(mount::RegisterRequest) -> mount::RegisterReply
+            = "Register" mounts::api::register::handle in clients, needs register;
+        list_mounts(mount::ListMountsRequest) -> mount::ListMountsReply
+            = "ListMounts" mounts::api::read::mounts in clients, needs MOUNTS;
         break_lease(mount::BreakLeaseRequest) -> mount::BreakLeaseReply
-            = "BreakLease" mounts::api::register::break_lease in clients;
+            = "BreakLease" mounts::api::register::break_lease in clients, needs MOUNTS;
     }
 }
 
 calls! {
     Stores for StoresService {
-        create_store(kv::CreateStoreRequest) -> kv::Store = "CreateStore" stores::api::change::create in changes;
-        update_store(kv::UpdateStoreRequest) -> kv::Store = "UpdateStore" stores::api::change::update in changes;
-        drop_store(kv::DropStoreRequest) -> kv::DropStoreReply = "DropStore" stores::api::change::delete in changes;
-        restore_store(kv::RestoreStoreRequest) -> kv::Store = "RestoreStore" stores::api::change::restore in changes;
-        purge_store(kv::PurgeStoreRequest) -> kv::DropStoreReply = "PurgeStore" stores::api::change::purge in changes;
-        recover_store(kv::RecoverStoreRequest) -> kv::Store = "RecoverStore" stores::api::recover::handle in changes;
+        create_store(kv::CreateStoreRequest) -> kv::Store
+            = "CreateStore" stores::api::change::create in changes, needs STORES;
+        update_store(kv::UpdateStoreRequest) -> kv::Store
+            = "UpdateStore" stores::api::change::update in changes, needs STORES;
+        drop_store(kv::DropStoreRequest) -> kv::DropStoreReply
+            = "DropStore" stores::api::change::delete in changes, needs STORES, fit permanent_drop;
+        restore_store(kv::RestoreStoreRequest) -> kv::Store
+            = "RestoreStore" stores::api::change::restore in changes, needs DROPPED_STORES;
+        purge_store(kv::PurgeStoreRequest) -> kv::DropStoreReply
+            = "PurgeStore" stores::api::change::purge in changes, needs DROPPED_STORES;
+        recover_store(kv::RecoverStoreRequest) -> kv::Store
+            = "RecoverStore" stores::api::recover::handle in changes, needs STORE_RECOVERY;
         list_stores(kv::ListStoresRequest) -> kv::ListStoresReply = "ListStores" stores::api::list::handle in clients;
         open_store(kv::OpenStoreRequest) -> kv::OpenStoreReply = "OpenStore" stores::api::open::handle in lookups;
     }
@@ -309,17 +344,17 @@ calls! {
 calls! {
     Replication for ReplicationService {
         set_cluster_policy(copies::SetClusterPolicyRequest) -> wire::Bucket
-            = "SetClusterPolicy" replication::api::admin::set_cluster_policy in clients;
+            = "SetClusterPolicy" replication::api::admin::set_cluster_policy in clients, needs REPLICATION;
         drain_cluster(copies::DrainClusterRequest) -> wire::ReplicationStatus
-            = "DrainCluster" replication::api::admin::drain in clients;
+            = "DrainCluster" replication::api::admin::drain in clients, needs REPLICATION;
         limit_replication(copies::LimitReplicationRequest) -> wire::ReplicationStatus
-            = "LimitReplication" replication::api::admin::limit in clients;
+            = "LimitReplication" replication::api::admin::limit in clients, needs REPLICATION;
         link_clusters(copies::LinkClustersRequest) -> copies::LinkClustersReply
-            = "LinkClusters" replication::api::admin::link in clients;
+            = "LinkClusters" replication::api::admin::link in clients, needs CLUSTER_LINKS;
         get_replication(copies::GetReplicationRequest) -> wire::ReplicationStatus
-            = "GetReplication" replication::api::admin::get in clients;
+            = "GetReplication" replication::api::admin::get in clients, needs REPLICATION;
         list_backlog(copies::ListBacklogRequest) -> copies::ListBacklogReply
-            = "ListBacklog" replication::api::admin::list_backlog in clients;
+            = "ListBacklog" replication::api::admin::list_backlog in clients, needs REPLICATION;
     }
 }
 
@@ -328,19 +363,20 @@ calls! {
         list_bucket_configs(bucket::ListBucketConfigsRequest) -> bucket::ListBucketConfigsReply
             = "ListBucketConfigs" buckets::api::list::handle in clients;
         configure_bucket(bucket::ConfigureBucketRequest) -> bucket::ConfigureBucketReply
-            = "ConfigureBucket" buckets::api::configure::handle in changes;
+            = "ConfigureBucket" buckets::api::configure::handle in changes, needs configure_bucket;
         list_snapshots(bucket::ListSnapshotsRequest) -> bucket::ListSnapshotsReply
-            = "ListSnapshots" snapshots::api::list in clients;
+            = "ListSnapshots" snapshots::api::list in clients, needs SNAPSHOTS;
         change_snapshot(bucket::ChangeSnapshotRequest) -> bucket::ChangeSnapshotReply
-            = "ChangeSnapshot" snapshots::api::change in changes;
+            = "ChangeSnapshot" snapshots::api::change in changes, needs SNAPSHOTS;
         diff_snapshots(bucket::DiffSnapshotsRequest) -> bucket::DiffSnapshotsReply
-            = "DiffSnapshots" snapshots::api::diff in clients;
+            = "DiffSnapshots" snapshots::api::diff in clients, needs SNAPSHOTS;
     }
 }
 
 calls! {
     Tiers for TiersService {
-        change_tiers(tier::ChangeTiersRequest) -> tier::ChangeTiersReply = "ChangeTiers" tiers::api::change in clients;
+        change_tiers(tier::ChangeTiersRequest) -> tier::ChangeTiersReply
+            = "ChangeTiers" tiers::api::change in clients, needs change_tiers;
         list_tiers(tier::ListTiersRequest) -> tier::ListTiersReply = "ListTiers" tiers::api::list in clients;
     }
 }
@@ -348,26 +384,26 @@ calls! {
 calls! {
     Backups for BackupsService {
         read_snapshot(backup::ReadSnapshotRequest) -> backup::SnapshotPiece
-            = "ReadSnapshot" backups::api::backup::read in clients;
+            = "ReadSnapshot" backups::api::backup::read in clients, needs BACKUPS;
         record_backup(backup::RecordBackupRequest) -> backup::RecordBackupReply
-            = "RecordBackup" backups::api::backup::record in clients;
+            = "RecordBackup" backups::api::backup::record in clients, needs BACKUPS;
         list_backups(backup::ListBackupsRequest) -> backup::ListBackupsReply
-            = "ListBackups" backups::api::backup::list in clients;
+            = "ListBackups" backups::api::backup::list in clients, needs BACKUPS;
         list_affected(backup::ListAffectedRequest) -> backup::ListAffectedReply
-            = "ListAffected" crate::losses::api::list::affected in clients;
+            = "ListAffected" crate::losses::api::list::affected in clients, needs BACKUPS;
         reconcile(backup::ReconcileRequest) -> backup::ReconcileReply
-            = "Reconcile" backups::api::reconcile::reconcile in clients;
+            = "Reconcile" backups::api::reconcile::reconcile in clients, needs BACKUPS;
         confirm_recovery(backup::ConfirmRecoveryRequest) -> backup::ConfirmRecoveryReply
-            = "ConfirmRecovery" backups::api::reconcile::confirm in clients;
+            = "ConfirmRecovery" backups::api::reconcile::confirm in clients, needs BACKUPS;
     }
 }
 
 calls! {
     Losses for LossesService {
         list_references(loss::ListReferencesRequest) -> loss::ListReferencesReply
-            = "ListReferences" crate::losses::api::list::handle in clients;
+            = "ListReferences" crate::losses::api::list::handle in clients, needs list_references;
         write_off(loss::WriteOffRequest) -> loss::WriteOffReply
-            = "WriteOff" crate::losses::api::write_off::handle in clients;
+            = "WriteOff" crate::losses::api::write_off::handle in clients, needs WRITE_OFF;
     }
 }
 

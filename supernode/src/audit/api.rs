@@ -8,9 +8,9 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
-use crate::context::access_change::authenticate;
 use crate::context::call::Call;
 use crate::context::convert;
+use crate::context::login_session::LoginSession;
 use crate::context::memory::audit_queue::BATCH_RECORDS_MAX;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
@@ -21,7 +21,7 @@ use crate::model::counter;
 const PAGE_BYTES: usize = 1 << 20;
 
 pub(crate) async fn read(call: Call, request: wire::ReadAuditRequest) -> Result<wire::ReadAuditReply, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let path = (!request.path.is_empty()).then(|| convert::parse_path(&request.path)).transpose()?;
     let rows_max = call.context.config.limits.page_rows_max;
     let query = move |tables: &rusqlite::Connection| {

@@ -78,7 +78,7 @@ async fn write(context: &Context) -> Result<(), RpcError> {
         context.metrics.backup_missing_stores.inc();
         tracing::error!(store = missing.name, reason = missing.reason, "the scheduled backup lacks a key-value store");
     }
-    context.commit_recovery(None, RecordBackup(context.storable(backup.record(host)))).await?;
+    context.commit_recovery(None, RecordBackup(backup.record(host))).await?;
     if !schedule.tier.is_empty() {
         let problem = Box::pin(copy_to_tier(context, &backup)).await.err();
         let problem = problem.map(|error| format!("the last backup was not copied: {}; {}", error.message, error.hint));
@@ -90,7 +90,7 @@ async fn write(context: &Context) -> Result<(), RpcError> {
         *context.backups.tier_problem.lock() = problem;
     }
     for deleted in writer.prune(backup, schedule.keep as usize).await.map_err(local)? {
-        context.commit_recovery(None, ForgetBackup(context.storable(deleted.record(host)))).await?;
+        context.commit_recovery(None, ForgetBackup(deleted.record(host))).await?;
     }
     Ok(())
 }

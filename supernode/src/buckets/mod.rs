@@ -3,7 +3,6 @@
 //! Read `model/buckets/` first, then `apply/configure.rs`.
 
 pub(crate) mod audit;
-mod config;
 
 pub(crate) mod api;
 pub(crate) mod apply;

@@ -11,12 +11,6 @@ use proto::names_log::v1::reply::Body as Reply;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
-use crate::model::levels;
-
-/// Verifies the caller's token, and checks that the group has reached [`levels::SHARING`].
-pub(crate) async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
-    LoginSession::authenticate_at_level(call, levels::SHARING, "groups, grants, access keys and further buckets").await
-}
 
 pub(crate) async fn commit(call: &Call, session: LoginSession, change: Change) -> Result<log::AccessChanged, RpcError> {
     commit_as(call, session, change.clone(), change).await
@@ -45,5 +39,5 @@ pub(crate) async fn commit_as(
 
 /// Handles a call that only commits `change`.
 pub(crate) async fn authenticate_and_commit(call: Call, change: Change) -> Result<wire::Changed, RpcError> {
-    Ok(wire::Changed { changed: commit(&call, authenticate(&call).await?, change).await?.changed })
+    Ok(wire::Changed { changed: commit(&call, LoginSession::authenticate(&call).await?, change).await?.changed })
 }

@@ -8,7 +8,6 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
-use consensus::FeatureLevel;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
@@ -107,16 +106,6 @@ impl LoginSession {
                 Err(unauthenticated("the ticket is not a login token"))
             }
         }
-    }
-
-    /// Like [`LoginSession::authenticate`], but also checks that the group has the `level` that `features` need.
-    pub(crate) async fn authenticate_at_level(
-        call: &Call,
-        level: FeatureLevel,
-        features: &str,
-    ) -> Result<Self, RpcError> {
-        let session = Self::authenticate(call).await?;
-        call.context.confirm_level(level, features).await.map(|()| session)
     }
 
     pub(crate) const fn user_id(self) -> UserId {

@@ -53,14 +53,6 @@ impl Context {
         Ok(!clusters.is_empty() && are_clusters_up && (has_changed || are_stores_led))
     }
 
-    /// Removes the fields that older members cannot store.
-    pub(crate) fn storable(&self, record: BackupRecord) -> BackupRecord {
-        match self.group.level() >= levels::BACKUP_KEYS {
-            true => record,
-            false => BackupRecord { key_id: None, lacks_stores: false, ..record },
-        }
-    }
-
     /// Empty without encryption.
     fn master_key_id(&self) -> String {
         self.group.master_keys().map(|keys| keys.current().to_string()).unwrap_or_default()

@@ -7,6 +7,7 @@ pub(crate) mod batch;
 pub(crate) mod call;
 pub(crate) mod clusters;
 pub(crate) mod convert;
+mod downgrade;
 pub(crate) mod encryption_rule;
 pub(crate) mod encryption_status;
 pub(crate) mod identity;

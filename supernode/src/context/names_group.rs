@@ -5,15 +5,17 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::{ClusterId, Epoch};
 use common::time::ClusterTime;
-use consensus::{FeatureLevel, Group, level_of_tables};
+use consensus::{FeatureLevel, Group, Machine, level_of_tables};
 use proto::audit::v1::Source;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
+use proto::objects::v1::Write;
 use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
 
+use crate::context::downgrade::downgrade;
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::decode_refusal;
 use crate::model::clusters::cluster::{self, Cluster};
@@ -53,19 +55,35 @@ impl NamesGroup {
         })
     }
 
-    /// Checks that this supernode is the leader, and that its group has the `level` that `features` need.
-    pub(crate) fn require_level(&self, level: FeatureLevel, features: &str) -> Result<(), RpcError> {
-        self.require_leader()?;
-        if self.group.level() >= level { Ok(()) } else { Err(self.level_error(level, features)) }
+    /// Whether the group's feature level allows `body`. For work that is skipped until an upgrade has finished.
+    pub(crate) fn accepts(&self, body: Command) -> bool {
+        self.group.level() >= NamesMachine::level_of(&log::Command { body: Some(body), ..log::Command::default() })
     }
 
-    /// Like [`NamesGroup::require_level`], on any supernode. A follower may not have applied the latest level yet, so
-    /// a linearizable read confirms a refusal.
+    /// Checks that the group has the `level` that `features` need. A follower may not have applied the latest level
+    /// yet, so a linearizable read confirms a refusal.
     pub(crate) async fn confirm_level(&self, level: FeatureLevel, features: &str) -> Result<(), RpcError> {
         if self.group.level() >= level || self.read(|tables| Ok(level_of_tables(tables)?)).await? >= level {
             return Ok(());
         }
         Err(self.level_error(level, features))
+    }
+
+    /// Checks the level for the options of one upload. A batch of uploads refuses each of its items separately.
+    pub(crate) fn admit_write(&self, write: &Write) -> Result<(), RpcError> {
+        self.require_leader()?;
+        let (level, features) = match write {
+            _ if write.seen_metadata().is_some() => (levels::SAFEGUARDS, "writes that merge metadata"),
+            Write { mount: Some(_), .. } => (levels::MOUNTS, "mounts"),
+            Write { by_path: Some(_), .. } => (levels::STABLE_KEYS, "S3 attributes in uploads by path"),
+            _ => (levels::OBJECTS, "the S3 API, versions and server-side copies"),
+        };
+        if self.group.level() >= level { Ok(()) } else { Err(self.level_error(level, features)) }
+    }
+
+    /// Whether the group has the latest level of this build.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.group.level() >= levels::LATEST
     }
 
     /// The error is retryable if the group is about to raise its feature level.
@@ -149,9 +167,10 @@ impl NamesGroup {
     pub(crate) async fn propose_from(
         &self,
         source: Option<Source>,
-        body: Command,
+        mut body: Command,
         dedupe: Option<log::Dedupe>,
     ) -> Result<log::Reply, RpcError> {
+        downgrade(&mut body, self.group.level());
         let entries_per_user_max = Some(self.entries_per_user_max);
         let buckets_per_user_max = Some(self.buckets_max()).filter(|max| *max != BUCKETS_PER_USER_MAX);
         let command = log::Command { dedupe, entries_per_user_max, source, body: Some(body), buckets_per_user_max };
@@ -161,7 +180,8 @@ impl NamesGroup {
     /// Like [`NamesGroup::propose`], but for work that belongs to one epoch: the command is refused if `epoch` has
     /// ended before it is applied.
     /// Errors: the same as for [`NamesGroup::propose`], and `NotLeader` if `epoch` has ended.
-    pub(crate) async fn propose_in(&self, epoch: Epoch, body: Command) -> Result<Reply, RpcError> {
+    pub(crate) async fn propose_in(&self, epoch: Epoch, mut body: Command) -> Result<Reply, RpcError> {
+        downgrade(&mut body, self.group.level());
         let command = log::Command { body: Some(body), ..log::Command::default() };
         reply_body(self.group.propose_in(epoch, command).await.map_err(group_error)?)
     }

@@ -21,7 +21,6 @@ use super::verify::{BLOBS_MAX, is_silent, verify, verify_stored};
 use crate::context::Context;
 use crate::context::memory::watch_state::UnlistedDamage;
 use crate::model::clusters::cluster::{self, Cluster};
-use crate::model::levels;
 use crate::model::versions::check::Check;
 use crate::model::versions::{check as checks, loss};
 
@@ -69,9 +68,6 @@ async fn commit_check(
 }
 
 pub(crate) async fn watch(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
-    if context.group.level() < levels::LOST_CONTENT {
-        return Ok(Step::Idle);
-    }
     record_reported(&context, epoch).await?;
     let after = *context.losses.verified_up_to.lock();
     let page = context.read_local(move |tables| Ok(loss::page(tables, after, BLOBS_MAX)?)).await?;

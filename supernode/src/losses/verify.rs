@@ -20,7 +20,6 @@ use crate::context::Context;
 use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::model::clusters::location::{self, Location};
 use crate::model::clusters::reconcile::StoredFile;
-use crate::model::levels;
 use crate::model::versions::loss::{self, Cause};
 
 /// Limit on the blobs in one question to a cluster, and in one command.
@@ -98,7 +97,7 @@ pub(super) async fn verify(
         let cause = Cause::next(recorded, found);
         verdicts.unknown += u64::from(best == Answer::Unknown);
         verdicts.causes.extend(cause.map(|cause| (id, cause)));
-        if cause != recorded && context.group.level() >= levels::LOST_CONTENT {
+        if cause != recorded && context.accepts(Command::RecordLosses(log::RecordLosses::default())) {
             let stored_as = locations.iter().map(|location| location.stored_as.get()).collect();
             findings.push(log::LossFinding { version: id.get(), stored_as, cause: Cause::to_wire(cause).into() });
         }

@@ -31,12 +31,12 @@ use crate::access::apply::{
 use crate::clusters::apply::{register_cluster, releases_recorded, retire_cluster};
 use crate::core::refusal::Refusal;
 use crate::files::apply::{delete, make_directory, rename};
+use crate::machine::command_level::level_of;
 use crate::machine::describe;
 use crate::model::access::{key_use, review_shares};
 use crate::model::apply_context::{ApplyContext, reply};
 use crate::model::audit::audit_log;
 use crate::model::error::ApplyError;
-use crate::model::levels::level_of;
 use crate::model::trash::expire_trash;
 use crate::model::{counter, requests};
 use crate::replication::apply::{change_replication, lease_copies, plan_copies};

@@ -6,6 +6,7 @@ use proto::names_log::v1::change_access::Change;
 
 use crate::access::apply::{access_keys, grants, groups, public, remove_user, shares};
 use crate::core::refusal::Refusal;
+use crate::model::access::revoke_keys;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::fields;
@@ -31,7 +32,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result
         Change::CreateShare(share) => {
             reply.key_id = Some(shares::create(at, caller, share, command.wall_millis)?.login())
         }
-        Change::RevokeShare(id) => shares::revoke(at, caller, *id)?,
+        Change::RevokeShare(id) => revoke_keys::revoke_share(at, caller, *id)?,
         Change::CountDownload(id) => shares::count_download(at, *id)?,
         Change::CreateStore(store) => stores::apply::create(at, caller, store, command.wall_millis)?,
         Change::ReplaceStore(store) => stores::apply::replace(at, caller, store)?,

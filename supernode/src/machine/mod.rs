@@ -10,7 +10,8 @@
 //! Read `apply.rs` first.
 
 mod change_access;
-pub(crate) mod describe;
+pub(crate) mod command_level;
+mod describe;
 mod growth;
 mod numbers;
 
@@ -42,7 +43,7 @@ impl Machine for NamesMachine {
     }
 
     fn level_of(command: &log::Command) -> FeatureLevel {
-        let of_body = command.body.as_ref().map_or(FeatureLevel::FIRST, levels::level_of);
+        let of_body = command.body.as_ref().map_or(FeatureLevel::FIRST, command_level::level_of);
         let of_fields = match command {
             log::Command { buckets_per_user_max: Some(_), .. } => levels::BUCKET_LIMIT,
             log::Command { source: Some(_), .. } => levels::AUDIT_LOG,

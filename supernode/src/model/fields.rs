@@ -10,6 +10,7 @@ use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::user;
 use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::{Cluster, by_id};
 use crate::model::error::ApplyError;
 use crate::model::names::subtree_totals::PATH_DEPTH_MAX;
@@ -71,4 +72,9 @@ pub(crate) fn parse_key(bytes: &[u8]) -> Result<IdempotencyKey, Refusal> {
 
 pub(crate) fn exists(path: &str) -> Refusal {
     Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{path} exists already"))
+}
+
+/// The absolute form of `below`, which is relative to `bucket` and may be empty.
+pub(crate) fn path_in(bucket: &Bucket, below: &str) -> Result<RemotePath, Refusal> {
+    parse_path(&if below.is_empty() { format!("/{}", bucket.name) } else { format!("/{}/{below}", bucket.name) })
 }

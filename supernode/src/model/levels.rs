@@ -1,20 +1,17 @@
-//! The feature levels of the names group, and the level that each command needs (P12).
+//! The feature levels of the names group (P12).
 //!
-//! A level that added several features has a name for each. `schema.rs` lists the migrations.
+//! A level that added several features has a name for each. `schema/` lists the migrations. No feature tests a level:
+//!
+//! | question | answered in |
+//! |---|---|
+//! | May this request be served? | `api/gate.rs` |
+//! | May this command be applied? | `machine/command_level.rs` |
+//! | Which fields of a command can every member read? | `context/downgrade.rs` |
+//! | Does this table exist? | `model/added.rs`, beside each table's queries |
+//! | Which rule applies? | the function of the model that has the rule |
 
 use consensus::FeatureLevel;
-use proto::buckets::v1::BucketConfig;
-use proto::mounts::v1 as mounts;
-use proto::names_log::v1 as log;
-use proto::names_log::v1::change_access::Change;
-use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
-use proto::names_log::v1::recovery::Step;
-use proto::objects::v1::Change as ObjectChange;
-use proto::objects::v1::change::Action;
-use proto::tier::v1 as tier;
-
-use crate::core::user_name::is_identity;
 
 /// Small files are stored inline.
 pub(crate) const INLINE_FILES: FeatureLevel = FeatureLevel::new(2);
@@ -116,178 +113,6 @@ pub(crate) const SAFEGUARDS: FeatureLevel = FeatureLevel::new(20);
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = SAFEGUARDS;
-
-/// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
-/// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
-pub(crate) fn level_of(command: &Command) -> FeatureLevel {
-    match command {
-        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.seen_metadata().is_some()) => {
-            SAFEGUARDS
-        }
-        Command::ChangeFiles(it) if it.request.iter().flat_map(|it| &it.changes).any(has_seen_metadata) => SAFEGUARDS,
-        Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
-            if it.mount.as_ref().is_some_and(|mount| mount.unsaved.is_some()) =>
-        {
-            SAFEGUARDS
-        }
-        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.assumes_versioning.is_some()) => {
-            OBJECT_BATCHES
-        }
-        Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
-            if it.mount.as_ref().is_some_and(|mount| mount.lock.is_some()) =>
-        {
-            PATH_LOCKS
-        }
-        Command::ChangeFiles(_) | Command::ChangeMounts(_) => MOUNTS,
-        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.mount.is_some()) => MOUNTS,
-        Command::ChangeSnapshot(_) | Command::MaintainSnapshots(_) => SNAPSHOTS,
-        Command::WriteOff(command) if command.holders.iter().any(|holder| holder.in_snapshot) => SNAPSHOTS,
-        Command::RecordLosses(_) | Command::WriteOff(_) => LOST_CONTENT,
-        Command::ConfigureBucket(command) => command.config.as_ref().map_or(BUCKET_CONFIG, level_of_config),
-        Command::ChangeObjects(command) => level_of_changes(&command.changes),
-        Command::ChangeAccess(command) => command.change.as_ref().map_or(SHARING, level_of_access),
-        Command::ExpireObjects(_) => OBJECTS,
-        Command::Delete(command) if command.wall_millis != 0 || command.permanent => OBJECTS,
-        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.by_path.is_some()) => STABLE_KEYS,
-        _ if uploads(command).any(|upload| upload.write.is_some()) => OBJECTS,
-        Command::ChangeTiers(
-            log::ChangeTiers { is_empty: true, .. }
-            | log::ChangeTiers { change: Some(tier::Change { change: Some(tier::change::Change::TakeOver(_)) }), .. },
-        ) => TIER_TAKEOVER,
-        Command::ChangeTiers(_) | Command::ForgetTier(_) => TIERS,
-        Command::SsoLogin(_) => SINGLE_SIGN_ON,
-        Command::CreateUser(it) if is_identity(&it.password_hash) => SINGLE_SIGN_ON,
-        Command::RequireEncryption(_) => ENCRYPTION_RULE,
-        Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {
-            CLUSTER_LINKS
-        }
-        Command::Recovery(log::Recovery { step: Some(Step::RecordBackup(it) | Step::ForgetBackup(it)), .. })
-            if it.key_id.is_some() || it.lacks_stores =>
-        {
-            BACKUP_KEYS
-        }
-        Command::ForgetStores(_) => KV_STORES,
-        Command::ExpireStores(_) => SAFEGUARDS,
-        Command::SaveProgress(_) => UPLOAD_PROGRESS,
-        Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => REPLICATION,
-        Command::AppendAudit(_) | Command::TrimAudit(_) => AUDIT_LOG,
-        _ if uploads(command).any(|upload| upload.source.is_some()) => AUDIT_LOG,
-        Command::RestoreTrash(command) if !command.part.is_empty() => TRASH_PARTS,
-        Command::EmptyTrash(command) if command.parts => TRASH_PARTS,
-        Command::Recovery(log::Recovery { step: Some(Step::StageAdoptions(_) | Step::AdoptFiles(_)), .. }) => ADOPTION,
-        Command::Recovery(log::Recovery { step: Some(Step::Reopen(_)), .. }) => SAFEGUARDS,
-        Command::Recovery(_) => BACKUPS,
-        Command::BeginMoves(_) => INLINE_MOVES,
-        Command::PutFile(_) => INLINE_FILES,
-        Command::SetRole(_) => ROLES,
-        Command::CreateUser(_)
-        | Command::SetPassword(_)
-        | Command::SetUserEnabled(_)
-        | Command::SetQuota(_)
-        | Command::Logout(_)
-        | Command::SetBucket(_)
-        | Command::OpenUpload(_)
-        | Command::AbortUpload(_)
-        | Command::Publish(_)
-        | Command::AbandonedUploads(_)
-        | Command::ExpireSessions(_)
-        | Command::CloseUploads(_)
-        | Command::ReserveUploads(_)
-        | Command::RecordUploads(_)
-        | Command::Forget(_)
-        | Command::MakeDirectory(_)
-        | Command::Rename(_)
-        | Command::Delete(_)
-        | Command::ExpireTrash(_)
-        | Command::RestoreTrash(_)
-        | Command::EmptyTrash(_)
-        | Command::ReleasesRecorded(_)
-        | Command::RegisterCluster(_)
-        | Command::RetireCluster(_)
-        | Command::SettleRetired(_)
-        | Command::RotateSigningKey(_) => FeatureLevel::FIRST,
-    }
-}
-
-fn has_seen_metadata(change: &mounts::Change) -> bool {
-    match &change.action {
-        Some(
-            mounts::change::Action::Put(mounts::Put { target: Some(target), .. })
-            | mounts::change::Action::SetTarget(mounts::SetTarget { target: Some(target), .. }),
-        ) => target.seen.is_some(),
-        _ => false,
-    }
-}
-
-fn level_of_access(change: &Change) -> FeatureLevel {
-    match change {
-        Change::Grant(grant) if grant.to_everyone => PUBLIC_READ,
-        Change::CreateKey(key) => level_of_key(key),
-        Change::RestoreStore(_) | Change::PurgeStore(_) | Change::KeepSurvivors(_) => SAFEGUARDS,
-        Change::ReplaceStore(_) => STORE_RECOVERY,
-        Change::CreateStore(_) | Change::UpdateStore(_) | Change::DropStore(_) => KV_STORES,
-        Change::CreateShare(share) if !share.password_hash.is_empty() => LINK_PASSWORDS,
-        Change::CreateShare(share) if share.explicit_lifetime => SHARE_TARGETS,
-        Change::CreateShare(_) | Change::RevokeShare(_) | Change::CountDownload(_) => SHARE_LINKS,
-        Change::UpdateBucket(bucket) if bucket.max_file_size.is_some() || bucket.allowed_extensions.is_some() => {
-            BUCKET_RESTRICTIONS
-        }
-        Change::CreateBucket(_)
-        | Change::UpdateBucket(_)
-        | Change::DeleteBucket(_)
-        | Change::RemoveUser(_)
-        | Change::CreateGroup(_)
-        | Change::DeleteGroup(_)
-        | Change::Members(_)
-        | Change::Grant(_)
-        | Change::RevokeKey(_) => SHARING,
-    }
-}
-
-/// The lowest level that knows every setting of `config`.
-pub(crate) const fn level_of_config(config: &BucketConfig) -> FeatureLevel {
-    if config.accept_lower_tolerance.is_some() {
-        return SAFEGUARDS;
-    }
-    if config.erasure.is_some() || config.erasure_after_millis.is_some() {
-        return ERASURE;
-    }
-    if config.snapshots.is_some() {
-        return SNAPSHOTS;
-    }
-    if config.public.is_some() {
-        return PUBLIC_READ;
-    }
-    let sets_trash = config.trash_millis.is_some() || config.trash_strict.is_some();
-    if sets_trash || config.links.is_some() || config.link_millis_max.is_some() { TRASH_RULES } else { BUCKET_CONFIG }
-}
-
-pub(crate) fn level_of_changes(changes: &[ObjectChange]) -> FeatureLevel {
-    let is_public =
-        |it: &Action| matches!(it, Action::SetPolicy(_) | Action::SetPublicAcl(_) | Action::SetPublicAccessBlock(_));
-    if changes.iter().filter_map(|change| change.action.as_ref()).any(is_public) { PUBLIC_READ } else { OBJECTS }
-}
-
-pub(crate) fn level_of_key(key: &log::CreateKey) -> FeatureLevel {
-    if [&key.name, &key.chosen_id, &key.chosen_secret].iter().all(|text| text.is_empty()) {
-        SHARING
-    } else {
-        CHOSEN_KEYS
-    }
-}
-
-/// The requests to open an upload that `command` carries.
-fn uploads(command: &Command) -> impl Iterator<Item = &log::OpenUpload> {
-    let (upload, openings): (_, Vec<&log::Opening>) = match command {
-        Command::OpenUpload(upload) => (Some(upload), Vec::new()),
-        Command::PutFile(command) => (command.upload.as_ref(), Vec::new()),
-        Command::Publish(command) => (None, command.items.iter().flat_map(|item| &item.opening).collect()),
-        Command::AbortUpload(command) => (None, command.opening.iter().collect()),
-        Command::RecordUploads(command) => (None, command.openings.iter().collect()),
-        _ => (None, Vec::new()),
-    };
-    upload.into_iter().chain(openings.into_iter().filter_map(|opening| opening.upload.as_ref()))
-}
 
 #[cfg(test)]
 mod tests {

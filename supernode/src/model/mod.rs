@@ -5,11 +5,13 @@
 //!
 //! **Never knows**: a feature, a request, or the state in a supernode's memory.
 //!
-//! Invariant (P12): a function here behaves as the feature level of its tables requires, so its callers test no level.
+//! Invariant (P12): a function here follows the feature level of its tables, so features test no level. Only a
+//! function that is always behind a gate may assume that its tables exist (`levels.rs`).
 //!
 //! Read `schema/` first, then `names/tree.rs`, `versions/version.rs` and `write/`.
 
 pub(crate) mod access;
+mod added;
 pub(crate) mod apply_context;
 pub(crate) mod audit;
 pub(crate) mod backups;

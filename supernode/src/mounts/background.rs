@@ -10,16 +10,13 @@ use proto::names_log::v1::command::Body as Command;
 use server::background::Step;
 
 use crate::context::Context;
-use crate::model::levels;
 use crate::model::mounts::registration;
 
 const SILENT_MILLIS_MAX: u64 = 24 * 3600 * 1000;
 
 pub(crate) async fn forget(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let (now, millis) = (context.now(), SILENT_MILLIS_MAX.max(context.config.timings.mount_lease.as_millis()));
-    if context.group.level() < levels::MOUNTS
-        || context.read_local(move |tables| Ok(registration::silent(tables, now, millis, 1)?.is_empty())).await?
-    {
+    if context.read_local(move |tables| Ok(registration::silent(tables, now, millis, 1)?.is_empty())).await? {
         return Ok(Step::Idle);
     }
     let command = log::ChangeMounts { change: Some(Change::ForgetSilentMillis(millis)), ..Default::default() };

@@ -17,14 +17,11 @@ use super::core::expiry::Policy;
 use super::read::expired::Scan;
 use crate::context::Context;
 use crate::model::buckets::settings;
-use crate::model::levels;
 use crate::model::safeguard::{self, Target};
 use crate::model::versions::multipart;
 
 pub(crate) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
-    if context.group.level() < levels::OBJECTS
-        || !context.read_local(|tables| Ok(safeguard::allows_timers(tables)?)).await?
-    {
+    if !context.read_local(|tables| Ok(safeguard::allows_timers(tables)?)).await? {
         return Ok(Step::Idle);
     }
     abort_idle_uploads(&context, epoch).await?;

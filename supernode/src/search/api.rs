@@ -12,9 +12,8 @@ use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::page;
 use crate::core::refusal::Refusal;
-use crate::files::read::details::{FEATURES, add_details};
+use crate::files::read::details::add_details;
 use crate::files::read::list::Listing;
-use crate::model::levels;
 use crate::model::names::entry::add_clusters;
 use crate::model::names::walk::Budget;
 use crate::model::search::query::{Matching, Query};
@@ -23,9 +22,6 @@ pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
     let context = &call.context;
     let session = LoginSession::authenticate(&call).await?;
     let path = convert::parse_path(&request.path)?;
-    if request.ignore_case || request.words || request.directories || request.details {
-        context.confirm_level(levels::BROWSING, FEATURES).await?;
-    }
     let matching = Matching { ignore_case: request.ignore_case, words: request.words };
     let pattern =
         Query::parse(&request.pattern, matching).map_err(|error| Refusal::invalid(ErrorCode::Pattern, error))?;

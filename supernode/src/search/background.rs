@@ -7,12 +7,11 @@ use proto::error::{ErrorCode, RpcError};
 use server::background::Step;
 
 use crate::context::Context;
-use crate::model::levels;
 use crate::model::search::index::{Error, Progress};
 
 pub(crate) async fn update(context: Arc<Context>) -> Result<Step, RpcError> {
     // Do not update the index on a nearly full disk, because the disk reserve is for the Raft log only (P11).
-    if context.group.level() < levels::SEARCH_INDEX || context.group.check_space().is_err() {
+    if context.group.check_space().is_err() {
         return Ok(Step::Idle);
     }
     let index = Arc::clone(&context.search_index);

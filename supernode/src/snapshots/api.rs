@@ -10,17 +10,13 @@ use super::{diff, read};
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
-use crate::model::levels;
-
-async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
-    LoginSession::authenticate_at_level(call, levels::SNAPSHOTS, "snapshots").await
-}
 
 pub(crate) async fn list(
     call: Call,
     request: wire::ListSnapshotsRequest,
 ) -> Result<wire::ListSnapshotsReply, RpcError> {
-    let (session, context) = (authenticate(&call).await?, &call.context);
+    let session = LoginSession::authenticate(&call).await?;
+    let context = &call.context;
     let time = (context.now(), context.clock.wall().as_millis());
     call.scan(move |tables| read::list(tables, session.caller(tables)?, &request.bucket, time)).await
 }
@@ -29,7 +25,7 @@ pub(crate) async fn diff(
     call: Call,
     request: wire::DiffSnapshotsRequest,
 ) -> Result<wire::DiffSnapshotsReply, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     call.scan(move |tables| diff::page(tables, session.caller(tables)?, &request)).await
 }
 
@@ -37,7 +33,8 @@ pub(crate) async fn change(
     call: Call,
     request: wire::ChangeSnapshotRequest,
 ) -> Result<wire::ChangeSnapshotReply, RpcError> {
-    let (session, context) = (authenticate(&call).await?, &call.context);
+    let session = LoginSession::authenticate(&call).await?;
+    let context = &call.context;
     let command = log::ChangeSnapshot {
         caller: Some(session.to_log_caller()),
         wall_millis: context.clock.wall().as_millis(),

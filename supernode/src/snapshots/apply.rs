@@ -34,7 +34,8 @@ pub(crate) fn change(
     at: ApplyContext<'_>,
     command: log::ChangeSnapshot,
 ) -> Result<wire::ChangeSnapshotReply, ApplyError> {
-    let (caller, wall_millis) = (caller(at, command.caller)?, command.wall_millis);
+    let caller = caller(at, command.caller)?;
+    let wall_millis = command.wall_millis;
     let wire::ChangeSnapshotRequest { bucket, name, action } = command.request.unwrap_or_default();
     let action = action.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the request has no action"))?;
     let needs = match &action {
@@ -43,7 +44,8 @@ pub(crate) fn change(
         Action::Restore(_) => Rights::LIST.union(Rights::READ),
     };
     let permit = authorize(at.tables, caller, &bucket, needs)?;
-    let (bucket, mut reply) = (&permit.bucket, wire::ChangeSnapshotReply::default());
+    let bucket = &permit.bucket;
+    let mut reply = wire::ChangeSnapshotReply::default();
     let changed = match action {
         Action::Create(asked) => {
             let until = asked.until_wall_millis.map(|until| check_lock(until, wall_millis)).transpose()?;
@@ -141,7 +143,8 @@ fn delete(at: ApplyContext<'_>, snapshot: &Snapshot) -> Result<(), ApplyError> {
 
 /// Applies `MaintainSnapshots`. The reply counts the snapshots that it has taken.
 pub(crate) fn maintain(at: ApplyContext<'_>, command: &log::MaintainSnapshots) -> rusqlite::Result<log::Worked> {
-    let (id, mut worked) = (BucketId::new(command.bucket_id), log::Worked::default());
+    let id = BucketId::new(command.bucket_id);
+    let mut worked = log::Worked::default();
     if let Some(bucket) = bucket::by_id(at.tables, id)? {
         worked.count = apply_schedule(at, &bucket, command.wall_millis)?;
         if let Some(restore) = restore::unfinished(at.tables, id)? {
@@ -159,7 +162,8 @@ pub(crate) fn maintain(at: ApplyContext<'_>, command: &log::MaintainSnapshots) -
 
 /// Returns the number of snapshots that it has taken.
 fn apply_schedule(at: ApplyContext<'_>, bucket: &Bucket, wall_millis: u64) -> rusqlite::Result<u64> {
-    let (schedule, mut taken) = (schedule_of(at.tables, bucket.id)?, 0);
+    let schedule = schedule_of(at.tables, bucket.id)?;
+    let mut taken = 0;
     let mut snapshots = snapshot::of_bucket(at.tables, bucket.id)?;
     for period in schedule::due(schedule, &snapshots, wall_millis) {
         if snapshots.len() < SLOT_MAX as usize {

@@ -6,15 +6,12 @@
 use std::collections::BTreeSet;
 
 use common::ids::{BucketId, DirectoryId, VersionId};
-use common::path::RemotePath;
 use proto::objects::v1::Attributes;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::node::Content;
-use crate::core::refusal::Refusal;
 use crate::model::buckets::bucket::Bucket;
-use crate::model::fields::parse_path;
 use crate::model::snapshots::snapshot::{self, View};
 use crate::model::snapshots::view::Named;
 use crate::model::versions::version::Version;
@@ -65,11 +62,6 @@ pub(super) struct Comparison<'a> {
     pub(super) new: View,
     /// The snapshots whose saved entries lie between the two states.
     between: Vec<u64>,
-}
-
-/// The absolute form of `below`, which is relative to `bucket` and may be empty.
-pub(super) fn path_in(bucket: &Bucket, below: &str) -> Result<RemotePath, Refusal> {
-    parse_path(&if below.is_empty() { format!("/{}", bucket.name) } else { format!("/{}/{below}", bucket.name) })
 }
 
 /// The entry at `path`, which is relative to the bucket.

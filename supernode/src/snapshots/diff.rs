@@ -8,13 +8,14 @@ use proto::buckets::v1::{DiffSnapshotsReply, DiffSnapshotsRequest, Difference};
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::compare::{Comparison, Directories, Pair, Visitor, entry_at, path_in};
+use super::compare::{Comparison, Directories, Pair, Visitor, entry_at};
 use super::read::{authorize, find};
 use crate::core::node::Content;
 use crate::core::page;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
+use crate::model::fields::path_in;
 use crate::model::snapshots::snapshot::View;
 use crate::model::snapshots::view::Named;
 use crate::model::versions::version;

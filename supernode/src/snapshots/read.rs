@@ -7,18 +7,14 @@ use std::collections::BTreeSet;
 
 use common::error::Kind;
 use common::ids::BucketId;
-use common::path::RemotePath;
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::buckets::v1 as wire;
 use proto::error::ErrorCode;
 use proto::names::v1::SnapshotStatus;
 use proto::objects::v1::SnapshotSchedule;
 use proto::rights::Rights;
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX};
 
-use super::compare::path_in;
 use super::{restore, schedule};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
@@ -28,11 +24,9 @@ use crate::model::access::user;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::{kv_store, settings};
 use crate::model::error::ApplyError;
-use crate::model::levels;
-use crate::model::names::tree::{self, PathLookup};
 use crate::model::safeguard::{self, Target};
+use crate::model::snapshots::held;
 use crate::model::snapshots::snapshot::{self, Snapshot, View};
-use crate::model::snapshots::{held, saved};
 
 /// Checks that `caller` has the rights `needs` at the whole bucket `name`.
 pub(super) fn authorize(tables: &Connection, caller: Caller, name: &str, needs: Rights) -> Result<Permit, ApplyError> {
@@ -106,30 +100,6 @@ pub(super) fn list(
     })
 }
 
-/// The snapshots of `bucket`, or none if `caller` may not list them. Works at every feature level.
-pub(crate) fn visible(tables: &Connection, caller: Caller, bucket: &Bucket) -> Result<Vec<Snapshot>, ApplyError> {
-    let snapshots = snapshot::of_bucket(tables, bucket.id)?;
-    let rights = || rules::rights(tables, caller.with_public(false), &path_in(bucket, "")?).map_err(ApplyError::from);
-    Ok(if !snapshots.is_empty() && rights()?.contains(Rights::LIST) { snapshots } else { Vec::new() })
-}
-
-/// The name of the newest snapshot that has the entry at `path`, or an earlier entry under its name. Empty if there is
-/// none that `caller` may list. Works at every feature level.
-pub(crate) fn holder(tables: &Connection, caller: Caller, path: &RemotePath) -> Result<String, ApplyError> {
-    let Some(bucket) = bucket::by_name(tables, path.bucket().unwrap_or_default())? else { return Ok(String::new()) };
-    let Some(newest) = snapshot::newest(tables, bucket.id, NUMBER_MAX)? else { return Ok(String::new()) };
-    let (directory, saved) = match tree::lookup(tables, &bucket, path)? {
-        PathLookup::File { directory, version } => (directory, saved::last_of_version(tables, version)?),
-        PathLookup::Directory(id) => (tree::parent_of(tables, id)?, saved::of_directory(tables, id, newest.id)?),
-        PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => return Ok(String::new()),
-    };
-    let is_in_newest = View::of(&newest).entry(tables, directory, path.name().unwrap_or_default())?.is_some();
-    let id_max = if is_in_newest { newest.id } else { saved.map_or(0, |saved| saved.snapshot) };
-    let found = snapshot::newest(tables, bucket.id, id_max)?;
-    let may_list = rules::rights(tables, caller.with_public(false), &path_in(&bucket, "")?)?.contains(Rights::LIST);
-    Ok(found.filter(|_| may_list).map(|snapshot| snapshot.name).unwrap_or_default())
-}
-
 /// The buckets that have a schedule.
 fn schedules(tables: &Connection) -> rusqlite::Result<Vec<(BucketId, SnapshotSchedule)>> {
     let (mut last, mut found) = (BucketId::new(0), Vec::new());
@@ -177,15 +147,8 @@ pub(super) fn expired<'a>(
 
 /// The totals of all buckets. Returns `None` below level `SNAPSHOTS`.
 pub(crate) fn status(tables: &Connection, wall_millis: u64) -> rusqlite::Result<Option<SnapshotStatus>> {
-    if level_of_tables(tables)? < levels::SNAPSHOTS {
-        return Ok(None);
-    }
+    let Some(mut status) = held::totals(tables)? else { return Ok(None) };
     let name_of = |id| bucket::by_id(tables, id).map(|bucket| bucket.map(|bucket| bucket.name));
-    let mut status = SnapshotStatus {
-        snapshots: row::one(tables, "SELECT count(name) FROM snapshots", [])?,
-        held_bytes: row::one(tables, "SELECT coalesce(sum(snapshot_bytes), 0) FROM bucket_usage", [])?,
-        ..SnapshotStatus::default()
-    };
     for (bucket, schedule) in schedules(tables)? {
         if schedule::is_overdue(schedule, &snapshot::of_bucket(tables, bucket)?, wall_millis) {
             status.overdue_buckets.extend(name_of(bucket)?);

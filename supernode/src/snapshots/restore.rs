@@ -16,14 +16,14 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql, unreadable};
 
-use super::compare::{Comparison, Pair, Visitor, entry_at, path_in};
+use super::compare::{Comparison, Pair, Visitor, entry_at};
 use crate::core::node::Content;
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::counter;
 use crate::model::error::{ApplyError, split_refusal};
-use crate::model::fields::{exists, parse_path};
+use crate::model::fields::{exists, parse_path, path_in};
 use crate::model::mounts::lease::Leases;
 use crate::model::names::inode;
 use crate::model::names::slot::Slot;
@@ -111,7 +111,8 @@ pub(super) fn begin(
     target.admit_tree()?;
     let undo = take()?;
     let progress = Encoded(wire::Restore { from, to: to.to_string(), undo_snapshot: undo.name, ..Default::default() });
-    let (path, position) = (asked.path.clone(), Some(String::new()));
+    let path = asked.path.clone();
+    let position = Some(String::new());
     Ok(step(
         at,
         bucket,
@@ -196,7 +197,8 @@ impl Step<'_> {
     }
 
     fn write(&mut self, below: &str, named: Option<&Named>, id: VersionId) -> rusqlite::Result<()> {
-        let (editor, tables) = (self.editor, self.editor.at.tables);
+        let editor = self.editor;
+        let tables = self.editor.at.tables;
         let source = self.comparison.new.version(tables, id)?;
         let Attributes { digests, headers, tags, .. } = source.attributes();
         let asked = Attributes { digests, headers, tags, ..Attributes::default() };
@@ -207,7 +209,8 @@ impl Step<'_> {
             self.progress.lost_files += 1;
             return Ok(());
         };
-        let (slot, id) = (self.slot(below, named)?, counter::next_upload_id(tables)?.version());
+        let slot = self.slot(below, named)?;
+        let id = counter::next_upload_id(tables)?.version();
         editor.reinstate_row(&extents::share(tables, &source, Version { id, metadata, ..source.clone() })?)?;
         let replaced = slot.current.map(|id| version::referenced(tables, id)).transpose()?;
         inode::revive(editor.at, id, replaced.as_ref(), editor.wall_millis)?;
@@ -225,7 +228,9 @@ impl Visitor for Step<'_> {
 
     fn enter(&mut self, below: &str, pair: &Pair) -> rusqlite::Result<()> {
         self.left -= 1;
-        let (tables, (old, new), directories) = (self.editor.at.tables, pair.files(), pair.directories());
+        let tables = self.editor.at.tables;
+        let (old, new) = pair.files();
+        let directories = pair.directories();
         let has_same_key = pair.old.as_ref().map(|old| &old.rest) == pair.new.as_ref().map(|new| &new.rest);
         if let Some(old) = old {
             let slot = self.slot(below, pair.old.as_ref())?;
@@ -258,7 +263,9 @@ impl Visitor for Step<'_> {
     }
 
     fn leave(&mut self, below: &str, pair: &Pair) -> rusqlite::Result<()> {
-        let (editor, tables, (old, new)) = (self.editor, self.editor.at.tables, pair.directories());
+        let editor = self.editor;
+        let tables = self.editor.at.tables;
+        let (old, new) = pair.directories();
         if old.or(new).is_none() {
             return Ok(());
         }

@@ -27,7 +27,6 @@ use crate::core::id_token::{self, Expected, Verified, claim, text};
 use crate::core::refusal::Refusal;
 use crate::core::user_name;
 use crate::model::access::{key, user};
-use crate::model::levels;
 
 const ATTEMPT_MILLIS_MAX: u64 = 15 * 60_000;
 const ATTEMPT_BYTES_MAX: usize = 3 << 10;
@@ -37,7 +36,7 @@ const CLAIM_BYTES_MAX: usize = 255;
 
 pub(crate) async fn describe(call: Call, _: wire::DescribeSsoRequest) -> Result<wire::DescribeSsoReply, RpcError> {
     let config = &call.context.config.sso;
-    let is_available = !config.issuer.is_empty() && call.context.group.level() >= levels::SINGLE_SIGN_ON;
+    let is_available = !config.issuer.is_empty() && call.context.accepts(Command::SsoLogin(log::SsoLogin::default()));
     Ok(wire::DescribeSsoReply { provider: is_available.then(|| config.name.clone()) })
 }
 
@@ -57,7 +56,7 @@ fn require_provider(call: &Call) -> Result<(), RpcError> {
         let error = RpcError::new(Kind::Invalid, ErrorCode::Sso, "this installation has no identity provider");
         return Err(error.hint("log in with a password, or ask an administrator to set supernode.sso"));
     }
-    call.context.require_level(levels::SINGLE_SIGN_ON, "logins through an identity provider")
+    Ok(())
 }
 
 fn report(call: &Call, error: &RpcError) {

@@ -2,7 +2,6 @@
 
 use common::error::Kind;
 use common::ids::{BucketId, UserId};
-use consensus::level_of_tables;
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
 use proto::kv::{SHARDS_MAX, STORES_MAX};
@@ -18,7 +17,6 @@ use crate::model::buckets::{create_delete, kv_store};
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::condition;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 
 /// Checks the name, shard count and replica count of a new store.
 pub(crate) fn validate(command: &log::CreateStore) -> Result<(), Refusal> {
@@ -77,10 +75,7 @@ pub(crate) fn create(
          VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
         (sql(id), sql(bucket), sql(cluster), command.shards, command.replicas, sql(command.quota_bytes)),
     )?;
-    if level_of_tables(at.tables)? >= levels::STORE_RECOVERY {
-        row::execute(at.tables, "UPDATE kv_stores SET earlier = 0 WHERE store_id = ?1", [sql(id)])?;
-    }
-    Ok(())
+    Ok(kv_store::mark_new(at.tables, id)?)
 }
 
 /// Gives the bucket of a store, and so its name, owner, grants and access keys, to another store. The replaced store

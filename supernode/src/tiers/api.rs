@@ -26,7 +26,6 @@ use crate::model::buckets::tier_table::{self, Tier};
 use crate::model::clusters::location;
 use crate::model::clusters::reconcile::StoredFile;
 use crate::model::counter::TIER_POLICY;
-use crate::model::levels;
 
 /// The timeout of each request that checks a new tier.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +33,6 @@ const VERSIONS_MAX: usize = 1000;
 
 pub(crate) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Result<wire::ChangeTiersReply, RpcError> {
     let (context, session) = (&call.context, authorize(&call).await?);
-    context.require_level(levels::TIERS, "tiers")?;
     let mut command = log::ChangeTiers {
         caller: Some(session.to_log_caller()),
         change: request.change.clone(),
@@ -142,7 +140,6 @@ async fn prepare_takeover(
 
 fn require_virtual_host_levels(context: &Context) -> Result<(), RpcError> {
     let (features, level) = ("tiers with virtual-host addressing", service::cluster_levels::TIER_VIRTUAL_HOST);
-    context.require_level(levels::TIER_VIRTUAL_HOST, features)?;
     if context.reports.all(context.policy()).values().any(|report| report.level < level) {
         let message = format!("{features} need feature level {level} in all clusters");
         return Err(RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, message).hint("upgrade all nodes"));

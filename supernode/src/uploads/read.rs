@@ -3,7 +3,6 @@
 use common::ids::{UploadId, UserId};
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::metadata::{EXECUTABLE, OF_ACCESS};
 use proto::ticket::Principal;
 use rusqlite::Connection;
@@ -17,7 +16,6 @@ use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::{backlog, held};
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_path;
-use crate::model::levels;
 use crate::model::names::entry::{Entry, of_version};
 use crate::model::snapshots::snapshot::View;
 use crate::model::uploads::session::{self, UploadSession};
@@ -86,9 +84,9 @@ pub(crate) fn stranded(
     let query = "SELECT upload_id, user_id, cluster FROM uploads WHERE state = 1 AND touched_millis < ?1
                  ORDER BY touched_millis DESC LIMIT ?2";
     let idle: Vec<(UploadId, UserId, ClusterNumber)> = row::all(connection, query, (sql(since), IDLE_EXAMINED_MAX))?;
-    let (mut stranded, level) = (Vec::new(), level_of_tables(connection)?);
+    let mut stranded = Vec::new();
     for (id, ..) in idle.into_iter().filter(|(_, user, target)| (*user, *target) == (Principal::NOBODY.user, cluster)) {
-        if level < levels::REPLICATION || backlog::by_upload(connection, cluster, id)?.is_none() {
+        if backlog::by_upload(connection, cluster, id)?.is_none() {
             stranded.push(id);
         }
     }

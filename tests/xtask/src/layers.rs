@@ -1,4 +1,5 @@
-//! Checks the layers of the supernode: imports run downward, and its top-level modules form no cycle.
+//! Checks the layers of the supernode: imports run downward, its top-level modules form no cycle, and features test no
+//! feature level.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +7,8 @@ use crate::cycles::{Graph, graph, shortest_cycle};
 use crate::tree::{SourceFile, Tree};
 
 const SOURCES: &str = "supernode/src/";
+/// The code that reads or requires the feature level of the supernodes.
+const LEVEL_TESTS: [&str; 3] = ["level_of_tables(", "group.level()", "confirm_level("];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Layer {
@@ -29,7 +32,7 @@ impl Layer {
 }
 
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
-    check_imports(&tree.files)
+    [check_imports(&tree.files), check_levels(&tree.files)].concat()
 }
 
 /// The top-level module of a file of the supernode.
@@ -64,6 +67,20 @@ fn check_imports(files: &[SourceFile]) -> Vec<String> {
     findings
 }
 
+fn check_levels(files: &[SourceFile]) -> Vec<String> {
+    let mut findings = Vec::new();
+    for file in
+        files.iter().filter(|file| !file.is_test() && module_of(&file.path).map(Layer::of) == Some(Layer::Feature))
+    {
+        for (number, line) in file.product_lines() {
+            if LEVEL_TESTS.iter().any(|test| line.contains(test)) {
+                findings.push(format!("layers: {}:{number} tests a feature level; see model/levels.rs", file.path));
+            }
+        }
+    }
+    findings
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -72,6 +89,16 @@ mod tests {
         let folders = ["files/mod.rs", "trash/mod.rs", "model/mod.rs"].map(|path| (path, ""));
         let all = folders.iter().chain(files);
         all.map(|(path, text)| SourceFile { path: format!("{SOURCES}{path}"), text: (*text).to_owned() }).collect()
+    }
+
+    #[test]
+    fn level_test_is_reported_only_in_a_feature() {
+        let code = "if level_of_tables(tables)? < levels::MOUNTS {}";
+        let files = sources(&[("files/a.rs", code), ("files/tests.rs", code), ("model/b.rs", code)]);
+        assert_eq!(
+            check_levels(&files),
+            ["layers: supernode/src/files/a.rs:1 tests a feature level; see model/levels.rs"]
+        );
     }
 
     #[test]

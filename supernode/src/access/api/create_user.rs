@@ -12,7 +12,6 @@ use crate::context::login_session::LoginSession;
 use crate::context::memory::passwords::check_imported_hash;
 use crate::core::user_name::{check_name, check_password, is_identity};
 use crate::model::access::user;
-use crate::model::levels;
 
 pub(crate) async fn handle(call: Call, request: wire::CreateUserRequest) -> Result<wire::User, RpcError> {
     let context = &call.context;
@@ -23,9 +22,7 @@ pub(crate) async fn handle(call: Call, request: wire::CreateUserRequest) -> Resu
     let password = Zeroizing::new(request.password);
     check_name(&request.name)?;
     let password_hash = if password.is_empty() && !request.password_hash.is_empty() {
-        if is_identity(&request.password_hash) {
-            context.require_level(levels::SINGLE_SIGN_ON, "users of single sign-on")?;
-        } else {
+        if !is_identity(&request.password_hash) {
             check_imported_hash(&request.password_hash)?;
         }
         request.password_hash

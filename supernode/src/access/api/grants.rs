@@ -9,40 +9,34 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::keys;
-use super::public::{FEATURES, require_allowed};
+use super::public::require_allowed;
 use crate::access;
-use crate::context::access_change::{authenticate, commit};
+use crate::context::access_change::commit;
 use crate::context::call::Call;
 use crate::context::convert;
+use crate::context::login_session::LoginSession;
 use crate::core::page;
 use crate::core::refusal::Refusal;
 use crate::model::access::grant::{self, Grant};
 use crate::model::access::{access_key, group, public, rules, user};
-use crate::model::levels;
 
 const PAGE_GRANTS: usize = 1000;
 
 pub(crate) async fn change(call: Call, request: wire::ChangeGrantRequest) -> Result<wire::Changed, RpcError> {
     let wire::ChangeGrantRequest { path, grantee, add, remove } = request;
     let wire::Grantee { name, group, everyone } = grantee.unwrap_or_default();
-    let session = authenticate(&call).await?;
-    if everyone {
-        call.context.require_level(levels::PUBLIC_READ, FEATURES)?;
-        if add != 0 {
-            require_allowed(&call, &path)?;
-        }
+    let session = LoginSession::authenticate(&call).await?;
+    if everyone && add != 0 {
+        require_allowed(&call, &path)?;
     }
     let change = log::ChangeGrant { path, grantee: name, to_group: group, add, remove, to_everyone: everyone };
     Ok(wire::Changed { changed: commit(&call, session, Change::Grant(change)).await?.changed })
 }
 
 pub(crate) async fn list(call: Call, request: wire::ListGrantsRequest) -> Result<wire::ListGrantsReply, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let path = convert::parse_path(&request.path)?;
     let position = page::position(&request.page_token)?;
-    if request.held {
-        call.context.confirm_level(levels::BROWSING, "lists of held grants").await?;
-    }
     let query = move |tables: &Connection| {
         let after = position.as_deref().map_or(Ok(("", UserId::new(0))), parse_position)?;
         let caller = session.caller(tables)?;
@@ -65,7 +59,7 @@ fn parse_position(position: &str) -> Result<(&str, UserId), Refusal> {
 }
 
 pub(crate) async fn explain(call: Call, request: wire::ExplainRequest) -> Result<wire::ExplainReply, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let (path, now) = (convert::parse_path(&request.path)?, call.context.now());
     let query = move |tables: &Connection| {
         let (mut user, mut subject) = session.user(tables)?;

@@ -6,8 +6,9 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use rusqlite::Connection;
 
-use crate::context::access_change::{authenticate, authenticate_and_commit};
+use crate::context::access_change::authenticate_and_commit;
 use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 use crate::core::page;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
@@ -35,7 +36,7 @@ pub(crate) async fn change_members(call: Call, request: wire::ChangeMembersReque
 }
 
 pub(crate) async fn list(call: Call, request: wire::ListGroupsRequest) -> Result<wire::ListGroupsReply, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     call.scan(move |tables| read_page(tables, session.caller(tables)?, &request)).await
 }
 

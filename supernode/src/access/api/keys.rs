@@ -11,9 +11,9 @@ use proto::names_log::v1::change_access::Change;
 use rusqlite::Connection;
 use zeroize::Zeroizing;
 
-use crate::context::access_change::{authenticate, commit, commit_as};
+use crate::context::access_change::{commit, commit_as};
 use crate::context::call::Call;
-use crate::context::login_session;
+use crate::context::login_session::{self, LoginSession};
 use crate::context::names_group::unexpected_reply;
 use crate::core::key_id::AccessKeyId;
 use crate::core::refusal::Refusal;
@@ -22,10 +22,10 @@ use crate::model::access::key::SEED_BYTES;
 use crate::model::access::key_details::{self, KeyDetails, SecretText};
 use crate::model::access::key_use;
 use crate::model::access::user::{self, User};
-use crate::model::levels;
 
 pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Result<wire::CreateKeyReply, RpcError> {
-    let (session, context) = (authenticate(&call).await?, &call.context);
+    let session = LoginSession::authenticate(&call).await?;
+    let context = &call.context;
     let wire::CreateKeyRequest { user, path, rights, lifetime_millis, name, access_key_id, secret_access_key } =
         request;
     let change = log::CreateKey {
@@ -39,7 +39,7 @@ pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Resul
         chosen_id: access_key_id,
         chosen_secret: secret_access_key,
     };
-    context.require_level(levels::level_of_key(&change), "names and chosen ids of access keys")?;
+    context.require_leader()?;
     let owner = user.clone();
     let uses_sso = move |tables: &Connection| match owner.as_str() {
         "" => Ok(user::by_id(tables, session.user_id())?.is_some_and(|user| user.uses_sso())),
@@ -67,7 +67,8 @@ pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Resul
 }
 
 pub(crate) async fn list(call: Call, request: wire::ListKeysRequest) -> Result<wire::ListKeysReply, RpcError> {
-    let (session, now) = (authenticate(&call).await?, call.context.now());
+    let session = LoginSession::authenticate(&call).await?;
+    let now = call.context.now();
     let query = move |tables: &Connection| {
         let user = user::account(tables, session.caller(tables)?, &request.user)?;
         let keys = access_key::of_user(tables, user.id)?;
@@ -78,7 +79,8 @@ pub(crate) async fn list(call: Call, request: wire::ListKeysRequest) -> Result<w
 }
 
 pub(crate) async fn revoke(call: Call, request: wire::RevokeKeyRequest) -> Result<wire::Changed, RpcError> {
-    let (session, text) = (authenticate(&call).await?, request.access_key_id);
+    let session = LoginSession::authenticate(&call).await?;
+    let text = request.access_key_id;
     let changed = if let Some(id) = AccessKeyId::parse(&text) {
         commit(&call, session, Change::RevokeKey(id.login())).await?
     } else {
@@ -94,7 +96,6 @@ pub(crate) async fn revoke(call: Call, request: wire::RevokeKeyRequest) -> Resul
 }
 
 pub(crate) async fn login(call: Call, request: wire::LoginWithKeyRequest) -> Result<LoginReply, RpcError> {
-    call.context.confirm_level(levels::SHARING, "access keys").await?;
     let mut secret = Zeroizing::new(request.secret_access_key);
     let wrong = || {
         RpcError::new(Kind::Denied, ErrorCode::Login, "the access key is wrong, revoked or expired")

@@ -8,14 +8,10 @@ use proto::names::v1::LoginReply;
 use crate::context::call::Call;
 use crate::context::login_session;
 use crate::core::refusal::Refusal;
-use crate::model::levels;
-
-pub(crate) const FEATURES: &str = "grants to everyone and public access blocks";
 
 /// The token is issued even if the installation forbids public access. It then has no rights.
 pub(crate) async fn login(call: Call, _: wire::LoginAnonymouslyRequest) -> Result<LoginReply, RpcError> {
     call.require_gateway()?;
-    call.context.confirm_level(levels::PUBLIC_READ, "anonymous requests").await?;
     login_session::issue_anonymous(&call.context)
 }
 

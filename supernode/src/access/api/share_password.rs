@@ -17,7 +17,6 @@ use crate::context::login_session::LoginSession;
 use crate::context::memory::login_limits::{Origin, PasswordCheck};
 use crate::core::user_name::check_password;
 use crate::model::access::share::Share;
-use crate::model::levels;
 
 /// Hashes the password of a new link. Returns an empty text for an empty password.
 pub(super) async fn hash(call: &Call, session: LoginSession, password: String) -> Result<String, RpcError> {
@@ -26,7 +25,6 @@ pub(super) async fn hash(call: &Call, session: LoginSession, password: String) -
         return Ok(String::new());
     }
     context.require_leader()?;
-    context.require_level(levels::LINK_PASSWORDS, "share links with a password")?;
     check_password(&password)?;
     session.check(context).await?;
     context.passwords.hash(password, Some(session.user_id())).await

@@ -25,14 +25,12 @@ use crate::model::access::key::SEED_BYTES;
 use crate::model::access::share::{self, Share};
 use crate::model::access::user::User;
 use crate::model::error::split_refusal;
-use crate::model::levels;
 use crate::model::requests::stored_reply;
 
-const FEATURES: &str = "share links";
 const PAGE_SHARES: usize = 1000;
 
 pub(crate) async fn create(call: Call, request: wire::CreateShareRequest) -> Result<wire::Share, RpcError> {
-    let session = LoginSession::authenticate_at_level(&call, levels::SHARE_LINKS, FEATURES).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let context = &call.context;
     let wire::CreateShareRequest {
         path,
@@ -43,8 +41,6 @@ pub(crate) async fn create(call: Call, request: wire::CreateShareRequest) -> Res
         explicit_lifetime,
         password,
     } = request;
-    // Below this level, no bucket limits the lifetime.
-    let explicit_lifetime = explicit_lifetime && context.group.level() >= levels::SHARE_TARGETS;
     let key_id = AccessKeyId::from_random(context.random.number()).login();
     let key_secret = context.random.bytes::<SEED_BYTES>().to_vec().into();
     let change = log::CreateShare {
@@ -68,7 +64,7 @@ pub(crate) async fn create(call: Call, request: wire::CreateShareRequest) -> Res
 }
 
 pub(crate) async fn list(call: Call, request: wire::ListSharesRequest) -> Result<wire::ListSharesReply, RpcError> {
-    let session = LoginSession::authenticate_at_level(&call, levels::SHARE_LINKS, FEATURES).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let now = call.context.now();
     let (user, shares) =
         call.scan(move |tables| share::visible(tables, session.caller(tables)?, &request.user, now)).await?;
@@ -79,8 +75,7 @@ pub(crate) async fn list_below(
     call: Call,
     request: wire::ListSharesBelowRequest,
 ) -> Result<wire::ListSharesBelowReply, RpcError> {
-    let session =
-        LoginSession::authenticate_at_level(&call, levels::SHARE_TARGETS, "listings of share links by path").await?;
+    let session = LoginSession::authenticate(&call).await?;
     let (path, now) = (convert::parse_path(&request.path)?, call.context.now());
     let position = page::position(&request.page_token)?;
     let query = move |tables: &Connection| {
@@ -100,7 +95,7 @@ fn parse_position(position: &str) -> Result<(&str, u64), Refusal> {
 }
 
 pub(crate) async fn revoke(call: Call, request: wire::RevokeShareRequest) -> Result<wire::Changed, RpcError> {
-    let session = LoginSession::authenticate_at_level(&call, levels::SHARE_LINKS, FEATURES).await?;
+    let session = LoginSession::authenticate(&call).await?;
     Ok(wire::Changed {
         changed: commit(&call, session, Change::RevokeShare(parse_share_id(&request.id))).await?.changed,
     })
@@ -109,7 +104,6 @@ pub(crate) async fn revoke(call: Call, request: wire::RevokeShareRequest) -> Res
 /// A wrong secret causes no commit. Such attempts are not limited, because the secret cannot be guessed.
 pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<wire::OpenShareReply, RpcError> {
     call.require_gateway()?;
-    call.context.confirm_level(levels::SHARE_LINKS, FEATURES).await?;
     let (context, now) = (&call.context, call.context.now());
     if request.count_download {
         context.require_leader()?;

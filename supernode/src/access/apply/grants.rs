@@ -1,7 +1,6 @@
 //! Adds and removes the rights of one grantee at one path.
 
 use common::path::RemotePath;
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{GRANT_PATH_BYTES_MAX, GRANTS_PER_BUCKET_MAX, Rights};
@@ -15,8 +14,8 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::kv_store;
 use crate::model::error::ApplyError;
+use crate::model::fields;
 use crate::model::names::tree::{self, PathLookup};
-use crate::model::{fields, levels};
 
 /// Returns whether the grant has changed.
 pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::ChangeGrant) -> Result<bool, ApplyError> {
@@ -31,7 +30,7 @@ pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::Change
     let before = grant::find(at.tables, &prefix, grantee)?.map_or(Rights::NONE, |grant| grant.rights);
     let rights = before.without(affected).union(added);
     if before.is_empty() && !rights.is_empty() {
-        check_new(at, &bucket, &path, level_of_tables(at.tables)? >= levels::FILE_GRANTS)?;
+        check_new(at, &bucket, &path, grant::may_name_file(at.tables)?)?;
     }
     grant::set(at.tables, &Grant { prefix, grantee, bucket: bucket.id, rights })?;
     Ok(rights != before)

@@ -5,10 +5,10 @@ use common::error::Kind;
 use proto::error::ErrorCode;
 use service::row::{self, sql};
 
-use super::set_user_enabled::check_not_last_admin;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::model::access::{grant, revocation, user};
+use crate::model::access::user::{self, check_not_last_admin};
+use crate::model::access::{grant, revocation};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket;
 use crate::model::error::ApplyError;

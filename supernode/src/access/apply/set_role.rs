@@ -5,10 +5,10 @@ use common::ids::UserId;
 use proto::names_log::v1 as log;
 use service::row::{self, sql};
 
-use super::set_user_enabled::check_not_last_admin;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::model::access::{revocation, user};
+use crate::model::access::revocation;
+use crate::model::access::user::{self, check_not_last_admin};
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;

@@ -7,7 +7,6 @@ use common::error::Kind;
 use common::ids::UserId;
 use common::path::RemotePath;
 use common::units::Span;
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{GRANT_PATH_BYTES_MAX, Rights, SHARES_PER_USER_MAX};
@@ -18,14 +17,13 @@ use crate::core::key_id::AccessKeyId;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::share::{self, ShareRow};
-use crate::model::access::share_target::Location;
-use crate::model::access::{access_key, revoke_keys, rules};
+use crate::model::access::{access_key, rules, share_target};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::buckets::{kv_store, settings};
 use crate::model::error::ApplyError;
+use crate::model::fields;
 use crate::model::names::tree::{self, PathLookup};
-use crate::model::{fields, levels};
 
 pub(crate) fn create(
     at: ApplyContext<'_>,
@@ -56,9 +54,7 @@ pub(crate) fn create(
         let statement = "INSERT INTO share_passwords (key_id, password_hash) VALUES (?1, ?2)";
         row::execute(at.tables, statement, (sql(id), &command.password_hash))?;
     }
-    if level_of_tables(at.tables)? >= levels::SHARE_TARGETS {
-        Location::of(at.tables, &path)?.bind(at.tables, id, Some(at.now))?;
-    }
+    share_target::record(at, id, &path)?;
     purged.into_iter().try_for_each(|id| access_key::remove(at.tables, id))?;
     Ok(id)
 }
@@ -147,25 +143,6 @@ fn keys_to_purge(at: ApplyContext<'_>, user: UserId) -> Result<Vec<AccessKeyId>,
         return Err(refusal.hint("revoke unused links with `dbfs share revoke`").into());
     }
     Ok(shares.iter().map(|share| share.key.id).collect())
-}
-
-pub(crate) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<(), ApplyError> {
-    let includes_managers = level_of_tables(at.tables)? >= levels::SHARE_TARGETS;
-    // The same refusal covers hidden and missing links (P9), so it must not claim that the link is gone.
-    let missing = || match includes_managers {
-        true => {
-            Refusal::new(Kind::NotFound, ErrorCode::ShareNotFound, "none of the links that you may revoke has this id")
-                .hint("`dbfs share list /` shows them; the links of other users need the right manage")
-        }
-        false => Refusal::no_share(),
-    };
-    let share = share::by_login(at.tables, id)?.ok_or_else(missing)?;
-    let may_revoke = caller.manages_share(share.key.user, share.row.parent)
-        || (includes_managers && rules::rights(at.tables, caller, &share.key.scope()?)?.contains(Rights::MANAGE));
-    if !may_revoke {
-        return Err(missing().mark_denied(&share.key.path).into());
-    }
-    Ok(revoke_keys::revoke_share_key(at, &share.key)?)
 }
 
 /// Counts a download through a link. The proposer has already verified the link's secret.

@@ -17,7 +17,6 @@ use crate::context::Context;
 use crate::context::names_group::unexpected_reply;
 use crate::core::user_name::{check_name, check_password};
 use crate::model::access::user;
-use crate::model::levels;
 
 /// How long to wait for the latest feature level, which a group with an older member never reaches.
 const LEVEL_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -44,7 +43,7 @@ pub(crate) async fn create(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
     };
     // A new group begins at the first feature level, where the administrator's bucket would get outdated settings.
     let begun = context.clock.now();
-    while context.group.level() < levels::LATEST && context.clock.now().since(begun) < LEVEL_WAIT_MAX {
+    while !context.is_upgraded() && context.clock.now().since(begun) < LEVEL_WAIT_MAX {
         context.clock.sleep(LEVEL_POLL_PERIOD).await;
     }
     let Reply::UserMade(made) = context.propose_in(epoch, Command::CreateUser(command)).await? else {

@@ -17,7 +17,6 @@ use crate::context::Context;
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::key::SEED_BYTES;
 use crate::model::access::{access_key, key_details, user};
-use crate::model::levels;
 
 const NAME: &str = "supernode.admin";
 
@@ -26,9 +25,7 @@ pub(crate) async fn ensure(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
     if admin.access_key_id.is_empty() {
         return Ok(Step::Done);
     }
-    if context.group.level() < levels::CHOSEN_KEYS
-        || !context.read_local(|tables| Ok(user::an_administrator_exists(tables)?)).await?
-    {
+    if !context.read_local(|tables| Ok(user::an_administrator_exists(tables)?)).await? {
         return Ok(Step::NotYet);
     }
     let name = admin.user.clone();

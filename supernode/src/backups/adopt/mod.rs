@@ -60,7 +60,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::AdoptFiles) -> Result<C
     }
     let admin = user::by_id(at.tables, UserId::new(command.user_id))?.filter(|user| user.admin);
     let admin = admin.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "lost+found needs an administrator"))?;
-    let (adopter, mut adopted) = (Adopter { at, admin, command }, Vec::new());
+    let adopter = Adopter { at, admin, command };
+    let mut adopted = Vec::new();
     for _ in 0..FILES_MAX {
         let Some(id) = staged::oldest(at.tables)? else { break };
         match staged::take(at.tables, id)? {
@@ -95,7 +96,8 @@ impl<'a> Adopter<'a> {
     }
 
     fn adopt_file(&self, found: &Found) -> Result<RecoveredFile, ApplyError> {
-        let (origin, is_whole) = (&found.origin, found.is_readable() && !found.origin.maybe_partial);
+        let origin = &found.origin;
+        let is_whole = found.is_readable() && !found.origin.maybe_partial;
         let Place { bucket, slot } = match self.original(origin)?.filter(|_| is_whole) {
             Some(place) => place,
             None => self.lost_and_found(found.id, origin, is_whole)?,
@@ -108,13 +110,15 @@ impl<'a> Adopter<'a> {
     /// Joins the parts of the multipart upload to which `first` belongs. Nothing records whether the upload was
     /// completed, so it counts as whole only if no part is missing and the last one is short.
     fn adopt_parts(&self, first: Found) -> Result<RecoveredFile, ApplyError> {
-        let (tables, origin) = (self.at.tables, first.origin.clone());
+        let tables = self.at.tables;
+        let origin = first.origin.clone();
         let mut parts = vec![first];
         for id in staged::parts_of(tables, origin.multipart_id)? {
             parts.extend(staged::take(tables, id)?);
         }
         parts.sort_by_key(|part| (part.stored.modified_wall_millis, part.id));
-        let (mut id, home) = (VersionId::new(origin.multipart_id), place::original_bucket(tables, &origin)?);
+        let mut id = VersionId::new(origin.multipart_id);
+        let home = place::original_bucket(tables, &origin)?;
         let recorded = multipart::by_id(tables, id.get())?;
         // The backup may have the first parts.
         let begun = recorded.clone().filter(|upload| home.as_ref().is_some_and(|home| home.id == upload.bucket));
@@ -236,7 +240,8 @@ fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataLis
 fn link(editor: &Editor<'_>, slot: &Slot, row: &Version) -> Result<RecoveredFile, ApplyError> {
     let tables = editor.at.tables;
     let latest = slot.current.or(history::newest(tables, editor.bucket.id, &slot.key)?.map(|record| record.version));
-    let (rebuild, in_doubt) = (VersionId::new(TIMELINE.get(tables)?), counter::UPLOADS_IN_DOUBT.get(tables)?);
+    let rebuild = VersionId::new(TIMELINE.get(tables)?);
+    let in_doubt = counter::UPLOADS_IN_DOUBT.get(tables)?;
     let current =
         slot.current.filter(|id| id.get() >= in_doubt).map(|id| version::referenced(tables, id)).transpose()?;
     let superseded = latest.is_some_and(|latest| latest > rebuild)

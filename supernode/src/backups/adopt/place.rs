@@ -62,9 +62,11 @@ pub(super) fn lost_and_found(
     path: &str,
     is_whole: bool,
 ) -> rusqlite::Result<Place> {
-    let (tables, suffix) = (at.tables, suffix(id, is_whole));
+    let tables = at.tables;
+    let suffix = suffix(id, is_whole);
     let bucket = private_bucket(at, admin, wall_millis)?;
-    let (top, is_known) = (format!("/{}/{DIRECTORY}", bucket.name), path.starts_with('/'));
+    let top = format!("/{}/{DIRECTORY}", bucket.name);
+    let is_known = path.starts_with('/');
     let plain = (is_known && is_whole && !staged::has_path(tables, path)?).then(|| format!("{top}{path}"));
     let names = plain.into_iter().chain(is_known.then(|| format!("{top}{path}{suffix}")));
     let names = names.chain([format!("{top}/{}", suffix.trim_start_matches('.'))]);
@@ -102,7 +104,8 @@ fn private_bucket(at: ApplyContext<'_>, admin: &User, wall_millis: u64) -> rusql
 fn is_suitable(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<bool> {
     let links = "SELECT EXISTS (SELECT 1 FROM share_targets WHERE prefix = ?1)
                      OR EXISTS (SELECT 1 FROM share_targets WHERE prefix >= ?2 || '/' AND prefix < ?2 || '0')";
-    let (root, top) = (format!("/{}/", bucket.name), format!("/{}/{DIRECTORY}", bucket.name));
+    let root = format!("/{}/", bucket.name);
+    let top = format!("/{}/{DIRECTORY}", bucket.name);
     Ok(bucket::details(tables, bucket.id)?.is_none_or(|details| details.grants == 0)
         && !row::one::<bool>(tables, links, (root, top))?
         && !kv_store::is_store(tables, bucket.id)?

@@ -11,11 +11,9 @@ use service::backup::stored::parse_shard_group;
 
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
-use crate::context::names_group::group_error;
 use crate::core::refusal::Refusal;
 use crate::model::backups::backup;
 use crate::model::buckets::{bucket, settings};
-use crate::model::levels;
 use crate::model::versions::multipart;
 use crate::objects::core::expiry::Policy;
 
@@ -23,11 +21,9 @@ use crate::objects::core::expiry::Policy;
 const PLACE_BYTES_MAX: usize = 8192;
 const EXPIRING_BUCKETS_MAX: usize = 1000;
 
-/// Checks that the caller is an administrator, and that this is the leader of a group that supports backups.
+/// Checks that the caller is an administrator, and that this is the leader.
 pub(super) async fn admit(call: &Call) -> Result<(), RpcError> {
-    LoginSession::authenticate(call).await?.require_admin(&call.context, "manage backups").await?;
-    let (needed, level) = (levels::BACKUPS, call.context.group.level());
-    if level < needed { Err(group_error(consensus::Error::Level { needed, level })) } else { Ok(()) }
+    LoginSession::authenticate(call).await?.require_admin(&call.context, "manage backups").await
 }
 
 pub(crate) async fn read(call: Call, request: wire::ReadSnapshotRequest) -> Result<wire::SnapshotPiece, RpcError> {
@@ -51,7 +47,7 @@ pub(crate) async fn record(
     let backup = request.backup.filter(|it| it.host.len() + it.path.len() + it.key_id().len() <= PLACE_BYTES_MAX);
     let backup = backup.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the record is missing or too long"))?;
     let detail = format!("{}:{}", backup.host, backup.path);
-    let backup = call.context.storable(wire::BackupRecord { scheduled: false, ..backup });
+    let backup = wire::BackupRecord { scheduled: false, ..backup };
     call.context.commit_recovery(None, Step::RecordBackup(backup)).await?;
     call.trail.record(Record { detail, ..Record::default() });
     Ok(wire::RecordBackupReply {})
@@ -64,7 +60,7 @@ pub(crate) async fn list(call: Call, _: wire::ListBackupsRequest) -> Result<wire
     let (encrypted, key_without_backup) =
         (call.context.group.master_keys().is_some(), call.context.key_without_backup().await?);
     let rolled_back = call.context.read_local(|tables| Ok(service::recovery::is_unconfirmed(tables)?)).await?;
-    let expiring_buckets = match rolled_back && call.context.group.level() >= levels::OBJECTS {
+    let expiring_buckets = match rolled_back {
         true => call.scan(|tables| Ok(find_expiring_buckets(tables)?)).await?,
         false => Vec::new(),
     };

@@ -12,7 +12,6 @@
 use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
-use consensus::FeatureLevel;
 use prost::Message;
 use proto::COPIES_DEFAULT;
 use proto::audit::v1::Record;
@@ -37,11 +36,11 @@ use crate::model::backups::{origin, recovery};
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::{Cluster, ClusterNumber};
 use crate::model::clusters::location;
+use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::uploads::session;
 use crate::model::versions::{extents, version};
-use crate::model::{counter, levels};
 
 /// Limit on the versions in one command, each with its origin.
 const STAGED_MAX: usize = 100;
@@ -52,7 +51,7 @@ pub(crate) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Re
     let cluster = context.active_cluster(&request.cluster).await?;
     convert::check_number(request.version_after)?;
     let (mut next, mut reply) = (request.clone(), wire::ReconcileReply::default());
-    reply.examined = context.group.level() >= levels::ADOPTION;
+    reply.examined = accepts(&call, Step::AdoptFiles(log::AdoptFiles::default()));
     if request.strays {
         reconcile_strays(&call, &cluster, &mut next, &mut reply).await?;
     } else {
@@ -75,8 +74,7 @@ async fn reconcile_versions(
     let (mut recoverable, mut surplus) = call.scan(move |tables| find_unreferenced(tables, number, stored)).await?;
     // A recoverable version with a path is a file of its own, even if another file has the same content.
     let pathless = recoverable.iter().filter(|stored| origin::of_stored(stored).path.is_empty());
-    let level = context.group.level();
-    let versions: Vec<_> = surplus.iter().chain(pathless).map(|stored| as_copy(stored, level)).collect();
+    let versions: Vec<_> = surplus.iter().chain(pathless).map(as_copy).collect();
     if !request.apply && !versions.is_empty() {
         context.commit_recovery(Some(cluster.id), Step::AdoptCopies(AdoptCopies { versions })).await?;
         let all = [recoverable, surplus].concat();
@@ -130,7 +128,7 @@ async fn reopen_if_late(call: &Call, cluster: ClusterNumber, ids: Vec<u64>) -> R
         }
         Ok(false)
     };
-    if call.context.group.level() >= levels::SAFEGUARDS && call.scan(has_late).await? {
+    if accepts(call, Step::Reopen(Done {})) && call.scan(has_late).await? {
         call.context.commit_recovery(None, Step::Reopen(Done {})).await?;
     }
     Ok(())
@@ -244,9 +242,9 @@ fn find_bases(
     Ok(bases)
 }
 
-/// Keeps only the fields that identify a copy at `level`.
-fn as_copy(stored: &StoredVersion, level: FeatureLevel) -> StoredVersion {
-    let version = if level >= levels::SAFEGUARDS { origin::of_stored(stored).version } else { 0 };
+/// Keeps only the fields that identify a copy.
+fn as_copy(stored: &StoredVersion) -> StoredVersion {
+    let version = origin::of_stored(stored).version;
     StoredVersion {
         id: stored.id,
         size: stored.size,
@@ -276,7 +274,10 @@ pub(crate) async fn confirm(
 ) -> Result<wire::ConfirmRecoveryReply, RpcError> {
     admit(&call).await?;
     let (context, user) = (&call.context, LoginSession::authenticate(&call).await?.user_id());
-    let mut reply = wire::ConfirmRecoveryReply { more: context.group.level() >= levels::ADOPTION, adopted: Vec::new() };
+    let mut reply = wire::ConfirmRecoveryReply {
+        more: accepts(&call, Step::AdoptFiles(log::AdoptFiles::default())),
+        adopted: Vec::new(),
+    };
     while reply.more {
         let step = Step::AdoptFiles(log::AdoptFiles {
             user_id: user.get(),
@@ -300,4 +301,8 @@ pub(crate) async fn confirm(
     context.commit_recovery(None, Step::Confirm(Done {})).await?;
     call.trail.record(Record::default());
     Ok(reply)
+}
+
+fn accepts(call: &Call, step: Step) -> bool {
+    call.context.accepts(Command::Recovery(log::Recovery { step: Some(step), ..log::Recovery::default() }))
 }

@@ -9,13 +9,12 @@ use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
 use crate::buckets::apply::configure::validate;
-use crate::buckets::config;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
 use crate::erasure::admission;
 use crate::model::apply_context::ApplyContext;
-use crate::model::levels;
+use crate::model::buckets::config;
 
 pub(crate) async fn handle(
     call: Call,
@@ -24,11 +23,7 @@ pub(crate) async fn handle(
     let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
     let wire::ConfigureBucketRequest { name, config, create, dry_run, config_bytes } = request;
     let mut config = config.unwrap_or_default();
-    context.require_level(levels::BUCKET_CONFIG, "atomic changes to buckets")?;
-    context.require_level(
-        levels::level_of_config(&config),
-        "the trash, link, public, snapshot and erasure settings of buckets",
-    )?;
+    context.require_leader()?;
     if config_bytes > config.encoded_len() as u64 {
         let refusal = Refusal::invalid(ErrorCode::FeatureLevel, "this supernode does not know all of the settings");
         return Err(refusal.hint("upgrade all supernodes").into());

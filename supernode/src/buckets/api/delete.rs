@@ -6,12 +6,14 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1::change_access::Change;
 
 use crate::buckets::apply::delete::is_releasing;
-use crate::context::access_change::{authenticate, authenticate_and_commit};
+use crate::context::access_change::authenticate_and_commit;
 use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
 
 pub(crate) async fn handle(call: Call, request: wire::DeleteBucketRequest) -> Result<wire::Changed, RpcError> {
-    let (session, context) = (authenticate(&call).await?, &call.context);
+    let session = LoginSession::authenticate(&call).await?;
+    let context = &call.context;
     context.require_leader()?;
     let (name, now) = (request.name.clone(), context.now());
     let query = move |tables: &rusqlite::Connection| is_releasing(tables, session.caller(tables)?, &name, now);

@@ -3,10 +3,10 @@
 use proto::buckets::v1 as wire;
 use proto::error::RpcError;
 
-use crate::buckets::config;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::core::page;
+use crate::model::buckets::config;
 
 const PAGE_BUCKETS_MAX: u32 = 1000;
 

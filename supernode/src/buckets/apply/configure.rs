@@ -13,18 +13,18 @@ use proto::objects::v1::{BucketSettings, HistoryLimits, ObjectLock, VersioningSt
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use crate::buckets::{audit, config};
+use crate::buckets::audit;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::by_key::{authorize_manage, bucket_path};
 use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record::{add_caller, bucket_event, store};
+use crate::model::buckets::config;
 use crate::model::buckets::create_delete::{check_new, find};
 use crate::model::buckets::update::{Update, invalid};
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
-use crate::model::levels;
 use crate::model::trash::reschedule;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ConfigureBucket) -> Result<log::Done, ApplyError> {
@@ -70,7 +70,9 @@ pub(crate) fn validate(
     if *config != admin_settings(config) {
         set_history(at.tables, &mut update, config)?;
     }
-    if levels::level_of_config(config) >= levels::TRASH_RULES {
+    let sets_trash = config.trash_millis.is_some() || config.trash_strict.is_some();
+    let sets_sharing = config.links.is_some() || config.link_millis_max.is_some() || config.public.is_some();
+    if sets_trash || sets_sharing || config.snapshots.is_some() {
         update.set_trash_and_sharing(at.tables, config)?;
     }
     Ok(update)

@@ -1,6 +1,7 @@
 //! Deletes an empty bucket.
 
 use common::error::Kind;
+use common::ids::BucketId;
 use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use rusqlite::Connection;
@@ -8,13 +9,14 @@ use rusqlite::Connection;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
-use crate::model::buckets::create_delete::{check_no_snapshots, find, has_entries, has_history, remove};
+use crate::model::buckets::create_delete::{check_no_snapshots, find, has_entries, remove};
 use crate::model::buckets::kv_store;
 use crate::model::error::ApplyError;
 use crate::model::mounts::lease::Leases;
-use crate::model::names::tree;
+use crate::model::names::{history, tree};
 use crate::model::snapshots::snapshot;
 use crate::model::trash::trash_item;
+use crate::model::versions::multipart;
 use crate::model::write::writer::{Timing, Writer};
 
 pub(crate) fn apply(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {
@@ -53,4 +55,9 @@ pub(crate) fn is_releasing(
         && !has_history(tables, bucket.id)?
         && !snapshot::exists_in(tables, bucket.id)?
         && !trash_item::has_restorable(tables, bucket.id, now)?)
+}
+
+/// Whether the bucket has earlier versions, delete markers or unfinished multipart uploads.
+fn has_history(tables: &Connection, bucket: BucketId) -> rusqlite::Result<bool> {
+    Ok(history::first_key(tables, bucket, "")?.is_some() || multipart::next(tables, bucket, "", 0)?.is_some())
 }

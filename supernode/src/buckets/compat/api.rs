@@ -7,13 +7,11 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 
-use crate::buckets::config;
-use crate::context::access_change::{authenticate, commit};
+use crate::context::access_change::commit;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
-use crate::model::buckets::bucket;
-use crate::model::levels;
+use crate::model::buckets::{bucket, config};
 
 const BUCKETS_MAX: u32 = 100_000;
 
@@ -24,17 +22,15 @@ pub(crate) async fn list(call: Call, _: wire::ListBucketsRequest) -> Result<wire
 }
 
 pub(crate) async fn create(call: Call, request: access::CreateBucketRequest) -> Result<wire::Bucket, RpcError> {
-    let (session, access::CreateBucketRequest { name, owner, quota_bytes }) = (authenticate(&call).await?, request);
+    let session = LoginSession::authenticate(&call).await?;
+    let access::CreateBucketRequest { name, owner, quota_bytes } = request;
     commit(&call, session, Change::CreateBucket(log::CreateBucket { name: name.clone(), owner, quota_bytes })).await?;
     read_bucket(&call, session, name).await
 }
 
 pub(crate) async fn update(call: Call, request: access::UpdateBucketRequest) -> Result<wire::Bucket, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let access::UpdateBucketRequest { name, owner, quota, audit_reads, max_file_size, allowed_extensions } = request;
-    if max_file_size.is_some() || allowed_extensions.is_some() {
-        call.context.confirm_level(levels::BUCKET_RESTRICTIONS, "bucket restrictions").await?;
-    }
     let (sets_quota, quota_bytes) = (quota.is_some(), quota.and_then(|quota| quota.bytes));
     let change = log::UpdateBucket {
         name: name.clone(),

@@ -15,11 +15,10 @@ use proto::tier::v1::change::Change as TierChange;
 use proto::tier::v1::{AddTier, SetPolicy};
 use rusqlite::types::Value;
 
-use crate::buckets::config;
 use crate::core::fingerprint;
 use crate::machine::fixture::TestGroup;
 use crate::model::audit::audit_log;
-use crate::model::buckets::{bucket, settings};
+use crate::model::buckets::{bucket, config, settings};
 use crate::model::levels;
 
 /// A configuration that omits all other settings.

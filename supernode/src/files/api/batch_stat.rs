@@ -7,15 +7,10 @@ use super::stat;
 use crate::context::batch;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
-use crate::files::read::details::FEATURES;
-use crate::model::levels;
 
 pub(crate) async fn handle(call: Call, request: wire::BatchStatRequest) -> Result<wire::BatchStatReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
     batch::check_count(&request.items)?;
-    if request.items.iter().any(|item| item.details) {
-        call.context.confirm_level(levels::BROWSING, FEATURES).await?;
-    }
     let now = call.context.now();
     let query = session.query_each(request.items.into_iter().map(|item| (item, now)).collect(), stat::find);
     let mut outcomes = Vec::new();

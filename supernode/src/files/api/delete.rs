@@ -15,9 +15,8 @@ use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::permission::Caller;
 use crate::model::error::ApplyError;
-use crate::model::levels;
+use crate::model::snapshots::visible;
 use crate::model::totals::{Total, below};
-use crate::snapshots;
 
 pub(crate) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<wire::DeleteReply, RpcError> {
     let context = &call.context;
@@ -36,7 +35,7 @@ pub(super) fn count(
 ) -> Result<wire::DeleteReply, ApplyError> {
     let path = convert::parse_path(&request.path)?;
     let Total { files, bytes } = below(tables, caller, &path)?;
-    let snapshot = if request.permanent { snapshots::read::holder(tables, caller, &path)? } else { String::new() };
+    let snapshot = if request.permanent { visible::holder(tables, caller, &path)? } else { String::new() };
     Ok(wire::DeleteReply { files, bytes, snapshot })
 }
 
@@ -57,10 +56,9 @@ pub(super) async fn commit(
         Err(error) => return Err(error),
     };
     let keep = context.config.timings.trash_keep.as_millis();
-    let has_history = context.group.level() >= levels::OBJECTS;
     let command = Command::Delete(log::Delete {
-        wall_millis: if has_history { context.clock.wall().as_millis() } else { 0 },
-        permanent: has_history && request.permanent,
+        wall_millis: context.clock.wall().as_millis(),
+        permanent: request.permanent,
         caller: Some(session.to_log_caller()),
         path: convert::parse_path(&request.path)?.as_str().to_owned(),
         recursive: request.recursive,

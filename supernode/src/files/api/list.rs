@@ -9,10 +9,9 @@ use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::page;
 use crate::core::refusal::Refusal;
-use crate::files::read::details::{FEATURES, add_details};
+use crate::files::read::details::add_details;
 use crate::files::read::list::{Listing, flat, recursive};
 use crate::files::read::sorted::{Order, sorted};
-use crate::model::levels;
 use crate::model::names::entry::add_clusters;
 use crate::model::names::walk::Budget;
 
@@ -23,9 +22,6 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
     let position = page::position(&request.page_token)?;
     let limit = page_limit(context, request.limit)?;
     let order = parse_order(&request)?;
-    if order.is_some() || request.details {
-        context.confirm_level(levels::BROWSING, FEATURES).await?;
-    }
     let (rows_max, clock, now) = (context.config.limits.page_rows_max, context.clock.clone(), context.now());
     let page = call
         .scan(move |tables| {
@@ -57,7 +53,7 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
 }
 
 /// Returns `None` for the default order.
-fn parse_order(request: &wire::ListRequest) -> Result<Option<Order>, Refusal> {
+pub(crate) fn parse_order(request: &wire::ListRequest) -> Result<Option<Order>, Refusal> {
     let invalid = |message| Err(Refusal::invalid(ErrorCode::Invalid, message));
     match wire::ListOrder::try_from(request.order) {
         Ok(wire::ListOrder::Unspecified) if request.descending => invalid("a descending listing needs a sort order"),

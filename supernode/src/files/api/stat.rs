@@ -9,16 +9,12 @@ use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::permission::Caller;
-use crate::files::read::details::{FEATURES, add_details};
+use crate::files::read::details::add_details;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::names::entry::{self, Entry};
 
 pub(crate) async fn handle(call: Call, request: wire::StatRequest) -> Result<wire::Entry, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    if request.details {
-        call.context.confirm_level(levels::BROWSING, FEATURES).await?;
-    }
     let asked = (request, call.context.now());
     let found = call.read(move |tables| find(tables, session.caller(tables)?, &asked)).await?;
     Ok(session.show(found))

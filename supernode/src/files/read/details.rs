@@ -12,9 +12,6 @@ use crate::model::access::{grant, public, rules, share};
 use crate::model::names::entry::Entry;
 use crate::model::names::tree::{self, PathLookup};
 
-/// Names the features of level `BROWSING` in errors.
-pub(crate) const FEATURES: &str = "sorted listings, details and the options of searches";
-
 /// Sets the details of `entries`, which `caller` may see.
 pub(crate) fn add_details(
     tables: &Connection,

@@ -10,6 +10,8 @@ use proto::error::{ErrorCode, RpcError};
 use proto::loss::v1 as wire;
 use proto::loss::v1::list_references_request::Selection;
 use proto::loss::v1::{Kind, Position};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
 use crate::context::call::Call;
@@ -24,7 +26,6 @@ use crate::model::clusters::backlog::{self, TaskKind};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::condition;
 use crate::model::clusters::reconcile::StoredFile;
-use crate::model::levels;
 use crate::model::versions::loss::{self, Cause};
 use crate::model::versions::references::{self, Holder};
 use crate::model::versions::version;
@@ -52,13 +53,11 @@ pub(crate) async fn handle(
 ) -> Result<wire::ListReferencesReply, RpcError> {
     let context = &call.context;
     authorize(&call).await?;
-    context.require_level(levels::OBJECTS, "reports by file")?;
     let (is_first, after) = (request.after.is_none(), request.after.unwrap_or_default());
     convert::check_number(after.number)?;
     let (filter, incomplete_because) = match request.selection {
         Some(Selection::Unreadable(true)) => verify_page(&call, after.clone()).await?,
         Some(Selection::Unreadable(false)) if is_first => {
-            context.require_level(levels::LOST_CONTENT, "reports of lost content")?;
             background::record_reported(context, context.require_leader()?).await?;
             // Read the reasons first: a check that ends in between has recorded its findings by then.
             let incomplete_because = status::incomplete_because(context).await?;
@@ -92,7 +91,6 @@ pub(crate) async fn handle(
 /// Serves `ListAffected`, which lists only current files.
 pub(crate) async fn affected(call: Call, request: ListAffectedRequest) -> Result<ListAffectedReply, RpcError> {
     authorize(&call).await?;
-    call.context.require_level(levels::BACKUPS, "backups")?;
     let number = convert::check_number(request.directory_id)?;
     let (after, now) = (Position { kind: Kind::Current.into(), number, name: request.name }, call.context.now());
     let (filter, _) = verify_page(&call, after.clone()).await?;
@@ -112,7 +110,7 @@ async fn authorize(call: &Call) -> Result<(), RpcError> {
 /// Asks the clusters about the blobs of the page. Also returns why their answers may be incomplete.
 async fn verify_page(call: &Call, after: Position) -> Result<(Filter, Vec<String>), RpcError> {
     let (holders, _) = call.scan(move |tables| Ok(references::page(tables, &after)?)).await?;
-    let is_recorded = call.context.group.level() >= levels::LOST_CONTENT;
+    let is_recorded = call.context.accepts(Command::RecordLosses(log::RecordLosses::default()));
     let blobs = holders.into_iter().flat_map(|holder| holder.blobs).collect();
     let verdicts = verify(&call.context, blobs, None).await?.require_answers()?;
     let reason = (verdicts.unknown > 0).then(|| "some files have only copies that are still being examined".to_owned());

@@ -18,7 +18,6 @@ use crate::context::names_group::unexpected_reply;
 use crate::core::refusal::Refusal;
 use crate::losses::apply::write_off::unconfirmed_recovery;
 use crate::losses::verify::verify;
-use crate::model::levels;
 use crate::model::versions::{loss, references};
 
 const HOLDERS_MAX: usize = 100;
@@ -27,7 +26,6 @@ pub(crate) async fn handle(call: Call, request: wire::WriteOffRequest) -> Result
     let (context, holders) = (&call.context, request.holders);
     let session = LoginSession::authenticate(&call).await?;
     session.require_admin(context, "write off lost content").await?;
-    context.require_level(levels::LOST_CONTENT, "write-offs")?;
     if holders.len() > HOLDERS_MAX {
         return Err(
             Refusal::invalid(ErrorCode::TooMany, format!("at most {HOLDERS_MAX} versions in one request")).into()

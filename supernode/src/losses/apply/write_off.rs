@@ -32,7 +32,8 @@ use crate::model::write::editor::{Editor, Exemption};
 use crate::model::write::writer::{Timing, Writer};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::WriteOff) -> Result<log::Worked, ApplyError> {
-    let (tables, admin) = (at.tables, caller(at, command.caller)?);
+    let tables = at.tables;
+    let admin = caller(at, command.caller)?;
     check(admin, Action::Administer("write off lost content"))?;
     if !safeguard::allows(tables, Target::LostVersion)? {
         return Err(unconfirmed_recovery().into());

@@ -4,12 +4,14 @@
 
 use common::ids::{BucketId, UserId};
 use common::path::RemotePath;
+use consensus::level_of_tables;
 use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
 use crate::core::visible::prefixes;
 use crate::model::access::group;
+use crate::model::levels;
 
 /// If a path has at least this many grants, it is cheaper to look up each of the user's groups than to check each
 /// grant.
@@ -127,4 +129,9 @@ pub(crate) fn remove_grantee(tables: &Connection, grantee: UserId) -> rusqlite::
 
 pub(crate) fn remove_below(tables: &Connection, prefix: &str) -> rusqlite::Result<()> {
     row::execute(tables, "DELETE FROM grants WHERE prefix >= ?1 AND prefix < ?2", (prefix, end_of(prefix)))
+}
+
+/// Whether a grant to a user or group may name a file. A grant to everyone never does.
+pub(crate) fn may_name_file(tables: &Connection) -> rusqlite::Result<bool> {
+    Ok(level_of_tables(tables)? >= levels::FILE_GRANTS)
 }

@@ -2,15 +2,17 @@
 //!
 //! A chosen id is an alias: tokens, tickets and revocations still use the key's [`AccessKeyId`].
 
-use consensus::level_of_tables;
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{Connection, Row};
-use service::row::{self, Column, sql};
+use service::row::{Column, sql};
 use zeroize::Zeroizing;
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::access_key::AccessKey;
+use crate::model::added::AddedAt;
 use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::CHOSEN_KEYS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -72,19 +74,14 @@ impl Column for SecretText {
 
 /// Works at every feature level, and for a key that has no row.
 pub(crate) fn of_key(tables: &Connection, id: AccessKeyId) -> rusqlite::Result<KeyDetails> {
-    let found = match level_of_tables(tables)? >= levels::CHOSEN_KEYS {
-        true => row::first(tables, "SELECT * FROM key_details WHERE key_id = ?1", [sql(id)])?,
-        false => None,
-    };
+    let found = TABLES.first(tables, "SELECT * FROM key_details WHERE key_id = ?1", [sql(id)])?;
     Ok(found.unwrap_or(KeyDetails { id, name: String::new(), chosen_id: None, chosen_secret: SecretText::default() }))
 }
 
 /// Translates a generated or chosen id, in any letter case. A generated id is not looked up.
 pub(crate) fn resolve_id(tables: &Connection, text: &str) -> rusqlite::Result<Option<AccessKeyId>> {
     match AccessKeyId::parse(text) {
-        None if level_of_tables(tables)? >= levels::CHOSEN_KEYS => {
-            row::first(tables, "SELECT key_id FROM key_details WHERE chosen_id = ?1", [text])
-        }
+        None => TABLES.first(tables, "SELECT key_id FROM key_details WHERE chosen_id = ?1", [text]),
         generated => Ok(generated),
     }
 }

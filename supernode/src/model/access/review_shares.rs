@@ -7,7 +7,6 @@
 //! file or a grant deletes its row and inserts it again.
 
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::audit::v1::{Record, Source};
 use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
@@ -21,7 +20,6 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_log;
 use crate::model::audit::audit_record::event;
 use crate::model::buckets::{bucket, settings};
-use crate::model::levels;
 
 /// The change after which the links are checked.
 #[derive(Clone, Copy)]
@@ -45,9 +43,6 @@ impl Cause {
 
 /// Checks every marked link.
 pub(crate) fn apply(at: ApplyContext<'_>, cause: Cause) -> rusqlite::Result<()> {
-    if level_of_tables(at.tables)? < levels::SHARE_TARGETS {
-        return Ok(());
-    }
     while let Some(target) = share_target::first_marked(at.tables)? {
         let share = share::by_login(at.tables, target.id.login())?;
         review(at, cause, &share.ok_or_else(|| unreadable("a share target has no link"))?, &target)?;

@@ -1,12 +1,18 @@
-//! Revokes the access keys and share links whose files or buckets are gone.
+//! Revokes share links, and the access keys of a deleted bucket.
 
 use std::time::Duration;
 
+use common::error::Kind;
 use consensus::level_of_tables;
+use proto::error::ErrorCode;
+use proto::rights::Rights;
 
+use crate::core::permission::Caller;
+use crate::core::refusal::Refusal;
 use crate::model::access::access_key::{self, AccessKey};
-use crate::model::access::{revocation, user};
+use crate::model::access::{revocation, rules, share, user};
 use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
 use crate::model::levels;
 
 /// How long nodes remember a revoked key. The key's tickets expire much earlier, and its tokens stop working once its
@@ -35,4 +41,23 @@ pub(crate) fn revoke_share_key(at: ApplyContext<'_>, key: &AccessKey) -> rusqlit
         revocation::end_login(at.tables, key.user, key.id.login(), at.now + REVOCATION_KEPT, at.now)?;
     }
     access_key::remove(at.tables, key.id)
+}
+
+pub(crate) fn revoke_share(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<(), ApplyError> {
+    let includes_managers = level_of_tables(at.tables)? >= levels::SHARE_TARGETS;
+    // The same refusal covers hidden and missing links (P9), so it must not claim that the link is gone.
+    let missing = || match includes_managers {
+        true => {
+            Refusal::new(Kind::NotFound, ErrorCode::ShareNotFound, "none of the links that you may revoke has this id")
+                .hint("`dbfs share list /` shows them; the links of other users need the right manage")
+        }
+        false => Refusal::no_share(),
+    };
+    let share = share::by_login(at.tables, id)?.ok_or_else(missing)?;
+    let may_revoke = caller.manages_share(share.key.user, share.row.parent)
+        || (includes_managers && rules::rights(at.tables, caller, &share.key.scope()?)?.contains(Rights::MANAGE));
+    if !may_revoke {
+        return Err(missing().mark_denied(&share.key.path).into());
+    }
+    Ok(revoke_share_key(at, &share.key)?)
 }

@@ -18,8 +18,11 @@ use crate::core::refusal::Refusal;
 use crate::model::access::access_key::{self, AccessKey};
 use crate::model::access::rules;
 use crate::model::access::user::{self, User};
+use crate::model::added::AddedAt;
 use crate::model::error::ApplyError;
 use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::SHARE_LINKS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -88,7 +91,7 @@ pub(crate) fn by_secret(tables: &Connection, login: u64, secret: &str) -> Result
 
 /// The links of `user`, including expired links, oldest first.
 pub(crate) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec<Share>> {
-    if level_of_tables(tables)? < levels::SHARE_LINKS {
+    if !TABLES.exist(tables)? {
         return Ok(Vec::new());
     }
     let keys = access_key::of_user_with_shares(tables, user)?;
@@ -112,11 +115,7 @@ pub(crate) fn visible(
 }
 
 pub(crate) fn count(tables: &Connection) -> rusqlite::Result<u64> {
-    if level_of_tables(tables)? >= levels::SHARE_LINKS {
-        row::one(tables, "SELECT count(*) FROM shares", [])
-    } else {
-        Ok(0)
-    }
+    TABLES.one(tables, "SELECT count(*) FROM shares", [])
 }
 
 fn of_key(tables: &Connection, key: AccessKey) -> rusqlite::Result<Option<Share>> {

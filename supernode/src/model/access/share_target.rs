@@ -11,8 +11,13 @@ use service::row::{self, TableRow, sql};
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::grant;
+use crate::model::added::AddedAt;
+use crate::model::apply_context::ApplyContext;
+use crate::model::levels;
 use crate::model::names::tree;
 use crate::model::schema::ROOT;
+
+const TABLES: AddedAt = AddedAt(levels::SHARE_TARGETS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -70,7 +75,7 @@ impl<'a> Location<'a> {
 }
 
 pub(crate) fn first_marked(tables: &Connection) -> rusqlite::Result<Option<ShareTarget>> {
-    row::first(tables, "SELECT * FROM share_targets WHERE marked = 1 ORDER BY key_id LIMIT 1", [])
+    TABLES.first(tables, "SELECT * FROM share_targets WHERE marked = 1 ORDER BY key_id LIMIT 1", [])
 }
 
 /// Up to `limit` targets of unexpired links at or below `prefix`, ordered by prefix and id, starting after the pair
@@ -87,4 +92,12 @@ pub(crate) fn below(
         AND EXISTS (SELECT 1 FROM access_keys k WHERE k.key_id = t.key_id AND k.expires_millis > ?4)
         ORDER BY prefix, key_id LIMIT +?5";
     row::all(tables, query, (start, sql(id), grant::end_of(prefix), sql(now), sql(limit as u64)))
+}
+
+/// Binds the new link `id` to the entry at `path`.
+pub(crate) fn record(at: ApplyContext<'_>, id: AccessKeyId, path: &RemotePath) -> rusqlite::Result<()> {
+    if !TABLES.exist(at.tables)? {
+        return Ok(());
+    }
+    Location::of(at.tables, path)?.bind(at.tables, id, Some(at.now))
 }

@@ -15,6 +15,7 @@ use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
 use crate::core::user_name::is_identity;
 use crate::model::access::{access_key, revocation};
+use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 
@@ -241,4 +242,22 @@ pub(crate) fn adjust_usage(connection: &Connection, user: UserId, change: UsageD
             change.replies,
         ),
     )
+}
+
+/// Refuses to disable, demote or remove the last enabled administrator who does not depend on the identity provider.
+pub(crate) fn check_not_last_admin(at: ApplyContext<'_>, target: &User) -> Result<(), ApplyError> {
+    if !target.admin || !target.enabled || target.uses_sso() || enabled_administrators(at)? > 1 {
+        return Ok(());
+    }
+    let local = if level_of_tables(at.tables)? >= levels::SINGLE_SIGN_ON { " with a password" } else { "" };
+    let message = format!("'{}' is the last enabled administrator{local}", target.name);
+    let refusal = Refusal::new(Kind::Conflict, ErrorCode::LastAdmin, message);
+    Err(refusal.hint("create or enable another administrator first").into())
+}
+
+/// Counts enabled administrators with a password, up to 2.
+fn enabled_administrators(at: ApplyContext<'_>) -> rusqlite::Result<u64> {
+    let query = "SELECT count(*) FROM
+        (SELECT 1 FROM users WHERE admin = 1 AND enabled = 1 AND password_hash NOT GLOB 'sso:*' LIMIT 2)";
+    row::one(at.tables, query, [])
 }

@@ -209,3 +209,8 @@ pub(crate) fn mark_damaged(tables: &Connection, cluster: ClusterNumber, ids: &[u
     ids.iter().try_for_each(|id| row::execute(tables, statement, (sql(cluster), sql(*id))))?;
     scan::restart(tables)
 }
+
+/// Whether an upload whose session is gone has become a copy of a file in `cluster`, or has moved a file there.
+pub(crate) fn is_published_copy(tables: &Connection, cluster: ClusterNumber, id: VersionId) -> rusqlite::Result<bool> {
+    Ok(level_of_tables(tables)? >= levels::REPLICATION && is_referenced(tables, cluster, id)?)
+}

@@ -52,7 +52,6 @@ pub(crate) fn resolve(connection: &Connection, path: &RemotePath) -> rusqlite::R
     let found = by_name(connection, name)?;
     if found.is_none()
         && let Some((live, snapshot)) = split_snapshot(name)
-        && level_of_tables(connection)? >= levels::SNAPSHOTS
         && let Some(live) = by_name(connection, live)?
         && let Some(snapshot) = snapshot::by_name(connection, live.id, snapshot)?
     {

@@ -20,10 +20,9 @@ use crate::model::buckets::bucket::{self, Bucket, Details};
 use crate::model::buckets::settings;
 use crate::model::error::ApplyError;
 use crate::model::names::subtree_totals::SubtreeTotals;
-use crate::model::names::{history, inode, tree};
+use crate::model::names::{inode, tree};
 use crate::model::schema::ROOT;
 use crate::model::snapshots::snapshot::{self, View};
-use crate::model::versions::multipart;
 use crate::model::{counter, levels};
 
 /// Checks that `name` is free, and that `owner` may have another bucket.
@@ -76,12 +75,6 @@ pub(crate) fn remove(at: ApplyContext<'_>, bucket: &Bucket, details: Details) ->
     inode::touch(at, DirectoryId::new(ROOT), 0)?;
     revoke_keys::revoke_with_bucket(at, &bucket.name)?;
     grant::remove_below(at.tables, &format!("/{}/", bucket.name))
-}
-
-/// Whether the bucket has earlier versions, delete markers or unfinished multipart uploads.
-pub(crate) fn has_history(tables: &Connection, bucket: BucketId) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(tables)? >= levels::OBJECTS
-        && (history::first_key(tables, bucket, "")?.is_some() || multipart::next(tables, bucket, "", 0)?.is_some()))
 }
 
 /// Whether the bucket or its trash has a file or directory.

@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use common::error::Kind;
 use common::ids::{ClusterId, UserId};
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::kv::v1::StoreDefinition;
 use proto::rights::Rights;
@@ -13,10 +12,14 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
+use crate::model::added::AddedAt;
+use crate::model::buckets::kv_store::KvStore;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::safeguard::{self, Target};
+
+const TABLES: AddedAt = AddedAt(levels::SAFEGUARDS);
 
 service::row! {
     /// A dropped store, with columns from `kv_stores` and `clusters`.
@@ -52,13 +55,10 @@ impl DroppedStore {
 
 /// All dropped stores, latest first.
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<DroppedStore>> {
-    if level_of_tables(tables)? < levels::SAFEGUARDS {
-        return Ok(Vec::new());
-    }
     let query = "SELECT store_id, kv_dropped.name, owner, dropped_millis, window_start_millis, shards, replicas,
                  quota_bytes, cluster, cluster_id
                  FROM kv_dropped CROSS JOIN kv_stores USING (store_id) CROSS JOIN clusters USING (cluster)";
-    let mut stores: Vec<DroppedStore> = row::all(tables, query, [])?;
+    let mut stores: Vec<DroppedStore> = TABLES.all(tables, query, [])?;
     stores.sort_unstable_by_key(|store| (Reverse(store.dropped_millis), store.id));
     Ok(stores)
 }
@@ -81,4 +81,9 @@ pub(crate) fn require_none_in(tables: &Connection, cluster: ClusterNumber, name:
     }
     let message = format!("cluster {name} has dropped key-value stores that can be restored: {}", stores.join(", "));
     Err(Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, message).hint("delete them with `dbfs kv purge`").into())
+}
+
+/// Whether `store` can be restored after it is dropped.
+pub(crate) fn has_undo_window(tables: &Connection, store: &KvStore) -> rusqlite::Result<bool> {
+    Ok(TABLES.exist(tables)? && !store.is_lost)
 }

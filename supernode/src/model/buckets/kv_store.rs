@@ -9,11 +9,14 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
+use crate::model::added::AddedAt;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::counter::LOCATIONS_IN_DOUBT;
 use crate::model::error::ApplyError;
 use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::KV_STORES);
 
 service::row! {
     /// A store, with columns from `buckets` and `clusters`.
@@ -43,8 +46,7 @@ impl KvStore {
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<KvStore>> {
     let query = "SELECT store_id, buckets.name, owner, shards, replicas, quota_bytes, cluster, cluster_id, retired
                  FROM kv_stores CROSS JOIN buckets USING (bucket_id) CROSS JOIN clusters USING (cluster)";
-    let mut stores: Vec<KvStore> =
-        if level_of_tables(tables)? >= levels::KV_STORES { row::all(tables, query, [])? } else { Vec::new() };
+    let mut stores: Vec<KvStore> = TABLES.all(tables, query, [])?;
     stores.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     Ok(stores)
 }
@@ -53,7 +55,7 @@ pub(crate) fn by_name(tables: &Connection, name: &str) -> rusqlite::Result<Optio
     let query = "SELECT store_id, buckets.name, owner, shards, replicas, quota_bytes, cluster, cluster_id, retired
                  FROM buckets CROSS JOIN kv_stores USING (bucket_id) CROSS JOIN clusters USING (cluster)
                  WHERE buckets.name = ?1";
-    if level_of_tables(tables)? >= levels::KV_STORES { row::first(tables, query, [name]) } else { Ok(None) }
+    TABLES.first(tables, query, [name])
 }
 
 /// The stores of `cluster` in order of name.
@@ -64,18 +66,14 @@ pub(crate) fn of_cluster(tables: &Connection, cluster: ClusterNumber) -> rusqlit
 /// The ids of up to `limit` purged stores whose purge `cluster` has not confirmed yet.
 pub(crate) fn tombstones(tables: &Connection, cluster: ClusterNumber, limit: u32) -> rusqlite::Result<Vec<u64>> {
     let query = "SELECT store_id FROM kv_tombstones WHERE cluster = ?1 ORDER BY store_id LIMIT ?2";
-    if level_of_tables(tables)? >= levels::KV_STORES {
-        row::all(tables, query, (sql(cluster), limit))
-    } else {
-        Ok(Vec::new())
-    }
+    TABLES.all(tables, query, (sql(cluster), limit))
 }
 
 /// Whether a store, a dropped store or a tombstone of `cluster` has this id.
 pub(crate) fn is_id_used(tables: &Connection, cluster: ClusterNumber, id: u64) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM kv_stores WHERE store_id = ?2)
                  OR EXISTS (SELECT 1 FROM kv_tombstones WHERE cluster = ?1 AND store_id = ?2)";
-    Ok(level_of_tables(tables)? >= levels::KV_STORES && row::one(tables, query, (sql(cluster), sql(id)))?)
+    TABLES.one(tables, query, (sql(cluster), sql(id)))
 }
 
 /// The ids of the stores of `cluster` that existed before a group was rebuilt. If the cluster has no placement for such
@@ -106,7 +104,7 @@ pub(crate) fn mark_earlier(tables: &Connection, cluster: Option<ClusterNumber>) 
 /// Whether `bucket` is the bucket of a store.
 pub(crate) fn is_store(tables: &Connection, bucket: BucketId) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM kv_stores WHERE bucket_id = ?1)";
-    Ok(level_of_tables(tables)? >= levels::KV_STORES && row::one(tables, query, [sql(bucket)])?)
+    TABLES.one(tables, query, [sql(bucket)])
 }
 
 /// Refuses the bucket of a store. Check the caller's rights first, because the refusal reveals the store (P9).
@@ -123,4 +121,9 @@ pub(crate) fn require_none_in(tables: &Connection, cluster: ClusterNumber, name:
     let message = format!("cluster {name} has key-value stores, which cannot be moved: {}", stores.join(", "));
     let hint = "copy their keys to stores in another cluster, then delete them with `dbfs kv drop`";
     Err(Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, message).hint(hint).into())
+}
+
+/// Records that the store `id` was created after the last rebuild, so that its cluster may found its shards.
+pub(crate) fn mark_new(tables: &Connection, id: u64) -> rusqlite::Result<()> {
+    AddedAt(levels::STORE_RECOVERY).execute(tables, "UPDATE kv_stores SET earlier = 0 WHERE store_id = ?1", [sql(id)])
 }

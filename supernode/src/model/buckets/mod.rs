@@ -1,9 +1,10 @@
 //! Buckets with their settings and usage, and the key-value stores and tiers that belong to them.
 //!
-//! A configuration spans six tables, because each feature level added one. `update.rs` validates and writes any part of
-//! it. A new setting goes into the protobuf columns of `settings.rs`.
+//! A configuration spans six tables, because each feature level added one. `config.rs` reads all of it, and `update.rs`
+//! validates and writes any part of it. A new setting goes into the protobuf columns of `settings.rs`.
 
 pub(crate) mod bucket;
+pub(crate) mod config;
 pub(crate) mod create_delete;
 pub(crate) mod dropped_store;
 pub(crate) mod kv_store;

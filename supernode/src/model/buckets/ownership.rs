@@ -4,15 +4,17 @@
 //! that its tables record as an owner, so the tier is read-only from the first start. The rebuild itself sets no flag,
 //! so this also holds if an older build made it.
 
-use consensus::level_of_tables;
 use proto::tier::v1::Owner;
 use rusqlite::Connection;
 use service::recovery::TIMELINE;
 use service::row::{self, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::backups::recovery::cluster_timeline;
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::TIER_TAKEOVER);
 
 /// Stands for the supernodes in a list of groups.
 pub(crate) const SUPERNODES: ClusterNumber = ClusterNumber::NONE;
@@ -22,14 +24,11 @@ pub(crate) type GroupTimeline = (ClusterNumber, u64);
 
 pub(crate) fn owning_timeline(tables: &Connection, tier: u64, group: ClusterNumber) -> rusqlite::Result<u64> {
     let query = "SELECT timeline FROM tier_owners WHERE tier_id = ?1 AND cluster = ?2";
-    Ok(row::first(tables, query, (sql(tier), sql(group)))?.unwrap_or(0))
+    Ok(TABLES.first(tables, query, (sql(tier), sql(group)))?.unwrap_or(0))
 }
 
 /// The owner to send to `cluster`; `None` if it has the default value.
 pub(super) fn owner(tables: &Connection, tier: u64, cluster: ClusterNumber) -> rusqlite::Result<Option<Owner>> {
-    if level_of_tables(tables)? < levels::TIER_TAKEOVER {
-        return Ok(None);
-    }
     let names_timeline = owning_timeline(tables, tier, SUPERNODES)?;
     let owner = Owner { names_timeline, cluster_timeline: owning_timeline(tables, tier, cluster)? };
     Ok((owner != Owner::default()).then_some(owner))
@@ -37,7 +36,7 @@ pub(super) fn owner(tables: &Connection, tier: u64, cluster: ClusterNumber) -> r
 
 /// The groups that were rebuilt since the last takeover of `tier`. The tier is read-only unless there are none.
 pub(crate) fn rebuilt_groups(tables: &Connection, tier: u64) -> rusqlite::Result<Vec<GroupTimeline>> {
-    if level_of_tables(tables)? < levels::TIER_TAKEOVER {
+    if !TABLES.exist(tables)? {
         return Ok(Vec::new());
     }
     let (mut groups, mut rebuilt) = (vec![(SUPERNODES, TIMELINE.get(tables)?)], Vec::new());
@@ -58,10 +57,7 @@ pub(crate) fn take_over(tables: &Connection, tier: u64) -> rusqlite::Result<()> 
 }
 
 pub(crate) fn forget(tables: &Connection, tier: u64) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::TIER_TAKEOVER {
-        return Ok(());
-    }
-    row::execute(tables, "DELETE FROM tier_owners WHERE tier_id = ?1", [sql(tier)])
+    TABLES.execute(tables, "DELETE FROM tier_owners WHERE tier_id = ?1", [sql(tier)])
 }
 
 #[cfg(test)]

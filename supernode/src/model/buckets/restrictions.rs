@@ -2,14 +2,16 @@
 
 use common::ids::BucketId;
 use common::path::RemotePath;
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
+use crate::model::added::AddedAt;
 use crate::model::buckets::kv_store;
 use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::BUCKET_RESTRICTIONS);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restrictions {
@@ -45,13 +47,10 @@ impl Restrictions {
 }
 
 pub(crate) fn of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Restrictions> {
-    if level_of_tables(tables)? < levels::BUCKET_RESTRICTIONS {
-        return Ok(Restrictions::default());
-    }
     let query = "SELECT max_file_bytes, allowed_extensions FROM bucket_restrictions WHERE bucket_id = ?1";
     // The bucket of a key-value store always has a row of restrictions. A bucket without a row is therefore not a
     // store, and the `is_store` query can be skipped.
-    let Some((max_file_bytes, list)) = row::first::<(Option<u64>, String)>(tables, query, [sql(bucket)])? else {
+    let Some((max_file_bytes, list)) = TABLES.first::<(Option<u64>, String)>(tables, query, [sql(bucket)])? else {
         return Ok(Restrictions::default());
     };
     let allowed_extensions = list.split_terminator(',').map(str::to_owned).collect();

@@ -7,9 +7,12 @@ use proto::objects::v1::{BucketRules, BucketSettings};
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::counter::{ERASURE_BUCKETS, TIER_POLICY};
 use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::OBJECTS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -38,11 +41,8 @@ pub(super) fn insert_initial(tables: &Connection, bucket: BucketId) -> rusqlite:
 
 /// Reads only the settings, which are small.
 pub(crate) fn of_bucket(tables: &Connection, bucket: BucketId) -> rusqlite::Result<BucketSettings> {
-    if level_of_tables(tables)? < levels::OBJECTS {
-        return Ok(BucketSettings::default());
-    }
     let query = "SELECT settings FROM bucket_settings WHERE bucket_id = ?1";
-    Ok(row::first::<Encoded<BucketSettings>>(tables, query, [sql(bucket)])?.unwrap_or_default().0)
+    Ok(TABLES.first::<Encoded<BucketSettings>>(tables, query, [sql(bucket)])?.unwrap_or_default().0)
 }
 
 pub(crate) fn configuration(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Configuration> {
@@ -52,7 +52,7 @@ pub(crate) fn configuration(tables: &Connection, bucket: BucketId) -> rusqlite::
 
 /// The configuration of the first bucket after `bucket` that has one.
 pub(crate) fn next_after(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Option<Configuration>> {
-    row::first(tables, "SELECT * FROM bucket_settings WHERE bucket_id > ?1 ORDER BY bucket_id LIMIT 1", [sql(bucket)])
+    TABLES.first(tables, "SELECT * FROM bucket_settings WHERE bucket_id > ?1 ORDER BY bucket_id LIMIT 1", [sql(bucket)])
 }
 
 /// Like [`next_after`], but reads only the settings.

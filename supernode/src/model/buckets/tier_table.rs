@@ -2,18 +2,20 @@
 
 use common::error::Kind;
 use common::ids::{BucketId, ClusterId};
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::tier::v1 as wire;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
 use crate::core::refusal::Refusal;
+use crate::model::added::AddedAt;
 use crate::model::buckets::ownership;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::counter::{ERASURE_BUCKETS, TIER_POLICY};
 use crate::model::error::ApplyError;
 use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::TIERS);
 
 service::row! {
     #[derive(Clone)]
@@ -58,11 +60,7 @@ impl Tier {
 
 /// All tiers, in order of name.
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<Tier>> {
-    if level_of_tables(tables)? >= levels::TIERS {
-        row::all(tables, "SELECT * FROM tiers ORDER BY name", [])
-    } else {
-        Ok(Vec::new())
-    }
+    TABLES.all(tables, "SELECT * FROM tiers ORDER BY name", [])
 }
 
 pub(crate) fn by_name(tables: &Connection, name: &str) -> rusqlite::Result<Option<Tier>> {
@@ -76,7 +74,7 @@ pub(crate) fn require_by_name(tables: &Connection, name: &str) -> Result<Tier, A
 
 /// `None` below level `TIERS`.
 pub(crate) fn definitions(tables: &Connection, cluster: &Cluster) -> rusqlite::Result<Option<wire::Definitions>> {
-    if level_of_tables(tables)? < levels::TIERS {
+    if !TABLES.exist(tables)? {
         return Ok(None);
     }
     let define =
@@ -97,7 +95,7 @@ pub(crate) fn delete(tables: &Connection, id: u64) -> rusqlite::Result<()> {
 
 pub(crate) fn policy(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Option<Policy>> {
     let query = "SELECT * FROM bucket_tiers WHERE bucket_id = ?1";
-    if level_of_tables(tables)? >= levels::TIERS { row::first(tables, query, [sql(bucket)]) } else { Ok(None) }
+    TABLES.first(tables, query, [sql(bucket)])
 }
 
 /// The policy of `bucket`, with the name of its tier.

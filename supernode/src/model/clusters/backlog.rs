@@ -5,8 +5,12 @@ use common::time::ClusterTime;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::condition;
+use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::REPLICATION);
 
 /// How many files a cluster copies at once. The same number of additional slots is reserved for held uploads, whose
 /// publication waits for a copy (see `held.rs`). Held uploads therefore never queue behind background copies.
@@ -62,7 +66,7 @@ pub(crate) fn find(tables: &Connection, version: VersionId) -> rusqlite::Result<
 }
 
 pub(crate) fn by_upload(tables: &Connection, target: ClusterNumber, id: UploadId) -> rusqlite::Result<Option<Task>> {
-    row::first(tables, "SELECT * FROM backlog WHERE target = ?1 AND upload_id = ?2", (sql(target), sql(id)))
+    TABLES.first(tables, "SELECT * FROM backlog WHERE target = ?1 AND upload_id = ?2", (sql(target), sql(id)))
 }
 
 pub(crate) fn set(tables: &Connection, task: Task) -> rusqlite::Result<()> {
@@ -72,7 +76,7 @@ pub(crate) fn set(tables: &Connection, task: Task) -> rusqlite::Result<()> {
 
 /// Removes the task of `version`. If a copy is in progress, the copy's publication will be refused.
 pub(crate) fn remove(tables: &Connection, version: VersionId) -> rusqlite::Result<()> {
-    row::execute(tables, "DELETE FROM backlog WHERE version_id = ?1", [sql(version)])
+    TABLES.execute(tables, "DELETE FROM backlog WHERE version_id = ?1", [sql(version)])
 }
 
 /// The copies that `target` is making.

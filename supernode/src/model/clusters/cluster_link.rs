@@ -1,12 +1,14 @@
 //! The links of the cluster graph. Retiring a cluster deletes its links.
 
-use consensus::level_of_tables;
 use proto::names::v1::ClusterLink;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::CLUSTER_LINKS);
 
 /// Adds or removes the link between two clusters.
 pub(crate) fn set(tables: &Connection, [one, other]: [ClusterNumber; 2], is_linked: bool) -> rusqlite::Result<()> {
@@ -19,10 +21,7 @@ pub(crate) fn set(tables: &Connection, [one, other]: [ClusterNumber; 2], is_link
 
 /// All links, in order of names. There are none before level `CLUSTER_LINKS`.
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<ClusterLink>> {
-    if level_of_tables(tables)? < levels::CLUSTER_LINKS {
-        return Ok(Vec::new());
-    }
-    let mut names: Vec<(String, String)> = row::all(
+    let mut names: Vec<(String, String)> = TABLES.all(
         tables,
         "SELECT min(a.name, b.name), max(a.name, b.name) FROM cluster_links
          JOIN clusters a ON a.cluster = low JOIN clusters b ON b.cluster = high",

@@ -1,13 +1,15 @@
 //! Rows of sealed uploads whose publication waits for copies in other clusters.
 
 use common::ids::{BucketId, Digest, UploadId, VersionId};
-use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::clusters::backlog;
 use crate::model::clusters::location::{self, Location};
 use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::REPLICATION);
 
 service::row! {
     #[derive(Clone, Copy, Debug)]
@@ -19,18 +21,14 @@ service::row! {
     }
 }
 
-/// Works at every feature level.
 pub(crate) fn find(tables: &Connection, upload: UploadId) -> rusqlite::Result<Option<HeldUpload>> {
-    if level_of_tables(tables)? < levels::REPLICATION {
-        return Ok(None);
-    }
-    row::first(tables, "SELECT * FROM held_uploads WHERE version_id = ?1", [sql(upload)])
+    TABLES.first(tables, "SELECT * FROM held_uploads WHERE version_id = ?1", [sql(upload)])
 }
 
-/// Up to 10,000 held uploads. Works at every feature level.
+/// Up to 10,000 held uploads.
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<UploadId>> {
     let query = "SELECT version_id FROM held_uploads WHERE version_id > 0 ORDER BY version_id LIMIT 10000";
-    if level_of_tables(tables)? >= levels::REPLICATION { row::all(tables, query, []) } else { Ok(Vec::new()) }
+    TABLES.all(tables, query, [])
 }
 
 /// Transfers the locations of a held upload to the published `version`. `upload` and `version` differ if the upload

@@ -1,13 +1,15 @@
 //! The clusters that store each version.
 
 use common::ids::VersionId;
-use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::levels;
 use crate::model::uploads::moves;
+
+const TABLES: AddedAt = AddedAt(levels::REPLICATION);
 
 service::row! {
     #[derive(Clone, Copy, Debug)]
@@ -24,7 +26,7 @@ service::row! {
 /// Returns the locations of `version`. `first` is the cluster recorded in the version's own row. Works at every feature
 /// level.
 pub(crate) fn of(tables: &Connection, version: VersionId, first: ClusterNumber) -> rusqlite::Result<Vec<Location>> {
-    let rows = if level_of_tables(tables)? >= levels::REPLICATION { rows(tables, version)? } else { Vec::new() };
+    let rows = rows(tables, version)?;
     if !rows.is_empty() || first == ClusterNumber::NONE {
         return Ok(rows);
     }
@@ -34,21 +36,19 @@ pub(crate) fn of(tables: &Connection, version: VersionId, first: ClusterNumber) 
 
 /// Empty for a version that was never copied.
 pub(crate) fn rows(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<Location>> {
-    row::all(tables, "SELECT * FROM locations WHERE version_id = ?1 ORDER BY cluster", [sql(version)])
+    TABLES.all(tables, "SELECT * FROM locations WHERE version_id = ?1 ORDER BY cluster", [sql(version)])
 }
 
 /// The version that a cluster stores under the id `stored_as`. Works at every feature level.
 pub(crate) fn version_of(tables: &Connection, stored_as: VersionId) -> rusqlite::Result<VersionId> {
-    if level_of_tables(tables)? >= levels::REPLICATION
-        && let Some(found) = by_stored_as(tables, stored_as)?
-    {
+    if let Some(found) = by_stored_as(tables, stored_as)? {
         return Ok(found.version);
     }
     Ok(moves::version_of(tables, stored_as.upload())?.unwrap_or(stored_as))
 }
 
 fn by_stored_as(tables: &Connection, stored_as: VersionId) -> rusqlite::Result<Option<Location>> {
-    row::first(tables, "SELECT * FROM locations WHERE stored_as = ?1", [sql(stored_as)])
+    TABLES.first(tables, "SELECT * FROM locations WHERE stored_as = ?1", [sql(stored_as)])
 }
 
 /// Returns the location for which `cluster` reports damage, if the damage is new and the version has another location
@@ -77,14 +77,12 @@ pub(crate) fn set(tables: &Connection, location: Location) -> rusqlite::Result<(
 
 /// Deletes the row, and queues the release of the content for its cluster. Works at every feature level.
 pub(crate) fn release(tables: &Connection, location: Location) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? >= levels::REPLICATION {
-        remove(tables, location)?;
-    }
+    remove(tables, location)?;
     cluster::add_release(tables, location.cluster, location.stored_as)
 }
 
 /// Deletes only the row.
 pub(crate) fn remove(tables: &Connection, location: Location) -> rusqlite::Result<()> {
     let statement = "DELETE FROM locations WHERE version_id = ?1 AND cluster = ?2";
-    row::execute(tables, statement, (sql(location.version), sql(location.cluster)))
+    TABLES.execute(tables, statement, (sql(location.version), sql(location.cluster)))
 }

@@ -1,20 +1,19 @@
 //! The cluster policies of buckets.
 
 use common::ids::BucketId;
-use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::next_step::ClusterPolicy;
+use crate::model::added::AddedAt;
 use crate::model::clusters::condition;
 use crate::model::levels;
 
-/// Works at every feature level.
+const TABLES: AddedAt = AddedAt(levels::REPLICATION);
+
 pub(crate) fn of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<ClusterPolicy> {
-    if level_of_tables(tables)? < levels::REPLICATION {
-        return Ok(ClusterPolicy::default());
-    }
-    let found = row::first(tables, "SELECT clusters, sync FROM bucket_policies WHERE bucket_id = ?1", [sql(bucket)])?;
+    let found =
+        TABLES.first(tables, "SELECT clusters, sync FROM bucket_policies WHERE bucket_id = ?1", [sql(bucket)])?;
     Ok(found.map(|(clusters, sync)| ClusterPolicy { clusters, sync }).unwrap_or_default())
 }
 

@@ -101,11 +101,7 @@ pub(crate) fn finish_copy(
     session: &UploadSession,
     item: &log::PublishItem,
 ) -> Result<bool, ApplyError> {
-    let task = if level_of_tables(at.tables)? >= levels::REPLICATION {
-        backlog::by_upload(at.tables, session.cluster, session.id)?
-    } else {
-        None
-    };
+    let task = backlog::by_upload(at.tables, session.cluster, session.id)?;
     let file = task.map(|task| StoredFile::find(at.tables, task.version)).transpose()?.flatten();
     let Some((task, file)) = task.zip(file) else {
         return Ok(false);

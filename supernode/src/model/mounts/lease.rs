@@ -6,14 +6,15 @@
 //!
 //! Callers authorize a change before they check it here, because the refusal names the holder (P9).
 
-use consensus::level_of_tables;
 use rusqlite::Connection;
-use service::row;
 
+use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::mounts::registration::{self, Mount};
+
+const TABLES: AddedAt = AddedAt(levels::MOUNTS);
 
 /// The leases that conflict with a change.
 #[derive(Clone, Copy)]
@@ -43,12 +44,9 @@ impl Expired {
 
 /// The mount whose lease covers `path`, even if the lease has expired.
 pub(crate) fn above(tables: &Connection, path: &str) -> rusqlite::Result<Option<Mount>> {
-    if level_of_tables(tables)? < levels::MOUNTS {
-        return Ok(None);
-    }
     let prefix = format!("{path}/");
     let query = "SELECT * FROM mounts WHERE lease <= ?1 ORDER BY lease DESC LIMIT 1";
-    let nearest: Option<Mount> = row::first(tables, query, [&prefix])?;
+    let nearest: Option<Mount> = TABLES.first(tables, query, [&prefix])?;
     Ok(nearest.filter(|mount| mount.lease.as_deref().is_some_and(|lease| prefix.starts_with(lease))))
 }
 
@@ -76,11 +74,8 @@ pub(in crate::model) fn check(at: ApplyContext<'_>, leases: Leases<'_>) -> Resul
 
 /// The leases at or below `path`, or else the lease of another mount above it.
 fn of_tree(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<Vec<Mount>> {
-    if level_of_tables(at.tables)? < levels::MOUNTS {
-        return Ok(Vec::new());
-    }
     let query = "SELECT * FROM mounts WHERE lease >= ?1 || '/' AND lease < ?1 || '0' ORDER BY lease";
-    let below: Vec<Mount> = row::all(at.tables, query, [path])?;
+    let below: Vec<Mount> = TABLES.all(at.tables, query, [path])?;
     Ok(if below.is_empty() { Vec::from_iter(of_another(at, path)?) } else { below })
 }
 

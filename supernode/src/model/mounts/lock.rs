@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use common::ids::{BucketId, DirectoryId, VersionId};
 use common::path::RemotePath;
-use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, sql, unreadable};
 
+use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::levels;
@@ -16,6 +16,8 @@ use crate::model::mounts::place;
 use crate::model::mounts::registration::{self, Mount};
 use crate::model::names::inode;
 use crate::model::versions::version;
+
+const TABLES: AddedAt = AddedAt(levels::MOUNTS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -75,12 +77,9 @@ pub(crate) fn release(tables: &Connection, mount: u64, number: u64) -> rusqlite:
     row::execute(tables, statement, (sql(mount), sql(number.min(NUMBER_MAX))))
 }
 
-/// Records that the file with the version `id` has moved to `directory`. Works at every feature level.
+/// Records that the file with the version `id` has moved to `directory`.
 pub(crate) fn follow(tables: &Connection, id: VersionId, directory: DirectoryId) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::MOUNTS {
-        return Ok(());
-    }
     let row = version::referenced(tables, id)?;
     let statement = "UPDATE locks SET directory_id = ?3 WHERE bucket_id = ?1 AND number = ?2";
-    row::execute(tables, statement, (sql(row.bucket), sql(inode::of_version(&row).number), sql(directory)))
+    TABLES.execute(tables, statement, (sql(row.bucket), sql(inode::of_version(&row).number), sql(directory)))
 }

@@ -6,16 +6,18 @@ use std::iter::successors;
 
 use common::path::RemotePath;
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use rusqlite::Connection;
-use service::row::{self, sql};
+use service::row::sql;
 
+use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::mounts::lease::{self, Leases};
 use crate::model::mounts::lock::{self, Lock};
 use crate::model::mounts::registration::Mount;
+
+const TABLES: AddedAt = AddedAt(levels::PATH_LOCKS);
 
 /// The extent and the mode of a lock or lease.
 #[derive(Clone, Copy)]
@@ -33,9 +35,6 @@ pub(crate) fn conflicting(
     limit: usize,
 ) -> rusqlite::Result<Vec<Mount>> {
     let mut found: Vec<Mount> = Vec::new();
-    if level_of_tables(tables)? < levels::PATH_LOCKS {
-        return Ok(found);
-    }
     let mut add = |reach: &str, path: &str| {
         let query = format!(
             "SELECT mounts.* FROM path_locks CROSS JOIN mounts USING (mount_id)
@@ -43,7 +42,7 @@ pub(crate) fn conflicting(
              ORDER BY path, path_locks.mount_id LIMIT ?4"
         );
         let room = sql((limit - found.len()) as u64);
-        row::all::<Mount>(tables, &query, (path, sql(now), claim.is_shared, room)).map(|more| found.extend(more))
+        TABLES.all::<Mount>(tables, &query, (path, sql(now), claim.is_shared, room)).map(|more| found.extend(more))
     };
     add("path = ?1", claim.path.as_str())?;
     for above in successors(claim.path.parent(), RemotePath::parent) {

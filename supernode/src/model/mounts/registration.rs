@@ -16,9 +16,12 @@ use service::row::{self, Encoded, NUMBER_MAX, sql, unreadable};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::{rules, share, user};
+use crate::model::added::AddedAt;
 use crate::model::apply_context::{ApplyContext, MountContext};
 use crate::model::error::ApplyError;
 use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::MOUNTS);
 
 /// How many mounts one change examines.
 const WRITERS_EXAMINED_MAX: u32 = 256;
@@ -152,17 +155,14 @@ pub(crate) fn has_other_writer(at: ApplyContext<'_>, path: &RemotePath, period: 
 /// Up to `limit` mounts that have not been renewed for `millis`.
 pub(crate) fn silent(tables: &Connection, now: ClusterTime, millis: u64, limit: u32) -> rusqlite::Result<Vec<u64>> {
     let query = "SELECT mount_id FROM mounts WHERE renewed_millis < ?1 ORDER BY renewed_millis LIMIT ?2";
-    row::all(tables, query, (sql(now.as_millis().saturating_sub(millis)), limit))
+    TABLES.all(tables, query, (sql(now.as_millis().saturating_sub(millis)), limit))
 }
 
 /// The number of live mounts, and of those with a lease.
 pub(crate) fn count_live(tables: &Connection, now: ClusterTime) -> rusqlite::Result<(u64, u64)> {
-    if level_of_tables(tables)? < levels::MOUNTS {
-        return Ok((0, 0));
-    }
     let mut query = "SELECT count(*), count(lease) FROM mounts WHERE expires_millis > ?1".to_owned();
     if level_of_tables(tables)? >= levels::PATH_LOCKS {
         query.push_str(" AND mount_id NOT IN (SELECT mount_id FROM path_locks)");
     }
-    row::one(tables, &query, [sql(now)])
+    TABLES.one(tables, &query, [sql(now)])
 }

@@ -7,10 +7,13 @@ use proto::objects::NULL_VERSION;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, TableRow, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
-use crate::model::counter;
 use crate::model::names::slot::Slot;
 use crate::model::versions::version::{self, Version};
+use crate::model::{counter, levels};
+
+const TABLES: AddedAt = AddedAt(levels::OBJECTS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -87,7 +90,7 @@ pub(crate) fn find(tables: &Connection, bucket: BucketId, key: &str, id: u64) ->
 }
 
 pub(crate) fn by_version(tables: &Connection, id: VersionId) -> rusqlite::Result<Option<Record>> {
-    row::first(tables, "SELECT * FROM history WHERE version_id = ?1", [sql(id)])
+    TABLES.first(tables, "SELECT * FROM history WHERE version_id = ?1", [sql(id)])
 }
 
 pub(crate) fn newest(tables: &Connection, bucket: BucketId, key: &str) -> rusqlite::Result<Option<Record>> {
@@ -109,7 +112,7 @@ pub(crate) fn before(
 /// The first key at or after `from` that has a history.
 pub(crate) fn first_key(tables: &Connection, bucket: BucketId, from: &str) -> rusqlite::Result<Option<String>> {
     let query = "SELECT key FROM history WHERE bucket_id = ?1 AND key >= ?2 ORDER BY key LIMIT 1";
-    row::first(tables, query, (sql(bucket), from))
+    TABLES.first(tables, query, (sql(bucket), from))
 }
 
 /// Adds `record` as the newest row of its key. A marker counts as one entry of the bucket.

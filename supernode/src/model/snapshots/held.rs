@@ -5,21 +5,21 @@
 //! retained for that copy instead (`model/versions/extents.rs`), so that a restored file does not count twice.
 
 use common::ids::{BucketId, VersionId};
-use consensus::level_of_tables;
+use proto::names::v1::SnapshotStatus;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::levels;
 use crate::model::snapshots::saved::{self, Saved};
 use crate::model::snapshots::snapshot::{self, Snapshot};
 use crate::model::trash::trash_item;
 use crate::model::versions::version::{self, Version};
 
+const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
+
 /// Keeps `row`, which is due for release, if a snapshot has it. Works at every feature level.
 pub(crate) fn hold(tables: &Connection, row: &Version) -> rusqlite::Result<bool> {
-    if level_of_tables(tables)? < levels::SNAPSHOTS {
-        return Ok(false);
-    }
     let Some(first) = saved::of_version(tables, row.id, 0)? else { return Ok(false) };
     let after = saved::previous(tables, (first.directory, &first.name), first.snapshot)?;
     let last = saved::last_of_version(tables, row.id)?.unwrap_or(first).snapshot;
@@ -29,21 +29,16 @@ pub(crate) fn hold(tables: &Connection, row: &Version) -> rusqlite::Result<bool>
     version::set_trash_id(tables, row.id, 0).map(|()| true)
 }
 
-/// Makes a held version due for release again, which decides anew whether to keep it. Works at every feature level.
+/// Makes a held version due for release again, which decides anew whether to keep it.
 pub(crate) fn review(tables: &Connection, id: VersionId) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::SNAPSHOTS {
-        return Ok(());
-    }
-    let bucket = row::first(tables, "DELETE FROM held_versions WHERE version_id = ?1 RETURNING bucket_id", [sql(id)])?;
+    let bucket =
+        TABLES.first(tables, "DELETE FROM held_versions WHERE version_id = ?1 RETURNING bucket_id", [sql(id)])?;
     bucket.map_or(Ok(()), |bucket| trash_item::schedule_release(tables, bucket, id))
 }
 
-/// The bytes that only the snapshots of `bucket` hold. Works at every feature level.
+/// The bytes that only the snapshots of `bucket` hold.
 pub(crate) fn bytes(tables: &Connection, bucket: BucketId) -> rusqlite::Result<u64> {
-    if level_of_tables(tables)? < levels::SNAPSHOTS {
-        return Ok(0);
-    }
-    row::one(tables, "SELECT snapshot_bytes FROM bucket_usage WHERE bucket_id = ?1", [sql(bucket)])
+    TABLES.one(tables, "SELECT snapshot_bytes FROM bucket_usage WHERE bucket_id = ?1", [sql(bucket)])
 }
 
 /// For each of the bucket's `snapshots`, the bytes that no other one holds.
@@ -82,4 +77,11 @@ pub(crate) fn hand_over(tables: &Connection, bucket: BucketId, id: u64, limit: u
         }
     }
     Ok(())
+}
+
+/// The number of snapshots in all buckets, and the bytes that they hold. Returns `None` below level `SNAPSHOTS`.
+pub(crate) fn totals(tables: &Connection) -> rusqlite::Result<Option<SnapshotStatus>> {
+    let Some(snapshots) = TABLES.first(tables, "SELECT count(name) FROM snapshots", [])? else { return Ok(None) };
+    let held_bytes = row::one(tables, "SELECT coalesce(sum(snapshot_bytes), 0) FROM bucket_usage", [])?;
+    Ok(Some(SnapshotStatus { snapshots, held_bytes, ..SnapshotStatus::default() }))
 }

@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 
 use common::ids::VersionId;
-use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::levels;
 use crate::model::names::subtree_totals::PATH_DEPTH_MAX;
 use crate::model::snapshots::held;
 use crate::model::snapshots::saved::{self, Saved};
 use crate::model::snapshots::snapshot::{self, Snapshot, View};
 use crate::model::versions::version::Version;
+
+const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
 
 /// Calls `select` for each saved entry of `version` and each snapshot that it serves, newest first, until it returns a
 /// value.
@@ -45,16 +47,16 @@ pub(crate) fn path_of(tables: &Connection, version: &Version) -> rusqlite::Resul
     })
 }
 
-/// Whether a saved entry refers to `blob`, or to a version that shares its content. Works at every feature level.
+/// Whether a saved entry refers to `blob`, or to a version that shares its content.
 pub(crate) fn is_needed(tables: &Connection, blob: VersionId) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM saved_entries WHERE version_id = ?1)
                      OR EXISTS (SELECT 1 FROM extents CROSS JOIN saved_entries USING (version_id) WHERE blob_id = ?1)";
-    Ok(level_of_tables(tables)? >= levels::SNAPSHOTS && row::one::<bool>(tables, query, [sql(blob)])?)
+    TABLES.one::<bool>(tables, query, [sql(blob)])
 }
 
 /// Removes the saved entries of `version` from all snapshots, even from locked ones. Works at every feature level.
 pub(crate) fn remove(tables: &Connection, version: &Version) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::SNAPSHOTS {
+    if !TABLES.exist(tables)? {
         return Ok(());
     }
     // A directory's row can serve several snapshots, and counts the file once.

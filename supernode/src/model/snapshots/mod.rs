@@ -6,3 +6,4 @@ pub(crate) mod save;
 pub(crate) mod saved;
 pub(crate) mod snapshot;
 pub(crate) mod view;
+pub(crate) mod visible;

@@ -4,12 +4,12 @@
 //! all changes by following saved names from the top.
 
 use common::ids::{BucketId, DirectoryId, VersionId};
-use consensus::level_of_tables;
 use proto::names_log::v1::SavedAttributes;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
 use crate::core::node::Content;
+use crate::model::added::AddedAt;
 use crate::model::levels;
 use crate::model::schema::TRASH;
 use crate::model::snapshots::saved::{Saved, previous};
@@ -17,14 +17,13 @@ use crate::model::snapshots::snapshot::{self, View};
 use crate::model::snapshots::view::Named;
 use crate::model::versions::version;
 
+const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
+
 /// Saves a directory and its ancestors. Returns its bucket and that bucket's newest snapshot.
 pub(crate) fn directory(tables: &Connection, mut id: DirectoryId) -> rusqlite::Result<Option<(BucketId, u64)>> {
-    if level_of_tables(tables)? < levels::SNAPSHOTS {
-        return Ok(None);
-    }
     let query = "SELECT bucket_id, snapshot_id FROM directories CROSS JOIN snapshots s USING (bucket_id)
                  WHERE directory_id = ?1 AND s.name IS NOT NULL ORDER BY snapshot_id DESC LIMIT 1";
-    let Some((bucket, newest)) = row::first(tables, query, [sql(id)])? else { return Ok(None) };
+    let Some((bucket, newest)) = TABLES.first(tables, query, [sql(id)])? else { return Ok(None) };
     while let Some((parent, name)) = View::LIVE.place_of(tables, id)?
         && save(tables, newest, parent, &name)?
     {

@@ -8,6 +8,11 @@ use proto::names_log::v1::SavedAttributes;
 use rusqlite::Connection;
 use service::row::{self, Encoded, sql};
 
+use crate::model::added::AddedAt;
+use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
+
 service::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Saved in saved_entries {
@@ -26,7 +31,7 @@ service::row! {
 /// The first row of the version from the snapshot `first` on.
 pub(crate) fn of_version(tables: &Connection, id: VersionId, first: u64) -> rusqlite::Result<Option<Saved>> {
     let query = "SELECT * FROM saved_entries WHERE version_id = ?1 AND snapshot_id >= ?2 ORDER BY snapshot_id LIMIT 1";
-    row::first(tables, query, (sql(id), sql(first)))
+    TABLES.first(tables, query, (sql(id), sql(first)))
 }
 
 pub(crate) fn last_of_version(tables: &Connection, id: VersionId) -> rusqlite::Result<Option<Saved>> {

@@ -2,11 +2,13 @@
 
 use common::ids::{BucketId, DirectoryId, UserId};
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, TableRow, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::{counter, levels};
+
+const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
 
 /// The highest [`Snapshot::slot`]. The live tree has slot 0.
 pub(crate) const SLOT_MAX: u32 = 1023;
@@ -50,12 +52,9 @@ impl View {
     }
 }
 
-/// The snapshots of `bucket`, oldest first. Works at every feature level.
+/// The snapshots of `bucket`, oldest first.
 pub(crate) fn of_bucket(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Vec<Snapshot>> {
-    if level_of_tables(tables)? < levels::SNAPSHOTS {
-        return Ok(Vec::new());
-    }
-    row::all(
+    TABLES.all(
         tables,
         "SELECT * FROM snapshots WHERE bucket_id = ?1 AND name IS NOT NULL ORDER BY snapshot_id",
         [sql(bucket)],
@@ -63,28 +62,22 @@ pub(crate) fn of_bucket(tables: &Connection, bucket: BucketId) -> rusqlite::Resu
 }
 
 pub(crate) fn by_name(tables: &Connection, bucket: BucketId, name: &str) -> rusqlite::Result<Option<Snapshot>> {
-    row::first(tables, "SELECT * FROM snapshots WHERE name = ?1 AND bucket_id = ?2", (name, sql(bucket)))
+    TABLES.first(tables, "SELECT * FROM snapshots WHERE name = ?1 AND bucket_id = ?2", (name, sql(bucket)))
 }
 
 /// The snapshot that has `slot` in the bucket of `directory`, which may be removed by now. Works at every level.
 pub(crate) fn by_slot(tables: &Connection, directory: DirectoryId, slot: u32) -> rusqlite::Result<Option<Snapshot>> {
-    if level_of_tables(tables)? < levels::SNAPSHOTS {
-        return Ok(None);
-    }
     let query = "SELECT * FROM snapshots WHERE slot = ?2 AND name IS NOT NULL AND bucket_id = coalesce(
                      (SELECT bucket_id FROM directories WHERE directory_id = ?1),
                      (SELECT bucket_id FROM saved_entries CROSS JOIN snapshots USING (snapshot_id) WHERE child_id = ?1))";
-    row::first(tables, query, (sql(directory), slot))
+    TABLES.first(tables, query, (sql(directory), slot))
 }
 
-/// The newest snapshot of `bucket` whose id is at most `id_max`. Works at every feature level.
+/// The newest snapshot of `bucket` whose id is at most `id_max`.
 pub(crate) fn newest(tables: &Connection, bucket: BucketId, id_max: u64) -> rusqlite::Result<Option<Snapshot>> {
-    if level_of_tables(tables)? < levels::SNAPSHOTS {
-        return Ok(None);
-    }
     let query = "SELECT * FROM snapshots WHERE bucket_id = ?1 AND snapshot_id <= ?2 AND name IS NOT NULL
                  ORDER BY snapshot_id DESC LIMIT 1";
-    row::first(tables, query, (sql(bucket), sql(id_max)))
+    TABLES.first(tables, query, (sql(bucket), sql(id_max)))
 }
 
 /// Works at every feature level.

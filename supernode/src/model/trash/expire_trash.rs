@@ -1,13 +1,11 @@
 //! Releases expired trash items in bounded steps, and continues the work that other commands have left unfinished.
 
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::safeguard::grace;
 use crate::model::trash::work::Work;
 use crate::model::trash::{deadline, purge, reschedule, trash_item};
@@ -18,10 +16,8 @@ const ROWS_PER_COMMAND_MAX: u32 = 1000;
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireTrash) -> Result<log::Worked, ApplyError> {
     let mut work = Work::new(command.limit.clamp(1, ROWS_PER_COMMAND_MAX));
     grace::end_if_due(at.tables, at.now)?;
-    if level_of_tables(at.tables)? >= levels::TRASH_RULES {
-        reschedule::resume(at, &mut work)?;
-        purge::resume(at, &mut work)?;
-    }
+    reschedule::resume(at, &mut work)?;
+    purge::resume(at, &mut work)?;
     while work.left > 0
         && let Some(item) = trash_item::due(at.tables, at.now)?
     {
@@ -39,6 +35,6 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireTrash) -> Result<
 pub(crate) fn has_work(tables: &Connection, now: ClusterTime) -> rusqlite::Result<bool> {
     Ok(trash_item::due(tables, now)?.is_some()
         || grace::is_due(tables, now)?
-        || (level_of_tables(tables)? >= levels::TRASH_RULES
-            && (reschedule::next(tables)?.is_some() || purge::next(tables)?.is_some())))
+        || reschedule::next(tables)?.is_some()
+        || purge::next(tables)?.is_some())
 }

@@ -9,7 +9,6 @@
 //! the safeguard holds, which leaves the quota exceeded by one write.
 
 use common::ids::{BucketId, UserId};
-use consensus::level_of_tables;
 use proto::audit::v1::Source;
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
@@ -19,6 +18,7 @@ use crate::core::node::Content;
 use crate::core::quota::Scope;
 use crate::model::access::rules::Permit;
 use crate::model::access::user;
+use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record::{add_caller, event, store};
 use crate::model::buckets::bucket::{self, Bucket};
@@ -30,6 +30,8 @@ use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Item};
 use crate::model::trash::work::Work;
 use crate::model::versions::version;
+
+const TABLES: AddedAt = AddedAt(levels::TRASH_RULES);
 
 /// Maximum number of rows that one write purges.
 const ROWS_PER_WRITE_MAX: u32 = if cfg!(test) { 8 } else { 100 };
@@ -46,7 +48,7 @@ service::row! {
 
 /// Call this after `user` has stored a version in `bucket`.
 pub(crate) fn make_room(at: ApplyContext<'_>, bucket: &Bucket, user: UserId, wall_millis: u64) -> rusqlite::Result<()> {
-    if level_of_tables(at.tables)? < levels::TRASH_RULES {
+    if !TABLES.exist(at.tables)? {
         return Ok(());
     }
     run(at, Purge { bucket: bucket.id, user, wall_millis }, bucket, &mut Work::new(ROWS_PER_WRITE_MAX))
@@ -66,14 +68,13 @@ pub(super) fn resume(at: ApplyContext<'_>, work: &mut Work) -> rusqlite::Result<
 }
 
 pub(crate) fn next(tables: &Connection) -> rusqlite::Result<Option<Purge>> {
-    row::first(tables, "SELECT * FROM trash_purges ORDER BY bucket_id LIMIT 1", [])
+    TABLES.first(tables, "SELECT * FROM trash_purges ORDER BY bucket_id LIMIT 1", [])
 }
 
 /// Checks that restoring `content` into `bucket` takes no space that an unfinished purge has promised to a write.
 pub(crate) fn admit_restore(at: ApplyContext<'_>, bucket: &Bucket, content: Content) -> Result<(), ApplyError> {
     let query = "SELECT EXISTS (SELECT 1 FROM buckets CROSS JOIN trash_purges USING (bucket_id) WHERE owner = ?1)";
-    if level_of_tables(at.tables)? >= levels::TRASH_RULES
-        && row::one::<bool>(at.tables, query, [sql(bucket.owner)])?
+    if TABLES.one::<bool>(at.tables, query, [sql(bucket.owner)])?
         && usage::of_bucket(at.tables, bucket)?.purgeable > 0
         && let Some(owner) = user::by_id(at.tables, bucket.owner)?
     {

@@ -8,9 +8,13 @@ use common::time::ClusterTime;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, TableRow, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
+use crate::model::levels;
 use crate::model::trash::trash_item;
 use crate::model::trash::work::Work;
+
+const TABLES: AddedAt = AddedAt(levels::TRASH_RULES);
 
 /// Maximum number of items that the change of the period updates. `ExpireTrash` updates the others.
 const ROWS_PER_CHANGE_MAX: u32 = if cfg!(test) { 8 } else { 1000 };
@@ -39,7 +43,7 @@ pub(super) fn resume(at: ApplyContext<'_>, work: &mut Work) -> rusqlite::Result<
 }
 
 pub(crate) fn next(tables: &Connection) -> rusqlite::Result<Option<Reschedule>> {
-    row::first(tables, "SELECT * FROM trash_reschedules ORDER BY bucket_id LIMIT 1", [])
+    TABLES.first(tables, "SELECT * FROM trash_reschedules ORDER BY bucket_id LIMIT 1", [])
 }
 
 fn run(at: ApplyContext<'_>, mut job: Reschedule, work: &mut Work) -> rusqlite::Result<()> {

@@ -16,12 +16,15 @@ use service::row::{self, sql};
 
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
+use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::levels;
 use crate::model::names::{inode, slot, tree};
 use crate::model::schema::TRASH;
 use crate::model::trash::trash_part::{self, Part};
 use crate::model::versions::version;
+
+const TABLES: AddedAt = AddedAt(levels::TRASH_PARTS);
 
 /// The maximum number of entries that one merge reads and moves.
 const ENTRIES_MAX: usize = if cfg!(test) { 20 } else { 10_000 };
@@ -49,7 +52,7 @@ pub(in crate::model) fn record(
 pub(crate) fn recreated(connection: &Connection, original: DirectoryId) -> rusqlite::Result<Option<DirectoryId>> {
     let query =
         "SELECT directory_id FROM recreated_directories JOIN directories USING (directory_id) WHERE original_id = ?1";
-    row::first(connection, query, [sql(original)])
+    TABLES.first(connection, query, [sql(original)])
 }
 
 /// A merge that has been checked, and cannot be refused any more.

@@ -2,10 +2,12 @@
 
 use common::ids::{DirectoryId, VersionId};
 use common::path::RemotePath;
+use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::node::Content;
+use crate::model::levels;
 use crate::model::names::tree;
 use crate::model::trash::trash_item::Item;
 
@@ -20,6 +22,9 @@ pub(crate) struct Part {
 /// Returns the part of `item` that was at `path`. Returns `None` unless `item` is a directory that was an ancestor of
 /// `path` and contains that entry.
 pub(crate) fn find(connection: &Connection, item: &Item, path: &RemotePath) -> rusqlite::Result<Option<Part>> {
+    if !are_separate(connection)? {
+        return Ok(None);
+    }
     let Content::Directory(mut parent) = item.content()? else {
         return Ok(None);
     };
@@ -64,4 +69,9 @@ pub(crate) fn children(
     parts.sort_by(|one, other| one.name.cmp(&other.name));
     parts.truncate(limit);
     Ok(parts)
+}
+
+/// Whether users can list, restore and purge the parts of a deleted directory separately.
+pub(crate) fn are_separate(connection: &Connection) -> rusqlite::Result<bool> {
+    Ok(level_of_tables(connection)? >= levels::TRASH_PARTS)
 }

@@ -6,6 +6,7 @@
 use common::ids::{ClusterGeneration, ClusterId, IdempotencyKey, UploadId, UserId, VersionId};
 use common::lifecycle::{Session as State, SessionEvent};
 use common::time::ClusterTime;
+use consensus::level_of_tables;
 use proto::names_log::v1 as log;
 use proto::ticket::Principal;
 use rusqlite::Connection;
@@ -17,6 +18,7 @@ use crate::core::refusal::Refusal;
 use crate::model::access::user::{self, Opener, UsageDelta};
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::held;
+use crate::model::levels;
 
 /// Longest stored message of a refusal, in bytes.
 const REFUSED_MESSAGE_BYTES_MAX: usize = 512;
@@ -336,4 +338,9 @@ pub(crate) fn remove(connection: &Connection, session: &UploadSession) -> rusqli
 pub(crate) fn open_count(connection: &Connection, limit: u64) -> rusqlite::Result<u64> {
     let query = "SELECT count(*) FROM (SELECT 1 FROM uploads WHERE state = 1 LIMIT ?1)";
     row::one(connection, query, [sql(limit)])
+}
+
+/// Whether a retry of `session` is refused if its caller may no longer write.
+pub(crate) fn retry_needs_rights(connection: &Connection, session: &UploadSession) -> rusqlite::Result<bool> {
+    Ok(session.state == State::Open && level_of_tables(connection)? >= levels::SHARING)
 }

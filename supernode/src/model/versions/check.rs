@@ -5,8 +5,11 @@ use common::ids::VersionId;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::versions::loss;
+use crate::model::levels;
+
+const TABLES: AddedAt = AddedAt(levels::LOST_CONTENT);
 
 service::row! {
     #[derive(Clone, Copy, Debug)]
@@ -30,13 +33,12 @@ impl Check {
 pub(crate) fn restart(tables: &Connection, cluster: ClusterNumber) -> rusqlite::Result<()> {
     let statement = "INSERT INTO loss_checks (cluster, round, position) VALUES (?1, 1, ?2)
                      ON CONFLICT (cluster) DO UPDATE SET round = round + 1, position = excluded.position";
-    if loss::is_recorded(tables)? { row::execute(tables, statement, (sql(cluster), sql(NUMBER_MAX))) } else { Ok(()) }
+    TABLES.execute(tables, statement, (sql(cluster), sql(NUMBER_MAX)))
 }
 
-/// Works at every feature level.
 pub(crate) fn running(tables: &Connection) -> rusqlite::Result<Vec<Check>> {
     let query = "SELECT * FROM loss_checks WHERE cluster > 0 AND position > 0 ORDER BY cluster";
-    if loss::is_recorded(tables)? { row::all(tables, query, []) } else { Ok(Vec::new()) }
+    TABLES.all(tables, query, [])
 }
 
 /// Ignores the progress of an earlier round.

@@ -11,11 +11,15 @@ use common::lifecycle::Version as State;
 use rusqlite::Connection;
 use service::row::{self, TableRow, amount, sql};
 
+use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::levels;
 use crate::model::snapshots::held;
 use crate::model::trash::trash_item;
 use crate::model::versions::version::{self, Version};
+
+const TABLES: AddedAt = AddedAt(levels::OBJECTS);
 
 service::row! {
     #[derive(Clone, Copy, Debug)]
@@ -31,7 +35,7 @@ service::row! {
 /// Up to `limit` extents of `version` after the number `after`.
 pub(crate) fn after(tables: &Connection, version: VersionId, after: u32, limit: u32) -> rusqlite::Result<Vec<Extent>> {
     let query = "SELECT * FROM extents WHERE version_id = ?1 AND number > ?2 ORDER BY number LIMIT ?3";
-    row::all(tables, query, (sql(version), after, limit))
+    TABLES.all(tables, query, (sql(version), after, limit))
 }
 
 /// Up to `limit` extents of `version` before the number `before`, nearest first.
@@ -90,7 +94,7 @@ pub(crate) fn take_all(tables: &Connection, version: VersionId) -> rusqlite::Res
 }
 
 pub(crate) fn is_shared(tables: &Connection, blob: VersionId) -> rusqlite::Result<bool> {
-    row::one(tables, "SELECT EXISTS (SELECT 1 FROM extents WHERE blob_id = ?1)", [sql(blob)])
+    TABLES.one(tables, "SELECT EXISTS (SELECT 1 FROM extents WHERE blob_id = ?1)", [sql(blob)])
 }
 
 /// Keeps `blob`, which must be in the trashed state, for the extents that refer to it.

@@ -2,15 +2,17 @@
 //! and the totals.
 
 use common::ids::VersionId;
-use consensus::level_of_tables;
 use proto::loss::v1 as wire;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
+use crate::model::added::AddedAt;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::snapshots::lost;
+
+const TABLES: AddedAt = AddedAt(levels::LOST_CONTENT);
 
 const EXAMINED_MAX: u32 = 10_000;
 
@@ -68,17 +70,17 @@ impl Cause {
 }
 
 pub(crate) fn is_recorded(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(tables)? >= levels::LOST_CONTENT)
+    TABLES.exist(tables)
 }
 
 /// Whether any blob is lost or offline.
 pub(crate) fn exists(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(is_recorded(tables)? && !page(tables, VersionId::new(0), 1)?.is_empty())
+    Ok(!page(tables, VersionId::new(0), 1)?.is_empty())
 }
 
 pub(crate) fn of_blob(tables: &Connection, blob: VersionId) -> rusqlite::Result<Option<Cause>> {
     let query = "SELECT cause FROM losses WHERE version_id = ?1";
-    if is_recorded(tables)? { row::first(tables, query, [sql(blob)]) } else { Ok(None) }
+    TABLES.first(tables, query, [sql(blob)])
 }
 
 /// The worst loss among the blobs of a version or of a multipart upload. Ignores offline blobs.
@@ -99,7 +101,7 @@ pub(crate) fn require_content(tables: &Connection, id: VersionId, path: &str) ->
 
 pub(crate) fn clear(tables: &Connection, blob: VersionId) -> rusqlite::Result<()> {
     let statement = "DELETE FROM losses WHERE version_id = ?1";
-    if is_recorded(tables)? { row::execute(tables, statement, [sql(blob)]) } else { Ok(()) }
+    TABLES.execute(tables, statement, [sql(blob)])
 }
 
 pub(crate) fn set(tables: &Connection, blob: VersionId, size_bytes: u64, cause: Cause) -> rusqlite::Result<()> {
@@ -110,7 +112,7 @@ pub(crate) fn set(tables: &Connection, blob: VersionId, size_bytes: u64, cause: 
 
 pub(crate) fn page(tables: &Connection, after: VersionId, limit: u32) -> rusqlite::Result<Vec<VersionId>> {
     let query = "SELECT version_id FROM losses WHERE version_id > ?1 ORDER BY version_id LIMIT ?2";
-    row::all(tables, query, (sql(after), limit))
+    TABLES.all(tables, query, (sql(after), limit))
 }
 
 /// Like [`totals`], without the blobs whose files were all replaced or deleted, because someone has dealt with those.

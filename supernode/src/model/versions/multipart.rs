@@ -10,11 +10,15 @@ use service::row::{self, Encoded, NUMBER_MAX, TableRow, amount, sql};
 
 use crate::core::metadata::entry_weight;
 use crate::core::refusal::Refusal;
+use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
 use crate::model::error::ApplyError;
+use crate::model::levels;
 use crate::model::trash::trash_item;
 use crate::model::versions::extents::{self, Extent};
 use crate::model::versions::version;
+
+const TABLES: AddedAt = AddedAt(levels::OBJECTS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -89,7 +93,7 @@ pub(crate) fn find(tables: &Connection, bucket: BucketId, key: &str, id: u64) ->
 pub(crate) fn next(tables: &Connection, bucket: BucketId, key: &str, id: u64) -> rusqlite::Result<Option<Multipart>> {
     let query = "SELECT * FROM multiparts WHERE bucket_id = ?1 AND (key, multipart_id) > (?2, ?3)
                  ORDER BY key, multipart_id LIMIT 1";
-    row::first(tables, query, (sql(bucket), key, sql(id.min(NUMBER_MAX))))
+    TABLES.first(tables, query, (sql(bucket), key, sql(id.min(NUMBER_MAX))))
 }
 
 /// The upload that has been idle longest, if it has received no part since `since`.

@@ -100,7 +100,7 @@ pub(crate) fn page(tables: &Connection, after: &Position) -> rusqlite::Result<(V
 
 /// The versions that hold the content of a version, or the parts of a multipart upload.
 pub(crate) fn blobs_of(tables: &Connection, id: VersionId) -> rusqlite::Result<Vec<VersionId>> {
-    let extents = if level_of_tables(tables)? >= levels::OBJECTS { extents::all(tables, id)? } else { Vec::new() };
+    let extents = extents::all(tables, id)?;
     Ok(if extents.is_empty() { vec![id] } else { extents.iter().map(|extent| extent.blob).collect() })
 }
 

@@ -2,7 +2,6 @@
 
 use common::ids::VersionId;
 use common::lifecycle::VersionEvent;
-use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, sql, unreadable};
 
@@ -10,7 +9,6 @@ use crate::model::access::user::{self, UsageDelta};
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::{backlog, location};
-use crate::model::levels;
 use crate::model::snapshots::held;
 use crate::model::uploads::moves;
 use crate::model::versions::version::referenced;
@@ -25,7 +23,7 @@ use crate::model::versions::{content, extents};
 pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Result<u64> {
     let version = referenced(connection, id)?;
     version.state.next(VersionEvent::Release).map_err(unreadable)?;
-    if level_of_tables(connection)? >= levels::OBJECTS && extents::is_shared(connection, id)? {
+    if extents::is_shared(connection, id)? {
         return extents::retain(connection, &version).map(|()| version.size_bytes);
     }
     if held::hold(connection, &version)? {
@@ -40,9 +38,7 @@ pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Resul
     for found in location::of(connection, id, version.cluster)? {
         location::release(connection, found)?;
     }
-    if level_of_tables(connection)? >= levels::REPLICATION {
-        backlog::remove(connection, id)?;
-    }
+    backlog::remove(connection, id)?;
     moves::remove(connection, id)?;
     let UsageDelta { used, entries, .. } = version.totals()?;
     let owner = bucket::owner(connection, version.bucket)?;

@@ -2,7 +2,6 @@
 
 use common::ids::{Digest, VersionId};
 use common::path::RemotePath;
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::objects::path_of_key;
 use proto::rights::Rights;
@@ -17,7 +16,6 @@ use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::location;
 use crate::model::clusters::overview::{Source, sources};
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::names::entry::{Entry, of_version};
 use crate::model::names::history;
 use crate::model::names::slot::Slot;
@@ -160,8 +158,7 @@ fn is_in_history(
     target: &PathLookup,
     wanted: VersionId,
 ) -> rusqlite::Result<bool> {
-    let found =
-        if level_of_tables(connection)? >= levels::OBJECTS { history::by_version(connection, wanted)? } else { None };
+    let found = history::by_version(connection, wanted)?;
     let Some(row) = found.filter(|row| row.bucket == permit.bucket.id) else { return Ok(false) };
     Ok(path_of_key(&permit.bucket.name, &row.key).as_ref() == Ok(path)
         || Slot::of_path(connection, path, target.clone())?.is_some_and(|slot| slot.key == row.key))

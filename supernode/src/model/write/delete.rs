@@ -137,7 +137,8 @@ impl Editor<'_> {
     }
 
     fn unlink_directory(&self, id: DirectoryId, path: &RemotePath, deletion: Deletion) -> Result<(), ApplyError> {
-        let (tables, name) = (self.at.tables, path.name().unwrap_or_default());
+        let tables = self.at.tables;
+        let name = path.name().unwrap_or_default();
         let files = subtree_totals::of(tables, id)?.files;
         if files > 0 && self.keeps_history() {
             self.end_histories(path, files, deletion)?;
@@ -160,7 +161,8 @@ impl Editor<'_> {
     /// Records the deletion of the `files` below `path` in their histories. Refuses if the client must delete them one by
     /// one. Clients do not see directory markers, so this function deletes those.
     fn end_histories(&self, path: &RemotePath, files: u64, deletion: Deletion) -> Result<(), ApplyError> {
-        let (tables, bucket) = (self.at.tables, &self.bucket);
+        let tables = self.at.tables;
+        let bucket = &self.bucket;
         let one_by_one = || {
             let message = format!("the bucket keeps versions, so the files in {path} must be deleted one by one");
             ApplyError::from(Refusal::new(Kind::Conflict, ErrorCode::Versioned, message))

@@ -21,19 +21,21 @@
 //! Invariant (P12): refusals are replicated. Changing the order of two checks, or the text of a refusal, needs a new
 //! feature level. That is why the steps are separate calls: commands check their own conditions between them.
 
-pub(crate) mod assemble;
 pub(crate) mod author;
-pub(crate) mod by_mount;
-pub(crate) mod copy;
-pub(crate) mod delete;
 pub(crate) mod editor;
-pub(crate) mod inherit;
-pub(crate) mod make_directory;
+pub(crate) mod writer;
+
+pub(crate) mod assemble;
+mod by_mount;
+pub(crate) mod copy;
+mod inherit;
 pub(crate) mod new_version;
-pub(crate) mod reinstate;
+mod room;
+
+pub(crate) mod delete;
+mod make_directory;
+mod reinstate;
 pub(crate) mod rename;
 pub(crate) mod restore;
-pub(crate) mod room;
-pub(crate) mod set_metadata;
-pub(crate) mod versioning;
-pub(crate) mod writer;
+mod set_metadata;
+mod versioning;

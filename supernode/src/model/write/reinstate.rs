@@ -34,7 +34,8 @@ impl Editor<'_> {
         if self.settings.versioning() != VersioningState::Enabled {
             return self.put_in_trash(slot, id);
         }
-        let (tables, mut records) = (self.at.tables, Vec::new());
+        let tables = self.at.tables;
+        let mut records = Vec::new();
         while let Some(later) = history::newest(tables, self.bucket.id, &slot.key)?.filter(|it| it.version > written) {
             history::remove(tables, &later)?;
             records.push(later);

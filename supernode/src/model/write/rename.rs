@@ -108,8 +108,8 @@ impl Move<'_> {
         for slot in &slots {
             slot.current.map(|current| editor.close_history(slot, current)).transpose()?;
         }
-        let (old_parent, parent) =
-            (tree::parent_of(at.tables, id)?, destination.make_parents(at.tables, bucket, editor.wall_millis)?);
+        let old_parent = tree::parent_of(at.tables, id)?;
+        let parent = destination.make_parents(at.tables, bucket, editor.wall_millis)?;
         tree::move_directory(at.tables, id, parent, &destination.name)?;
         editor.touch(old_parent)?;
         editor.touch(destination.above)?;

@@ -3,7 +3,6 @@
 use common::ids::DirectoryId;
 use common::lifecycle::VersionEvent;
 use common::path::RemotePath;
-use consensus::level_of_tables;
 use proto::objects::key_of_copy;
 
 use crate::core::node::Content;
@@ -12,7 +11,6 @@ use crate::model::access::by_key;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::fields::{exists, parse_path};
-use crate::model::levels;
 use crate::model::names::slot::{self, Slot};
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::{inode, real_key, subtree_totals};
@@ -134,10 +132,7 @@ fn merge(
     wall_millis: u64,
 ) -> Result<(), ApplyError> {
     match content {
-        Content::Directory(id)
-            if level_of_tables(at.tables)? >= levels::TRASH_PARTS
-                && trash_merge::recreated(at.tables, id)? == Some(existing) =>
-        {
+        Content::Directory(id) if trash_merge::recreated(at.tables, id)? == Some(existing) => {
             Ok(Merge::plan(at.tables, id, existing, to)??.run(at, wall_millis)?)
         }
         Content::Directory(_) | Content::Version(_) => Err(already_exists(to)),

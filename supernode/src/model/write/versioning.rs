@@ -89,7 +89,8 @@ impl Editor<'_> {
     /// Prepares the move of the file `id` away from `slot`. If the key has a history, that history ends as if the file
     /// had been deleted, and a copy takes the file's place. Returns the version to move.
     pub(super) fn close_history(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<VersionId> {
-        let (tables, row) = (self.at.tables, version::referenced(self.at.tables, id)?);
+        let tables = self.at.tables;
+        let row = version::referenced(self.at.tables, id)?;
         let is_enabled = self.settings.versioning() == VersioningState::Enabled;
         if !self.has_stable_keys()? || !self.has_history(slot)? || !(is_enabled || row.is_versioned()) {
             return self.mark_deleted(slot).map(|()| id);
@@ -139,7 +140,8 @@ impl Editor<'_> {
     /// the caller may not delete. Keeps explicit directories too, except one whose marker the caller has deleted.
     pub(super) fn prune(&self, slot: &Slot) -> rusqlite::Result<()> {
         let caller = self.rights_of;
-        let (tables, mut directory) = (self.at.tables, slot.above);
+        let tables = self.at.tables;
+        let mut directory = slot.above;
         let mut path: RemotePath = slot.directory_path.parse().map_err(unreadable)?;
         let is_named = caller.is_some() && slot.rest() == Some("") && self.has_stable_keys()?;
         while slot.current.is_some()
@@ -229,7 +231,8 @@ impl Editor<'_> {
         let path = Some(slot.path()).filter(|path| path.len() <= PATH_BYTES_MAX);
         let path = path.unwrap_or_else(|| format!("/{}/{}", self.bucket.name, slot.name));
         let origin = Origin { bucket: self.bucket.id, directory, name: &slot.name, path: &path };
-        let (tables, mut trash) = (self.at.tables, self.trash);
+        let tables = self.at.tables;
+        let mut trash = self.trash;
         if self.disposal.is_open {
             trash.keep = if self.disposal.discarded == Some(id) { OPEN_KEEP } else { trash.keep.max(OPEN_KEEP) };
         } else if self.disposal.is_shared && self.disposal.discarded == Some(id) {

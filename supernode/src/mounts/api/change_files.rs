@@ -9,18 +9,15 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
-use super::FEATURES;
 use crate::context::batch;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
 use crate::core::refusal::Refusal;
-use crate::model::levels;
 use crate::uploads::background::persist_sessions;
 
 pub(crate) async fn handle(call: Call, request: wire::ChangeFilesRequest) -> Result<wire::ChangeFilesReply, RpcError> {
     let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
-    context.require_level(levels::MOUNTS, FEATURES)?;
     batch::check_count(&request.changes)?;
     let (epoch, mut unrecorded) = (context.require_leader()?, Vec::new());
     for action in request.changes.iter().filter_map(|change| change.action.as_ref()) {

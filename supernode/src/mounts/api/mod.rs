@@ -3,6 +3,3 @@
 pub(crate) mod change_files;
 pub(crate) mod read;
 pub(crate) mod register;
-
-/// The subject of the error below the feature level `MOUNTS`.
-pub(crate) const FEATURES: &str = "mounts";

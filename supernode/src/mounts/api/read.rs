@@ -3,25 +3,20 @@
 use proto::error::RpcError;
 use proto::mounts::v1 as wire;
 
-use super::FEATURES;
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::files::api::resolve;
 use crate::model::apply_context::ApplyContext;
-use crate::model::levels;
 use crate::model::names::walk::Budget;
 use crate::mounts::read::{list, nodes, space};
 use crate::uploads::apply::mount_upload;
 
 const PAGE_NODES_MAX: u32 = 1000;
 
-async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
-    LoginSession::authenticate_at_level(call, levels::MOUNTS, FEATURES).await
-}
-
 pub(crate) async fn lookup(call: Call, request: wire::LookupRequest) -> Result<wire::LookupReply, RpcError> {
-    let (session, now) = (authenticate(&call).await?, call.context.now());
+    let session = LoginSession::authenticate(&call).await?;
+    let now = call.context.now();
     if let Some(write) = request.write.clone() {
         let limits = call
             .read(move |tables| {
@@ -40,14 +35,16 @@ pub(crate) async fn directory(
     call: Call,
     request: wire::ReadDirectoryRequest,
 ) -> Result<wire::ReadDirectoryReply, RpcError> {
-    let (session, limits) = (authenticate(&call).await?, &call.context.config.limits);
+    let session = LoginSession::authenticate(&call).await?;
+    let limits = &call.context.config.limits;
     let budget = Budget::from_now(limits.page_rows_max, &call.context.clock);
     let page = (limits.page_entries_max.min(PAGE_NODES_MAX) as usize, budget);
     call.read(move |tables| nodes::read_directory(tables, session.caller(tables)?, &request, page)).await
 }
 
 pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<wire::Space, RpcError> {
-    let (session, context) = (authenticate(&call).await?, &call.context);
+    let session = LoginSession::authenticate(&call).await?;
+    let context = &call.context;
     let (number, entries_max) = (request.directory, context.entries_per_user_max);
     let (space, copies) =
         call.read(move |tables| space::of_directory(tables, session.caller(tables)?, number, entries_max)).await?;
@@ -63,7 +60,8 @@ pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<
 }
 
 pub(crate) async fn mounts(call: Call, request: wire::ListMountsRequest) -> Result<wire::ListMountsReply, RpcError> {
-    let (session, now) = (authenticate(&call).await?, call.context.now());
+    let session = LoginSession::authenticate(&call).await?;
+    let now = call.context.now();
     let mounts = if request.locks_at.is_empty() {
         call.scan(move |tables| Ok(list::mounts(tables, session.caller(tables)?, now)?)).await?
     } else {

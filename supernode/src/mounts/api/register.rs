@@ -6,11 +6,9 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
 use proto::names_log::v1::command::Body as Command;
 
-use super::FEATURES;
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
-use crate::model::levels;
 use crate::model::names::entry;
 use crate::mounts::read::nodes;
 
@@ -19,7 +17,6 @@ pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Re
     // A renewal can be repeated, so its reply is not stored.
     call.key.take_if(|_| step == wire::Step::Renew);
     if request.mount.as_ref().is_some_and(|mount| mount.lock.is_some()) {
-        call.context.require_level(levels::PATH_LOCKS, "WebDAV locks")?;
         return commit(&call, Change::Register(request)).await.map(|_| wire::RegisterReply::default());
     }
     // The state machine counts grants to everyone, because it does not know that the installation forbids them.
@@ -45,7 +42,7 @@ pub(crate) async fn break_lease(
 
 async fn commit(call: &Call, change: Change) -> Result<LoginSession, RpcError> {
     let session = LoginSession::authenticate(call).await?;
-    call.context.require_level(levels::MOUNTS, FEATURES)?;
+    call.context.require_leader()?;
     let lease_millis = call.context.config.timings.mount_lease.as_millis();
     let command = log::ChangeMounts { caller: Some(session.to_log_caller()), lease_millis, change: Some(change) };
     session.propose(call, Command::ChangeMounts(command)).await.map(|_| session)

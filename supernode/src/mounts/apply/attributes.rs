@@ -37,7 +37,9 @@ fn find<'a>(
     number: u64,
     wanted: Rights,
 ) -> Result<Subject<'a>, ApplyError> {
-    let (tables, caller, place) = (request.at.tables, request.caller, place::require(place)?);
+    let tables = request.at.tables;
+    let caller = request.caller;
+    let place = place::require(place)?;
     let directory = Directory::find(tables, caller, place.directory)?;
     let held = rules::rights(tables, caller, &directory.join(&place.name)?)?.intersection(wanted);
     let needs = if held.is_empty() { wanted } else { held };
@@ -88,7 +90,8 @@ pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied,
     let mount =
         mount.ok_or_else(|| registration::lost(request.command.request.as_ref().map_or(0, |it| it.mount_id)))?;
     let number = if file.is_some() { asked.number } else { inode::of_directory(at.tables, directory)?.number };
-    let (bucket, is_exclusive) = (permit.bucket.id, mode == LockMode::Exclusive);
+    let bucket = permit.bucket.id;
+    let is_exclusive = mode == LockMode::Exclusive;
     let mut locks = lock::of_file(at.tables, bucket, number)?;
     if mount.lock_count >= LOCKS_PER_MOUNT_MAX && !locks.iter().any(|lock| lock.mount == mount.id) {
         return Err(Refusal::access_limit(format!("the mount already holds {LOCKS_PER_MOUNT_MAX} locks")).into());

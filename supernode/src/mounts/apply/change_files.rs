@@ -41,7 +41,9 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<
             Err(stop) => return Err(stop),
         };
         if let Some(record) = record {
-            let (source, user, access_key_id) = (source.clone(), user.clone(), access_key_id.clone());
+            let source = source.clone();
+            let user = user.clone();
+            let access_key_id = access_key_id.clone();
             audit_log::append(at.tables, Record { source, user, access_key_id, action: action.into(), ..record })?;
         }
         review_shares::apply(at, Cause { wall_millis: command.wall_millis, by_key: false })?;

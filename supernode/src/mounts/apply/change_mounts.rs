@@ -65,7 +65,8 @@ fn register(
     request: &RegisterRequest,
     lease_millis: u64,
 ) -> Result<bool, ApplyError> {
-    let (tables, id) = (at.tables, request.mount_id);
+    let tables = at.tables;
+    let id = request.mount_id;
     let step = Step::try_from(request.step).map_err(|error| Refusal::invalid(ErrorCode::Invalid, error))?;
     let denied = |message| Err(Refusal::new(Kind::Denied, ErrorCode::Denied, message).into());
     let known = registration::by_id(tables, id)?;
@@ -143,7 +144,8 @@ fn renew(at: ApplyContext<'_>, caller: Caller, mount: Mount) -> Result<(), Apply
 
 fn insert(at: ApplyContext<'_>, caller: Caller, mount: &Mount, step: Step) -> Result<(), ApplyError> {
     let at = ApplyContext { mount: MountContext { id: Some(mount.id), time_nanos: None }, ..at };
-    let (tables, path) = (at.tables, parse_path(&mount.description.0.path)?);
+    let tables = at.tables;
+    let path = parse_path(&mount.description.0.path)?;
     // At the limit, the longest silent mount makes room if it has expired.
     let own = registration::of_user(tables, caller.id)?.into_iter().filter(|mount| !mount.is_path_lock());
     let evicted = own.skip(MOUNTS_PER_USER_MAX - 1).last();

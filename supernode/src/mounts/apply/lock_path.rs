@@ -35,7 +35,8 @@ pub(super) fn register(
     known: Option<Mount>,
     new: Mount,
 ) -> Result<bool, ApplyError> {
-    let (tables, description) = (at.tables, &new.description.0);
+    let tables = at.tables;
+    let description = &new.description.0;
     let is_valid = |lock: &&PathLock| lock.owner.len() <= OWNER_BYTES_MAX && !description.exclusive;
     let lock = description.lock.as_ref().filter(is_valid).ok_or_else(|| {
         let message = format!("a WebDAV lock has no lease, and an owner of at most {OWNER_BYTES_MAX} bytes");

@@ -11,22 +11,19 @@ use proto::objects::v1::change::Action;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::FEATURES;
 use crate::access::api::public;
 use crate::context::batch;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
 use crate::model::access::{by_key, rules};
-use crate::model::levels;
 
 pub(crate) async fn handle(
     call: Call,
-    mut request: wire::ChangeObjectsRequest,
+    request: wire::ChangeObjectsRequest,
 ) -> Result<wire::ChangeObjectsReply, RpcError> {
     let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
-    context.require_level(levels::OBJECTS, FEATURES)?;
-    context.require_level(levels::level_of_changes(&request.changes), public::FEATURES)?;
+    context.require_leader()?;
     batch::check_count(&request.changes)?;
     if !context.config.public_read {
         refuse_public_access(&call, session, &request.changes).await?;
@@ -34,14 +31,6 @@ pub(crate) async fn handle(
     let has = |wanted: fn(&Action) -> bool| request.changes.iter().filter_map(|it| it.action.as_ref()).any(wanted);
     let discards_parts = has(|it| matches!(it, Action::AbortMultipart(_) | Action::CompleteMultipart(_)));
     let changes_expiry = has(|it| matches!(it, Action::SetLifecycle(_) | Action::SetHistoryLimits(_)));
-    if context.group.level() < levels::PUBLIC_READ {
-        // Members of the previous release would not store the form of a lifecycle rule.
-        for change in &mut request.changes {
-            if let Some(Action::SetLifecycle(new)) = &mut change.action {
-                new.rules.iter_mut().for_each(|rule| rule.form = None);
-            }
-        }
-    }
     let command = log::ChangeObjects {
         caller: Some(session.to_log_caller()),
         changes: request.changes,

@@ -5,20 +5,17 @@ use proto::error::{ErrorCode, RpcError};
 use proto::objects::v1 as wire;
 use rusqlite::Connection;
 
-use super::FEATURES;
 use crate::access::api::keys::find_key;
 use crate::access::core::signature;
 use crate::context::call::Call;
 use crate::model::access::by_key;
 use crate::model::buckets::{bucket, settings};
-use crate::model::levels;
 
 pub(crate) async fn authenticate(
     call: Call,
     request: wire::AuthenticateRequest,
 ) -> Result<wire::AuthenticateReply, RpcError> {
     call.require_gateway()?;
-    call.context.confirm_level(levels::OBJECTS, FEATURES).await?;
     let refuse = |code: ErrorCode, message: &str| RpcError::new(Kind::Denied, code, message);
     let found = find_key(&call, &request.access_key_id).await?;
     let key = found.ok_or_else(|| refuse(ErrorCode::Login, "the access key is unknown, revoked or expired"))?;
@@ -31,7 +28,6 @@ pub(crate) async fn authenticate(
 
 pub(crate) async fn cors_rules(call: Call, request: wire::GetCorsRulesRequest) -> Result<wire::CorsRules, RpcError> {
     call.require_gateway()?;
-    call.context.confirm_level(levels::OBJECTS, FEATURES).await?;
     let query = move |tables: &Connection| match by_key::bucket_path(&request.bucket)
         .map_or(Ok(None), |path| bucket::resolve(tables, &path))?
     {

@@ -1,12 +1,11 @@
 //! Returns one version of a key, or the settings of a bucket.
 
-use consensus::level_of_tables;
 use proto::error::RpcError;
 use proto::objects::v1 as wire;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::{authenticate, to_wire};
+use super::to_wire;
 use crate::context::call::Call;
 use crate::context::encryption_status::all_servers_encrypt;
 use crate::context::login_session::LoginSession;
@@ -18,7 +17,6 @@ use crate::model::access::rules::{self, Permit};
 use crate::model::access::{by_key, public, user};
 use crate::model::buckets::settings;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::names::history::{self, SelectedVersion};
 use crate::model::names::real_key;
 use crate::model::names::slot::Slot;
@@ -29,7 +27,7 @@ use crate::objects::read::Object;
 type Found = (Object, Option<Resolved>, wire::BucketSettings);
 
 pub(crate) async fn object(call: Call, request: wire::GetObjectRequest) -> Result<wire::GetObjectReply, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     reply(&call, session, call.read(move |tables| find(tables, session.caller(tables)?, &request)).await?)
 }
 
@@ -37,7 +35,7 @@ pub(crate) async fn batch(
     call: Call,
     request: wire::BatchGetObjectRequest,
 ) -> Result<wire::BatchGetObjectReply, RpcError> {
-    let session = LoginSession::authenticate_at_level(&call, levels::OBJECT_BATCHES, "batched lookups of keys").await?;
+    let session = LoginSession::authenticate(&call).await?;
     batch::check_count(&request.items)?;
     let mut outcomes = Vec::new();
     for (item, found) in call.read(session.query_each(request.items, find)).await? {
@@ -51,7 +49,7 @@ pub(crate) async fn batch(
 
 fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -> Result<Found, ApplyError> {
     let &wire::GetObjectRequest { ref bucket, ref key, version, read_offset, ref path, request_id: _ } = request;
-    if !path.is_empty() && level_of_tables(tables)? >= levels::STABLE_KEYS {
+    if !path.is_empty() {
         let path = convert::parse_path(path)?;
         let permit = rules::authorize(tables, caller, &path, Rights::READ)?;
         let row = find_version(tables, caller, &permit, &path, version)?;
@@ -105,7 +103,7 @@ pub(crate) async fn bucket_settings(
     call: Call,
     request: wire::GetBucketSettingsRequest,
 ) -> Result<wire::GetBucketSettingsReply, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let wire::GetBucketSettingsRequest { bucket, with_rules, with_encryption } = request;
     let query = move |tables: &Connection| {
         let (caller, path) = (session.caller(tables)?, by_key::bucket_path(&bucket)?);

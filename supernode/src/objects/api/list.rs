@@ -6,8 +6,9 @@ use proto::objects::{PARTS_MAX, v1 as wire};
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::{authenticate, to_wire};
+use super::to_wire;
 use crate::context::call::Call;
+use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
 use crate::model::access::{by_key, user};
 use crate::model::names::history::SelectedVersion;
@@ -18,7 +19,7 @@ use crate::model::versions::version;
 use crate::objects::read::list;
 
 pub(crate) async fn objects(call: Call, request: wire::ListObjectsRequest) -> Result<wire::ListObjectsReply, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let (objects, pager) = call.scan(move |tables| list::objects(tables, session.caller(tables)?, &request)).await?;
     let objects = objects.into_iter().map(|mut object| {
         object.entry.metadata.retain(|entry| entry.key == proto::metadata::LOST);
@@ -39,7 +40,7 @@ pub(crate) async fn multipart_uploads(
     call: Call,
     request: wire::ListMultipartUploadsRequest,
 ) -> Result<wire::ListMultipartUploadsReply, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let query = move |tables: &Connection| {
         let (uploads, pager) = list::multipart_uploads(tables, session.caller(tables)?, &request)?;
         let (next_key, next_id) = pager.last;
@@ -55,7 +56,7 @@ pub(crate) async fn multipart_uploads(
 }
 
 pub(crate) async fn parts(call: Call, request: wire::ListPartsRequest) -> Result<wire::ListPartsReply, RpcError> {
-    let session = authenticate(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let wire::ListPartsRequest { bucket, key, id, completed, after_number, limit } = request;
     let query = move |tables: &Connection| {
         let (path, needs) = (by_key::key_path(&bucket, &key)?, if completed { Rights::READ } else { Rights::WRITE });

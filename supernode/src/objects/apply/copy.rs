@@ -41,7 +41,8 @@ pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome,
 
 pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, ApplyError> {
     let Request { at, caller, .. } = request;
-    let (from, to) = (parse_path(&copy.from)?, parse_path(&copy.to)?);
+    let from = parse_path(&copy.from)?;
+    let to = parse_path(&copy.to)?;
     // Both paths are checked before the reply reveals anything about either (P9).
     let of_source = rules::authorize(at.tables, caller.with_public(true), &from, Rights::READ)?;
     let target = request.author().authorize(Address::Path(&to), Rights::WRITE)?;

@@ -17,7 +17,8 @@ use crate::model::write::delete::Deletion;
 use crate::model::write::writer::{Timing, Writer};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireObjects) -> Result<log::Worked, ApplyError> {
-    let (id, mut worked) = (BucketId::new(command.bucket_id), log::Worked::default());
+    let id = BucketId::new(command.bucket_id);
+    let mut worked = log::Worked::default();
     let is_unchanged = settings::configuration(at.tables, id)?.revision == command.revision;
     let Some(bucket) = bucket::by_id(at.tables, id)?.filter(|_| is_unchanged) else {
         return Ok(worked);
@@ -46,7 +47,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireObjects) -> Resul
 /// Returns false if the version is gone or held, or has changed its place among the versions of its key.
 /// Errors: the version is locked or leased.
 fn expire(writer: &Writer<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> Result<bool, ApplyError> {
-    let (tables, bucket) = (writer.at.tables, writer.bucket.id);
+    let tables = writer.at.tables;
+    let bucket = writer.bucket.id;
     let Some(selected) = history::select(tables, bucket, slot, Some(expired.version))? else {
         return Ok(false);
     };

@@ -24,7 +24,8 @@ use crate::model::write::assemble::assemble;
 use crate::model::write::new_version::{Credit, NewVersion};
 
 pub(super) fn create(request: Request<'_>, description: &Description) -> Result<Outcome, ApplyError> {
-    let (Request { at, change, .. }, target) = (request, request.authorize(Rights::WRITE)?);
+    let Request { at, change, .. } = request;
+    let target = request.authorize(Rights::WRITE)?;
     target.offer(request.new_version(0))?.admit_at_key(&change.key)?;
     let attributes = description.attributes.clone();
     // This call only checks the attributes. Defaults are filled in when the version is published.
@@ -44,13 +45,15 @@ pub(super) fn create(request: Request<'_>, description: &Description) -> Result<
 }
 
 pub(super) fn abort(request: Request<'_>, id: u64) -> Result<Outcome, ApplyError> {
-    let (tables, bucket) = (request.at.tables, request.authorize(Rights::WRITE)?.permit.bucket.id);
+    let tables = request.at.tables;
+    let bucket = request.authorize(Rights::WRITE)?.permit.bucket.id;
     multipart::find(tables, bucket, &request.change.key, id)?.abort(tables)?;
     Ok(Outcome { version: id, ..Outcome::default() })
 }
 
 pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Result<Outcome, ApplyError> {
-    let (Request { at, change, .. }, target) = (request, request.authorize(Rights::WRITE)?);
+    let Request { at, change, .. } = request;
+    let target = request.authorize(Rights::WRITE)?;
     let tables = at.tables;
     let upload = multipart::find(tables, target.bucket.id, &change.key, complete.multipart_id)?;
     let parts = choose_parts(tables, &upload, &complete.parts)?;

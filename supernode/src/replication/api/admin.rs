@@ -19,7 +19,6 @@ use crate::model::clusters::backlog::{self, TaskKind, Total};
 use crate::model::clusters::condition;
 use crate::model::clusters::overview::Overview;
 use crate::model::clusters::reconcile::StoredFile;
-use crate::model::levels;
 use crate::replication::apply::change_replication::validate as validate_replication_change;
 
 const PAGE_ENTRIES_MAX: u32 = 1000;
@@ -49,8 +48,6 @@ pub(crate) async fn limit(
 
 pub(crate) async fn link(call: Call, request: wire::LinkClustersRequest) -> Result<wire::LinkClustersReply, RpcError> {
     let wire::LinkClustersRequest { first, second, unlink, dry_run } = request;
-    authorize(&call).await?;
-    call.context.require_level(levels::CLUSTER_LINKS, "links between clusters")?;
     commit(&call, Change::Link(log::LinkClusters { first, second, unlink }), dry_run).await?;
     Ok(wire::LinkClustersReply {})
 }
@@ -89,7 +86,6 @@ pub(crate) async fn list_backlog(
 async fn authorize(call: &Call) -> Result<LoginSession, RpcError> {
     let session = LoginSession::authenticate(call).await?;
     session.require_admin(&call.context, "manage the replication between clusters").await?;
-    call.context.require_level(levels::REPLICATION, "copies across clusters")?;
     Ok(session)
 }
 

@@ -21,7 +21,6 @@ use crate::model::clusters::backlog;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::overview::{Source, bytes_per_second_max, sources};
 use crate::model::clusters::reconcile::StoredFile;
-use crate::model::levels;
 use crate::replication::apply::lease_copies::is_needed as needs_lease;
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -40,7 +39,6 @@ pub(crate) async fn handle(call: Call, request: wire::PollCopiesRequest) -> Resu
         let message = format!("at most {RUNNING_MAX} running copies in one request");
         return Err(RpcError::new(Kind::Invalid, ErrorCode::TooMany, message));
     }
-    context.require_level(levels::REPLICATION, "copies across clusters")?;
     let target = context.registered_cluster(ours, id).await?.number;
     context.copies.record(id, request.received_bytes, &request.error, context.clock.now());
     if wait_for_work(context, target, &request.running).await? {

@@ -12,8 +12,9 @@ use proto::snapshots::SNAPSHOTS_MAX;
 
 use crate::machine::fixture::TestGroup;
 use crate::model::names::entry::stat;
+use crate::model::snapshots::visible::holder;
 use crate::objects::tests::objects::change;
-use crate::snapshots::read::{holder, status};
+use crate::snapshots::read::status;
 
 const HOUR: u64 = 3_600_000;
 

@@ -7,13 +7,11 @@ use proto::names_log::v1::change_access::Change;
 use service::row::NUMBER_MAX;
 
 use super::{list, placement};
-use crate::context::Context;
 use crate::context::access_change::commit;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
 use crate::model::buckets::bucket;
-use crate::model::levels;
 use crate::stores::apply::validate as validate_store;
 
 pub(crate) async fn create(call: Call, request: wire::CreateStoreRequest) -> Result<wire::Store, RpcError> {
@@ -24,7 +22,6 @@ pub(crate) async fn create(call: Call, request: wire::CreateStoreRequest) -> Res
     let mut command =
         log::CreateStore { name: name.clone(), owner, store_id, shards, replicas, quota_bytes, ..Default::default() };
     validate_store(&command)?;
-    require_level(context)?;
     // Skip placement if the name is in use: the command is then a retry, or will be refused. A retry must get its
     // stored reply even if no cluster has room for another store.
     let wanted = name.clone();
@@ -37,15 +34,13 @@ pub(crate) async fn create(call: Call, request: wire::CreateStoreRequest) -> Res
 
 pub(crate) async fn update(call: Call, request: wire::UpdateStoreRequest) -> Result<wire::Store, RpcError> {
     let (session, wire::UpdateStoreRequest { name, quota_bytes }) = (LoginSession::authenticate(&call).await?, request);
-    require_level(&call.context)?;
     commit(&call, session, Change::UpdateStore(log::UpdateStore { name: name.clone(), quota_bytes })).await?;
     list::read(&call, session, name).await?.pop().ok_or_else(unexpected_reply)
 }
 
 pub(crate) async fn delete(call: Call, request: wire::DropStoreRequest) -> Result<wire::DropStoreReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    require_level(&call.context)?;
-    let change = match request.permanent && call.context.group.level() >= levels::SAFEGUARDS {
+    let change = match request.permanent {
         true => Change::PurgeStore(log::PurgeStore { name: request.name, dropped_id: None }),
         false => Change::DropStore(request.name),
     };
@@ -54,7 +49,7 @@ pub(crate) async fn delete(call: Call, request: wire::DropStoreRequest) -> Resul
 }
 
 pub(crate) async fn restore(call: Call, request: wire::RestoreStoreRequest) -> Result<wire::Store, RpcError> {
-    let session = LoginSession::authenticate_at_level(&call, levels::SAFEGUARDS, "dropped stores").await?;
+    let session = LoginSession::authenticate(&call).await?;
     let wire::RestoreStoreRequest { name, store_id, new_name } = request;
     let command = log::RestoreStore { name, store_id, new_name: new_name.clone() };
     commit(&call, session, Change::RestoreStore(command)).await?;
@@ -62,12 +57,8 @@ pub(crate) async fn restore(call: Call, request: wire::RestoreStoreRequest) -> R
 }
 
 pub(crate) async fn purge(call: Call, request: wire::PurgeStoreRequest) -> Result<wire::DropStoreReply, RpcError> {
-    let session = LoginSession::authenticate_at_level(&call, levels::SAFEGUARDS, "dropped stores").await?;
+    let session = LoginSession::authenticate(&call).await?;
     let command = log::PurgeStore { name: request.name, dropped_id: Some(request.store_id) };
     commit(&call, session, Change::PurgeStore(command)).await?;
     Ok(wire::DropStoreReply {})
-}
-
-fn require_level(context: &Context) -> Result<(), RpcError> {
-    context.require_level(levels::KV_STORES, "key-value stores")
 }

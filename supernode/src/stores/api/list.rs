@@ -18,7 +18,6 @@ use crate::model::buckets::dropped_store::{self, DroppedStore};
 use crate::model::buckets::kv_store::{self, KvStore};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::stores::stranded;
 
 pub(crate) async fn handle(call: Call, request: wire::ListStoresRequest) -> Result<wire::ListStoresReply, RpcError> {
@@ -37,7 +36,6 @@ pub(crate) async fn handle(call: Call, request: wire::ListStoresRequest) -> Resu
 /// The store `name`, or all visible stores if the name is empty.
 pub(crate) async fn read(call: &Call, session: LoginSession, name: String) -> Result<Vec<wire::Store>, RpcError> {
     let reported = recent_statuses(&call.context);
-    let has_window = call.context.group.level() >= levels::SAFEGUARDS;
     let window_millis = call.context.config.timings.trash_keep.as_millis();
     let query = move |tables: &Connection| {
         let caller = session.caller(tables)?;
@@ -47,7 +45,7 @@ pub(crate) async fn read(call: &Call, session: LoginSession, name: String) -> Re
             let status = if store.is_lost { Some(stranded::lost_status(&store)) } else { status };
             Ok(wire::Store {
                 status: status.map(|status| redact(status, caller, rights)),
-                undo_window_millis: if has_window && !store.is_lost { window_millis } else { 0 },
+                undo_window_millis: if dropped_store::has_undo_window(tables, &store)? { window_millis } else { 0 },
                 ..describe(tables, store.definition(), store.owner, store.cluster)?
             })
         };

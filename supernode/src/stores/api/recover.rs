@@ -9,6 +9,7 @@ use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
+use proto::names_log::v1::command::Body as Command;
 use service::cluster_levels;
 use service::row::NUMBER_MAX;
 
@@ -20,14 +21,12 @@ use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
 use crate::core::refusal::Refusal;
 use crate::model::buckets::kv_store::KvStore;
-use crate::model::levels;
 use crate::stores::stranded;
 
 pub(crate) async fn handle(call: Call, request: wire::RecoverStoreRequest) -> Result<wire::Store, RpcError> {
     let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
     session.require_admin(context, "recover key-value stores").await?;
     context.require_leader()?;
-    context.require_level(levels::STORE_RECOVERY, "the recovery of key-value stores")?;
     let wire::RecoverStoreRequest { name, adopt, shards, rebuild } = request;
     match (context.kv_stores().await?.into_iter().find(|store| store.name == name), adopt) {
         (Some(store), Some(id)) if store.id == id => {}
@@ -65,7 +64,10 @@ async fn keep_survivors(
     store: &KvStore,
     shards: &[u32],
 ) -> Result<Option<u64>, RpcError> {
-    if call.context.group.level() < levels::SAFEGUARDS || !has_safeguards(&call.context, store)? {
+    let change = Some(Change::KeepSurvivors(log::KeepSurvivors::default()));
+    if !call.context.accepts(Command::ChangeAccess(log::ChangeAccess { change, ..log::ChangeAccess::default() }))
+        || !has_safeguards(&call.context, store)?
+    {
         return Ok(None);
     }
     let status = list::read(call, session, store.name.clone()).await?.pop().and_then(|store| store.status);

@@ -4,7 +4,6 @@
 //! list in a heartbeat reply. A tombstone stays until the cluster has committed the purge or is retired.
 
 use common::error::Kind;
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
@@ -20,12 +19,12 @@ use crate::model::buckets::dropped_store::{self, DroppedStore};
 use crate::model::buckets::kv_store::{self, KvStore};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::error::ApplyError;
-use crate::model::{counter, fields, levels};
+use crate::model::{counter, fields};
 use crate::stores::apply::{check_new, insert_bucket, validate_name};
 
 /// Removes the bucket of a store, and begins the undo window if there is one.
 pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {
-    remove_bucket(at, caller, name, level_of_tables(at.tables)? >= levels::SAFEGUARDS)
+    remove_bucket(at, caller, name, true)
 }
 
 pub(crate) fn purge(at: ApplyContext<'_>, caller: Caller, command: &log::PurgeStore) -> Result<(), ApplyError> {
@@ -41,7 +40,7 @@ fn remove_bucket(at: ApplyContext<'_>, caller: Caller, name: &str, keeps_store: 
     check(caller, Action::Own { owner: found.as_ref().map(|store| store.owner), missing: &missing })?;
     let store = found.ok_or(missing)?;
     let (bucket, details) = create_delete::find(at.tables, caller, name)?;
-    if keeps_store && !store.is_lost {
+    if keeps_store && dropped_store::has_undo_window(at.tables, &store)? {
         begin_window(at, &store, store.id)?;
         let statement = "INSERT INTO kv_dropped_grants (store_id, grantee, rights)
                          SELECT ?1, grantee, rights FROM grants WHERE prefix = ?2";

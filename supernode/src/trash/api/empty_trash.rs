@@ -2,7 +2,6 @@
 //! items.
 
 use common::path::RemotePath;
-use consensus::level_of_tables;
 use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -20,7 +19,6 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::rules;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::trash::{trash_item, trash_part};
 
 /// Maximum number of items read for one command.
@@ -73,7 +71,7 @@ async fn expire_item(
         caller: Some(session.to_log_caller()),
         path: path.as_str().to_owned(),
         trash_ids: vec![trash_id],
-        parts: call.context.group.level() >= levels::TRASH_PARTS,
+        parts: true,
     };
     match call.propose(Command::EmptyTrash(command), None).await? {
         Reply::Worked(worked) if worked.count > 0 => {
@@ -101,7 +99,7 @@ fn find(tables: &Connection, caller: Caller, path: &RemotePath, before: u64) -> 
     for item in &items {
         if item.was_within(path)? {
             ids.push(item.id);
-        } else if trash_part::find(tables, item, path)?.is_some() && level_of_tables(tables)? >= levels::TRASH_PARTS {
+        } else if trash_part::find(tables, item, path)?.is_some() {
             ids.push(item.id);
             parts = true;
         }

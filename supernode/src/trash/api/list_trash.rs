@@ -1,7 +1,6 @@
 //! Returns a page of the trash items that can still be restored, or of the children of a deleted directory.
 
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::error::RpcError;
 use proto::names::v1::EntryKind;
 use proto::trash::v1 as wire;
@@ -12,7 +11,7 @@ use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::page;
-use crate::model::levels;
+use crate::model::trash::trash_part;
 use crate::trash::read::{ListedItem, Listing, children, list};
 
 pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wire::ListReply, RpcError> {
@@ -25,7 +24,7 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
     if let Some(id) = request.children_of {
         let (id, after) = (convert::check_number(id)?, position.unwrap_or_default());
         let found = call
-            .scan(move |tables| match level_of_tables(tables)? >= levels::TRASH_PARTS {
+            .scan(move |tables| match trash_part::are_separate(tables)? {
                 true => children(tables, session.caller(tables)?, (id, &path), (&after, limit), now),
                 false => session.caller(tables).map(|_| Vec::new()),
             })
@@ -47,8 +46,7 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
     let rows_max = context.config.limits.page_rows_max;
     let page = call
         .scan(move |tables| {
-            let parts = request.inside && level_of_tables(tables)? >= levels::TRASH_PARTS;
-            let asked = Listing { path: &path, before, limit, rows_max, parts };
+            let asked = Listing { path: &path, before, limit, rows_max, parts: request.inside };
             list(tables, session.caller(tables)?, &asked, now)
         })
         .await?;

@@ -35,7 +35,6 @@ use crate::core::{attributes, fingerprint, update};
 use crate::model::access::rules;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::uploads::session;
 use crate::uploads::api::status;
 use crate::uploads::apply::mount_target;
@@ -210,20 +209,15 @@ pub(super) fn build_open_command(
 }
 
 fn build_write(context: &Context, text: &str) -> Result<Write, RpcError> {
-    context.require_level(levels::OBJECTS, "the S3 API, versions and server-side copies")?;
     let malformed = || Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed"));
     let write = Write::from_metadata(text).ok_or_else(malformed)?;
+    context.admit_write(&write)?;
     if let Some(seen) = write.seen_metadata() {
-        context.require_level(levels::SAFEGUARDS, "writes that merge metadata")?;
         update::check_seen(seen)?;
     }
     if let Some(mount) = write.mount {
-        context.require_level(levels::MOUNTS, "mounts")?;
         mount.target.iter().try_for_each(mount_target::validate)?;
         return Ok(Write { mount: Some(mount), ..Write::default() });
-    }
-    if write.by_path.is_some() {
-        context.require_level(levels::STABLE_KEYS, "S3 attributes in uploads by path")?;
     }
     write.attributes.iter().try_for_each(attributes::check_size)?;
     Ok(write)

@@ -11,14 +11,13 @@ use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
-use crate::model::levels;
 use crate::uploads::apply::save_progress::validate as validate_progress;
 use crate::uploads::progress;
 
 const PAGE_PARTS_MAX: u32 = 512;
 
 pub(crate) async fn save(call: Call, request: wire::SaveUploadProgressRequest) -> Result<wire::Changed, RpcError> {
-    let session = LoginSession::authenticate_at_level(&call, levels::UPLOAD_PROGRESS, "resumable HTTP uploads").await?;
+    let session = LoginSession::authenticate(&call).await?;
     call.context.require_leader()?;
     let wire::SaveUploadProgressRequest { upload_id, from_offset, to_offset, header, parts } = request;
     let parts = parts.into_iter().map(|part| log::ProgressPart { index: part.index, content: part.content }).collect();
@@ -33,7 +32,7 @@ pub(crate) async fn load(
     call: Call,
     request: wire::LoadUploadProgressRequest,
 ) -> Result<wire::LoadUploadProgressReply, RpcError> {
-    let session = LoginSession::authenticate_at_level(&call, levels::UPLOAD_PROGRESS, "resumable HTTP uploads").await?;
+    let session = LoginSession::authenticate(&call).await?;
     let id = UploadId::new(request.upload_id);
     convert::check_number(id.get()).map_err(|_| Refusal::no_upload(id))?;
     let query = move |tables: &Connection| {

@@ -8,7 +8,6 @@ use common::error::Kind;
 use common::ids::{ClusterGeneration, IdempotencyKey, UploadId, UserId, VersionId};
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::mounts::v1::MountWrite;
 use proto::names_log::v1 as log;
@@ -36,7 +35,7 @@ use crate::model::uploads::session::{self, UploadSession, UploadTerms};
 use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::new_version::NewVersion;
 use crate::model::write::writer::Timing;
-use crate::model::{counter, levels, requests};
+use crate::model::{counter, requests};
 use crate::uploads::apply::mount_upload;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<log::UploadState, ApplyError> {
@@ -235,9 +234,7 @@ pub(super) fn answer_retry(
     let login = command.caller.unwrap_or_default().login_id;
     let terms = match renewed_terms(at, caller, found) {
         // A caller who has lost the right to write may still learn the outcome, but gets no ticket (P4).
-        Err(ApplyError::Refused(_)) if found.state != State::Open || level_of_tables(at.tables)? < levels::SHARING => {
-            UploadTerms::default()
-        }
+        Err(ApplyError::Refused(_)) if !session::retry_needs_rights(at.tables, found)? => UploadTerms::default(),
         terms => terms?,
     };
     session::touch(at.tables, found.id, login, at.now)?;

@@ -7,7 +7,6 @@
 use common::error::Kind;
 use common::ids::{ClusterGeneration, Digest, UploadId};
 use common::lifecycle::Session as State;
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
@@ -25,6 +24,7 @@ use crate::model::backups::recovery;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::clusters::held::HeldUpload;
 use crate::model::clusters::replicate::{self, Progress};
+use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::{cluster, parse_path};
 use crate::model::uploads::lost;
@@ -33,7 +33,6 @@ use crate::model::versions::version;
 use crate::model::write::author::{Address, Author};
 use crate::model::write::new_version::{Credit, NewVersion};
 use crate::model::write::writer::Timing;
-use crate::model::{counter, levels};
 use crate::uploads::apply::mount_upload;
 use crate::uploads::apply::plan::Plan;
 
@@ -107,10 +106,7 @@ fn publish_item(
             return Ok(published(item.upload_id));
         }
         // A restored cluster is asking again about a copy or a move that was already published.
-        SessionLookup::Nothing
-            if level_of_tables(at.tables)? >= levels::REPLICATION
-                && recovery::is_referenced(at.tables, cluster.number, id.version())? =>
-        {
+        SessionLookup::Nothing if recovery::is_published_copy(at.tables, cluster.number, id.version())? => {
             return Ok(published(item.upload_id));
         }
         // The upload must have had a row that has since been deleted. If it had never had a row, the request would
@@ -200,7 +196,8 @@ fn publish_open(
         let is_copy = replicate::finish_copy(at, session, item)?;
         return if is_copy { Ok(Progress::Published) } else { finish_move::apply(at, session, item) };
     }
-    let (id, plan) = (session.id.version(), plan(at, session, item, trash_keep_millis)?);
+    let id = session.id.version();
+    let plan = plan(at, session, item, trash_keep_millis)?;
     let upload = HeldUpload { id, bucket: plan.bucket().id, size_bytes: item.size, digest: plan.digest };
     if replicate::hold_for_copies(at, session, upload)? {
         return Ok(Progress::Held);

@@ -14,9 +14,10 @@ use crate::model::buckets::{restrictions, settings, tier_table, usage};
 use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 use crate::model::levels;
+use crate::model::snapshots::visible;
 
 /// Up to `limit` buckets in which `caller` has a right, in order of name, beginning after the name `after`.
-pub(super) fn list(
+pub(crate) fn list(
     tables: &Connection,
     caller: Caller,
     after: &str,
@@ -29,18 +30,18 @@ pub(super) fn list(
 }
 
 /// `None` if the bucket does not exist, or if `caller` has no right in it (P9).
-pub(super) fn find(tables: &Connection, caller: Caller, name: &str) -> Result<Option<wire::Bucket>, ApplyError> {
+pub(crate) fn find(tables: &Connection, caller: Caller, name: &str) -> Result<Option<wire::Bucket>, ApplyError> {
     let found = if is_visible(tables, caller, name)? { bucket::by_name(tables, name)? } else { None };
     found.map(|bucket| read(tables, caller, &bucket)).transpose()
 }
 
 /// Whether `caller` has a right anywhere in the bucket `name`.
-pub(super) fn is_visible(tables: &Connection, caller: Caller, name: &str) -> rusqlite::Result<bool> {
+pub(crate) fn is_visible(tables: &Connection, caller: Caller, name: &str) -> rusqlite::Result<bool> {
     RemotePath::root().join(name).map_or(Ok(false), |path| rules::has_any_below(tables, caller, &path, Rights::ALL))
 }
 
 /// Includes the quotas and the usage only if `caller` controls the bucket (P9).
-pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Result<wire::Bucket, ApplyError> {
+pub(crate) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Result<wire::Bucket, ApplyError> {
     let owner = user::by_id(tables, bucket.owner)?.ok_or_else(|| Refusal::no_bucket(&bucket.name))?;
     let details = bucket::details(tables, bucket.id)?;
     let has_trash_rules = level_of_tables(tables)? >= levels::TRASH_RULES;
@@ -94,6 +95,6 @@ pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
         links: has_trash_rules.then_some(!settings.forbids_links),
         link_millis_max: has_trash_rules.then(|| settings.link_millis_max.into()),
     };
-    let snapshot_count = crate::snapshots::read::visible(tables, caller, bucket)?.len() as u32;
+    let snapshot_count = visible::visible(tables, caller, bucket)?.len() as u32;
     Ok(wire::Bucket { name: bucket.name.clone(), config: Some(config), usage, snapshot_count })
 }

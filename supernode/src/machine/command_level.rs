@@ -1,0 +1,202 @@
+//! The feature level that each command of the log needs (P12).
+
+use consensus::FeatureLevel;
+use proto::buckets::v1::BucketConfig;
+use proto::mounts::v1 as mounts;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_access::Change;
+use proto::names_log::v1::change_replication::Change as ReplicationChange;
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::recovery::Step;
+use proto::objects::v1::Change as ObjectChange;
+use proto::objects::v1::change::Action;
+use proto::tier::v1 as tier;
+
+use crate::core::user_name::is_identity;
+use crate::model::levels;
+
+/// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
+/// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
+pub(crate) fn level_of(command: &Command) -> FeatureLevel {
+    match command {
+        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.seen_metadata().is_some()) => {
+            levels::SAFEGUARDS
+        }
+        Command::ChangeFiles(it) if it.request.iter().flat_map(|it| &it.changes).any(has_seen_metadata) => {
+            levels::SAFEGUARDS
+        }
+        Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
+            if it.mount.as_ref().is_some_and(|mount| mount.unsaved.is_some()) =>
+        {
+            levels::SAFEGUARDS
+        }
+        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.assumes_versioning.is_some()) => {
+            levels::OBJECT_BATCHES
+        }
+        Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
+            if it.mount.as_ref().is_some_and(|mount| mount.lock.is_some()) =>
+        {
+            levels::PATH_LOCKS
+        }
+        Command::ChangeFiles(_) | Command::ChangeMounts(_) => levels::MOUNTS,
+        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.mount.is_some()) => levels::MOUNTS,
+        Command::ChangeSnapshot(_) | Command::MaintainSnapshots(_) => levels::SNAPSHOTS,
+        Command::WriteOff(command) if command.holders.iter().any(|holder| holder.in_snapshot) => levels::SNAPSHOTS,
+        Command::RecordLosses(_) | Command::WriteOff(_) => levels::LOST_CONTENT,
+        Command::ConfigureBucket(command) => command.config.as_ref().map_or(levels::BUCKET_CONFIG, level_of_config),
+        Command::ChangeObjects(command) => level_of_changes(&command.changes),
+        Command::ChangeAccess(command) => command.change.as_ref().map_or(levels::SHARING, level_of_access),
+        Command::ExpireObjects(_) => levels::OBJECTS,
+        Command::Delete(command) if command.wall_millis != 0 || command.permanent => levels::OBJECTS,
+        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.by_path.is_some()) => {
+            levels::STABLE_KEYS
+        }
+        _ if uploads(command).any(|upload| upload.write.is_some()) => levels::OBJECTS,
+        Command::ChangeTiers(
+            log::ChangeTiers { is_empty: true, .. }
+            | log::ChangeTiers { change: Some(tier::Change { change: Some(tier::change::Change::TakeOver(_)) }), .. },
+        ) => levels::TIER_TAKEOVER,
+        Command::ChangeTiers(_) | Command::ForgetTier(_) => levels::TIERS,
+        Command::SsoLogin(_) => levels::SINGLE_SIGN_ON,
+        Command::CreateUser(it) if is_identity(&it.password_hash) => levels::SINGLE_SIGN_ON,
+        Command::RequireEncryption(_) => levels::ENCRYPTION_RULE,
+        Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {
+            levels::CLUSTER_LINKS
+        }
+        Command::Recovery(log::Recovery { step: Some(Step::RecordBackup(it) | Step::ForgetBackup(it)), .. })
+            if it.key_id.is_some() || it.lacks_stores =>
+        {
+            levels::BACKUP_KEYS
+        }
+        Command::ForgetStores(_) => levels::KV_STORES,
+        Command::ExpireStores(_) => levels::SAFEGUARDS,
+        Command::SaveProgress(_) => levels::UPLOAD_PROGRESS,
+        Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => levels::REPLICATION,
+        Command::AppendAudit(_) | Command::TrimAudit(_) => levels::AUDIT_LOG,
+        _ if uploads(command).any(|upload| upload.source.is_some()) => levels::AUDIT_LOG,
+        Command::RestoreTrash(command) if !command.part.is_empty() => levels::TRASH_PARTS,
+        Command::EmptyTrash(command) if command.parts => levels::TRASH_PARTS,
+        Command::Recovery(log::Recovery { step: Some(Step::StageAdoptions(_) | Step::AdoptFiles(_)), .. }) => {
+            levels::ADOPTION
+        }
+        Command::Recovery(log::Recovery { step: Some(Step::Reopen(_)), .. }) => levels::SAFEGUARDS,
+        Command::Recovery(_) => levels::BACKUPS,
+        Command::BeginMoves(_) => levels::INLINE_MOVES,
+        Command::PutFile(_) => levels::INLINE_FILES,
+        Command::SetRole(_) => levels::ROLES,
+        Command::CreateUser(_)
+        | Command::SetPassword(_)
+        | Command::SetUserEnabled(_)
+        | Command::SetQuota(_)
+        | Command::Logout(_)
+        | Command::SetBucket(_)
+        | Command::OpenUpload(_)
+        | Command::AbortUpload(_)
+        | Command::Publish(_)
+        | Command::AbandonedUploads(_)
+        | Command::ExpireSessions(_)
+        | Command::CloseUploads(_)
+        | Command::ReserveUploads(_)
+        | Command::RecordUploads(_)
+        | Command::Forget(_)
+        | Command::MakeDirectory(_)
+        | Command::Rename(_)
+        | Command::Delete(_)
+        | Command::ExpireTrash(_)
+        | Command::RestoreTrash(_)
+        | Command::EmptyTrash(_)
+        | Command::ReleasesRecorded(_)
+        | Command::RegisterCluster(_)
+        | Command::RetireCluster(_)
+        | Command::SettleRetired(_)
+        | Command::RotateSigningKey(_) => FeatureLevel::FIRST,
+    }
+}
+
+fn has_seen_metadata(change: &mounts::Change) -> bool {
+    match &change.action {
+        Some(
+            mounts::change::Action::Put(mounts::Put { target: Some(target), .. })
+            | mounts::change::Action::SetTarget(mounts::SetTarget { target: Some(target), .. }),
+        ) => target.seen.is_some(),
+        _ => false,
+    }
+}
+
+fn level_of_access(change: &Change) -> FeatureLevel {
+    match change {
+        Change::Grant(grant) if grant.to_everyone => levels::PUBLIC_READ,
+        Change::CreateKey(key) => level_of_key(key),
+        Change::RestoreStore(_) | Change::PurgeStore(_) | Change::KeepSurvivors(_) => levels::SAFEGUARDS,
+        Change::ReplaceStore(_) => levels::STORE_RECOVERY,
+        Change::CreateStore(_) | Change::UpdateStore(_) | Change::DropStore(_) => levels::KV_STORES,
+        Change::CreateShare(share) if !share.password_hash.is_empty() => levels::LINK_PASSWORDS,
+        Change::CreateShare(share) if share.explicit_lifetime => levels::SHARE_TARGETS,
+        Change::CreateShare(_) | Change::RevokeShare(_) | Change::CountDownload(_) => levels::SHARE_LINKS,
+        Change::UpdateBucket(bucket) if bucket.max_file_size.is_some() || bucket.allowed_extensions.is_some() => {
+            levels::BUCKET_RESTRICTIONS
+        }
+        Change::CreateBucket(_)
+        | Change::UpdateBucket(_)
+        | Change::DeleteBucket(_)
+        | Change::RemoveUser(_)
+        | Change::CreateGroup(_)
+        | Change::DeleteGroup(_)
+        | Change::Members(_)
+        | Change::Grant(_)
+        | Change::RevokeKey(_) => levels::SHARING,
+    }
+}
+
+pub(crate) fn level_of_changes(changes: &[ObjectChange]) -> FeatureLevel {
+    let is_public =
+        |it: &Action| matches!(it, Action::SetPolicy(_) | Action::SetPublicAcl(_) | Action::SetPublicAccessBlock(_));
+    if changes.iter().filter_map(|change| change.action.as_ref()).any(is_public) {
+        levels::PUBLIC_READ
+    } else {
+        levels::OBJECTS
+    }
+}
+
+fn level_of_key(key: &log::CreateKey) -> FeatureLevel {
+    if [&key.name, &key.chosen_id, &key.chosen_secret].iter().all(|text| text.is_empty()) {
+        levels::SHARING
+    } else {
+        levels::CHOSEN_KEYS
+    }
+}
+
+/// The lowest level that knows every setting of `config`.
+pub(crate) const fn level_of_config(config: &BucketConfig) -> FeatureLevel {
+    if config.accept_lower_tolerance.is_some() {
+        return levels::SAFEGUARDS;
+    }
+    if config.erasure.is_some() || config.erasure_after_millis.is_some() {
+        return levels::ERASURE;
+    }
+    if config.snapshots.is_some() {
+        return levels::SNAPSHOTS;
+    }
+    if config.public.is_some() {
+        return levels::PUBLIC_READ;
+    }
+    let sets_trash = config.trash_millis.is_some() || config.trash_strict.is_some();
+    if sets_trash || config.links.is_some() || config.link_millis_max.is_some() {
+        levels::TRASH_RULES
+    } else {
+        levels::BUCKET_CONFIG
+    }
+}
+
+/// The requests to open an upload that `command` carries.
+fn uploads(command: &Command) -> impl Iterator<Item = &log::OpenUpload> {
+    let (upload, openings): (_, Vec<&log::Opening>) = match command {
+        Command::OpenUpload(upload) => (Some(upload), Vec::new()),
+        Command::PutFile(command) => (command.upload.as_ref(), Vec::new()),
+        Command::Publish(command) => (None, command.items.iter().flat_map(|item| &item.opening).collect()),
+        Command::AbortUpload(command) => (None, command.opening.iter().collect()),
+        Command::RecordUploads(command) => (None, command.openings.iter().collect()),
+        _ => (None, Vec::new()),
+    };
+    upload.into_iter().chain(openings.into_iter().filter_map(|opening| opening.upload.as_ref()))
+}
