@@ -86,7 +86,8 @@ pub struct Admin {
 }
 
 common::settings! {
-    /// Single sign-on. `context/identity/provider.rs` checks these settings, because a wrong one must not prevent a start.
+    /// Single sign-on. `context/identity/provider.rs` checks these settings, because a wrong one must not prevent a
+    /// start.
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct Sso {

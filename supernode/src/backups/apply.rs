@@ -5,9 +5,9 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::recovery::Step;
 use proto::names_log::v1::reply::Body as Reply;
 
-use super::adopt::{self, staged};
+use super::adopt;
 use crate::model::apply_context::ApplyContext;
-use crate::model::backups::{backup, recovery};
+use crate::model::backups::{backup, recovery, staged};
 use crate::model::clusters::cluster::add_release;
 use crate::model::error::ApplyError;
 use crate::model::fields::cluster;

@@ -15,7 +15,7 @@ use tier::bucket::Buckets;
 
 use crate::context::Context;
 use crate::model::backups::backup;
-use crate::model::buckets::{ownership, tier_table};
+use crate::model::buckets::{tier_ownership, tier_table};
 use crate::model::counter::TIER_ADDED;
 use crate::stores::stranded;
 
@@ -102,8 +102,8 @@ async fn copy_to_tier(context: &Context, backup: &stored::Backup) -> Result<(), 
         found.ok_or_else(|| RpcError::new(Kind::NotFound, ErrorCode::TierNotFound, "the tier does not exist"))?;
     let bucket = Buckets::open(&found.location.0, &context.clock, TIER_TIMEOUT)?.primary;
     let (id, group) = (found.id, context.backup_group());
-    let rebuilt = context.read_local(move |tables| Ok(ownership::rebuilt_groups(tables, id)?)).await?;
-    if rebuilt.iter().any(|(group, _)| *group == ownership::SUPERNODES) {
+    let rebuilt = context.read_local(move |tables| Ok(tier_ownership::rebuilt_groups(tables, id)?)).await?;
+    if rebuilt.iter().any(|(group, _)| *group == tier_ownership::SUPERNODES) {
         tracing::warn!(tier = found.name, "the backup is not copied, because the tier is read-only");
         return Ok(());
     }

@@ -95,8 +95,8 @@ impl Call {
         RequestId::try_from(request_id).map_or(Cow::Borrowed(self), with_id)
     }
 
-    /// Like [`NamesGroup::scan`](crate::context::names_group::NamesGroup::scan), but scheduled round-robin between users, so
-    /// that one user's searches do not block others.
+    /// Like [`NamesGroup::scan`](crate::context::names_group::NamesGroup::scan), but scheduled round-robin between
+    /// users, so that one user's searches do not block others.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
@@ -106,8 +106,8 @@ impl Call {
         outcome.map_err(|refusal| self.trail.refuse(refusal))
     }
 
-    /// Like [`NamesGroup::read`](crate::context::names_group::NamesGroup::read), but records a denial in the audit log, as
-    /// [`Call::scan`] does.
+    /// Like [`NamesGroup::read`](crate::context::names_group::NamesGroup::read), but records a denial in the audit log,
+    /// as [`Call::scan`] does.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
@@ -235,8 +235,8 @@ where
     H: FnOnce(Call, Q) -> F + Send + 'static,
     F: Future<Output = Result<R, RpcError>> + Send + 'static,
 {
-    // A fenced supernode (`group_conflicts.rs`) refuses only clients. It still serves clusters, because their calls
-    // renew or lift the fence.
+    // A fenced supernode (`memory/group_conflicts.rs`) refuses only clients. It still serves clusters, because their
+    // calls renew or lift the fence.
     let fence = if std::ptr::eq(lane, &context.clusters) { Ok(()) } else { context.conflicts.check_fence() };
     let peer = Peer::of(&request).and_then(|peer| peer.address().parse().ok());
     let trail = Arc::new(Trail::new(context, name, peer));

@@ -21,8 +21,8 @@ use super::verify::{BLOBS_MAX, is_silent, verify, verify_stored};
 use crate::context::Context;
 use crate::context::memory::watch_state::UnlistedDamage;
 use crate::model::clusters::cluster::{self, Cluster};
-use crate::model::versions::check::Check;
-use crate::model::versions::{check as checks, loss};
+use crate::model::versions::loss_check::Check;
+use crate::model::versions::{loss, loss_check as checks};
 
 /// A cluster's report lists at most about this many damaged versions.
 const REPORTED_MAX: usize = 10_000;

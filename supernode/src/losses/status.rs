@@ -7,7 +7,7 @@ use rusqlite::Connection;
 use super::verify::is_silent;
 use crate::context::Context;
 use crate::model::clusters::cluster;
-use crate::model::versions::{check, loss};
+use crate::model::versions::{loss, loss_check};
 
 /// Returns `None` below level `LOST_CONTENT`.
 pub(crate) async fn read(context: &Context) -> Result<Option<LossStatus>, RpcError> {
@@ -16,7 +16,7 @@ pub(crate) async fn read(context: &Context) -> Result<Option<LossStatus>, RpcErr
             return Ok(None);
         }
         let ((versions, bytes), mut checking) = (loss::open_totals(tables)?, Vec::new());
-        for running in check::running(tables)?.iter().filter(|running| running.follows_event()) {
+        for running in loss_check::running(tables)?.iter().filter(|running| running.follows_event()) {
             checking.extend(cluster::by_number(tables, running.cluster)?.map(|cluster| cluster.name));
         }
         Ok(Some(LossStatus { versions, bytes, checking }))
@@ -26,7 +26,8 @@ pub(crate) async fn read(context: &Context) -> Result<Option<LossStatus>, RpcErr
 
 /// Why more blobs may be unreadable than are recorded: at most one sentence per cluster.
 pub(super) async fn incomplete_because(context: &Context) -> Result<Vec<String>, RpcError> {
-    let (clusters, running) = context.read_local(|tables| Ok((cluster::all(tables)?, check::running(tables)?))).await?;
+    let (clusters, running) =
+        context.read_local(|tables| Ok((cluster::all(tables)?, loss_check::running(tables)?))).await?;
     let (reports, mut reasons) = (context.reports.all(context.policy()), Vec::new());
     for cluster in clusters {
         let report = reports.get(&cluster.id).filter(|_| !is_silent(context, &cluster));

@@ -17,7 +17,7 @@ use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::counter::LOCATIONS_IN_DOUBT;
 use crate::model::levels;
 use crate::model::names::entry;
-use crate::model::versions::{check, loss};
+use crate::model::versions::{loss, loss_check};
 use crate::objects::tests::objects::change;
 
 impl TestGroup {
@@ -77,7 +77,7 @@ pub(crate) fn read_tables(tables: &rusqlite::Connection) -> rusqlite::Result<()>
         loss::of_blob(tables, blob)?;
     }
     loss::open_totals(tables)?;
-    check::running(tables).map(drop)
+    loss_check::running(tables).map(drop)
 }
 
 #[test]
@@ -233,7 +233,8 @@ fn upgrade_and_retirement_begin_checks_that_an_earlier_round_cannot_end() {
     let mut group = TestGroup::at_level(levels::TRASH_RULES);
     group.put("ada", "/ada/file");
     group.migrate(levels::LOST_CONTENT);
-    let rounds = |group: &TestGroup| Vec::from_iter(check::running(&group.tables).unwrap().iter().map(|it| it.round));
+    let rounds =
+        |group: &TestGroup| Vec::from_iter(loss_check::running(&group.tables).unwrap().iter().map(|it| it.round));
     assert_eq!(rounds(&group), [0]);
     let retire = log::RetireCluster { caller: Some(group.caller("root")), name: "alpha".to_owned() };
     group.run(Command::RetireCluster(retire)).unwrap();

@@ -200,3 +200,24 @@ fn uploads(command: &Command) -> impl Iterator<Item = &log::OpenUpload> {
     };
     upload.into_iter().chain(openings.into_iter().filter_map(|opening| opening.upload.as_ref()))
 }
+
+#[cfg(test)]
+mod tests {
+    use common::time::ClusterTime;
+    use rusqlite::Connection;
+
+    use super::*;
+    use crate::machine::apply::apply;
+    use crate::model::apply_context::ApplyContext;
+
+    #[test]
+    fn command_above_the_level_in_force_is_refused_without_touching_missing_tables() {
+        let tables = Connection::open_in_memory().unwrap();
+        crate::model::schema::create_at(&tables, FeatureLevel::FIRST).unwrap();
+        let at = ApplyContext::new(&tables, ClusterTime::default(), u64::MAX);
+        for body in [Command::PutFile(log::PutFile::default()), Command::BeginMoves(log::BeginMoves::default())] {
+            let reply = apply(at, log::Command { body: Some(body), ..log::Command::default() }).unwrap();
+            assert_eq!(reply.refusal.unwrap().code, "E_FEATURE_LEVEL");
+        }
+    }
+}

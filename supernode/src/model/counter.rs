@@ -36,7 +36,8 @@ pub(crate) const ENCRYPTION_REQUIRED: Counter = Counter("encryption_required");
 pub(crate) const UPLOADS_IN_DOUBT: Counter = Counter("uploads_in_doubt");
 /// After a rebuild, the id of the newest snapshot from before it.
 pub(crate) const SNAPSHOTS_IN_DOUBT: Counter = Counter("snapshots_in_doubt");
-/// The cluster time at which the grace period after a confirmed rebuild ends; 0 once it has (`model/safeguard/grace.rs`).
+/// The cluster time at which the grace period after a confirmed rebuild ends; 0 once it has
+/// (`model/safeguard/grace.rs`).
 pub(crate) const GRACE_UNTIL: Counter = Counter("grace_until_millis");
 /// Sequence numbers of audit records.
 pub(crate) const AUDIT: Counter = Counter("audit");

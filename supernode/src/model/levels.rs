@@ -11,7 +11,6 @@
 //! | Which rule applies? | the function of the model that has the rule |
 
 use consensus::FeatureLevel;
-use proto::names_log::v1::command::Body as Command;
 
 /// Small files are stored inline.
 pub(crate) const INLINE_FILES: FeatureLevel = FeatureLevel::new(2);
@@ -113,25 +112,3 @@ pub(crate) const SAFEGUARDS: FeatureLevel = FeatureLevel::new(20);
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = SAFEGUARDS;
-
-#[cfg(test)]
-mod tests {
-    use common::time::ClusterTime;
-    use proto::names_log::v1 as log;
-    use rusqlite::Connection;
-
-    use super::*;
-    use crate::machine::apply::apply;
-    use crate::model::apply_context::ApplyContext;
-
-    #[test]
-    fn command_above_the_level_in_force_is_refused_without_touching_missing_tables() {
-        let tables = Connection::open_in_memory().unwrap();
-        crate::model::schema::create_at(&tables, FeatureLevel::FIRST).unwrap();
-        let at = ApplyContext::new(&tables, ClusterTime::default(), u64::MAX);
-        for body in [Command::PutFile(log::PutFile::default()), Command::BeginMoves(log::BeginMoves::default())] {
-            let reply = apply(at, log::Command { body: Some(body), ..log::Command::default() }).unwrap();
-            assert_eq!(reply.refusal.unwrap().code, "E_FEATURE_LEVEL");
-        }
-    }
-}

@@ -23,7 +23,7 @@ use crate::model::buckets::update::SPAN_MILLIS_MAX;
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 use crate::model::snapshots::held;
-use crate::model::snapshots::snapshot::{self, SLOT_MAX, Snapshot};
+use crate::model::snapshots::snapshot::{self, NewSnapshot, SLOT_MAX, Snapshot};
 use crate::model::write::author::Author;
 use crate::model::write::writer::Timing;
 
@@ -101,7 +101,8 @@ fn take(
         );
         return Err(Refusal::access_limit(message).hint("delete one with `dbfs snapshot delete`").into());
     }
-    Ok(snapshot::insert(at.tables, &others, (bucket.id, Some(user)), (name, ""), wall_millis)?)
+    let new = NewSnapshot { bucket: bucket.id, user: Some(user), name, period: "", wall_millis };
+    Ok(snapshot::insert(at.tables, &others, new)?)
 }
 
 fn check_lock(until: u64, wall_millis: u64) -> Result<u64, Refusal> {
@@ -168,13 +169,8 @@ fn apply_schedule(at: ApplyContext<'_>, bucket: &Bucket, wall_millis: u64) -> ru
     for period in schedule::due(schedule, &snapshots, wall_millis) {
         if snapshots.len() < SLOT_MAX as usize {
             let name = format!("{}-{}", period.name(), schedule::stamp(wall_millis));
-            snapshots.push(snapshot::insert(
-                at.tables,
-                &snapshots,
-                (bucket.id, None),
-                (&name, period.name()),
-                wall_millis,
-            )?);
+            let new = NewSnapshot { bucket: bucket.id, user: None, name: &name, period: period.name(), wall_millis };
+            snapshots.push(snapshot::insert(at.tables, &snapshots, new)?);
             taken += 1;
         }
     }

@@ -20,8 +20,8 @@ use super::{secrets, takeover, tier_status};
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::{Context, affiliation, convert};
-use crate::model::buckets::ownership::{self, GroupTimeline};
 use crate::model::buckets::settings;
+use crate::model::buckets::tier_ownership::{self, GroupTimeline};
 use crate::model::buckets::tier_table::{self, Tier};
 use crate::model::clusters::location;
 use crate::model::clusters::reconcile::StoredFile;
@@ -100,7 +100,7 @@ async fn find(call: &Call, name: &str) -> Result<(Option<Tier>, Vec<GroupTimelin
     let name = name.to_owned();
     let query = move |tables: &Connection| {
         let tier = tier_table::by_name(tables, &name)?;
-        let rebuilt = ownership::rebuilt_groups(tables, tier.as_ref().map_or(0, |tier| tier.id))?;
+        let rebuilt = tier_ownership::rebuilt_groups(tables, tier.as_ref().map_or(0, |tier| tier.id))?;
         Ok((tier, rebuilt))
     };
     call.read(query).await

@@ -13,7 +13,7 @@ use crate::buckets::compat::apply::validate_tier_policy;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
-use crate::model::buckets::ownership;
+use crate::model::buckets::tier_ownership;
 use crate::model::buckets::tier_table::{self, Tier};
 use crate::model::buckets::update::Update;
 use crate::model::counter::{TIER_ADDED, TIER_POLICY, TIER_VERIFY};
@@ -40,12 +40,12 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeTiers) -> Result<
         ValidatedChange::Add(tier) => {
             tier_table::set(tables, &tier)?;
             if command.is_empty && tier.id == command.tier_id {
-                ownership::take_over(tables, tier.id)?;
+                tier_ownership::take_over(tables, tier.id)?;
             }
             TIER_ADDED.set(tables, at.now.as_millis())?;
         }
         ValidatedChange::TakeOver(tier) => {
-            ownership::take_over(tables, tier.id)?;
+            tier_ownership::take_over(tables, tier.id)?;
             // Makes a scheduled backup due, because none was copied to the tier while it was read-only.
             TIER_ADDED.set(tables, at.now.as_millis())?;
         }
@@ -67,7 +67,7 @@ pub(crate) fn forget(at: ApplyContext<'_>, command: &log::ForgetTier) -> Result<
     let is_removing = tier_table::all(at.tables)?.iter().any(|tier| tier.id == command.tier_id && tier.removing);
     if is_removing && TIER_POLICY.get(at.tables)? == command.policy_revision {
         tier_table::delete(at.tables, command.tier_id)?;
-        ownership::forget(at.tables, command.tier_id)?;
+        tier_ownership::forget(at.tables, command.tier_id)?;
     }
     Ok(log::Done {})
 }

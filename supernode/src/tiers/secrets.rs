@@ -17,7 +17,7 @@ use tier::secret::{Secret, SecretCopy};
 
 use crate::context::Context;
 use crate::context::memory::backup_state::SecretCheck;
-use crate::model::buckets::ownership;
+use crate::model::buckets::tier_ownership;
 use crate::model::buckets::tier_table::{self, Tier};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,7 +68,7 @@ pub(crate) async fn maintain(context: Arc<Context>, _: Epoch) -> Result<Step, Rp
 fn writable_tiers(tables: &Connection) -> rusqlite::Result<Vec<Tier>> {
     let mut writable = Vec::new();
     for tier in tier_table::all(tables)? {
-        if !tier.removing && ownership::rebuilt_groups(tables, tier.id)?.is_empty() {
+        if !tier.removing && tier_ownership::rebuilt_groups(tables, tier.id)?.is_empty() {
             writable.push(tier);
         }
     }

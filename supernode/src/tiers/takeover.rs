@@ -12,7 +12,7 @@ use tier::object::{directory, file_name};
 
 use super::tier_status;
 use crate::context::Context;
-use crate::model::buckets::ownership::{GroupTimeline, SUPERNODES};
+use crate::model::buckets::tier_ownership::{GroupTimeline, SUPERNODES};
 use crate::model::counter::LOCATIONS_IN_DOUBT;
 
 /// Limit on the listed objects that a cluster does not know yet. Only a running original writes such objects.

@@ -7,7 +7,7 @@ use service::cluster_levels;
 
 use crate::context::Context;
 use crate::context::memory::cluster_reports::{REPORT_AGE_MAX, ReportView};
-use crate::model::buckets::ownership;
+use crate::model::buckets::tier_ownership;
 use crate::model::buckets::tier_table::{self, Tier};
 use crate::model::clusters::cluster::{self, Cluster};
 use crate::model::counter::TIER_POLICY;
@@ -36,7 +36,7 @@ impl Rows {
         let clusters = cluster::all(tables)?.into_iter().filter(|cluster| !cluster.retired).collect();
         let mut read_only = Vec::new();
         for (tier, _) in &tiers {
-            read_only.extend(ownership::rebuilt_groups(tables, tier.id)?.first().map(|_| tier.id));
+            read_only.extend(tier_ownership::rebuilt_groups(tables, tier.id)?.first().map(|_| tier.id));
         }
         Ok(Self { tiers, read_only, clusters, policy_revision: TIER_POLICY.get(tables)? })
     }

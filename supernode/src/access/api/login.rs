@@ -1,5 +1,5 @@
 //! Exchanges a password for a token. Unknown names, wrong passwords and disabled users get the same answer, after the
-//! same work (P9). `login_limits.rs` decides whether a password is checked at all.
+//! same work (P9). `context/memory/login_limits.rs` decides whether a password is checked at all.
 
 use std::time::Duration;
 

@@ -8,7 +8,6 @@
 //! in the history or the trash.
 
 mod place;
-pub(super) mod staged;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -27,12 +26,12 @@ use proto::names_log::v1 as log;
 use proto::objects::{PART_BYTES_MIN, path_of_key};
 use service::recovery::TIMELINE;
 use service::row::{Encoded, NUMBER_MAX};
-use staged::Found;
 
 use crate::core::refusal::Refusal;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::backups::recovery;
+use crate::model::backups::staged::{self, Found};
 use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::location;
@@ -43,7 +42,7 @@ use crate::model::names::history;
 use crate::model::names::slot::Slot;
 use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version::{self, Version};
-use crate::model::versions::{check, extents};
+use crate::model::versions::{extents, loss_check};
 use crate::model::write::assemble::assemble;
 use crate::model::write::editor::{Editor, Exemption};
 use crate::model::write::writer::{Timing, Writer};
@@ -232,7 +231,11 @@ fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataLis
         found.locations.iter().try_for_each(|place| location::set(editor.at.tables, *place))?;
     }
     // The check records the file as lost if no location is readable.
-    found.locations.iter().filter(|it| it.damaged).try_for_each(|it| check::restart(editor.at.tables, it.cluster))?;
+    found
+        .locations
+        .iter()
+        .filter(|it| it.damaged)
+        .try_for_each(|it| loss_check::restart(editor.at.tables, it.cluster))?;
     Ok(row)
 }
 

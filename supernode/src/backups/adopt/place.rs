@@ -10,9 +10,9 @@ use proto::objects::path_of_key;
 use rusqlite::Connection;
 use service::row::{self, unreadable};
 
-use super::staged;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
+use crate::model::backups::staged;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::{create_delete, kv_store, settings};
 use crate::model::names::slot::Slot;

@@ -11,14 +11,14 @@ use proto::rights::Rights;
 
 use super::*;
 use crate::machine::fixture::{ALPHA, TestGroup, id_of};
-use crate::model::backups::origin;
+use crate::model::backups::{origin, staged};
 use crate::model::buckets::bucket;
 
 const BETA: [u8; 16] = [0xb2; 16];
 const TIMELINE: u64 = 1_000_000;
 
 pub(crate) fn read_tables(tables: &rusqlite::Connection) -> rusqlite::Result<()> {
-    service::row::all::<super::staged::Row>(tables, "SELECT * FROM adoptions", []).map(drop)
+    service::row::all::<staged::Row>(tables, "SELECT * FROM adoptions", []).map(drop)
 }
 
 fn roll_back(group: &TestGroup) {

@@ -27,12 +27,11 @@ use proto::names_log::v1::{AdoptCopies, Done};
 use rusqlite::Connection;
 
 use super::backup::admit;
-use crate::backups::adopt::staged;
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
-use crate::model::backups::{origin, recovery};
+use crate::model::backups::{origin, recovery, staged};
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::{Cluster, ClusterNumber};
 use crate::model::clusters::location;

@@ -12,6 +12,7 @@ use crate::model::clusters::{cluster, held, scan};
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 use crate::model::uploads::session;
+use crate::model::versions::loss_check;
 
 /// Maximum number of rows that one command changes.
 const ROWS_PER_COMMAND_MAX: u32 = 1000;
@@ -22,7 +23,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RetireCluster) -> Resul
     let found = found.ok_or_else(|| Refusal::no_cluster(&command.name))?;
     cluster::retire(at.tables, found.number)?;
     scan::restart(at.tables)?;
-    crate::model::versions::check::restart(at.tables, found.number)?;
+    loss_check::restart(at.tables, found.number)?;
     // Abort the retired cluster's held uploads (those that wait for copies in other clusters), because no other cluster
     // can publish them.
     for id in held::all(at.tables)? {

@@ -1,7 +1,7 @@
 //! The keys that sign tickets, loaded from the tables and cached in memory.
 //!
 //! Every supernode signs and verifies tickets by itself. If a login token names an unknown key (a new leader may have
-//! just created it), `api/session.rs` loads the keys once more before the request fails with `Retry`.
+//! just created it), `login_session.rs` loads the keys once more before the request fails with `Retry`.
 
 use std::sync::Arc;
 use std::time::Duration;

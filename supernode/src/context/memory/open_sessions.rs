@@ -2,9 +2,9 @@
 //!
 //! A client that can repeat its whole upload gets an in-memory session. Opening such a session costs no commit.
 //! The upload id comes from a block that an earlier commit reserved. The command that ends the session inserts its
-//! database row. For a long-lived session, `background/persist_sessions.rs` inserts the row earlier. The sessions are
-//! lost if the leader fails. The next leader's first command then marks their ids as lost, and the clients reopen their
-//! uploads.
+//! database row. For a long-lived session, `uploads/background/persist_sessions.rs` inserts the row earlier. The
+//! sessions are lost if the leader fails. The next leader's first command then marks their ids as lost, and the clients
+//! reopen their uploads.
 //!
 //! Invariants: an upload id belongs to one session. Every session without a row is kept here, so that any command about
 //! the session can include its `Opening`, the data for its row. No session here outlives its epoch (P7).

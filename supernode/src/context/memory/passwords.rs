@@ -203,7 +203,7 @@ mod tests {
         const ALONE: &str = "DBFS_TEST_ALONE";
         // Run this test in its own process, because other tests would distort the memory measurement.
         if std::env::var_os(ALONE).is_none() {
-            let name = "access::passwords::tests::a_flood_of_checks_leaves_no_memory_behind";
+            let name = "context::memory::passwords::tests::a_flood_of_checks_leaves_no_memory_behind";
             let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
             let said = alone.args(["--exact", name]).env(ALONE, "1").output().unwrap().stdout;
             let said = String::from_utf8(said).unwrap();

@@ -8,8 +8,8 @@ use crate::model::clusters::cluster;
 use crate::model::clusters::reconcile::StoredFile;
 use crate::model::error::ApplyError;
 use crate::model::safeguard::successors;
-use crate::model::versions::check::{self, Check};
 use crate::model::versions::loss::{self, Cause};
+use crate::model::versions::loss_check::{self, Check};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RecordLosses) -> Result<log::Done, ApplyError> {
     let tables = at.tables;
@@ -33,8 +33,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RecordLosses) -> Result
         && let Some(cluster) = cluster::number_of(tables, id)?
     {
         match *round {
-            Some(round) => check::advance(tables, Check { cluster, round, position: *position })?,
-            None => check::restart(tables, cluster)?,
+            Some(round) => loss_check::advance(tables, Check { cluster, round, position: *position })?,
+            None => loss_check::restart(tables, cluster)?,
         }
     }
     Ok(log::Done {})

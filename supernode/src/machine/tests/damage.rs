@@ -14,7 +14,9 @@ use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::access::{access_key, grant, key, key_details, key_use, revocation, share, share_target, user};
 use crate::model::audit::audit_log;
 use crate::model::backups::{backup, recovery};
-use crate::model::buckets::{bucket, dropped_store, kv_store, ownership, restrictions, settings, tier_table, usage};
+use crate::model::buckets::{
+    bucket, dropped_store, kv_store, restrictions, settings, tier_ownership, tier_table, usage,
+};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::overview::Overview;
 use crate::model::clusters::reconcile::StoredFile;
@@ -240,7 +242,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     dropped_store::all(tables)?;
     dropped_store::grants(tables, 8)?;
     tier_table::all(tables)?;
-    ownership::owning_timeline(tables, 1, ClusterNumber::new(1))?;
+    tier_ownership::owning_timeline(tables, 1, ClusterNumber::new(1))?;
     crate::backups::adopt::tests::read_tables(tables)?;
     backup::all(tables)?;
     recovery::cluster_timeline(tables, ClusterNumber::new(1))?;

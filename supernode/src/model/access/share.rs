@@ -1,7 +1,7 @@
 //! Rows of share links.
 //!
 //! A link consists of a row in `shares` and an access key whose secret is never revealed. A link therefore has at most
-//! the current rights of its creator, and is revoked like a key (P9). `apply/review_shares.rs` ends the links that have
+//! the current rights of its creator, and is revoked like a key (P9). `review_shares.rs` ends the links that have
 //! lost their meaning.
 
 use common::error::Kind;

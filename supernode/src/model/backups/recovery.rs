@@ -21,7 +21,7 @@ use crate::model::mounts::registration;
 use crate::model::safeguard::grace;
 use crate::model::uploads::session::{self, End};
 use crate::model::uploads::{lost, moves};
-use crate::model::versions::{check, version};
+use crate::model::versions::{loss_check, version};
 
 /// Rows that one page examines.
 const PAGE_ROWS: u32 = 500;
@@ -67,7 +67,7 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
     kv_store::mark_earlier(tables, None)?;
     for known in cluster::all(tables)? {
-        check::restart(tables, known.number)?;
+        loss_check::restart(tables, known.number)?;
         // Mark all outcomes as recorded, because clusters do not resend acknowledgements that the rebuild lost.
         for upload in session::ended_unrecorded(tables, known.number, u32::MAX)? {
             session::set_recorded(tables, upload)?;
@@ -122,7 +122,7 @@ pub(crate) fn raise_cluster_timeline(
 ) -> rusqlite::Result<()> {
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
     kv_store::mark_earlier(tables, Some(cluster))?;
-    check::restart(tables, cluster)?;
+    loss_check::restart(tables, cluster)?;
     let statement = "INSERT INTO cluster_timelines (cluster, timeline) VALUES (?1, ?2)
                      ON CONFLICT (cluster) DO UPDATE SET timeline = max(timeline, excluded.timeline)";
     row::execute(tables, statement, (sql(cluster), sql(timeline)))

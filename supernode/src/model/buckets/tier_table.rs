@@ -9,7 +9,7 @@ use service::row::{self, Encoded, TableRow, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::added::AddedAt;
-use crate::model::buckets::ownership;
+use crate::model::buckets::tier_ownership;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::counter::{ERASURE_BUCKETS, TIER_POLICY};
 use crate::model::error::ApplyError;
@@ -77,8 +77,9 @@ pub(crate) fn definitions(tables: &Connection, cluster: &Cluster) -> rusqlite::R
     if !TABLES.exist(tables)? {
         return Ok(None);
     }
-    let define =
-        |tier: Tier| ownership::owner(tables, tier.id, cluster.number).map(|owner| tier.definition(cluster.id, owner));
+    let define = |tier: Tier| {
+        tier_ownership::owner(tables, tier.id, cluster.number).map(|owner| tier.definition(cluster.id, owner))
+    };
     let tiers = all(tables)?.into_iter().map(define).collect::<rusqlite::Result<_>>()?;
     let uses_erasure = ERASURE_BUCKETS.get(tables)? > 0;
     Ok(Some(wire::Definitions { tiers, policy_revision: TIER_POLICY.get(tables)?, uses_erasure }))

@@ -62,8 +62,8 @@ pub(crate) fn check(at: ApplyContext<'_>, claim: Claim<'_>) -> Result<(), ApplyE
     }
 }
 
-/// Makes way for a new lock or lease: ends the expired leases and `locks` that conflict with `claim`, or none of them if
-/// one is live. `subject` names the locked file in a refusal.
+/// Makes way for a new lock or lease: ends the expired leases and `locks` that conflict with `claim`, or none of them
+/// if one is live. `subject` names the locked file in a refusal.
 pub(crate) fn take_over(
     at: ApplyContext<'_>,
     claim: Claim<'_>,

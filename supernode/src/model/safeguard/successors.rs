@@ -17,7 +17,7 @@ use crate::model::names::tree::{self, PathLookup};
 use crate::model::snapshots::snapshot::Snapshot;
 use crate::model::trash::trash_item::Item;
 use crate::model::versions::version::{self, Version};
-use crate::model::versions::{check, extents, loss};
+use crate::model::versions::{extents, loss, loss_check};
 use crate::model::{counter, levels};
 
 /// Limit on the recorded copies of one blob. Further ones are found only by their paths.
@@ -56,7 +56,7 @@ impl<'a> Successors<'a> {
     /// Returns `None` if all content is known to be readable.
     pub(super) fn if_any_in_doubt(tables: &'a Connection) -> rusqlite::Result<Option<Self>> {
         let silent = condition::all(tables)?.into_iter().filter(|it| !it.reports).map(|it| it.number);
-        let checked = check::running(tables)?.into_iter().filter(|it| it.follows_event()).map(|it| it.cluster);
+        let checked = loss_check::running(tables)?.into_iter().filter(|it| it.follows_event()).map(|it| it.cluster);
         let doubtful: Vec<_> = silent.chain(checked).collect();
         Ok((!doubtful.is_empty() || loss::exists(tables)?).then_some(Self { tables, doubtful }))
     }

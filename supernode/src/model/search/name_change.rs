@@ -1,4 +1,5 @@
-//! Recent changes to names, which the search index reads to catch up. Triggers in `model/schema/mod.rs` write these rows.
+//! Recent changes to names, which the search index reads to catch up. Triggers in `model/schema/mod.rs` write these
+//! rows.
 
 use common::ids::DirectoryId;
 use rusqlite::Connection;

@@ -9,6 +9,7 @@ use proto::names::v1::SnapshotStatus;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
+use crate::core::node::NameIn;
 use crate::model::added::AddedAt;
 use crate::model::levels;
 use crate::model::snapshots::saved::{self, Saved};
@@ -21,7 +22,7 @@ const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
 /// Keeps `row`, which is due for release, if a snapshot has it. Works at every feature level.
 pub(crate) fn hold(tables: &Connection, row: &Version) -> rusqlite::Result<bool> {
     let Some(first) = saved::of_version(tables, row.id, 0)? else { return Ok(false) };
-    let after = saved::previous(tables, (first.directory, &first.name), first.snapshot)?;
+    let after = saved::previous(tables, NameIn { directory: first.directory, name: &first.name }, first.snapshot)?;
     let last = saved::last_of_version(tables, row.id)?.unwrap_or(first).snapshot;
     let statement =
         "INSERT INTO held_versions (version_id, bucket_id, after_id, last_id, size_bytes) VALUES (?1, ?2, ?3, ?4, ?5)";
@@ -70,7 +71,7 @@ pub(crate) fn hand_over(tables: &Connection, bucket: BucketId, id: u64, limit: u
     for entry in rows {
         let statement = "DELETE FROM saved_entries WHERE directory_id = ?1 AND name = ?2 AND snapshot_id = ?3";
         row::execute(tables, statement, (sql(entry.directory), &entry.name, sql(id)))?;
-        if saved::previous(tables, (entry.directory, &entry.name), id)? < heir {
+        if saved::previous(tables, NameIn { directory: entry.directory, name: &entry.name }, id)? < heir {
             Saved { snapshot: heir, ..entry }.insert(tables)?;
         } else if let Some(version) = entry.version {
             review(tables, version)?;

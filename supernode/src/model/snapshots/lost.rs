@@ -6,6 +6,7 @@ use common::ids::VersionId;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
+use crate::core::node::NameIn;
 use crate::model::added::AddedAt;
 use crate::model::levels;
 use crate::model::names::subtree_totals::PATH_DEPTH_MAX;
@@ -25,7 +26,7 @@ fn find<T>(
 ) -> rusqlite::Result<Option<T>> {
     let query = "SELECT * FROM saved_entries WHERE version_id = ?1 ORDER BY snapshot_id DESC";
     for saved in row::all::<Saved>(tables, query, [sql(version.id)])? {
-        let after = saved::previous(tables, (saved.directory, &saved.name), saved.snapshot)?;
+        let after = saved::previous(tables, NameIn { directory: saved.directory, name: &saved.name }, saved.snapshot)?;
         let mut id_max = saved.snapshot;
         while let Some(snapshot) = snapshot::newest(tables, version.bucket, id_max)?.filter(|it| it.id > after) {
             if let Some(found) = select(&saved, &snapshot)? {

@@ -8,7 +8,7 @@ use proto::names_log::v1::SavedAttributes;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
-use crate::core::node::Content;
+use crate::core::node::{Content, NameIn};
 use crate::model::added::AddedAt;
 use crate::model::levels;
 use crate::model::schema::TRASH;
@@ -69,10 +69,12 @@ pub(crate) fn before_unlink(tables: &Connection, parent: DirectoryId, name: &str
     let Some((bucket, mut id_max)) = directory(tables, parent)? else { return Ok(()) };
     // A snapshot in which the directory was already in the trash must not hold the file.
     while let Some(snapshot) = snapshot::newest(tables, bucket, id_max)?
-        && previous(tables, (parent, name), row::NUMBER_MAX)? < snapshot.id
+        && previous(tables, NameIn { directory: parent, name }, row::NUMBER_MAX)? < snapshot.id
     {
         match View::of(&snapshot).top_of(tables, parent)? {
-            Some((above, item)) if above.get() == TRASH => id_max = previous(tables, (above, &item), snapshot.id)?,
+            Some((above, item)) if above.get() == TRASH => {
+                id_max = previous(tables, NameIn { directory: above, name: &item }, snapshot.id)?
+            }
             _ => return save(tables, snapshot.id, parent, name).map(drop),
         }
     }
@@ -81,7 +83,7 @@ pub(crate) fn before_unlink(tables: &Connection, parent: DirectoryId, name: &str
 
 /// Saves the live entry of a name for the snapshot `id`. Returns false if the name is already saved.
 fn save(tables: &Connection, id: u64, directory: DirectoryId, name: &str) -> rusqlite::Result<bool> {
-    if previous(tables, (directory, name), row::NUMBER_MAX)? >= id {
+    if previous(tables, NameIn { directory, name }, row::NUMBER_MAX)? >= id {
         return Ok(false);
     }
     let (mut version, mut rest, mut child, mut attributes) = (None, None, None, SavedAttributes::default());
@@ -105,5 +107,9 @@ fn save(tables: &Connection, id: u64, directory: DirectoryId, name: &str) -> rus
 fn forget_absence(tables: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<()> {
     let statement = "DELETE FROM saved_entries
                      WHERE directory_id = ?1 AND name = ?2 AND snapshot_id = ?3 AND version_id IS NULL AND child_id IS NULL";
-    row::execute(tables, statement, (sql(directory), name, sql(previous(tables, (directory, name), row::NUMBER_MAX)?)))
+    row::execute(
+        tables,
+        statement,
+        (sql(directory), name, sql(previous(tables, NameIn { directory, name }, row::NUMBER_MAX)?)),
+    )
 }

@@ -8,6 +8,7 @@ use proto::names_log::v1::SavedAttributes;
 use rusqlite::Connection;
 use service::row::{self, Encoded, sql};
 
+use crate::core::node::NameIn;
 use crate::model::added::AddedAt;
 use crate::model::levels;
 
@@ -45,7 +46,7 @@ pub(crate) fn of_directory(tables: &Connection, id: DirectoryId, first: u64) -> 
 }
 
 /// The snapshot of the last row of a name before the snapshot `end`, or 0.
-pub(super) fn previous(tables: &Connection, (directory, name): (DirectoryId, &str), end: u64) -> rusqlite::Result<u64> {
+pub(super) fn previous(tables: &Connection, NameIn { directory, name }: NameIn<'_>, end: u64) -> rusqlite::Result<u64> {
     let query = "SELECT snapshot_id FROM saved_entries WHERE directory_id = ?1 AND name = ?2 AND snapshot_id < ?3
                  ORDER BY snapshot_id DESC LIMIT 1";
     Ok(row::first(tables, query, (sql(directory), name, sql(end)))?.unwrap_or(0))

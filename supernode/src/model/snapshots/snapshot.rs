@@ -91,14 +91,19 @@ pub(crate) fn ids(tables: &Connection, bucket: BucketId, first: u64, end: u64) -
     row::all(tables, query, (sql(bucket), sql(first), sql(end)))
 }
 
+pub(crate) struct NewSnapshot<'a> {
+    pub(crate) bucket: BucketId,
+    /// `None` if the schedule takes it.
+    pub(crate) user: Option<UserId>,
+    pub(crate) name: &'a str,
+    /// Empty if a user takes it.
+    pub(crate) period: &'a str,
+    pub(crate) wall_millis: u64,
+}
+
 /// Takes a snapshot. `others` are those of the bucket, and must leave a slot free. A taken name gets a number.
-pub(crate) fn insert(
-    tables: &Connection,
-    others: &[Snapshot],
-    (bucket, user): (BucketId, Option<UserId>),
-    (name, period): (&str, &str),
-    wall_millis: u64,
-) -> rusqlite::Result<Snapshot> {
+pub(crate) fn insert(tables: &Connection, others: &[Snapshot], new: NewSnapshot<'_>) -> rusqlite::Result<Snapshot> {
+    let NewSnapshot { bucket, user, name, period, wall_millis } = new;
     let names = (1..).map(|number| if number == 1 { name.to_owned() } else { format!("{name}-{number}") });
     let name = names.into_iter().find(|name| others.iter().all(|other| other.name != *name)).unwrap_or_default();
     // Slots rotate, so that the mount of a deleted snapshot does not show the next one.

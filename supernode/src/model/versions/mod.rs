@@ -1,9 +1,9 @@
 //! Versions, their inline content and extents, their loss and their release.
 
-pub(crate) mod check;
 pub(crate) mod content;
 pub(crate) mod extents;
 pub(crate) mod loss;
+pub(crate) mod loss_check;
 pub(crate) mod multipart;
 pub(crate) mod references;
 pub(crate) mod release;

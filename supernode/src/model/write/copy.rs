@@ -18,8 +18,8 @@ use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::new_version::Admitted;
 
-/// Finds the source `version` of a copy, if it was replaced at `slot` after the caller had looked it up. `permit` is the
-/// caller's permit to read the source.
+/// Finds the source `version` of a copy, if it was replaced at `slot` after the caller had looked it up. `permit` is
+/// the caller's permit to read the source.
 pub(crate) fn find_replaced(
     target: &Authorized<'_>,
     permit: &Permit,

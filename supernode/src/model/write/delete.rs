@@ -158,8 +158,8 @@ impl Editor<'_> {
         Ok(())
     }
 
-    /// Records the deletion of the `files` below `path` in their histories. Refuses if the client must delete them one by
-    /// one. Clients do not see directory markers, so this function deletes those.
+    /// Records the deletion of the `files` below `path` in their histories. Refuses if the client must delete them one
+    /// by one. Clients do not see directory markers, so this function deletes those.
     fn end_histories(&self, path: &RemotePath, files: u64, deletion: Deletion) -> Result<(), ApplyError> {
         let tables = self.at.tables;
         let bucket = &self.bucket;

@@ -17,6 +17,10 @@
 //! | lifecycle rule | rights | `Writer::exempt_from_rights` |
 //! | step of a snapshot's restore, adoption | rights, restrictions and quotas | the same, and `Exemption::Limits` |
 //! | write-off | rights and object locks | the same, and `Exemption::ObjectLock` |
+//! | deletion of a bucket by its owner | rights at a path | `Writer::exempt_from_rights` |
+//! | deletion from the history or the trash, adoption at a substitute place | leases | `Leases::Exempt` |
+//!
+//! Only the model itself adds and removes the top directory of a bucket, and empties an expired directory in the trash.
 //!
 //! Invariant (P12): refusals are replicated. Changing the order of two checks, or the text of a refusal, needs a new
 //! feature level. That is why the steps are separate calls: commands check their own conditions between them.

@@ -2,8 +2,8 @@
 //! when the command is applied. The same idempotency key returns the same session, with a fresh ticket each time.
 //!
 //! If the client can repeat its whole upload and the request passes a check against the tables, the leader keeps the
-//! session only in memory ([`crate::context::memory::open_sessions`]). Otherwise the leader proposes a command, which opens or
-//! refuses the upload.
+//! session only in memory ([`crate::context::memory::open_sessions`]). Otherwise the leader proposes a command, which
+//! opens or refuses the upload.
 
 use std::sync::Arc;
 

@@ -1,13 +1,13 @@
 //! Decides which unreferenced versions are recoverable files, and holds them until all clusters have listed theirs.
 
 use common::ids::{Digest, VersionId};
-use consensus::level_of_tables;
 use proto::backup::v1::{Origin, StoredVersion};
 use rusqlite::Connection;
 use service::recovery::{TIMELINE, is_unconfirmed};
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
 use crate::core::limits::VERSION_BYTES_MAX;
+use crate::model::added::AddedAt;
 use crate::model::backups::{origin, recovery};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::location::Location;
@@ -16,7 +16,7 @@ use crate::model::levels;
 use crate::model::versions::version;
 
 service::row! {
-    pub(super) struct Row in adoptions {
+    pub(crate) struct Row in adoptions {
         stored_as: VersionId,
         cluster: ClusterNumber,
         file: VersionId = file_id,
@@ -28,35 +28,35 @@ service::row! {
 }
 
 /// A version with all its copies.
-pub(super) struct Found {
-    pub(super) id: VersionId,
-    pub(super) origin: Origin,
-    pub(super) stored: StoredVersion,
-    pub(super) digest: Digest,
+pub(crate) struct Found {
+    pub(crate) id: VersionId,
+    pub(crate) origin: Origin,
+    pub(crate) stored: StoredVersion,
+    pub(crate) digest: Digest,
     /// At least one, and one per cluster. Readable ones come first.
-    pub(super) locations: Vec<Location>,
+    pub(crate) locations: Vec<Location>,
 }
 
 impl Found {
-    pub(super) fn is_readable(&self) -> bool {
+    pub(crate) fn is_readable(&self) -> bool {
         self.locations.iter().any(|location| !location.damaged)
     }
 }
 
 /// Whether the history that the rebuild lost may have published the version `id`. Any other version without a row was
 /// deleted, and must not reappear.
-pub(in crate::backups) fn is_in_doubt(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
+pub(crate) fn is_in_doubt(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
     Ok(is_unconfirmed(tables)? && is_from_lost_history(tables, id)?)
 }
 
 /// Like [`is_in_doubt`], but also after the confirmation.
-pub(in crate::backups) fn is_from_lost_history(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
+pub(crate) fn is_from_lost_history(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
     Ok((UPLOADS_IN_DOUBT.get(tables)?..TIMELINE.get(tables)?).contains(&id)
         && version::by_id(tables, VersionId::new(id))?.is_none())
 }
 
 /// Whether `stored` is the content of a file that the rebuild lost.
-pub(in crate::backups) fn is_recoverable(
+pub(crate) fn is_recoverable(
     tables: &Connection,
     cluster: ClusterNumber,
     stored: &StoredVersion,
@@ -76,11 +76,7 @@ pub(in crate::backups) fn is_recoverable(
         && !(origin.path.is_empty() && row::one::<bool>(tables, inline, [stored.digest.as_ref()])?))
 }
 
-pub(in crate::backups) fn add(
-    tables: &Connection,
-    cluster: ClusterNumber,
-    stored: StoredVersion,
-) -> rusqlite::Result<()> {
+pub(crate) fn add(tables: &Connection, cluster: ClusterNumber, stored: StoredVersion) -> rusqlite::Result<()> {
     if !is_recoverable(tables, cluster, &stored)? {
         return Ok(());
     }
@@ -92,30 +88,26 @@ pub(in crate::backups) fn add(
         .insert(tables)
 }
 
-/// Works at every feature level.
-pub(in crate::backups) fn remove(tables: &Connection, stored_as: VersionId) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::ADOPTION {
-        return Ok(());
-    }
-    row::execute(tables, "DELETE FROM adoptions WHERE stored_as = ?1", [sql(stored_as)])
+pub(crate) fn remove(tables: &Connection, stored_as: VersionId) -> rusqlite::Result<()> {
+    AddedAt(levels::ADOPTION).execute(tables, "DELETE FROM adoptions WHERE stored_as = ?1", [sql(stored_as)])
 }
 
-pub(super) fn oldest(tables: &Connection) -> rusqlite::Result<Option<VersionId>> {
+pub(crate) fn oldest(tables: &Connection) -> rusqlite::Result<Option<VersionId>> {
     row::first(tables, "SELECT file_id FROM adoptions WHERE wall_millis >= 0 ORDER BY wall_millis, file_id LIMIT 1", [])
 }
 
-pub(super) fn parts_of(tables: &Connection, multipart_id: u64) -> rusqlite::Result<Vec<VersionId>> {
+pub(crate) fn parts_of(tables: &Connection, multipart_id: u64) -> rusqlite::Result<Vec<VersionId>> {
     let query = "SELECT DISTINCT file_id FROM adoptions WHERE multipart_id = ?1 ORDER BY file_id";
     row::all(tables, query, [sql(multipart_id)])
 }
 
-pub(super) fn has_path(tables: &Connection, path: &str) -> rusqlite::Result<bool> {
+pub(crate) fn has_path(tables: &Connection, path: &str) -> rusqlite::Result<bool> {
     row::one(tables, "SELECT EXISTS (SELECT 1 FROM adoptions WHERE path = ?1)", [path])
 }
 
 /// Removes the rows of the version `id`, and releases its redundant copies. Returns `None` if none is recoverable any
 /// more.
-pub(super) fn take(tables: &Connection, id: VersionId) -> rusqlite::Result<Option<Found>> {
+pub(crate) fn take(tables: &Connection, id: VersionId) -> rusqlite::Result<Option<Found>> {
     let mut rows: Vec<Row> =
         row::all(tables, "SELECT * FROM adoptions WHERE file_id = ?1 ORDER BY stored_as", [sql(id)])?;
     rows.sort_by_key(|row| row.stored.0.unreadable);
