@@ -198,7 +198,7 @@ fn check_drain(
         Node::Drained => return Ok(()),
         Node::Joining | Node::Live | Node::Suspect | Node::Draining => {}
     }
-    let reports = leadership.node_reports();
+    let reports = leadership.nodes.reports();
     // This error is short-lived: a new leader soon hears from each live node or marks that node as suspect.
     if let Some(unheard) =
         topology.nodes.values().find(|one| one.state == Node::Live && !reports.contains_key(&one.node))
@@ -221,7 +221,7 @@ fn check_drain(
         true => disk.and_then(beside),
         false => Some(load(one.domain.node).free_bytes),
     };
-    let free: Vec<u64> = leadership.candidates(topology).into_iter().filter_map(free_of).collect();
+    let free: Vec<u64> = leadership.nodes.candidates(topology).into_iter().filter_map(free_of).collect();
     let disk_used = |id| reports.get(&row.node).and_then(|report| report.disk(id)).map_or(0, |disk| disk.used_bytes);
     let used_bytes = disk.map_or(load(row.node).used_bytes, disk_used);
     drain::check(&free, COPIES_DEFAULT as usize, used_bytes).and(drain::check_code(free.len(), widest)).map_err(

@@ -12,7 +12,7 @@ impl Cluster {
     pub(crate) fn requires_encryption(&self) -> bool {
         let any_node_encrypts = || {
             let leadership = self.require_leadership();
-            leadership.is_ok_and(|it| it.node_reports().values().any(|report| report.is_encrypted))
+            leadership.is_ok_and(|it| it.nodes.reports().values().any(|report| report.is_encrypted))
         };
         self.names.requires_encryption().unwrap_or_else(|| self.group.master_keys().is_some() || any_node_encrypts())
     }

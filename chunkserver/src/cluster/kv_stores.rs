@@ -34,7 +34,7 @@ pub(super) fn nodes(cluster: &Cluster, leadership: &Leadership, topology: &Clust
 fn all_nodes(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopology) -> Nodes {
     let (now, age_max) = (cluster.clock.now(), cluster.config.timings.suspect_after.get());
     let requires_keys = cluster.requires_encryption();
-    let encrypts = |row: &NodeRow| leadership.node_report(row.node).is_some_and(|it| it.is_encrypted);
+    let encrypts = |row: &NodeRow| leadership.nodes.report(row.node).is_some_and(|it| it.is_encrypted);
     let view = |row: &NodeRow| NodeView {
         name: row.name.clone(),
         host: row.host.clone(),
@@ -47,7 +47,7 @@ fn all_nodes(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopol
             Node::Live if requires_keys && !encrypts(row) => Availability::Uncertain,
             Node::Live => Availability::Live,
         },
-        report: leadership.node_report(row.node).filter(|it| now.since(it.at) <= age_max).and_then(|it| it.kv),
+        report: leadership.nodes.report(row.node).filter(|it| now.since(it.at) <= age_max).and_then(|it| it.kv),
     };
     Nodes(topology.nodes.values().map(|row| (row.node.get(), view(row))).collect())
 }

@@ -20,6 +20,7 @@ mod growth;
 mod handle;
 mod kv_stores;
 mod leadership;
+mod nodes;
 mod open_uploads;
 mod query_cache;
 mod supernodes;

@@ -95,10 +95,10 @@ impl Converter {
         if !overview.stripes.has_work(now) {
             return Ok(Plan::default());
         }
-        let topology = leadership.with_doubtful_disks(cluster.topology.current().await?);
+        let topology = leadership.nodes.with_doubtful_disks(cluster.topology.current().await?);
         let held_because = suspension(leadership, &overview);
         // Until the disks are compared with the log, a recorded replica or fragment may not exist.
-        if held_because.is_some() || !leadership.is_all_compared(&topology) {
+        if held_because.is_some() || !leadership.nodes.is_all_compared(&topology) {
             return Ok(Plan { held_because, ..Plan::default() });
         }
         let working_tiers = leadership.tiers.lock().working(&overview.tiering);
@@ -149,7 +149,7 @@ fn suspension(leadership: &Leadership, overview: &Overview) -> Option<String> {
 
 fn targets(leadership: &Leadership, topology: &ClusterTopology, now: Instant) -> Vec<Target> {
     let failed_at = leadership.repairs.conversions.lock().failed_at.clone();
-    let reports = leadership.node_reports();
+    let reports = leadership.nodes.reports();
     let target = |usage: DiskUse| {
         let free_bytes = reports.get(&usage.node)?.disk(topology.disks.get(&usage.disk)?.id)?.free_bytes;
         let reserve = (usage.room / 100 * RESERVE_PERCENT).max(CHUNK_BYTES_MAX);
@@ -157,5 +157,5 @@ fn targets(leadership: &Leadership, topology: &ClusterTopology, now: Instant) ->
         let has_failed = failed_at.get(&usage.node).is_some_and(|at| now < *at + AVOID_FOR);
         Some(Target { domain: domain(topology.nodes.get(&usage.node)?), usage, spare_bytes, has_failed })
     };
-    leadership.disk_uses(topology).into_values().filter_map(target).collect()
+    leadership.nodes.disk_uses(topology).into_values().filter_map(target).collect()
 }

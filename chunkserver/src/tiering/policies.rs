@@ -111,9 +111,9 @@ pub(super) async fn release(
     if overview.tiering.tiers_with(Task::Release).next().is_none() || overview.tiering.is_held {
         return Ok(false);
     }
-    let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
+    let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
     // Until the disks are compared with the log, a recorded replica may not exist.
-    if !leadership.is_all_compared(&topology) {
+    if !leadership.nodes.is_all_compared(&topology) {
         return Ok(false);
     }
     let (after, topology) = (*cursor, Arc::clone(&topology));

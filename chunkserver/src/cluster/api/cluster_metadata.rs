@@ -46,7 +46,7 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
         return crate::cluster::kv_stores::reset(&cluster, &leadership, order).await.map(|()| ClusterReply::default());
     }
     let is_snapshot = matches!(request.question, Some(Question::Snapshot(_)));
-    if !is_snapshot && !leadership.is_all_compared(&*cluster.topology.view().await?) {
+    if !is_snapshot && !leadership.nodes.is_all_compared(&*cluster.topology.view().await?) {
         return Err(busy("the cluster is still comparing its disks with its metadata"));
     }
     // Chunks that were moved to a tier after the backup may exist only there. Wait for the first audit, which finds

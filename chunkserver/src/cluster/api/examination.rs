@@ -19,7 +19,7 @@ use crate::id_list;
 
 /// The disks that have reported and described all their chunks to this leader, and are still there.
 pub(super) fn examined_disks(leadership: &Leadership, topology: &ClusterTopology) -> BTreeSet<DiskId> {
-    let reports = leadership.node_reports();
+    let reports = leadership.nodes.reports();
     let is_examined = |disk: &&DiskRow| {
         let report = reports.get(&disk.node).filter(|report| report.is_compared);
         report.and_then(|report| report.disk(disk.id)).is_some_and(|reported| !reported.failing)
@@ -57,7 +57,7 @@ pub(super) async fn reopen(cluster: &Cluster, leadership: &Leadership) -> Result
         cluster.commit(leadership.epoch, C::ReopenRecovery(ReopenRecovery {})).await?;
         // The other disks and the tiers may still have chunks of the same files.
         leadership.tiers.lock().audited.clear();
-        leadership.forget_comparisons();
+        leadership.nodes.forget_comparisons();
         tracing::warn!("a disk has chunks that the confirmed recovery did not examine; run `dbfs backup report`");
     }
     Ok(())

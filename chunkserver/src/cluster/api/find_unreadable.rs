@@ -42,7 +42,7 @@ pub(super) async fn answer(
 
 async fn gather_evidence(cluster: &Cluster, leadership: &Leadership) -> Result<Evidence, RpcError> {
     let (topology, overview) = (cluster.topology.view().await?, cluster.overview.current().await?);
-    let (said, now) = (leadership.node_reports(), cluster.group.now());
+    let (said, now) = (leadership.nodes.reports(), cluster.group.now());
     let patience = cluster.config.timings.forget_disk_after.get();
     let reach = |disk: &DiskRow| {
         // A backup lists disks that may no longer exist, so only those count that have reported since the rebuild.

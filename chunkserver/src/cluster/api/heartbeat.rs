@@ -20,7 +20,8 @@ use proto::nodes::v1 as wire;
 
 use super::report_copies;
 use crate::cluster::core::verifications::Purpose;
-use crate::cluster::leadership::{HeartbeatOrigin, Leadership, NodeReport};
+use crate::cluster::leadership::Leadership;
+use crate::cluster::nodes::{HeartbeatOrigin, NodeReport};
 use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::cluster::repair::surplus::{record_verifications, verification_orders};
 use crate::cluster::store::drop_order;
@@ -60,7 +61,7 @@ pub(crate) async fn heartbeat(
     let disk_ids: BTreeSet<DiskId> = disk_ids.collect();
     let timings = &cluster.config.timings;
     let fence = timings.heartbeat_period.get().saturating_mul(3);
-    match leadership.record_heartbeat(node, said, fence.min(timings.suspect_after.get())) {
+    match leadership.nodes.record_heartbeat(node, said, fence.min(timings.suspect_after.get())) {
         HeartbeatOrigin::Usual => {}
         HeartbeatOrigin::Restarted => tracing::info!(%node, "node restarted"),
         HeartbeatOrigin::Rival => return Err(duplicate_process_error(node)),
@@ -87,7 +88,7 @@ fn duplicate_process_error(node: NodeId) -> RpcError {
 /// Checks that `incarnation` is the process that sends the heartbeats of `node`. This rejects reports from a process
 /// that runs on a copied data directory (P7).
 pub(super) fn check_process(leadership: &Leadership, node: NodeId, incarnation: &[u8]) -> Result<(), RpcError> {
-    match leadership.node_report(node) {
+    match leadership.nodes.report(node) {
         Some(said) if said.incarnation == incarnation => Ok(()),
         Some(_) => Err(duplicate_process_error(node)),
         None => {
@@ -240,11 +241,11 @@ async fn due_drops(
 ) -> Result<Vec<ReplicaId>, RpcError> {
     let leftovers = leadership.write_quota.lock().due_drops(node, cluster.clock.now(), ORDERS_PER_REPLY_MAX as usize);
     let has_orders = !leftovers.is_empty() || cluster.overview.current().await?.has_drop_orders;
-    if !has_orders || leadership.awaits_state_loss_confirmation(topology) {
+    if !has_orders || leadership.nodes.awaits_state_loss_confirmation(topology) {
         return Ok(Vec::new());
     }
     let is_held = leadership.repairs.findings.lock().held_because.is_some();
-    let surplus = (!is_held && leadership.is_all_compared(topology)).then(|| Arc::clone(topology));
+    let surplus = (!is_held && leadership.nodes.is_all_compared(topology)).then(|| Arc::clone(topology));
     let now = cluster.group.now();
     let overview = cluster.overview.current().await?;
     let working_tiers = leadership.tiers.lock().working(&overview.tiering);
@@ -268,14 +269,14 @@ async fn due_drops(
 }
 
 async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Result<wire::HeartbeatReply, RpcError> {
-    let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
+    let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
     let orders = due_drops(cluster, leadership, &topology, node).await?;
     let overview = cluster.overview.current().await?;
     let mut verify = report_copies::replicas_to_verify(cluster, leadership, node).await?;
     verify.extend(verification_orders(leadership, &topology, node, cluster.clock.now()));
     let draining = topology.disks_of(node).filter(|disk| disk.drain_ordered);
     let is_back = topology.nodes.get(&node).is_some_and(|row| row.state == Node::Joining);
-    let rival_heard = leadership.take_duplicate_notice(node);
+    let rival_heard = leadership.nodes.take_duplicate_notice(node);
     let timings = &cluster.config.timings;
     let next_in = match cluster.group.is_idle() && !rival_heard {
         true => timings.idle_heartbeat_period(),
@@ -295,7 +296,7 @@ async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Resu
         nodes: endpoints(cluster, &topology),
         rival_heard,
         copies_wait: leadership.repairs.has_work_for(node, cluster.clock.now()),
-        compare: is_back || leadership.node_report(node).is_some_and(|said| !said.is_compared),
+        compare: is_back || leadership.nodes.report(node).is_some_and(|said| !said.is_compared),
         verify_replicas: id_list::encode(verify.into_iter().map(ReplicaId::to_bytes)),
         draining_disks: id_list::encode(draining.map(|disk| *disk.id.bytes())),
         scrub_paused: overview.scrub_paused,

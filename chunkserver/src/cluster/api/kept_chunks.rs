@@ -47,7 +47,7 @@ pub(super) async fn find(
     }
     let mut kept = BTreeMap::new();
     let Some(base) = permitted_base(cluster, (upload, uploader), wanted)? else { return Ok(kept) };
-    let topology = cluster.require_leadership()?.with_doubtful_disks(cluster.topology.view().await?);
+    let topology = cluster.require_leadership()?.nodes.with_doubtful_disks(cluster.topology.view().await?);
     let (chunk_bytes, copies_min) = (upload.chunk_bytes, cluster.copies_min(upload.copies));
     for page in indices.iter().map(|index| index / PAGE_CHUNKS).collect::<BTreeSet<_>>() {
         let read = move |tables: &Connection| match version::find(tables, base)? {

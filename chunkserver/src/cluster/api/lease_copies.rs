@@ -80,10 +80,10 @@ pub(crate) async fn lease_copies(
         if overview.repair_paused {
             return Ok(wire::LeaseCopiesReply { epoch: leadership.epoch.get(), copies });
         }
-        let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
+        let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
         let mut picks = pick_repairs(&cluster, &leadership, &topology, node, &request).await?;
         // After a rebuild, the fragments that seem to be missing may be on disks that have yet to report.
-        if overview.recovery_unconfirmed && !leadership.is_all_compared(&topology) {
+        if overview.recovery_unconfirmed && !leadership.nodes.is_all_compared(&topology) {
             picks.retain(|pick| pick.chunk.stripe.is_none());
         }
         if picks.is_empty() && !repairs.queue.lock().has_work(cluster.clock.now()) {
@@ -107,7 +107,7 @@ async fn pick_repairs(
     request: &wire::LeaseCopiesRequest,
 ) -> Result<Vec<Pick>, RpcError> {
     let mut disks = writable_disks(leadership, topology, node);
-    let candidates = leadership.candidates(topology);
+    let candidates = leadership.nodes.candidates(topology);
     let mut left = request.bytes_max;
     let (repairs, now) = (&leadership.repairs, cluster.clock.now());
     let (mut picks, mut after, mut looked_at) = (Vec::new(), repairs.search_position(node), 0);
@@ -207,7 +207,7 @@ async fn read_chunks(
 
 /// The disks of `node` that accept new data and are not draining, with their free bytes.
 fn writable_disks(leadership: &Leadership, topology: &ClusterTopology, node: NodeId) -> BTreeMap<DiskId, u64> {
-    let disks = leadership.node_report(node).map(|said| said.disks).unwrap_or_default();
+    let disks = leadership.nodes.report(node).map(|said| said.disks).unwrap_or_default();
     let writable = disks.into_iter().filter(|disk| disk.refuses_because.is_empty());
     writable
         .filter_map(|disk| Some((DiskId::try_from(disk.disk_id.as_ref()).ok()?, disk.free_bytes)))
@@ -242,7 +242,7 @@ async fn plan(
         leadership.repairs.queue.lock().lease(replica, node, pick.deficit, now);
         leadership.repairs.moves.lock().mark_started(replica.attempt());
         leadership.repairs.conversions.lock().mark_started(replica.attempt());
-        leadership.add_planned_bytes(node, pick.chunk.length);
+        leadership.nodes.add_planned_bytes(node, pick.chunk.length);
         copies.push(planned_copy(cluster, leadership, node, replica, &pick)?);
     }
     Ok(copies)

@@ -59,7 +59,7 @@ pub(crate) async fn plan_chunks(
         let topology = cluster.topology.view().await?;
         let keys = leadership.keys();
         let starting = || RpcError::new(Kind::Retry, ErrorCode::Starting, "the cluster has no data-plane key yet");
-        let candidates = leadership.candidates(&topology);
+        let candidates = leadership.nodes.candidates(&topology);
         let planner = Planner {
             cluster: &cluster,
             leadership: &leadership,
@@ -296,7 +296,7 @@ impl Planner<'_> {
             // Full nodes are not candidates. If counting them would give enough nodes, report a lack of space rather
             // than a lack of nodes, because a retry would not help.
             Err(Refusal::NotEnoughNodes { available, needed })
-                if available + self.leadership.full_nodes(self.topology) >= needed =>
+                if available + self.leadership.nodes.count_full(self.topology) >= needed =>
             {
                 return Err(Refusal::NoSpace { needed, bytes: length });
             }
@@ -307,7 +307,7 @@ impl Planner<'_> {
 
     /// Adds planned bytes to the node's load immediately, so that this and later requests see them.
     fn reserve(&mut self, node: NodeId, length: u64) {
-        self.leadership.add_planned_bytes(node, length);
+        self.leadership.nodes.add_planned_bytes(node, length);
         let chosen = self.candidates.iter_mut().find(|one| one.domain.node == node);
         if let Some(chosen) = chosen {
             chosen.free_bytes = chosen.free_bytes.saturating_sub(length);

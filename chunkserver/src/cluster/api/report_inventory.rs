@@ -175,14 +175,15 @@ pub(crate) async fn report_inventory(
     }
     if request.complete {
         let disks = id_list::decode(&request.disk_ids).into_iter().collect();
-        if leadership.mark_compared(node, &disks) {
+        if leadership.nodes.mark_compared(node, &disks) {
             readmit_node(&cluster, &leadership, node).await?;
         }
     }
     let items = parse_items(&request);
     let topology = cluster.topology.view().await?;
     let is_held = leadership.repairs.findings.lock().held_because.is_some();
-    let part = InventoryPage::from_request(&request, is_held, leadership.awaits_state_loss_confirmation(&topology));
+    let part =
+        InventoryPage::from_request(&request, is_held, leadership.nodes.awaits_state_loss_confirmation(&topology));
     let undo = cluster.config.timings.mark_undo_window.as_millis();
     let now = cluster.group.now().as_millis();
     let before = ClusterTime::from_millis(now.saturating_sub(undo));

@@ -19,7 +19,8 @@ use crate::cluster::Cluster;
 use crate::cluster::core::durability;
 use crate::cluster::duties;
 use crate::cluster::kv_stores;
-use crate::cluster::leadership::{Leadership, NodeReport};
+use crate::cluster::leadership::Leadership;
+use crate::cluster::nodes::NodeReport;
 use crate::cluster::publish::GENERATION;
 use crate::cluster::repair::chunk_copies::refresh_damage_log;
 use crate::cluster::repair::repairs::Findings;
@@ -38,7 +39,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
     let refuses_because = write_refusal_reason(cluster, leadership, &topology);
     // Read the reports after calling `write_refusal_reason`. Otherwise they could be older than the reports that it
     // used, and the status could say that the cluster accepts files and yet show no disk space.
-    let said = leadership.node_reports();
+    let said = leadership.nodes.reports();
     // Read the findings of the repair scan (survey) before the repair queue. In the opposite order, a chunk could count
     // as examined but be missing from the backlog.
     let findings = leadership.repairs.findings.lock().clone();
@@ -220,8 +221,8 @@ fn write_refusal_reason(cluster: &Cluster, leadership: &Leadership, topology: &C
         return no_space::node_metadata(&name);
     }
     let needed = cluster.config.durability.copies_min();
-    let candidates = leadership.candidates(topology);
-    if candidates.len() + leadership.full_nodes(topology) < needed {
+    let candidates = leadership.nodes.candidates(topology);
+    if candidates.len() + leadership.nodes.count_full(topology) < needed {
         return format!("only {} of the {needed} nodes that a chunk needs are writable", candidates.len());
     }
     let roomy = candidates.iter().filter(|one| one.free_bytes >= CHUNK_BYTES_MAX).count();

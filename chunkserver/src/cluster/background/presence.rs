@@ -38,7 +38,7 @@ async fn check_heartbeats(
     since: Instant,
 ) -> Result<Step, RpcError> {
     let topology = cluster.topology.view().await?;
-    let heard = leadership.presence(&topology);
+    let heard = leadership.nodes.presence(&topology);
     let due = presence::due_transitions(cluster.clock.now(), since, patience, &heard);
     if due.is_empty() {
         return Ok(Step::Idle);

@@ -28,7 +28,7 @@ const REPLICAS_PER_COMMAND_MAX: u32 = 1000;
 pub(super) async fn run_batch((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
     let now = cluster.group.now();
     let topology = cluster.topology.view().await?;
-    if leadership.awaits_state_loss_confirmation(&topology) {
+    if leadership.nodes.awaits_state_loss_confirmation(&topology) {
         return Ok(Step::Idle);
     }
     let (is_held, to_mark, marked_past_deadline, gone) = cluster

@@ -41,7 +41,7 @@ pub(crate) fn describe<'a>(findings: &Findings, disks: impl Iterator<Item = &'a 
 }
 
 pub(crate) async fn find((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
-    let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
+    let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
     let mut draining: Vec<DiskRow> = topology.disks.values().copied().collect();
     draining.retain(|disk| {
         let is_ordered = disk.drain_ordered || topology.nodes.get(&disk.node).is_some_and(|node| node.drain_ordered);
@@ -73,7 +73,7 @@ async fn global_obstacles(
     obstacles.retain(|obstacle| matches!(obstacle, Obstacle::NoSpace | Obstacle::CopiesFail));
     // Every new leader waits briefly for the inventories, which is not worth reporting.
     let is_overdue = cluster.clock.now().since(leadership.since) >= cluster.config.timings.dead_after.get();
-    if is_overdue && !leadership.is_all_compared(topology) {
+    if is_overdue && !leadership.nodes.is_all_compared(topology) {
         obstacles.insert(Obstacle::NoInventory);
     }
     Ok(obstacles)
@@ -107,7 +107,7 @@ async fn page_obstacles(
     page: impl FnOnce(&Connection) -> rusqlite::Result<Vec<AttemptId>> + Send + 'static,
 ) -> Result<BTreeSet<Obstacle>, RpcError> {
     let page = read_page(cluster, topology, page).await?;
-    let candidates = leadership.candidates(topology);
+    let candidates = leadership.nodes.candidates(topology);
     let mut obstacles = BTreeSet::new();
     // A chunk that is in a tier needs no readable replica.
     for (chunk, copies) in page.chunks.iter().filter(|(it, all)| it.record.is_none() || all.iter().any(Copy::is_good)) {

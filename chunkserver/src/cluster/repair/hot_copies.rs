@@ -28,8 +28,8 @@ pub(crate) async fn plan((cluster, leadership): (Arc<Cluster>, Arc<Leadership>))
     let is_repairing = repairs.queue.lock().has_work(now) || repairs.findings.lock().held_because.is_some();
     let mut waiting = BTreeMap::<AttemptId, _>::new();
     if !hot.is_empty() && !is_repairing && !cluster.overview.current().await?.rebalance_paused {
-        let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
-        let (nodes, disks) = (leadership.candidates(&topology), leadership.disk_uses(&topology));
+        let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
+        let (nodes, disks) = (leadership.nodes.candidates(&topology), leadership.nodes.disk_uses(&topology));
         for (chunk, copies) in read_page(&cluster, &topology, move |_| Ok(hot)).await?.chunks {
             if chunk.stripe.is_none()
                 && repairs.hot.lock().admit(chunk.attempt, chunk.length)

@@ -93,7 +93,7 @@ impl SpreadPlanner {
         let Some(page) = self.scan.page_of(cluster, topology, chunk::page).await? else {
             return Ok(None);
         };
-        let (domains, mut disks) = (topology.domains(), leadership.disk_uses(topology));
+        let (domains, mut disks) = (topology.domains(), leadership.nodes.disk_uses(topology));
         let (moves, pass) =
             choose_moves(topology, page, now, |chunk| match domains.plan(chunk, &mut disks, topology.copy_sets()) {
                 Plan::Move { from, to } => Some((from, to)),
@@ -121,13 +121,13 @@ impl DiskScans {
         spreading: &mut SpreadPlanner,
     ) -> Result<Step, RpcError> {
         // Use the current topology, so that moves that have just ended are included.
-        let topology = leadership.with_doubtful_disks(cluster.topology.current().await?);
+        let topology = leadership.nodes.with_doubtful_disks(cluster.topology.current().await?);
         let is_paused = cluster.overview.current().await?.rebalance_paused;
-        let (disks, repairs) = (leadership.disk_uses(&topology), &leadership.repairs);
+        let (disks, repairs) = (leadership.nodes.disk_uses(&topology), &leadership.repairs);
         repairs.moves.lock().evenness = summarize_balance(&disks, is_paused);
         let are_under_way = advance_moves(cluster, leadership, &topology, is_paused).await?;
         let is_repairing = !repairs.queue.lock().is_empty() || repairs.findings.lock().held_because.is_some();
-        if are_under_way || is_repairing || !leadership.is_all_compared(&topology) {
+        if are_under_way || is_repairing || !leadership.nodes.is_all_compared(&topology) {
             return Ok(Step::Idle);
         }
         if !is_paused && let Some(step) = spreading.plan(cluster, leadership, &topology).await? {

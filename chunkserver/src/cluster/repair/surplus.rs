@@ -84,7 +84,7 @@ pub(crate) fn verification_orders(
     node: NodeId,
     now: Instant,
 ) -> Vec<ReplicaId> {
-    let Some(report) = leadership.node_report(node).filter(|report| report.is_compared) else { return Vec::new() };
+    let Some(report) = leadership.nodes.report(node).filter(|report| report.is_compared) else { return Vec::new() };
     let present = topology.disks_of(node).filter(|row| report.disk(row.id).is_some());
     let disks: Vec<_> = present.filter(|row| topology.availability(row) == ReplicaAvailability::Sound).collect();
     let mut verifications = leadership.repairs.verifications.lock();

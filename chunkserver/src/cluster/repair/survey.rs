@@ -188,9 +188,9 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
 
 impl Survey {
     async fn step(&mut self, cluster: &Cluster, leadership: &Leadership) -> Result<Step, RpcError> {
-        let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
+        let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
         let overview = cluster.overview.current().await?;
-        let full = overview.stripes.widest().map(|_| leadership.nodes_too_full_for_fragments()).unwrap_or_default();
+        let full = overview.stripes.widest().map(|_| leadership.nodes.too_full_for_fragments()).unwrap_or_default();
         self.track_topology(&topology, full, leadership, cluster.clock.now());
         if settle_leases(cluster, leadership, &topology).await? {
             self.short = ScanSequence::under_replicated();
@@ -371,7 +371,7 @@ impl Survey {
         topology: &Arc<ClusterTopology>,
     ) -> Result<Step, RpcError> {
         // Drop nothing until all disks are compared with the log, because a chunk's other copies may have vanished.
-        if !leadership.is_all_compared(topology) {
+        if !leadership.nodes.is_all_compared(topology) {
             return Ok(Step::Idle);
         }
         if !self.unverified.is_empty() {
@@ -392,7 +392,7 @@ impl Survey {
 }
 
 fn choose_surplus(leadership: &Leadership, topology: &ClusterTopology, page: &Page) -> Vec<Surplus> {
-    let uses = leadership.disk_uses(topology);
+    let uses = leadership.nodes.disk_uses(topology);
     let mut surplus = Vec::new();
     let mut vacated = BTreeSet::new();
     for (chunk, copies) in &page.chunks {

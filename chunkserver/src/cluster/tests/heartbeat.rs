@@ -114,7 +114,7 @@ async fn a_node_whose_disk_hangs_stays_live() {
     let steps = disk.steps();
     eventually("the order has reached the disk", async || disk.steps() > steps).await;
     for _ in 0..3 {
-        let heard = || cluster.require_leadership().unwrap().node_reports()[&node].at;
+        let heard = || cluster.require_leadership().unwrap().nodes.reports()[&node].at;
         let before = heard();
         eventually("a heartbeat arrives while the node's disk hangs", async || heard() > before).await;
     }

@@ -7,7 +7,7 @@ use common::ids::NodeId;
 use common::lifecycle::Node;
 
 use crate::cluster::core::redundancy::ReplicaAvailability;
-use crate::cluster::leadership::NodeReport;
+use crate::cluster::nodes::NodeReport;
 use crate::cluster::repair::repairs::Findings;
 use crate::cluster::store::disk::DiskRow;
 use crate::cluster::store::topology::ClusterTopology;

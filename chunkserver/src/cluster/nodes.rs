@@ -1,0 +1,393 @@
+//! The nodes, as their leader knows them from their heartbeats: load, disks, and whether the disks were compared with
+//! the log. The committed state of the nodes is in [`ClusterTopology`].
+//!
+//! Invariant (P7): only one process at a time reports under the identity of a node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::{DiskId, NodeId};
+use common::time::Instant;
+use common::units::CHUNK_BYTES_MAX;
+use parking_lot::Mutex;
+use proto::names::v1::{DiskStatus, Load};
+
+use super::core::balance::DiskUse;
+use super::core::placement::Candidate;
+use super::core::presence::LastHeartbeat;
+use super::core::redundancy::ReplicaAvailability;
+use super::store::disk::DiskRow;
+use super::store::node::NodeRow;
+use super::store::topology::{ClusterTopology, domain};
+
+/// Owns a leader's soft state of nodes.
+#[derive(Default)]
+pub(crate) struct Nodes(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// The last report of each node.
+    reports: BTreeMap<NodeId, NodeReport>,
+    /// The nodes for which a second process has sent a heartbeat under the same identity. The leader refused that
+    /// process. A node stays listed until the leader has told it about the duplicate.
+    rivals: BTreeSet<NodeId>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeReport {
+    pub(crate) at: Instant,
+    pub(crate) incarnation: Vec<u8>,
+    pub(crate) load: Load,
+    pub(crate) disks: Vec<DiskStatus>,
+    /// Bytes planned for the node that may not have arrived yet. Each heartbeat halves this value.
+    planned_bytes: u64,
+    /// Whether this leadership has compared the node's disks with the log since the node's process started.
+    pub(crate) is_compared: bool,
+    /// Disks that the running process has newly reported and that have not been compared yet. Each may hold outdated
+    /// data.
+    returned: BTreeSet<DiskId>,
+    /// Disks with recent writes. Other disks count as fast, so that a disk that was avoided for being slow is tried
+    /// again.
+    pub(crate) fresh_latencies: BTreeSet<DiskId>,
+    pub(crate) kv: Option<proto::nodes::v1::KvReport>,
+    pub(crate) is_encrypted: bool,
+}
+
+impl NodeReport {
+    pub(crate) fn new(at: Instant, incarnation: Vec<u8>, load: Load, disks: Vec<DiskStatus>) -> Self {
+        Self {
+            at,
+            incarnation,
+            load,
+            disks,
+            planned_bytes: 0,
+            is_compared: false,
+            returned: BTreeSet::new(),
+            fresh_latencies: BTreeSet::new(),
+            kv: None,
+            is_encrypted: false,
+        }
+    }
+
+    /// Returns the node's report on one of its disks.
+    pub(crate) fn disk(&self, id: DiskId) -> Option<&DiskStatus> {
+        self.disks.iter().find(|disk| disk.disk_id == id.bytes()[..])
+    }
+
+    /// The reported disks that have a valid id.
+    fn disk_ids(&self) -> BTreeSet<DiskId> {
+        self.disks.iter().filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok()).collect()
+    }
+
+    /// Latency of a write plus its fsync on `disk`; zero if there is no recent measurement.
+    fn write_latency(&self, disk: &DiskStatus) -> Duration {
+        let is_fresh = DiskId::try_from(disk.disk_id.as_ref()).is_ok_and(|id| self.fresh_latencies.contains(&id));
+        Duration::from_micros(if is_fresh { disk.write_micros.saturating_add(disk.sync_micros) } else { 0 })
+    }
+}
+
+/// Whether a heartbeat comes from the same process as the node's previous one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum HeartbeatOrigin {
+    /// The same process as before, or the first one.
+    Usual,
+    /// Another process, after the previous one stopped sending heartbeats.
+    Restarted,
+    /// Another process. The previous one is still alive, so one of the two runs on a copied data directory. The new
+    /// process's report was ignored.
+    Rival,
+}
+
+impl Nodes {
+    /// Records a node's report, unless another process with the same identity sent one within `fence`: only one
+    /// process may use an identity at a time.
+    pub(crate) fn record_heartbeat(&self, node: NodeId, said: NodeReport, fence: Duration) -> HeartbeatOrigin {
+        let State { reports, rivals } = &mut *self.0.lock();
+        let before = reports.get(&node);
+        let restarted = before.is_some_and(|before| before.incarnation != said.incarnation);
+        if restarted && before.is_some_and(|before| said.at.since(before.at) < fence) {
+            rivals.insert(node);
+            return HeartbeatOrigin::Rival;
+        }
+        if restarted {
+            // A restarted process is refused as a duplicate until its predecessor has timed out. The predecessor has
+            // now timed out, so there was no duplicate. Forget the refusal.
+            rivals.remove(&node);
+        }
+        let before = reports.remove(&node);
+        let planned_bytes = before.as_ref().map_or(0, |before| before.planned_bytes / 2);
+        let mut is_compared = false;
+        let mut returned = BTreeSet::new();
+        if let Some(before) = before.filter(|_| !restarted) {
+            let known = before.disk_ids();
+            let ids = said.disk_ids();
+            is_compared = before.is_compared && known == ids;
+            returned = ids.difference(&known).copied().chain(before.returned).collect();
+        }
+        reports.insert(node, NodeReport { planned_bytes, is_compared, returned, ..said });
+        if restarted { HeartbeatOrigin::Restarted } else { HeartbeatOrigin::Usual }
+    }
+
+    /// Whether another process was refused as `node` since the last call.
+    pub(crate) fn take_duplicate_notice(&self, node: NodeId) -> bool {
+        self.0.lock().rivals.remove(&node)
+    }
+
+    /// Returns the last report of each node.
+    pub(crate) fn reports(&self) -> BTreeMap<NodeId, NodeReport> {
+        self.0.lock().reports.clone()
+    }
+
+    /// Returns the last report of `node`.
+    pub(crate) fn report(&self, node: NodeId) -> Option<NodeReport> {
+        self.0.lock().reports.get(&node).cloned()
+    }
+
+    /// Returns `topology` with failing and newly returned disks marked as doubtful, according to the nodes' last
+    /// reports.
+    pub(crate) fn with_doubtful_disks(&self, topology: Arc<ClusterTopology>) -> Arc<ClusterTopology> {
+        let reports = &self.0.lock().reports;
+        let is_doubtful = |disk: &&DiskRow| {
+            let Some(said) = reports.get(&disk.node) else {
+                return false;
+            };
+            said.returned.contains(&disk.id) || said.disk(disk.id).is_some_and(|reported| reported.failing)
+        };
+        let doubtful: BTreeSet<i64> = topology.disks.values().filter(is_doubtful).map(|disk| disk.disk).collect();
+        if doubtful.is_empty() { topology } else { Arc::new(topology.with_doubtful(doubtful)) }
+    }
+
+    /// Returns the state and the last heartbeat of each node of `topology`.
+    pub(crate) fn presence(&self, topology: &ClusterTopology) -> Vec<LastHeartbeat> {
+        let reports = &self.0.lock().reports;
+        let rows = topology.nodes.values();
+        rows.map(|row| LastHeartbeat {
+            node: row.node,
+            state: row.state,
+            at: reports.get(&row.node).map(|said| said.at),
+        })
+        .collect()
+    }
+
+    /// Returns the nodes that may be chosen for new data.
+    pub(crate) fn candidates(&self, topology: &ClusterTopology) -> Vec<Candidate> {
+        let reports = &self.0.lock().reports;
+        let chosen = topology.nodes.values().filter(|row| row.state.may_be_chosen());
+        chosen
+            .filter_map(|row| {
+                let said = reports.get(&row.node)?;
+                let writable = said.disks.iter().filter(|disk| disk.refuses_because.is_empty());
+                // A chunk goes to one disk, so the disk with the most free space counts, not the sum.
+                let disk = writable.max_by_key(|disk| disk.free_bytes)?;
+                // Cap planned bytes, so that a client that plans chunks but sends nothing cannot make a node look full.
+                let planned = said.planned_bytes.min(disk.free_bytes / 2);
+                Some(Candidate {
+                    domain: domain(row),
+                    cpu_permille: said.load.cpu_permille,
+                    memory_permille: said.load.memory_permille,
+                    free_bytes: disk.free_bytes - planned,
+                    disk_latency: said.write_latency(disk),
+                    in_flight_bytes: said.load.in_flight_bytes.saturating_add(said.planned_bytes),
+                })
+            })
+            .collect()
+    }
+
+    /// The number of nodes that would be [`Nodes::candidates`] if their disks were not full.
+    pub(crate) fn count_full(&self, topology: &ClusterTopology) -> usize {
+        let is_full = |disk: &DiskStatus| disk.capacity_bytes > 0 && disk.free_bytes == 0 && !disk.failing;
+        let reports = &self.0.lock().reports;
+        let chosen = topology.nodes.values().filter(|row| row.state.may_be_chosen());
+        let disks = chosen.filter_map(|row| reports.get(&row.node)).map(|said| &said.disks);
+        disks
+            .filter(|disks| disks.iter().all(|disk| !disk.refuses_because.is_empty()) && disks.iter().any(is_full))
+            .count()
+    }
+
+    /// The nodes that report no writable disk with room for the longest fragment.
+    pub(crate) fn too_full_for_fragments(&self) -> BTreeSet<NodeId> {
+        let has_room = |disk: &DiskStatus| disk.refuses_because.is_empty() && disk.free_bytes >= CHUNK_BYTES_MAX / 2;
+        self.0
+            .lock()
+            .reports
+            .iter()
+            .filter(|(_, said)| !said.disks.iter().any(has_room))
+            .map(|(node, _)| *node)
+            .collect()
+    }
+
+    /// Returns the usage of the disks that can take part in rebalancing.
+    pub(crate) fn disk_uses(&self, topology: &ClusterTopology) -> BTreeMap<i64, DiskUse> {
+        let reports = &self.0.lock().reports;
+        let sound = topology.disks.values().filter(|disk| topology.availability(disk) == ReplicaAvailability::Sound);
+        let uses = sound.filter_map(|row| {
+            let said = reports.get(&row.node)?.disk(row.id)?;
+            Some(DiskUse {
+                disk: row.disk,
+                node: row.node,
+                // Use the byte count from the log, because copies with a drop order may still occupy the disk for a
+                // while.
+                bytes: row.bytes,
+                room: said.used_bytes.saturating_add(said.free_bytes),
+                takes_writes: said.refuses_because.is_empty(),
+            })
+        });
+        uses.map(|one| (one.disk, one)).collect()
+    }
+
+    /// Whether this leadership has compared the disks of all live nodes with the log. Until then, the log may list
+    /// copies that no longer exist.
+    pub(crate) fn is_all_compared(&self, topology: &ClusterTopology) -> bool {
+        let reports = &self.0.lock().reports;
+        let mut live = topology.nodes.values().filter(|node| node.state.may_be_chosen());
+        live.all(|node| reports.get(&node.node).is_some_and(|said| said.is_compared))
+    }
+
+    /// Whether one node has reported evidence that the cluster lost state, and a second node may still confirm the
+    /// loss. Confirmation is possible until the leader has compared the other nodes' disks with the log.
+    pub(crate) fn awaits_state_loss_confirmation(&self, topology: &ClusterTopology) -> bool {
+        let mut others = topology.nodes.values().filter(|row| row.state.may_be_chosen() && !row.holds_reclaim());
+        let reports = &self.0.lock().reports;
+        topology.nodes.values().any(NodeRow::holds_reclaim)
+            && !others.all(|row| reports.get(&row.node).is_some_and(|said| said.is_compared))
+    }
+
+    /// Records that these disks of `node` were compared with the log. Returns false unless `disks` matches the node's
+    /// last report.
+    pub(crate) fn mark_compared(&self, node: NodeId, disks: &BTreeSet<DiskId>) -> bool {
+        let reports = &mut self.0.lock().reports;
+        let Some(said) = reports.get_mut(&node).filter(|said| said.disk_ids() == *disks) else {
+            return false;
+        };
+        said.is_compared = true;
+        said.returned.clear();
+        true
+    }
+
+    /// Makes all nodes report their unsettled replicas again.
+    pub(crate) fn forget_comparisons(&self) {
+        self.0.lock().reports.values_mut().for_each(|said| said.is_compared = false);
+    }
+
+    /// Counts `bytes` as planned for `node`.
+    pub(crate) fn add_planned_bytes(&self, node: NodeId, bytes: u64) {
+        if let Some(said) = self.0.lock().reports.get_mut(&node) {
+            said.planned_bytes = said.planned_bytes.saturating_add(bytes);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::lifecycle::Node;
+
+    use super::*;
+
+    fn report(free_bytes: u64, refuses: bool) -> NodeReport {
+        NodeReport {
+            disks: vec![DiskStatus {
+                free_bytes,
+                refuses_because: if refuses { "it is full" } else { "" }.to_owned(),
+                ..DiskStatus::default()
+            }],
+            ..NodeReport::default()
+        }
+    }
+
+    fn topology(states: &[Node]) -> ClusterTopology {
+        let rows = (1..).zip(states).map(|(node, state)| NodeRow::sample(node, *state));
+        ClusterTopology::new(rows.collect(), Vec::new())
+    }
+
+    #[test]
+    fn only_live_writable_nodes_with_a_heartbeat_are_candidates() {
+        let nodes = Nodes::default();
+        let topology = topology(&[Node::Live, Node::Suspect, Node::Live, Node::Live, Node::Draining]);
+        for (node, refuses) in [(1, false), (2, false), (3, true), (5, false)] {
+            nodes.record_heartbeat(NodeId::new(node), report(100, refuses), Duration::ZERO);
+        }
+        let candidates = nodes.candidates(&topology);
+        let chosen: Vec<u64> = candidates.iter().map(|one| one.domain.node.get()).collect();
+        assert_eq!(chosen, [1]);
+        assert_eq!(topology.copy_sets().pairs(), 6, "suspect and unheard nodes keep their partners");
+    }
+
+    #[test]
+    fn the_latency_of_a_disk_counts_only_while_it_is_measured() {
+        let nodes = Nodes::default();
+        let topology = topology(&[Node::Live]);
+        let (own, other) = (DiskId::new([1; 16]), DiskId::new([2; 16]));
+        for (fresh, counted) in [(own, 800), (other, 0)] {
+            let mut said = NodeReport { fresh_latencies: BTreeSet::from([fresh]), ..report(100, false) };
+            said.disks[0].disk_id = own.bytes().to_vec().into();
+            said.disks[0].write_micros = 800;
+            nodes.record_heartbeat(NodeId::new(1), said, Duration::ZERO);
+            assert_eq!(nodes.candidates(&topology)[0].disk_latency, Duration::from_micros(counted));
+        }
+    }
+
+    #[test]
+    fn planned_bytes_reduce_free_space_and_decay_with_heartbeats() {
+        let nodes = Nodes::default();
+        let topology = topology(&[Node::Live]);
+        let node = NodeId::new(1);
+        let free = |nodes: &Nodes| nodes.candidates(&topology)[0].free_bytes;
+        nodes.record_heartbeat(node, report(1_000, false), Duration::ZERO);
+        nodes.add_planned_bytes(node, 400);
+        assert_eq!(free(&nodes), 600);
+        nodes.record_heartbeat(node, report(1_000, false), Duration::ZERO);
+        assert_eq!(free(&nodes), 800);
+        nodes.add_planned_bytes(node, 1_000_000);
+        assert_eq!(free(&nodes), 500, "plans alone must not fill a node");
+    }
+
+    /// A disk that returns may hold outdated data, or may have lost replicas.
+    #[test]
+    fn returning_disk_is_doubtful_until_its_inventory_is_compared() {
+        let (nodes, node, id) = (Nodes::default(), NodeId::new(1), DiskId::new([1; 16]));
+        let disk = DiskRow { present: true, ..DiskRow::sample(1, node, id) };
+        let topology = Arc::new(ClusterTopology::new(vec![NodeRow::sample(1, Node::Live)], vec![disk]));
+        let availability = || nodes.with_doubtful_disks(Arc::clone(&topology)).availability(&disk);
+        let beat = |ids: &[DiskId]| {
+            let reported = |id: &DiskId| DiskStatus { disk_id: id.bytes().to_vec().into(), ..DiskStatus::default() };
+            let said = NodeReport { disks: ids.iter().map(reported).collect(), ..NodeReport::default() };
+            nodes.record_heartbeat(node, said, Duration::ZERO);
+        };
+        beat(&[id]);
+        assert_eq!(availability(), ReplicaAvailability::Sound, "a new leader has no earlier report to compare with");
+        assert!(nodes.mark_compared(node, &BTreeSet::from([id])));
+        beat(&[]);
+        beat(&[id]);
+        beat(&[id]);
+        assert_eq!(availability(), ReplicaAvailability::Doubtful);
+        assert!(!nodes.is_all_compared(&topology));
+        assert!(!nodes.mark_compared(node, &BTreeSet::new()), "the disk was not among those that were compared");
+        assert!(nodes.mark_compared(node, &BTreeSet::from([id])) && nodes.is_all_compared(&topology));
+        assert_eq!(availability(), ReplicaAvailability::Sound);
+    }
+
+    #[test]
+    fn second_incarnation_is_a_rival_until_the_first_is_silent() {
+        let nodes = Nodes::default();
+        let node = NodeId::new(1);
+        let fence = Duration::from_millis(1500);
+        let beat = |millis: u64, incarnation: u8| {
+            let said = NodeReport {
+                at: Instant::new(Duration::from_millis(millis)),
+                incarnation: vec![incarnation],
+                ..report(100, false)
+            };
+            nodes.record_heartbeat(node, said, fence)
+        };
+        assert_eq!(beat(1_000, 1), HeartbeatOrigin::Usual);
+        assert_eq!(beat(1_400, 2), HeartbeatOrigin::Rival, "the first process is still alive");
+        assert_eq!(beat(1_500, 1), HeartbeatOrigin::Usual);
+        assert!(nodes.take_duplicate_notice(node) && !nodes.take_duplicate_notice(node));
+        assert_eq!(beat(2_900, 2), HeartbeatOrigin::Rival, "repeated heartbeats of a rival must not expire the fence");
+        assert_eq!(nodes.reports()[&node].incarnation, [1]);
+        assert_eq!(beat(3_000, 2), HeartbeatOrigin::Restarted, "the first process stopped sending heartbeats");
+        assert!(!nodes.take_duplicate_notice(node), "a restart must not be reported as a duplicate process");
+        assert_eq!(beat(3_100, 1), HeartbeatOrigin::Rival);
+    }
+}
