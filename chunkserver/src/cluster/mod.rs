@@ -21,11 +21,11 @@ mod handle;
 mod kv_stores;
 mod leadership;
 mod nodes;
-mod open_uploads;
 mod query_cache;
 mod supernodes;
 pub(crate) mod tier_health;
 mod tiers;
+mod uploads;
 
 pub(crate) mod api;
 mod publish;

@@ -21,7 +21,7 @@ pub(crate) async fn abandon(
     let upload = UploadId::new(request.upload_id);
     let command = AbandonUploads { upload_ids: vec![upload.get()], silent_since_millis: None };
     let reply = cluster.commit(leadership.epoch, Command::AbandonUploads(command)).await?;
-    leadership.record_upload_end(upload, cluster.clock.now());
+    leadership.uploads.record_end(upload, cluster.clock.now());
     match reply {
         Reply::Abandoned(abandoned) if !abandoned.upload_ids.is_empty() => {
             cluster.metrics.abandoned.inc();

@@ -189,7 +189,7 @@ async fn commit_replica_reports(
     let node = NodeId::new(request.node_id);
     let dropped = id_list::decode(&request.dropped_replicas);
     // Unused attempts of ended uploads have no rows, so their drops need no commit.
-    let dropped = leadership.write_quota.lock().record_drops(node, dropped);
+    let dropped = leadership.uploads.record_drops(node, dropped);
     if !dropped.is_empty() {
         let replicas = id_list::encode(dropped.into_iter().map(ReplicaId::to_bytes));
         let command = log::ChunksDropped { node_id: request.node_id, replicas };
@@ -239,7 +239,7 @@ async fn due_drops(
     topology: &Arc<ClusterTopology>,
     node: NodeId,
 ) -> Result<Vec<ReplicaId>, RpcError> {
-    let leftovers = leadership.write_quota.lock().due_drops(node, cluster.clock.now(), ORDERS_PER_REPLY_MAX as usize);
+    let leftovers = leadership.uploads.due_drops(node, cluster.clock.now(), ORDERS_PER_REPLY_MAX as usize);
     let has_orders = !leftovers.is_empty() || cluster.overview.current().await?.has_drop_orders;
     if !has_orders || leadership.nodes.awaits_state_loss_confirmation(topology) {
         return Ok(Vec::new());

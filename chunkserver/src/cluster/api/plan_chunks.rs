@@ -1,7 +1,7 @@
 //! `PlanChunks`: assigns nodes to the next chunks of an upload.
 //!
 //! Invariant: an upload gets a sequence number from a committed counter before any of its chunks is planned. Planning a
-//! chunk needs no commit of its own, and neither does opening an upload ([`crate::cluster::open_uploads`]). The plans
+//! chunk needs no commit of its own, and neither does opening an upload ([`crate::cluster::uploads`]). The plans
 //! of a deposed leader are harmless: attempt ids carry that leader's epoch, and the current leader validates the seal
 //! (P7). A grant covers the requested bytes, capped by the upload's remaining quota.
 
@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use common::error::Kind;
-use common::ids::{ClusterUploadSeq, Epoch, NodeId, UploadId, UserId};
+use common::ids::{Epoch, NodeId, UploadId, UserId};
 use proto::CHUNKS_PER_VERSION_MAX;
 use proto::bulk::grant::{DataPlaneKey, Grant, Operation};
 use proto::cluster_log::v1::{ReserveNumbers, TouchUploads, command::Command, reply::Reply};
@@ -24,11 +24,11 @@ use service::open_uploads::NUMBERS_RESERVED;
 use crate::cluster::Cluster;
 use crate::cluster::core::placement::{self, Candidate, Placement, Refusal};
 use crate::cluster::core::seal::Refusal as SealRefusal;
-use crate::cluster::core::write_quota::{Chunk, PlannedAttempt, WriteQuota};
+use crate::cluster::core::write_quota::{Chunk, PlannedAttempt};
 use crate::cluster::leadership::Leadership;
-use crate::cluster::open_uploads::OpenUpload;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::upload;
+use crate::cluster::uploads::{Assignment, AttemptRefusal, OpenUpload};
 
 /// Limit on chunks in one request.
 const CHUNKS_PER_PLAN_MAX: usize = 64;
@@ -157,8 +157,8 @@ impl Cluster {
         if leadership.uploads.count() as u64 >= self.config.limits.uploads_open_max {
             return Err(busy("too many uploads are open in this cluster"));
         }
-        let (number, _) = leadership.numbers.take(|_| Arc::clone(self).reserve_numbers(leadership.epoch)).await?;
-        let open = leadership.uploads.begin(upload, ClusterUploadSeq::new(number), chunk_bytes, self.clock.now());
+        let number = leadership.uploads.take_number(|| Arc::clone(self).reserve_numbers(leadership.epoch)).await?;
+        let open = leadership.uploads.begin(upload, number, chunk_bytes, self.clock.now());
         check_chunk_bytes(open, upload, chunk_bytes)
     }
 
@@ -205,17 +205,9 @@ impl Planner<'_> {
     /// Plans the chunks in order and stops at the first that cannot be planned. Fails only if no chunk could be
     /// planned.
     fn plan_all(mut self, chunks: &[wire::ChunkRequest]) -> Result<Vec<wire::ChunkPlan>, RpcError> {
-        let leadership = self.leadership;
-        let mut quota = leadership.write_quota.lock();
-        // The upload may still end after this check. That is safe: the code that ends an upload takes the `write_quota`
-        // lock too, so it sees the attempts that are charged below.
-        if leadership.uploads.find(self.upload).is_none() {
-            let message = format!("upload {} has ended", self.upload);
-            return Err(RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message).hint("ask for its outcome"));
-        }
         let mut plans = Vec::with_capacity(chunks.len());
         for chunk in chunks {
-            match self.plan(chunk, &mut quota) {
+            match self.plan(chunk) {
                 Ok(plan) => plans.push(plan),
                 Err(refusal) if plans.is_empty() => return Err(refusal),
                 Err(_) => break,
@@ -225,7 +217,7 @@ impl Planner<'_> {
         Ok(plans)
     }
 
-    fn plan(&mut self, chunk: &wire::ChunkRequest, quota: &mut WriteQuota) -> Result<wire::ChunkPlan, RpcError> {
+    fn plan(&mut self, chunk: &wire::ChunkRequest) -> Result<wire::ChunkPlan, RpcError> {
         let length = self.length_max(chunk)?;
         let avoid: Vec<NodeId> = chunk.avoid_nodes.iter().copied().map(NodeId::new).collect();
         let wanted = Chunk {
@@ -236,16 +228,7 @@ impl Planner<'_> {
             room: self.size_max.unwrap_or(self.free_bytes / REPEATED_SHARE),
             has_quota: self.size_max.is_some(),
         };
-        let planned = match self.earlier_attempt(quota, &wanted, &avoid)? {
-            Some(earlier) => earlier,
-            None => {
-                let place = self.place(length, &avoid).map_err(placement_error)?;
-                let attempt = self.leadership.next_attempt(self.principal.user, &self.cluster.random);
-                let planned = PlannedAttempt { attempt, place, length };
-                quota.charge(&wanted, &planned);
-                planned
-            }
-        };
+        let planned = self.assign_attempt(&wanted, &avoid)?;
         for node in planned.place.nodes() {
             self.reserve(node, length);
         }
@@ -268,40 +251,46 @@ impl Planner<'_> {
         }
     }
 
-    /// If the user's quota allows no new attempt, returns an earlier attempt at the chunk for reuse.
-    fn earlier_attempt(
-        &self,
-        quota: &mut WriteQuota,
-        wanted: &Chunk,
-        avoid: &[NodeId],
-    ) -> Result<Option<PlannedAttempt>, RpcError> {
+    /// Returns a new attempt at the chunk, or an earlier one if the user's quota allows no new attempt.
+    fn assign_attempt(&self, wanted: &Chunk, avoid: &[NodeId]) -> Result<PlannedAttempt, RpcError> {
         let is_candidate = |node| self.candidates.iter().any(|one| one.domain.node == node);
         let copies_min = self.cluster.copies_min(self.copies);
         let suits = |place: Placement| {
             place.nodes().count() >= copies_min
                 && place.nodes().all(|node| is_candidate(node) && !avoid.contains(&node))
         };
-        let earlier = quota.admit(wanted, suits, self.cluster.clock.now());
-        if !matches!(earlier, Ok(None)) {
-            self.cluster.metrics.over_quota.inc();
+        let place = || self.place(wanted.length, avoid);
+        let Cluster { random, clock, metrics, .. } = self.cluster;
+        match self.leadership.uploads.assign_attempt(wanted, self.principal.user, place, suits, random, clock.now()) {
+            Ok(Assignment::New(planned)) => Ok(planned),
+            Ok(Assignment::Repeated(planned)) => {
+                metrics.over_quota.inc();
+                Ok(planned)
+            }
+            Err(AttemptRefusal::Quota(exhausted)) => {
+                metrics.over_quota.inc();
+                Err(busy(&exhausted.to_string()))
+            }
+            // Full nodes are not candidates. If counting them would give enough nodes, report a lack of space rather
+            // than a lack of nodes, because a retry would not help.
+            Err(AttemptRefusal::Placement(Refusal::NotEnoughNodes { available, needed }))
+                if available + self.leadership.nodes.count_full(self.topology) >= needed =>
+            {
+                Err(placement_error(Refusal::NoSpace { needed, bytes: wanted.length }))
+            }
+            Err(AttemptRefusal::Placement(refusal)) => Err(placement_error(refusal)),
+            Err(AttemptRefusal::UploadEnded) => {
+                let message = format!("upload {} has ended", self.upload);
+                Err(RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message).hint("ask for its outcome"))
+            }
         }
-        earlier.map_err(|exhausted| busy(&exhausted.to_string()))
     }
 
     /// Chooses the nodes for the first two copies, or one node for a single copy. Repair makes any further copies.
     fn place(&self, length: u64, avoid: &[NodeId]) -> Result<Placement, Refusal> {
         let copies_min = self.cluster.copies_min(self.copies);
-        let (sets, random) = (self.topology.copy_sets(), &self.cluster.random);
-        let place = match placement::place(&self.candidates, sets, copies_min, length, avoid, random) {
-            // Full nodes are not candidates. If counting them would give enough nodes, report a lack of space rather
-            // than a lack of nodes, because a retry would not help.
-            Err(Refusal::NotEnoughNodes { available, needed })
-                if available + self.leadership.nodes.count_full(self.topology) >= needed =>
-            {
-                return Err(Refusal::NoSpace { needed, bytes: length });
-            }
-            outcome => outcome?,
-        };
+        let sets = self.topology.copy_sets();
+        let place = placement::place(&self.candidates, sets, copies_min, length, avoid, &self.cluster.random)?;
         Ok(Placement { delegate: place.delegate.filter(|_| self.copies > 1), ..place })
     }
 

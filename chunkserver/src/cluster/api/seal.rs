@@ -29,11 +29,11 @@ use crate::cluster::Cluster;
 use crate::cluster::core::durability::Spread;
 use crate::cluster::core::seal::{self as core, ClaimedContent, KeptChunk, SealRequirements, Verdict};
 use crate::cluster::leadership::Leadership;
-use crate::cluster::open_uploads::OpenUpload;
 use crate::cluster::publish::outcome::{self, SealedContent, reply};
 use crate::cluster::publish::unpublished;
 use crate::cluster::repair::chunk_copies::deficits_of;
 use crate::cluster::store::{upload, version};
+use crate::cluster::uploads::OpenUpload;
 
 /// Seals of up to this many chunks are checked inline, larger ones on a blocking thread.
 const CHUNKS_INLINE_MAX: usize = 32;
@@ -78,18 +78,18 @@ pub(crate) async fn seal(
     let (sealed, content) = try_seal(&cluster, &leadership, &ticket, open, request, Arc::new(kept)).await?;
     match sealed.result() {
         Sealed::Now | Sealed::Before => {
-            leadership.record_upload_end(upload, cluster.clock.now());
+            leadership.uploads.record_end(upload, cluster.clock.now());
             if let Some(content) = &content {
                 leadership.unpublished.add(content.sealed);
             }
             outcome::wait(&cluster, decided, upload.version(), content, wait_millis).await
         }
         Sealed::Otherwise => {
-            leadership.record_upload_end(upload, cluster.clock.now());
+            leadership.uploads.record_end(upload, cluster.clock.now());
             Err(sealed_with_other_content(upload))
         }
         Sealed::Abandoned => {
-            leadership.record_upload_end(upload, cluster.clock.now());
+            leadership.uploads.record_end(upload, cluster.clock.now());
             Ok(reply(Outcome::Abandoned(wire::Abandoned {})))
         }
         Sealed::NeedChunks => Ok(reply(Outcome::Need(wire::NeedChunks { indices: sealed.need }))),
@@ -179,7 +179,7 @@ async fn try_seal(
             leadership.repairs.add(deficits, cluster.clock.now());
             // Kept chunks take no new space.
             let (upload, written) = (content.sealed.version.upload(), content.sealed.size.saturating_sub(kept_bytes));
-            leadership.write_quota.lock().record_seal(upload, &named, written, cluster.clock.now());
+            leadership.uploads.record_seal(upload, &named, written, cluster.clock.now());
             Ok((sealed, Some(content)))
         }
         Reply::Sealed(other) => Ok((other, None)),

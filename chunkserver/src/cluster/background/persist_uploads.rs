@@ -11,7 +11,7 @@ use server::background::Step;
 
 use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
-use crate::cluster::open_uploads;
+use crate::cluster::uploads;
 
 /// How long an upload exists only in the leader's memory. If the leader dies during this time, the client sends its
 /// chunks again.
@@ -36,7 +36,7 @@ async fn record(
     cluster: &Cluster,
     leadership: &Leadership,
     upload: UploadId,
-    open: open_uploads::OpenUpload,
+    open: uploads::OpenUpload,
 ) -> Result<(), RpcError> {
     let command = C::OpenUpload(OpenUpload {
         upload_id: upload.get(),
@@ -47,7 +47,7 @@ async fn record(
     if let Reply::Opened(opened) = cluster.commit(leadership.epoch, command).await? {
         match opened.result() {
             Opened::Open => leadership.uploads.mark_recorded(upload, ClusterUploadSeq::new(opened.upload_number)),
-            Opened::Ended | Opened::Forgotten => leadership.record_upload_end(upload, cluster.clock.now()),
+            Opened::Ended | Opened::Forgotten => leadership.uploads.record_end(upload, cluster.clock.now()),
             // The upload has no row yet, but it will get one when it is sealed.
             Opened::TooMany | Opened::Unspecified => {}
         }

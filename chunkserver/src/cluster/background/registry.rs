@@ -146,7 +146,7 @@ async fn abort(cluster: &Cluster, leadership: &Leadership, aborted: Vec<u64>) ->
         let command = log::AbandonUploads { upload_ids, silent_since_millis: None };
         cluster.commit(leadership.epoch, C::AbandonUploads(command)).await?;
         for upload in batch {
-            leadership.record_upload_end(*upload, cluster.clock.now());
+            leadership.uploads.record_end(*upload, cluster.clock.now());
             cluster.metrics.abandoned.inc();
         }
     }

@@ -67,7 +67,7 @@ async fn abandon(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcEr
     if let Reply::Abandoned(abandoned) = reply {
         for upload in abandoned.upload_ids.into_iter().map(UploadId::new) {
             tracing::info!(%upload, "abandoned the upload: its client was silent for too long");
-            leadership.record_upload_end(upload, cluster.clock.now());
+            leadership.uploads.record_end(upload, cluster.clock.now());
             cluster.metrics.abandoned.inc();
         }
     }

@@ -4,7 +4,7 @@
 //! reserve these numbers in blocks. Only the leader that assigned a number creates the upload's row, either with
 //! `OpenUpload` or with the seal. Suppose that an upload's number is at or below the counter, and its row is missing or
 //! abandoned. The upload can then never be sealed under that number (P6, P8). The exception is an upload that is still
-//! open in that leader's memory ([`crate::cluster::open_uploads`]).
+//! open in that leader's memory ([`crate::cluster::uploads`]).
 
 use common::ids::{ClusterUploadSeq, UploadId};
 use common::lifecycle::Upload;

@@ -167,7 +167,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
     assert_eq!(code(seal(1).await.unwrap_err()), busy());
     // Each of these requests waits either for a lock that the test holds or in the admission queue.
     let leadership = cluster.require_leadership().unwrap();
-    let numbers = leadership.numbers.lock().await;
+    let numbers = leadership.uploads.reserved_numbers().lock().await;
     let plans = (4..8).map(|upload| {
         let (mut files, request) = (member.files.clone(), member.plan_request(upload, 1));
         tokio::spawn(async move { files.plan_chunks(request).await })
@@ -214,7 +214,7 @@ async fn full_disk_accepts_only_commands_that_free_space() {
     assert!(!status.accepts_files && proto::no_space::is_node_metadata(&status.refuses_because), "{status:?}");
     // An upload is refused even if its sequence number was reserved before the disk filled up, because the upload could
     // not be sealed.
-    leadership.numbers.lock().await.free.extend(1..9);
+    leadership.uploads.reserved_numbers().lock().await.free.extend(1..9);
     assert_eq!(code(member.plan(1, 1).await.unwrap_err()), refused);
     let epoch = leadership.epoch;
     let adds = [
