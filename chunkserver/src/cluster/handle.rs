@@ -50,6 +50,13 @@ pub(crate) struct Parts {
     pub(crate) random: Random,
 }
 
+/// The context of a leader's background loops.
+#[derive(Clone)]
+pub(crate) struct Leader {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) leadership: Arc<Leadership>,
+}
+
 /// This process as a member of its cluster's file layer. Shared as `Arc<Cluster>`.
 pub(crate) struct Cluster {
     pub(crate) group: Group<ClusterMachine>,

@@ -4,7 +4,6 @@
 //! from their reply. A store that has existed is never created anew without an administrator's order (P14).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use common::lifecycle::Node;
 use kv::core::loss;
@@ -18,7 +17,7 @@ use proto::kv_log::v1::Placement;
 use server::background::Step;
 use service::cluster_levels;
 
-use super::handle::Cluster;
+use super::handle::{Cluster, Leader};
 use super::leadership::Leadership;
 use super::store::node::NodeRow;
 use super::store::topology::ClusterTopology;
@@ -90,9 +89,7 @@ pub(super) async fn apply_store_orders(
 }
 
 /// The loop that moves the replicas and leaders of shards. It also places the stores that only the nodes' disks know.
-pub(super) async fn revise_placements(
-    (cluster, leadership): (Arc<Cluster>, Arc<Leadership>),
-) -> Result<Step, RpcError> {
+pub(super) async fn revise_placements(Leader { cluster, leadership }: Leader) -> Result<Step, RpcError> {
     let topology = cluster.topology.view().await?;
     let nodes = all_nodes(&cluster, &leadership, &topology);
     let found = loss::unplaced(&nodes).filter_map(|(_, stored)| stored.definition.as_ref());

@@ -36,7 +36,7 @@ pub(crate) mod background;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use handle::{Cluster, Parts};
+pub(crate) use handle::{Cluster, Leader, Parts};
 pub(crate) use leadership::Leadership;
 pub(crate) use store::ClusterMachine;
 pub use store::cluster_machine;

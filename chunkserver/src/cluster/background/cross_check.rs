@@ -4,7 +4,6 @@
 //! An inconsistency means a bug, or corruption that no checksum detected (P5). Inconsistencies are not repaired. They
 //! are counted, logged as errors and shown by `dbfs status`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{AttemptId, VersionId};
@@ -12,9 +11,9 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
 
-use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::{chunk, manifest};
+use crate::cluster::{Cluster, Leader};
 
 /// Pause between steps.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -40,7 +39,7 @@ struct StepResult {
     next: Position,
 }
 
-pub(super) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
+pub(super) async fn run(Leader { cluster, leadership }: Leader) {
     let (mut at, mut found) = (START, 0);
     let mut pace = cluster.periodic_loop("cross_check", PERIOD).wait_first();
     // The tables' revision and the time, both taken when the last pass began.

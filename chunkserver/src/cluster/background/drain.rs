@@ -3,7 +3,6 @@
 //! A draining node gives up its leadership and its vote early, so that an unreliable machine does not lead for hours.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use common::ids::NodeId;
 use common::lifecycle::Node;
@@ -11,11 +10,10 @@ use proto::cluster_log::v1::{MoveNode, MoveNodes, NodeMove, command::Command as 
 use proto::error::RpcError;
 use server::background::Step;
 
-use crate::cluster::Cluster;
-use crate::cluster::leadership::Leadership;
+use crate::cluster::Leader;
 use crate::cluster::store::node::NodeRow;
 
-pub(super) async fn advance_drains((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn advance_drains(Leader { cluster, leadership }: Leader) -> Result<Step, RpcError> {
     let topology = cluster.topology.view().await?;
     let nodes = |is_one: fn(&NodeRow) -> bool| -> BTreeSet<NodeId> {
         topology.nodes.values().filter(|row| is_one(row)).map(|row| row.node).collect()

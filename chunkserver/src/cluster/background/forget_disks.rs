@@ -14,11 +14,11 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
 
-use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::apply::is_unneeded;
 use crate::cluster::store::replica::{self, ReplicaRow};
 use crate::cluster::store::safeguard::{self, Target};
+use crate::cluster::{Cluster, Leader};
 use crate::id_list;
 
 /// Pause between steps.
@@ -26,7 +26,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Limit on replicas in one command.
 const PAGE: u32 = 1000;
 
-pub(super) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
+pub(super) async fn run(Leader { cluster, leadership }: Leader) {
     // Scan position: the current disk and the last replica examined on it.
     let mut at: (i64, Option<ReplicaId>) = (0, None);
     let mut pace = cluster.periodic_loop("forget_disks", PERIOD);

@@ -1,20 +1,18 @@
 //! Replaces the data-plane key periodically.
 
-use std::sync::Arc;
-
 use proto::cluster_log::v1::{RotateKeys, command::Command as C};
 use proto::error::RpcError;
 use server::background::Step;
 
-use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::key;
+use crate::cluster::{Cluster, Leader};
 
 /// Number of keys to keep. Old keys are needed to verify the receipts of long uploads. Nodes accept only the newest
 /// two.
 const KEYS_KEPT_MAX: u32 = 8;
 
-pub(super) async fn rotate_if_due((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn rotate_if_due(Leader { cluster, leadership }: Leader) -> Result<Step, RpcError> {
     let newest = cluster.read_local(key::all).await?.first().map(|row| row.made);
     let period = cluster.config.timings.key_period.get();
     if newest.is_none_or(|made| cluster.group.now().since(made) >= period) {

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use server::background::Loops;
 
-use super::handle::Cluster;
+use super::handle::{Cluster, Leader};
 use super::kv_stores;
 use super::leadership::Leadership;
 use super::publish;
@@ -32,13 +32,13 @@ use super::repair::{drain_obstacles, hot_copies, misplaced, rebalance, survey, t
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// Starts the leader's loops. Each entry gives the period, the name, any additional trigger, and the step function.
-fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Cluster>, Arc<Leadership>)> {
+fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<Leader> {
     let timings = &cluster.config.timings;
     let every = |period, name| cluster.periodic_loop(name, period);
-    let mut loops = Loops::new((Arc::clone(cluster), Arc::clone(leadership)));
+    let mut loops = Loops::new(Leader { cluster: Arc::clone(cluster), leadership: Arc::clone(leadership) });
 
     // Runs its own loop, because it keeps several requests in flight.
-    loops.start_own(|(cluster, leadership)| publish::run(cluster, leadership));
+    loops.start_own(|Leader { cluster, leadership }| publish::run(cluster, leadership));
     loops.start(every(timings.registry_period.get(), "registry"), registry::send_heartbeat);
     loops.start(every(6 * PERIOD, "foreign_supernodes"), foreign_supernodes::probe);
     loops.start_own(presence::run);

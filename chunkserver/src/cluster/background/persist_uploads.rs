@@ -1,6 +1,5 @@
 //! Records uploads that stay open for a while, so that they survive a change of leader.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{ClusterUploadSeq, UploadId};
@@ -9,9 +8,9 @@ use proto::cluster_log::v1::{OpenUpload, command::Command as C, opened_reply::Re
 use proto::error::RpcError;
 use server::background::Step;
 
-use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::uploads;
+use crate::cluster::{Cluster, Leader};
 
 /// How long an upload exists only in the leader's memory. If the leader dies during this time, the client sends its
 /// chunks again.
@@ -20,7 +19,7 @@ const LASTING: Duration = Duration::from_millis(500);
 const UPLOADS_MAX: usize = 1000;
 const AT_ONCE: usize = 64;
 
-pub(super) async fn record_all((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn record_all(Leader { cluster, leadership }: Leader) -> Result<Step, RpcError> {
     let (cluster, leadership) = (&*cluster, &*leadership);
     let lasting = leadership.uploads.long_lived(cluster.clock.now(), LASTING, UPLOADS_MAX);
     let recording = stream::iter(lasting).map(|(upload, open)| async move {

@@ -1,7 +1,5 @@
 //! Marks nodes as suspect, then dead, when their heartbeats stop.
 
-use std::sync::Arc;
-
 use common::ids::NodeId;
 use common::lifecycle::NodeEvent;
 use common::time::Instant;
@@ -9,11 +7,11 @@ use proto::cluster_log::v1::{MoveNode, MoveNodes, NodeMove, command::Command as 
 use proto::error::RpcError;
 use server::background::Step;
 
-use crate::cluster::Cluster;
 use crate::cluster::core::presence::{self, SilenceLimits};
 use crate::cluster::leadership::Leadership;
+use crate::cluster::{Cluster, Leader};
 
-pub(super) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
+pub(super) async fn run(Leader { cluster, leadership }: Leader) {
     let timings = &cluster.config.timings;
     let patience = SilenceLimits { suspect_after: timings.suspect_after.get(), dead_after: timings.dead_after.get() };
     let period = timings.heartbeat_period.get().min(patience.suspect_after / 4);

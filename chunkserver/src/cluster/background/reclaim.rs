@@ -2,18 +2,16 @@
 //! deletion becomes final) or spared (the mark is removed). Heartbeat replies carry the drop orders to the nodes. This
 //! loop also deletes the rows of replicas on nodes that are gone.
 
-use std::sync::Arc;
-
 use common::ids::AttemptId;
 use proto::cluster_log::v1::{DoomChunks, ForgetReplicas, MarkVersions, ReclaimedReply};
 use proto::cluster_log::v1::{command::Command as C, reply::Reply};
 use proto::error::RpcError;
 use server::background::Step;
 
-use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::safeguard::{self, Target};
 use crate::cluster::store::{chunk, node, version};
+use crate::cluster::{Cluster, Leader};
 use crate::id_list;
 
 /// Limit on versions in one command.
@@ -25,7 +23,7 @@ const CHUNKS_PER_COMMAND_MAX: u32 = 1000;
 const REPLICAS_PER_COMMAND_MAX: u32 = 1000;
 
 /// Runs one batch of each step: marking, dooming or sparing, and deleting the replica rows of gone nodes.
-pub(super) async fn run_batch((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn run_batch(Leader { cluster, leadership }: Leader) -> Result<Step, RpcError> {
     let now = cluster.group.now();
     let topology = cluster.topology.view().await?;
     if leadership.nodes.awaits_state_loss_confirmation(&topology) {

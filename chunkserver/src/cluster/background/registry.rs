@@ -3,7 +3,6 @@
 //! Invariant: a release is committed here before it is acknowledged to the names group. Uploads that this cluster
 //! abandoned are reported until the names group confirms that it has recorded them (P8).
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use common::ids::UploadId;
@@ -18,13 +17,13 @@ use proto::trace_span;
 use server::background::Step;
 use tracing::{Instrument, Span};
 
-use crate::cluster::Cluster;
 use crate::cluster::admin_orders;
 use crate::cluster::api::status;
 use crate::cluster::kv_stores;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::upload;
 use crate::cluster::tiers;
+use crate::cluster::{Cluster, Leader};
 
 /// Limit on uploads, and on releases, in one message and in one command.
 const BATCH_MAX: usize = 1000;
@@ -34,7 +33,7 @@ const ABANDONS_PER_COMMAND_MAX: usize = 100;
 
 /// Sends one heartbeat and applies the reply. If the reply has new releases, the next heartbeat follows at once,
 /// because more may be waiting.
-pub(super) async fn send_heartbeat((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Result<Step, RpcError> {
     if cluster.supernodes.is_empty() {
         tracing::warn!("no supernode is configured: nothing can be published (chunkserver.supernodes)");
         return Ok(Step::Done);

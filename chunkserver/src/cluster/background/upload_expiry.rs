@@ -1,7 +1,6 @@
 //! Records which uploads are active, abandons those that were silent for too long, and forgets those that ended long
 //! ago.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::UploadId;
@@ -11,9 +10,9 @@ use proto::cluster_log::v1::{command::Command as C, reply::Reply};
 use proto::error::RpcError;
 use server::background::Step;
 
-use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::upload;
+use crate::cluster::{Cluster, Leader};
 
 /// Limit on uploads in one command.
 const UPLOADS_PER_COMMAND_MAX: usize = 1000;
@@ -25,7 +24,7 @@ pub(super) fn period(silence_max: Duration) -> Duration {
     (silence_max / 20).clamp(PERIOD_MIN, PERIOD_MAX)
 }
 
-pub(super) async fn expire((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn expire(Leader { cluster, leadership }: Leader) -> Result<Step, RpcError> {
     commit_activity(&cluster, &leadership).await?;
     abandon(&cluster, &leadership).await?;
     forget(&cluster, &leadership).await?;

@@ -16,7 +16,6 @@ use server::background::Step;
 use super::queue::ReplicaDeficit;
 use super::repairs::Findings;
 use super::survey::{PAGE, read_page};
-use crate::cluster::Cluster;
 use crate::cluster::core::drain::Obstacle;
 use crate::cluster::core::placement::Candidate;
 use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
@@ -24,6 +23,7 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::store::disk::DiskRow;
 use crate::cluster::store::replica;
 use crate::cluster::store::topology::ClusterTopology;
+use crate::cluster::{Cluster, Leader};
 
 /// Number of consecutive failures to copy a chunk before the failure is reported as an obstacle.
 const FAILURES_REPORTED: u32 = 3;
@@ -40,7 +40,7 @@ pub(crate) fn describe<'a>(findings: &Findings, disks: impl Iterator<Item = &'a 
     (!disks.is_empty() && !reasons.is_empty()).then(|| reasons.join("; "))
 }
 
-pub(crate) async fn find((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(crate) async fn find(Leader { cluster, leadership }: Leader) -> Result<Step, RpcError> {
     let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
     let mut draining: Vec<DiskRow> = topology.disks.values().copied().collect();
     draining.retain(|disk| {

@@ -3,7 +3,6 @@
 //! pause` stops both.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::AttemptId;
@@ -11,14 +10,13 @@ use proto::error::RpcError;
 use server::background::Step;
 
 use super::survey::read_page;
-use crate::cluster::Cluster;
+use crate::cluster::Leader;
 use crate::cluster::core::hot::place_hot_copy;
-use crate::cluster::leadership::Leadership;
 
 /// A chunk gets extra copies only within this time after a node has reported it as hot.
 const STILL_HOT_FOR: Duration = Duration::from_secs(3);
 
-pub(crate) async fn plan((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(crate) async fn plan(Leader { cluster, leadership }: Leader) -> Result<Step, RpcError> {
     let (repairs, now) = (&leadership.repairs, cluster.clock.now());
     let hot = {
         let mut hot = repairs.hot.lock();

@@ -16,11 +16,11 @@ use rusqlite::Connection;
 use server::background::Step;
 
 use super::survey::{PAGE, Page, ScanCursor, read_page};
-use crate::cluster::Cluster;
 use crate::cluster::core::spread::Domains;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk;
 use crate::cluster::store::topology::ClusterTopology;
+use crate::cluster::{Cluster, Leader};
 
 /// How often the failure domains are checked.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -100,7 +100,7 @@ struct Counter {
     found: u64,
 }
 
-pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
+pub(crate) async fn run(Leader { cluster, leadership }: Leader) {
     let mut pace = cluster.periodic_loop("misplaced", PERIOD);
     let mut counter = Counter::default();
     loop {

@@ -30,7 +30,6 @@ use super::misplaced::{self, Scan};
 use super::moves::{BalanceSummary, Move};
 use super::surplus::{Surplus, drop_verified};
 use super::survey::{Page, ScanCursor, read_page};
-use crate::cluster::Cluster;
 use crate::cluster::core::balance::{self, Balance, ChunkCopies, DiskUse};
 use crate::cluster::core::redundancy::{Copy, ReplicaAvailability};
 use crate::cluster::core::spread::Plan;
@@ -38,6 +37,7 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk;
 use crate::cluster::store::replica;
 use crate::cluster::store::topology::{ClusterTopology, domain};
+use crate::cluster::{Cluster, Leader};
 
 /// How often disk usage and the progress of moves are checked.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ struct DiskScans {
     disks: Vec<i64>,
 }
 
-pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
+pub(crate) async fn run(Leader { cluster, leadership }: Leader) {
     let mut pace = cluster.periodic_loop("rebalance", PERIOD);
     let mut walks = DiskScans { by_disk: BTreeMap::new(), since: cluster.clock.now(), disks: Vec::new() };
     let mut spreading = SpreadPlanner::default();

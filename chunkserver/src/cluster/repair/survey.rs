@@ -20,7 +20,6 @@ use server::background::Step;
 use super::chunk_copies::{LiveChunk, end_copies, read_with_copies};
 use super::queue::{RepairQueue, ReplicaDeficit};
 use super::surplus::{Surplus, drop_verified};
-use crate::cluster::Cluster;
 use crate::cluster::core::balance::free_share;
 use crate::cluster::core::copy_sets::count_siblings;
 use crate::cluster::core::outage::detect_outage;
@@ -29,6 +28,7 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk;
 use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::store::{manifest, replica};
+use crate::cluster::{Cluster, Leader};
 
 /// How often the survey checks the nodes and disks.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -158,7 +158,7 @@ pub(super) struct Page {
     pub(super) next: ScanCursor,
 }
 
-pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
+pub(crate) async fn run(Leader { cluster, leadership }: Leader) {
     let mut pace = cluster.periodic_loop("repair_survey", PERIOD);
     let mut survey = Survey {
         nodes: BTreeSet::new(),

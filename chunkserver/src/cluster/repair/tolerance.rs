@@ -2,7 +2,6 @@
 //! slow scan is repeated while the tables change. It starts again at once when a disk is lost or returns.
 
 use std::future::pending;
-use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::LogIndex;
@@ -11,10 +10,10 @@ use proto::error::RpcError;
 use server::background::Step;
 
 use super::misplaced::Scan;
-use crate::cluster::Cluster;
 use crate::cluster::core::redundancy::{Copy, ReplicaAvailability};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::{stripe, tolerance};
+use crate::cluster::{Cluster, Leader};
 
 const PERIOD: Duration = Duration::from_millis(500);
 const PAGE_PAUSE: Duration = Duration::from_millis(100);
@@ -28,7 +27,7 @@ struct Search {
     lowest: Option<Tolerance>,
 }
 
-pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
+pub(crate) async fn run(Leader { cluster, leadership }: Leader) {
     let (mut pace, mut search) = (cluster.periodic_loop("tolerance", PERIOD), Search::default());
     loop {
         pace.pause(search.step(&cluster, &leadership).await, pending()).await;
