@@ -31,7 +31,7 @@ pub(crate) fn register_cluster(registry: &Registry, cluster: &Arc<Cluster>) -> R
     let cluster = Arc::clone(cluster);
     ClusterMetrics::read_with(registry, &[], move |metrics| {
         if let Ok(leadership) = cluster.require_leadership() {
-            metrics.hot.set([], leadership.repairs.hot.lock().count() as f64);
+            metrics.hot.set([], leadership.repairs.count_hot() as f64);
             set_cluster_metrics(metrics, &leadership.last_status.lock());
         }
     })

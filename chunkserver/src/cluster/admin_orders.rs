@@ -58,17 +58,20 @@ async fn set_repair(cluster: &Cluster, leadership: &Leadership, order: wire::Rep
     };
     cluster.commit(leadership.epoch, C::SetRepair(command)).await?;
     if order.cancel_copies {
-        // Taking this lock ensures that every later `LeaseCopies` request sees the pause.
-        let _picking = leadership.repairs.picking.lock().await;
         let only_moves = order.paused != Some(true);
-        let leased = leadership.repairs.queue.lock().leased(only_moves);
-        for (node, copies) in leased {
-            // End the copy operations as if their leases had expired. The node must then drop the unfinished replicas.
-            // The resulting tombstones make the node reject writes that arrive late.
-            end_copies(cluster, leadership, node, &[], &copies).await?;
-        }
+        // Every `LeaseCopies` request that picks its work after this sees the pause.
+        leadership.repairs.between_picks(cancel_copies(cluster, leadership, only_moves)).await?;
     }
     tracing::info!(?order, "an administrator changed the repair settings");
+    Ok(())
+}
+
+/// Ends the copy operations as if their leases had expired. The nodes must then drop the unfinished replicas. The
+/// resulting tombstones make the nodes reject writes that arrive late.
+async fn cancel_copies(cluster: &Cluster, leadership: &Leadership, only_moves: bool) -> Result<(), RpcError> {
+    for (node, copies) in leadership.repairs.leases(only_moves) {
+        end_copies(cluster, leadership, node, &[], &copies).await?;
+    }
     Ok(())
 }
 

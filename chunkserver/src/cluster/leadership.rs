@@ -1,9 +1,13 @@
-//! A leader's soft state, which is not in the log: the last heartbeat and load of each node, and the uploads in
-//! progress.
+//! A leader's soft state, which is not in the log. [`Nodes`], [`Uploads`] and [`Repairs`] each own a part of it, and
+//! keep their locks private.
 //!
 //! Invariant (P7): there is one [`Leadership`] per epoch. It is created when the epoch begins and discarded when the
 //! epoch ends. Every order based on this state is committed under that epoch or carries the epoch. Attempt ids need no
 //! commit, because an epoch has a single leader, which assigns them from in-memory counters.
+//!
+//! Lock order: two asynchronous locks are held across commits, and come first: the turn to pick repair work, and the
+//! reserved upload numbers. No task holds both. Of all other locks of a leadership, a task holds at most one at a time,
+//! and never across an await.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -16,7 +20,6 @@ use proto::names::v1::ClusterStatus;
 use proto::registry::v1::OrderOutcome;
 use tokio::sync::Notify;
 
-use super::core::reported_copies::ReportedCopies;
 use super::core::strays::Strays;
 use super::core::write_quota::QuotaLimits;
 use super::nodes::Nodes;
@@ -47,8 +50,6 @@ pub(crate) struct Leadership {
     pub(crate) stores_dropped: Mutex<Vec<u64>>,
     /// Guards the state that the tiers' workers share with the request handlers.
     pub(crate) tiers: Mutex<TierHealth>,
-    /// Guards the list of replicas that readers could not read.
-    pub(crate) reported: Mutex<ReportedCopies>,
     /// Guards the replicas that belong to no manifest after a rebuild of the group.
     pub(crate) strays: Mutex<Strays>,
     keys: RwLock<Arc<DataPlaneKeys>>,
@@ -77,7 +78,6 @@ impl Leadership {
             repairs: Repairs::default(),
             last_order: Mutex::default(),
             last_status: Mutex::default(),
-            reported: Mutex::default(),
             strays: Mutex::default(),
             keys: RwLock::new(Arc::new(keys)),
         }

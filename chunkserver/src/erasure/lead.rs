@@ -6,17 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::AttemptId;
 use common::time::Instant;
 use common::units::CHUNK_BYTES_MAX;
 use futures::stream::{self, StreamExt};
 use proto::cluster_log::v1::{ConvertChunks, command::Command};
-use proto::erasure::Code;
 use proto::error::RpcError;
 use server::background::Step;
 
 use super::compute;
-use super::plan::{Cursors, Plan, Planner};
+use super::plan::{CompleteStripe, Cursors, Plan, Planner};
 use crate::cluster::core::balance::DiskUse;
 use crate::cluster::core::stripe::Target;
 use crate::cluster::core::verifications::Purpose;
@@ -59,10 +57,11 @@ impl Converter {
     async fn step(&mut self) -> Result<Step, RpcError> {
         let Ok(leadership) = self.cluster.require_leadership() else { return Ok(Step::Idle) };
         let repairs = &leadership.repairs;
-        repairs.conversions.lock().begin_planning();
-        let (plan, now) = (self.plan(&leadership).await?, self.cluster.clock.now());
+        repairs.begin_conversion_plan();
+        let plan = self.plan(&leadership).await?;
+        let now = self.cluster.clock.now();
         let [release, abort] =
-            [plan.release, plan.abort].map(|drops| repairs.verifications.lock().confirm(Purpose::Commit, drops, now));
+            [plan.release, plan.abort].map(|drops| repairs.confirm_drops(Purpose::Commit, drops, now));
         let [begin, revert, release, abort] = [&plan.begin, &plan.revert, &release, &abort]
             .map(|attempts| id_list::encode(attempts.iter().map(|attempt| attempt.to_bytes())));
         self.commit(&leadership, ConvertChunks { begin, revert, release, abort, ..ConvertChunks::default() }).await?;
@@ -70,19 +69,15 @@ impl Converter {
         if plan.has_failures {
             self.failing_until = now + RETRY_AFTER + 4 * PERIOD;
         }
-        {
-            let mut shared = repairs.conversions.lock();
-            let held_because = plan.held_because.or_else(|| (now < self.failing_until).then(|| FAILURES.to_owned()));
-            let held_because = held_because.or(plan.needs_acceptance);
-            if held_because.is_some() && held_because != shared.held_because {
-                tracing::warn!(reason = held_because, "erasure coding is suspended");
-            }
-            shared.held_because = held_because;
-            shared.replace_plan(plan.waiting, &plan.continued);
+        let held_because = plan.held_because.or_else(|| (now < self.failing_until).then(|| FAILURES.to_owned()));
+        let held_because = held_because.or(plan.needs_acceptance);
+        if repairs.record_conversion_hold(held_because.as_deref()) {
+            tracing::warn!(reason = held_because, "erasure coding is suspended");
         }
+        repairs.offer_fragments(plan.waiting, &plan.continued);
 
         if !plan.revert.is_empty() {
-            repairs.changed.notify_one();
+            repairs.request_survey();
         }
         let has_finished = self.finish(&leadership, plan.complete).await?;
         // Repair needs a moment to notice the reverted chunks.
@@ -90,8 +85,10 @@ impl Converter {
     }
 
     async fn plan(&self, leadership: &Leadership) -> Result<Plan, RpcError> {
-        let (cluster, repairs) = (&self.cluster, &leadership.repairs);
-        let (overview, now) = (cluster.overview.current().await?, cluster.group.now());
+        let cluster = &self.cluster;
+        let repairs = &leadership.repairs;
+        let overview = cluster.overview.current().await?;
+        let now = cluster.group.now();
         if !overview.stripes.has_work(now) {
             return Ok(Plan::default());
         }
@@ -104,18 +101,18 @@ impl Converter {
         let working_tiers = leadership.tiers.lock().working(&overview.tiering);
         let targets = targets(leadership, &topology, cluster.clock.now());
         let plan = Plan { cursors: self.cursors.clone(), ..Plan::default() };
-        let leases = repairs.conversions.lock().leases.clone();
-        let is_repairing = !repairs.queue.lock().is_empty();
+        let leases = repairs.fragment_leases();
+        let is_repairing = repairs.is_active();
         let planner = Planner { overview, topology, targets, now, leases, is_repairing, working_tiers, plan };
         cluster.scan_local(move |tables| planner.plan(tables)).await
     }
 
     /// Verifies the stripes, and drops the replicas of the intact ones. Returns whether there were any.
-    async fn finish(&self, leadership: &Leadership, complete: Vec<(AttemptId, Code)>) -> Result<bool, RpcError> {
-        let verify = |(attempt, code): (AttemptId, Code)| async move {
+    async fn finish(&self, leadership: &Leadership, complete: Vec<CompleteStripe>) -> Result<bool, RpcError> {
+        let verify = |CompleteStripe { attempt, code }| async move {
             let Err(failure) = compute::verify(&self.cluster, &self.plane, attempt).await else { return Some(attempt) };
             tracing::warn!(%attempt, code = failure.code.as_str(), "cannot verify the fragments of a chunk: {}", failure.message);
-            *leadership.repairs.conversions.lock().leases.entry(attempt).or_default() += code.width();
+            leadership.repairs.record_stripe_failure(attempt, code);
             None
         };
         // After a failure the rest is planned again, because every read of a hung node would wait for its timeout.
@@ -144,11 +141,11 @@ fn suspension(leadership: &Leadership, overview: &Overview) -> Option<String> {
     if overview.tiering.is_held {
         return Some("reclamation is suspended until an administrator confirms the cluster's state".to_owned());
     }
-    leadership.repairs.findings.lock().held_because.as_ref().map(|reason| format!("repair is suspended ({reason})"))
+    leadership.repairs.held_because().map(|reason| format!("repair is suspended ({reason})"))
 }
 
 fn targets(leadership: &Leadership, topology: &ClusterTopology, now: Instant) -> Vec<Target> {
-    let failed_at = leadership.repairs.conversions.lock().failed_at.clone();
+    let failed_at = leadership.repairs.fragment_failures();
     let reports = leadership.nodes.reports();
     let target = |usage: DiskUse| {
         let free_bytes = reports.get(&usage.node)?.disk(topology.disks.get(&usage.disk)?.id)?.free_bytes;

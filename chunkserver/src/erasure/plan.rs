@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use common::ids::{AttemptId, NodeId};
+use common::ids::AttemptId;
 use common::lifecycle::Replica;
 use common::time::ClusterTime;
 use proto::COPIES_DEFAULT;
@@ -17,6 +17,7 @@ use rusqlite::Connection;
 use crate::cluster::core::redundancy::Copy;
 use crate::cluster::core::stripe::{Target, place};
 use crate::cluster::core::verifications::PlannedDrop;
+use crate::cluster::repair::moves::CopyTarget;
 use crate::cluster::store::apply::may_release_fragments;
 use crate::cluster::store::overview::Overview;
 use crate::cluster::store::stripe::{self, Stripe, StripeRow, Task};
@@ -32,19 +33,25 @@ const VERIFIED_BYTES_MAX: u64 = 256 << 20;
 /// A conversion is aborted after this many leases per fragment.
 const TRIES_MAX: u32 = 3;
 
+/// A chunk whose fragments are all written.
+pub(crate) struct CompleteStripe {
+    pub(crate) attempt: AttemptId,
+    pub(crate) code: Code,
+}
+
 /// The chunks for each list of `ConvertChunks`.
 #[derive(Default)]
 pub(crate) struct Plan {
     pub(crate) begin: Vec<AttemptId>,
     /// These can be finished once they are verified.
-    pub(crate) complete: Vec<(AttemptId, Code)>,
+    pub(crate) complete: Vec<CompleteStripe>,
     pub(crate) revert: Vec<AttemptId>,
     pub(crate) release: Vec<PlannedDrop<AttemptId>>,
     pub(crate) abort: Vec<PlannedDrop<AttemptId>>,
     /// Whether some conversion is aborted for another reason than a lack of nodes or space.
     pub(crate) has_failures: bool,
     /// The node and the disk for each fragment that is yet to be written.
-    pub(crate) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
+    pub(crate) waiting: BTreeMap<AttemptId, CopyTarget>,
     /// The chunks whose coding had begun, and continues or waits to be aborted.
     pub(crate) continued: BTreeSet<AttemptId>,
     pub(crate) cursors: Cursors,
@@ -111,7 +118,7 @@ impl Planner {
             }
             if continues && stripe.has_enough(code.width()) && verified_bytes < VERIFIED_BYTES_MAX {
                 verified_bytes += row.length;
-                self.plan.complete.push((row.attempt, code));
+                self.plan.complete.push(CompleteStripe { attempt: row.attempt, code });
             }
         }
         Ok(())
@@ -171,7 +178,10 @@ impl Planner {
         // Readers use the data fragments, so the same nodes must not always get the parity.
         let turn = row.attempt.sequence() as usize % missing.len().max(1);
         missing.rotate_left(turn);
-        let disks = missing.iter().map(|it| Some((it.id(), place(&mut self.targets, &mut siblings, length)?)));
+        let disks = missing.iter().map(|it| {
+            let (node, disk) = place(&mut self.targets, &mut siblings, length)?;
+            Some((it.id(), CopyTarget { node, disk }))
+        });
         let Some(disks) = disks.collect::<Option<Vec<_>>>() else {
             self.hold(&format!("the code {code}"), code.width());
             return false;

@@ -87,16 +87,16 @@ pub(super) async fn recall(cluster: &Cluster, leadership: &Leadership, overview:
     };
     // Count only the chunks that repair can work on. A chunk that needs more nodes than the cluster has stays
     // under-replicated indefinitely, and must not block recalls.
-    let busy = leadership.repairs.queue.lock().active() as u64;
+    let busy = leadership.repairs.count_active() as u64;
     let room = RECALLS_MAX.saturating_sub(busy) as u32;
-    if room == 0 || overview.tiering.is_held || leadership.repairs.findings.lock().held_because.is_some() {
+    if room == 0 || overview.tiering.is_held || leadership.repairs.is_held() {
         return Ok(());
     }
     let rows =
         cluster.scan_local(move |tables| chunks::with_task(tables, (Task::Recall, wanted), AttemptId::MIN, room));
     let attempts = id_list::encode(rows.await?.iter().map(|row| row.attempt.to_bytes()));
     cluster.commit_tier_step(leadership, Step::Recall(log::Attempts { attempts })).await?;
-    leadership.repairs.changed.notify_one();
+    leadership.repairs.request_survey();
     Ok(())
 }
 
@@ -128,7 +128,7 @@ pub(super) async fn release(
         Ok((ready, rows.last().filter(|_| rows.len() == BATCH as usize).map(|row| row.attempt)))
     };
     let (ready, next) = cluster.scan_local(query).await?;
-    let ready = leadership.repairs.verifications.lock().confirm(Purpose::Commit, ready, cluster.clock.now());
+    let ready = leadership.repairs.confirm_drops(Purpose::Commit, ready, cluster.clock.now());
     if !ready.is_empty() {
         let attempts = id_list::encode(ready);
         cluster.commit_tier_step(leadership, Step::Release(log::Attempts { attempts })).await?;

@@ -244,7 +244,7 @@ impl Round<'_> {
         if condition != Condition::Intact {
             let object = self.tier.object_name(number);
             tracing::error!(tier = self.tier.definition.name, object, ?condition, "an object has failed verification");
-            self.leadership.repairs.changed.notify_one();
+            self.leadership.repairs.request_survey();
         }
         Ok(if condition == Condition::Intact { in_replica } else { condition })
     }
@@ -267,7 +267,7 @@ impl Round<'_> {
             Some(Box::pin(self.read_back(&self.tier.buckets.primary, number, encrypted, &expected)).await?.1);
         self.commit(Step::EndObject(log::EndObject { tier_id: self.tier.definition.id, bytes, encrypted, verified }))
             .await?;
-        self.leadership.repairs.changed.notify_one();
+        self.leadership.repairs.request_survey();
         Ok(())
     }
 }

@@ -60,7 +60,7 @@ async fn gather_evidence(cluster: &Cluster, leadership: &Leadership) -> Result<E
         }
     };
     let disks = topology.disks.values().filter(|disk| disk.replicas > 0).map(|disk| (disk.disk, reach(disk)));
-    let given_up = leadership.repairs.findings.lock().unreadable.clone();
+    let given_up = leadership.repairs.unreadable();
     Ok(Evidence {
         disks: disks.filter(|(_, reach)| *reach != DiskReach::Online).collect(),
         given_up,

@@ -198,14 +198,14 @@ async fn commit_replica_reports(
         }
     }
     leadership.tiers.lock().suspects.add(&request.unreadable_objects);
-    leadership.repairs.hot.lock().record(id_list::decode(&request.hot_attempts), cluster.clock.now());
+    leadership.repairs.record_hot(id_list::decode(&request.hot_attempts), cluster.clock.now());
     for replica in id_list::decode::<ReplicaId>(&request.verified_replicas) {
-        leadership.reported.lock().mark_verified(node, replica.attempt());
+        leadership.repairs.mark_reader_report_verified(node, replica.attempt());
     }
     if !request.suspect_replicas.is_empty() {
         let lost = suspect_copies(cluster, leadership, request.node_id, &request.suspect_replicas).await?;
         for replica in id_list::decode::<ReplicaId>(&request.suspect_replicas) {
-            leadership.reported.lock().forget(node, replica.attempt());
+            leadership.repairs.forget_reader_report(node, replica.attempt());
         }
         if lost {
             tracing::warn!(
@@ -244,7 +244,7 @@ async fn due_drops(
     if !has_orders || leadership.nodes.awaits_state_loss_confirmation(topology) {
         return Ok(Vec::new());
     }
-    let is_held = leadership.repairs.findings.lock().held_because.is_some();
+    let is_held = leadership.repairs.is_held();
     let surplus = (!is_held && leadership.nodes.is_all_compared(topology)).then(|| Arc::clone(topology));
     let now = cluster.group.now();
     let overview = cluster.overview.current().await?;
@@ -265,7 +265,7 @@ async fn due_drops(
             remaining::after_orders(connection, &topology, node, orders)
         })
         .await?;
-    Ok(leadership.repairs.verifications.lock().confirm(Purpose::Erase, drops, cluster.clock.now()))
+    Ok(leadership.repairs.confirm_drops(Purpose::Erase, drops, cluster.clock.now()))
 }
 
 async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Result<wire::HeartbeatReply, RpcError> {

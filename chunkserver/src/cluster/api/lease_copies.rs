@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, DiskId, Generation, NodeId, ReplicaId};
@@ -25,7 +24,7 @@ use crate::cluster::Cluster;
 use crate::cluster::core::redundancy::{self, Copy};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::repair::chunk_copies::{LiveChunk, end_copies, read_with_copies};
-use crate::cluster::repair::queue::ReplicaDeficit;
+use crate::cluster::repair::queue::{CopyOperation, ReplicaDeficit};
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::version;
 use crate::data_plane::copy;
@@ -37,9 +36,6 @@ const COPIES_MAX: usize = 256;
 const EXAMINED_MAX: usize = 2048;
 /// After this many consecutive failures, a chunk goes to any node that can hold it.
 const FAILURES_BEFORE_ANY_TARGET: u32 = 3;
-/// A request that waits longer for its turn gets no work. If it timed out after its commit instead, its copies would
-/// be stuck until their leases expire.
-const PICKING_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Chunks read at a time.
 const PAGE: usize = 256;
 
@@ -68,34 +64,42 @@ pub(crate) async fn lease_copies(
     let lists = [&request.stored, &request.failed, &request.running];
     let [stored, failed, running] = lists.map(|ids| id_list::decode::<ReplicaId>(ids));
     end_copies(&cluster, &leadership, node, &stored, &failed).await?;
-    repairs.queue.lock().renew(node, &running, cluster.clock.now());
+    repairs.renew_leases(node, &running, cluster.clock.now());
     let mut copies = Vec::new();
-    // Without the lock `picking`, concurrent requests would pick the same chunks.
-    if request.copies_max > 0
-        && repairs.findings.lock().held_because.is_none()
-        && let Some(_picking) = cluster.clock.timeout(PICKING_WAIT_MAX, repairs.picking.lock()).await
-    {
-        // Check for a pause here: the background loops notice it only at their next step.
-        let overview = cluster.overview.current().await?;
-        if overview.repair_paused {
-            return Ok(wire::LeaseCopiesReply { epoch: leadership.epoch.get(), copies });
-        }
-        let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
-        let mut picks = pick_repairs(&cluster, &leadership, &topology, node, &request).await?;
-        // After a rebuild, the fragments that seem to be missing may be on disks that have yet to report.
-        if overview.recovery_unconfirmed && !leadership.nodes.is_all_compared(&topology) {
-            picks.retain(|pick| pick.chunk.stripe.is_none());
-        }
-        if picks.is_empty() && !repairs.queue.lock().has_work(cluster.clock.now()) {
-            let waiting = match overview.rebalance_paused {
-                true => repairs.conversions.lock().waiting_for(node),
-                false => repairs.optional_copies_for(node),
-            };
-            picks = pick_moves(&cluster, &leadership, &topology, node, &request, waiting).await?;
-        }
-        copies = plan(&cluster, &leadership, node, picks).await?;
+    if request.copies_max > 0 && !repairs.is_held() {
+        let pick = pick_and_lease(&cluster, &leadership, node, &request);
+        copies = repairs.pick_in_turn(&cluster.clock, pick).await.transpose()?.unwrap_or_default();
     }
     Ok(wire::LeaseCopiesReply { epoch: leadership.epoch.get(), copies })
+}
+
+/// Must run in the turn of `node`. Otherwise concurrent requests would pick the same chunks.
+async fn pick_and_lease(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    node: NodeId,
+    request: &wire::LeaseCopiesRequest,
+) -> Result<Vec<wire::PlannedCopy>, RpcError> {
+    let repairs = &leadership.repairs;
+    // Check for a pause here: the background loops notice it only at their next step.
+    let overview = cluster.overview.current().await?;
+    if overview.repair_paused {
+        return Ok(Vec::new());
+    }
+    let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
+    let mut picks = pick_repairs(cluster, leadership, &topology, node, request).await?;
+    // After a rebuild, the fragments that seem to be missing may be on disks that have yet to report.
+    if overview.recovery_unconfirmed && !leadership.nodes.is_all_compared(&topology) {
+        picks.retain(|pick| pick.chunk.stripe.is_none());
+    }
+    if picks.is_empty() && !repairs.has_ready_chunks(cluster.clock.now()) {
+        let waiting = match overview.rebalance_paused {
+            true => repairs.new_fragments_for(node),
+            false => repairs.optional_copies_for(node),
+        };
+        picks = pick_moves(cluster, leadership, &topology, node, request, waiting).await?;
+    }
+    plan(cluster, leadership, node, picks).await
 }
 
 /// Picks the most urgent chunks for which `node` is one of the best targets.
@@ -109,24 +113,29 @@ async fn pick_repairs(
     let mut disks = writable_disks(leadership, topology, node);
     let candidates = leadership.nodes.candidates(topology);
     let mut left = request.bytes_max;
-    let (repairs, now) = (&leadership.repairs, cluster.clock.now());
-    let (mut picks, mut after, mut looked_at) = (Vec::new(), repairs.search_position(node), 0);
+    let repairs = &leadership.repairs;
+    let now = cluster.clock.now();
+    let mut picks = Vec::new();
+    let mut after = repairs.search_position(node);
+    let mut looked_at = 0;
     let copies_max = COPIES_MAX.min(request.copies_max as usize);
     while picks.len() < copies_max && left > 0 && looked_at < EXAMINED_MAX {
-        let first = repairs.queue.lock().ready_chunks(after, PAGE, now);
+        let first = repairs.ready_chunks(after, PAGE, now);
         let Some(last) = first.last() else {
             after = None;
             break;
         };
-        (after, looked_at) = (Some(*last), looked_at + first.len());
-        for (attempt, found) in read_chunks(cluster, topology, first).await? {
+        after = Some(*last);
+        looked_at += first.len();
+        let chunks = first.iter().map(|position| position.attempt).collect();
+        for (attempt, found) in read_chunks(cluster, topology, chunks).await? {
             let lacking = found.filter(|(chunk, copies, _)| redundancy::missing_copies(copies, chunk.copies) > 0);
             let Some((chunk, copies, upload)) = lacking else {
-                repairs.queue.lock().remove(attempt);
+                repairs.dequeue(attempt);
                 continue;
             };
             // After repeated failures, accept any target, because the best targets may be unable to fetch the chunk.
-            let takes_any = repairs.queue.lock().failures(attempt) >= FAILURES_BEFORE_ANY_TARGET;
+            let takes_any = repairs.count_failures(attempt) >= FAILURES_BEFORE_ANY_TARGET;
             let deficit = chunk.deficit(topology, &copies);
             let suits = deficit.has_source
                 && chunk.may_hold(&copies, node)
@@ -158,9 +167,10 @@ async fn pick_moves(
     request: &wire::LeaseCopiesRequest,
     waiting: BTreeMap<AttemptId, i64>,
 ) -> Result<Vec<Pick>, RpcError> {
-    let (mut disks, mut left) = (writable_disks(leadership, topology, node), request.bytes_max);
+    let mut disks = writable_disks(leadership, topology, node);
+    let mut left = request.bytes_max;
     let copies_max = COPIES_MAX.min(request.copies_max as usize);
-    let chunks = waiting.keys().take(copies_max).map(|attempt| (0, *attempt)).collect();
+    let chunks = waiting.keys().take(copies_max).copied().collect();
     let mut picks = Vec::new();
     for (attempt, found) in read_chunks(cluster, topology, chunks).await? {
         let has_source =
@@ -192,7 +202,7 @@ type ChunkLookup = (AttemptId, Option<(LiveChunk, Vec<Copy>, ClusterUploadSeq)>)
 async fn read_chunks(
     cluster: &Cluster,
     topology: &Arc<ClusterTopology>,
-    chunks: Vec<(u32, AttemptId)>,
+    chunks: Vec<AttemptId>,
 ) -> Result<Vec<ChunkLookup>, RpcError> {
     let topology = Arc::clone(topology);
     let one = move |tables: &Connection, attempt| {
@@ -202,7 +212,7 @@ async fn read_chunks(
         let upload = version::find(tables, chunk.version)?.map(|version| version.number);
         Ok((attempt, Some((chunk, copies, upload.unwrap_or_default()))))
     };
-    cluster.scan_local(move |tables| chunks.into_iter().map(|(_, attempt)| one(tables, attempt)).collect()).await
+    cluster.scan_local(move |tables| chunks.into_iter().map(|attempt| one(tables, attempt)).collect()).await
 }
 
 /// The disks of `node` that accept new data and are not draining, with their free bytes.
@@ -239,9 +249,7 @@ async fn plan(
     let begun = picks.into_iter().zip(begun.generations).filter(|(_, generation)| *generation > 0);
     for (pick, generation) in begun {
         let replica = ReplicaId::new(pick.chunk.attempt, Generation::new(generation));
-        leadership.repairs.queue.lock().lease(replica, node, pick.deficit, now);
-        leadership.repairs.moves.lock().mark_started(replica.attempt());
-        leadership.repairs.conversions.lock().mark_started(replica.attempt());
+        leadership.repairs.begin_lease(CopyOperation { replica, node, deficit: pick.deficit }, now);
         leadership.nodes.add_planned_bytes(node, pick.chunk.length);
         copies.push(planned_copy(cluster, leadership, node, replica, &pick)?);
     }

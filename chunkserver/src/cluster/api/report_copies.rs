@@ -36,7 +36,7 @@ pub(super) async fn report_copies(
             Ok(read) => {
                 refusal = None;
                 let (user, node, attempt) = (read.principal.user, read.node, read.attempt);
-                if leadership.reported.lock().add(user, node, attempt, now) {
+                if leadership.repairs.add_reader_report(user, node, attempt, now) {
                     tracing::info!(%user, %node, %attempt, "a reader could not read a copy; asking its node to verify it");
                 }
             }
@@ -67,7 +67,7 @@ pub(super) async fn replicas_to_verify(
     leadership: &Leadership,
     node: NodeId,
 ) -> Result<Vec<ReplicaId>, RpcError> {
-    let due = leadership.reported.lock().due(node);
+    let due = leadership.repairs.due_reader_reports(node);
     if due.is_empty() {
         return Ok(Vec::new());
     }
@@ -82,7 +82,8 @@ pub(super) async fn replicas_to_verify(
     // Forget reports of replicas that the log does not record as stored on `node`: the reader may have used an outdated
     // manifest.
     let is_settled = |attempt: &_| replicas.iter().all(|replica| replica.attempt() != *attempt);
-    let mut reported = leadership.reported.lock();
-    due.iter().filter(|attempt| is_settled(attempt)).for_each(|attempt| reported.forget(node, *attempt));
+    for attempt in due.into_iter().filter(is_settled) {
+        leadership.repairs.forget_reader_report(node, attempt);
+    }
     Ok(replicas)
 }

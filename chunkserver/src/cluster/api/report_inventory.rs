@@ -76,7 +76,7 @@ impl InventoryVerdict {
     fn confirm_surplus(&mut self, leadership: &Leadership, now: Instant) -> bool {
         let surplus = std::mem::take(&mut self.surplus);
         let count = surplus.len();
-        let verified = leadership.repairs.verifications.lock().confirm(Purpose::Inventory, surplus, now);
+        let verified = leadership.repairs.confirm_drops(Purpose::Inventory, surplus, now);
         self.dead.extend(&verified);
         verified.len() < count
     }
@@ -181,7 +181,7 @@ pub(crate) async fn report_inventory(
     }
     let items = parse_items(&request);
     let topology = cluster.topology.view().await?;
-    let is_held = leadership.repairs.findings.lock().held_because.is_some();
+    let is_held = leadership.repairs.is_held();
     let part =
         InventoryPage::from_request(&request, is_held, leadership.nodes.awaits_state_loss_confirmation(&topology));
     let undo = cluster.config.timings.mark_undo_window.as_millis();
@@ -210,7 +210,7 @@ pub(crate) async fn report_inventory(
         let replicas = id_list::encode(judged.adopted.into_iter().map(ReplicaId::to_bytes));
         let command = log::AdoptReplicas { node_id: request.node_id, disk_id: request.disk_id, replicas };
         cluster.commit(epoch, C::AdoptReplicas(command)).await?;
-        leadership.repairs.changed.notify_one();
+        leadership.repairs.request_survey();
     }
     if !judged.beyond.is_empty() {
         hold_reclaim(&cluster, leadership.epoch, node, &judged.beyond).await?;

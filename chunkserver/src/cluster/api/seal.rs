@@ -174,9 +174,9 @@ async fn try_seal(
             cluster.metrics.kept_bytes.inc_by(kept_bytes);
             // The bucket's replication factor may have been raised since the update's base version was written.
             if kept.values().any(|chunk| chunk.nodes.len() < copies as usize) {
-                leadership.repairs.changed.notify_one();
+                leadership.repairs.request_survey();
             }
-            leadership.repairs.add(deficits, cluster.clock.now());
+            leadership.repairs.enqueue_sealed(deficits, cluster.clock.now());
             // Kept chunks take no new space.
             let (upload, written) = (content.sealed.version.upload(), content.sealed.size.saturating_sub(kept_bytes));
             leadership.uploads.record_seal(upload, &named, written, cluster.clock.now());

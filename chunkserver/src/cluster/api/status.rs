@@ -23,7 +23,11 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::nodes::NodeReport;
 use crate::cluster::publish::GENERATION;
 use crate::cluster::repair::chunk_copies::refresh_damage_log;
-use crate::cluster::repair::repairs::Findings;
+use crate::cluster::repair::damage_log::DamageLog;
+use crate::cluster::repair::findings::Findings;
+use crate::cluster::repair::moves::Moves;
+use crate::cluster::repair::queue::PlanStep;
+use crate::cluster::repair::repairs::RepairReport;
 use crate::cluster::repair::{drain_obstacles, misplaced};
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
@@ -40,18 +44,15 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
     // Read the reports after calling `write_refusal_reason`. Otherwise they could be older than the reports that it
     // used, and the status could say that the cluster accepts files and yet show no disk space.
     let said = leadership.nodes.reports();
-    // Read the findings of the repair scan (survey) before the repair queue. In the opposite order, a chunk could count
-    // as examined but be missing from the backlog.
-    let findings = leadership.repairs.findings.lock().clone();
-    let backlog = leadership.repairs.queue.lock().backlog(cluster.clock.now());
-    let is_recovering = leadership.repairs.queue.lock().is_recovering();
+    let RepairReport { findings, backlog, is_recovering, plan, damage, moves } =
+        leadership.repairs.report(cluster.clock.now());
     let unknown_because = uncertainty::unreadable_unknown_because(&topology, &said, &findings, is_recovering);
     let lost = topology.disks.values().filter(|disk| uncertainty::is_unexamined(&topology, &findings, disk));
     let unexamined = lost.map(|disk| disk.replicas).max().unwrap_or(0);
     // Until the survey is complete this is an estimate, which counts a chunk once for each lost copy.
     let under_replicated = (backlog.chunks + findings.unseen).max(counted.short_chunks).max(unexamined);
     let misplaced_chunks = misplaced::count(leadership, &topology).map(|chunks| chunks.min(counted.chunks));
-    let erasure = leadership.repairs.conversions.lock().report(&counted, cluster.group.now());
+    let erasure = leadership.repairs.erasure_report(&counted, cluster.group.now());
     Ok(wire::ClusterStatus {
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
         name: cluster.config.cluster.clone(),
@@ -85,10 +86,10 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
             reclaim_held_because: reclaim_held_because(&topology),
             damaged_versions: findings.damaged.iter().map(|version| version.get()).collect(),
             contradictions: findings.contradictions,
-            plan: repair_plan(leadership),
-            damage: Some(list_damaged_copies(cluster, leadership, &topology, &said, &findings.unreadable)),
+            plan: repair_plan(plan),
+            damage: Some(list_damaged_copies(cluster, &damage, &topology, &said, &findings.unreadable)),
         }),
-        balance: Some(balance(leadership, &topology, &said)),
+        balance: Some(balance(&moves, &topology, &said)),
         scrub_paused: counted.scrub_paused,
         erasure,
         tiers: tiers::report(cluster, leadership, &counted.tiering),
@@ -99,12 +100,12 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
 /// Lists the damaged copies. `unreadable` must be sorted.
 fn list_damaged_copies(
     cluster: &Cluster,
-    leadership: &Leadership,
+    log: &DamageLog,
     topology: &ClusterTopology,
     said: &BTreeMap<NodeId, NodeReport>,
     unreadable: &[AttemptId],
 ) -> wire::DamageReport {
-    let (log, now) = (leadership.repairs.damage.lock(), cluster.clock.now());
+    let now = cluster.clock.now();
     let copies = log.findings.iter().map(|finding| {
         let row = topology.disks.get(&finding.disk);
         let node = row.and_then(|row| topology.nodes.get(&row.node));
@@ -128,8 +129,7 @@ fn list_damaged_copies(
     wire::DamageReport { copies: copies.collect(), incomplete: log.is_incomplete }
 }
 
-fn repair_plan(leadership: &Leadership) -> Vec<wire::RepairStep> {
-    let plan = leadership.repairs.queue.lock().plan();
+fn repair_plan(plan: Vec<PlanStep>) -> Vec<wire::RepairStep> {
     let steps = plan.into_iter().map(|step| wire::RepairStep {
         copies: step.copies,
         wanted: step.wanted,
@@ -182,17 +182,12 @@ fn reclaim_held_because(topology: &ClusterTopology) -> String {
     }
 }
 
-fn balance(
-    leadership: &Leadership,
-    topology: &ClusterTopology,
-    said: &BTreeMap<NodeId, NodeReport>,
-) -> wire::BalanceStatus {
+fn balance(moves: &Moves, topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -> wire::BalanceStatus {
     let place = |disk: i64| {
         let row = topology.disks.get(&disk)?;
         let reported = said.get(&row.node)?.disk(row.id)?;
         Some((topology.nodes.get(&row.node)?.name.clone(), reported.path.clone()))
     };
-    let moves = leadership.repairs.moves.lock();
     let mut flows: BTreeMap<(i64, i64), (u64, u64)> = BTreeMap::new();
     for one in moves.planned.values() {
         let flow = flows.entry((one.from, one.to)).or_default();

@@ -109,7 +109,7 @@ pub(super) async fn rebuild(
             rebuilt.push(StoredVersion { id, size, digest, origin, published: true, ..StoredVersion::default() });
         }
     }
-    leadership.repairs.changed.notify_one();
+    leadership.repairs.request_survey();
     Ok(rebuilt)
 }
 

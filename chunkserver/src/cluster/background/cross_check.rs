@@ -71,11 +71,10 @@ async fn step(
         tracing::error!("the cluster's tables contradict each other: {text}");
     }
     *found += compared.contradictions.len() as u64;
-    let mut findings = leadership.repairs.findings.lock();
-    findings.contradictions = findings.contradictions.max(*found);
-    if matches!((from, compared.next), (Position::Chunks(_), Position::Manifests(..))) {
-        // The result of a complete pass replaces that of the previous pass.
-        findings.contradictions = std::mem::take(found);
+    let is_complete = matches!((from, compared.next), (Position::Chunks(_), Position::Manifests(..)));
+    leadership.repairs.record_contradictions(*found, is_complete);
+    if is_complete {
+        *found = 0;
     }
     *at = compared.next;
     Ok(Step::Idle)

@@ -43,7 +43,7 @@ async fn check_heartbeats(
     }
     let moves = due.iter().filter_map(|(node, event)| to_wire(*node, *event)).collect();
     cluster.commit(leadership.epoch, C::MoveNodes(MoveNodes { moves })).await?;
-    leadership.repairs.changed.notify_one();
+    leadership.repairs.request_survey();
     // A node that has just become suspect may already have been silent long enough to be declared dead.
     let next = if due.iter().any(|(_, event)| *event == NodeEvent::Suspect) { Step::More } else { Step::Idle };
     for (node, event) in due {

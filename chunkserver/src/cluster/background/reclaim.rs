@@ -70,7 +70,7 @@ pub(super) async fn run_batch(Leader { cluster, leadership }: Leader) -> Result<
             ForgetReplicas { node_id: node.get(), replicas_max: REPLICAS_PER_COMMAND_MAX, replicas: Vec::new() };
         commit_step(&cluster, &leadership, C::ForgetReplicas(command)).await?;
         // This may reveal under-replicated chunks.
-        leadership.repairs.changed.notify_one();
+        leadership.repairs.request_survey();
     }
     Ok(if more { Step::More } else { Step::Idle })
 }

@@ -46,6 +46,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
     };
     let status = status::build(&cluster, &leadership).await?;
     *leadership.last_status.lock() = status.clone();
+    let stores_dropped = leadership.stores_dropped.lock().clone();
     let request = wire::HeartbeatRequest {
         affiliation: Some(cluster.affiliation().await?),
         foreign_supernodes: cluster.supernodes.foreign(),
@@ -54,7 +55,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         status: Some(status),
         feature_level: cluster.group.level().get(),
         releases_recorded,
-        stores_dropped: leadership.stores_dropped.lock().clone(),
+        stores_dropped,
         last_order: Some(leadership.last_order.lock().clone()),
         abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(),
     };

@@ -1,7 +1,7 @@
 //! Operations on the replicas of individual chunks: counting the missing ones (the deficit), ending a copy operation,
 //! and recording a lost replica.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
 use common::ids::{AttemptId, Generation, NodeId, ReplicaId};
@@ -14,7 +14,7 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 
 use super::damage_log::{ChunkDamage, FINDINGS_MAX};
-use super::queue::ReplicaDeficit;
+use super::queue::{ChunkDeficit, ReplicaDeficit};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::ChunkCopies;
 use crate::cluster::core::copy_sets::{Domain, count_siblings};
@@ -43,13 +43,7 @@ pub(crate) async fn end_copies(
     let ids = |copies: &[ReplicaId]| id_list::encode(copies.iter().map(|copy| copy.to_bytes()));
     let command = EndCopies { node_id: node.get(), stored: ids(stored), failed: ids(failed) };
     cluster.commit(leadership.epoch, Command::EndCopies(command)).await?;
-    let now = cluster.clock.now();
-    if failed.iter().any(|copy| Fragment::from_id(copy.attempt()).is_some()) {
-        leadership.repairs.conversions.lock().failed_at.insert(node, now);
-    }
-    let mut queue = leadership.repairs.queue.lock();
-    stored.iter().for_each(|copy| queue.finish_copy(*copy, true, now));
-    failed.iter().for_each(|copy| queue.finish_copy(*copy, false, now));
+    leadership.repairs.end_leases(node, stored, failed, cluster.clock.now());
     Ok(())
 }
 
@@ -65,7 +59,7 @@ pub(crate) async fn suspect_copies(
     let reply = cluster.commit(leadership.epoch, Command::SuspectReplicas(command)).await?;
     let lost = reply != Reply::Rows(0);
     if lost {
-        leadership.repairs.changed.notify_one();
+        leadership.repairs.request_survey();
         // Refresh now, because repair may replace the copy before the next status report.
         refresh_damage_log(cluster, leadership).await?;
     }
@@ -74,21 +68,18 @@ pub(crate) async fn suspect_copies(
 
 /// Updates the list of damaged copies from the tables. Runs no query of its own while nothing is damaged.
 pub(crate) async fn refresh_damage_log(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
-    let mut attempts = leadership.repairs.damage.lock().unrepaired();
+    let mut attempts = leadership.repairs.unrepaired_damage();
     if attempts.is_empty() && !cluster.overview.current().await?.has_damaged_replicas {
         return Ok(());
     }
     let topology = cluster.topology.view().await?;
-    let read = move |tables: &Connection| -> rusqlite::Result<Vec<(AttemptId, Option<ChunkDamage>)>> {
+    let read = move |tables: &Connection| -> rusqlite::Result<BTreeMap<AttemptId, Option<ChunkDamage>>> {
         // Read one more than the limit, so that the list can detect that it is incomplete.
         attempts.extend(replica::attempts_damaged(tables, None, FINDINGS_MAX + 1)?);
         attempts.into_iter().map(|attempt| Ok((attempt, damage_of(tables, &topology, attempt)?))).collect()
     };
     let chunks = cluster.read_local(read).await?;
-    let (mut damage, now) = (leadership.repairs.damage.lock(), cluster.clock.now());
-    for (attempt, chunk) in chunks {
-        damage.update(attempt, chunk, now);
-    }
+    leadership.repairs.record_damage(chunks, cluster.clock.now());
     Ok(())
 }
 
@@ -236,7 +227,7 @@ pub(crate) fn deficit(topology: &ClusterTopology, copies: &[Copy], wanted: u32, 
 
 /// Returns the deficits of the chunks in `seal`. An upload writes at most two copies, whatever its bucket's replication
 /// factor.
-pub(crate) fn deficits_of(topology: &ClusterTopology, seal: &Seal) -> Vec<(AttemptId, ReplicaDeficit)> {
+pub(crate) fn deficits_of(topology: &ClusterTopology, seal: &Seal) -> Vec<ChunkDeficit> {
     let deficit_of = |chunk: &SealedChunk| {
         let copy = |copy: &log::Copy| Copy {
             disk: 0,
@@ -247,7 +238,8 @@ pub(crate) fn deficits_of(topology: &ClusterTopology, seal: &Seal) -> Vec<(Attem
         };
         let copies: Vec<Copy> = chunk.copies.iter().map(copy).collect();
         let deficit = deficit(topology, &copies, seal.copies, chunk.length);
-        (deficit.missing > 0).then_some((AttemptId::try_from(chunk.attempt.as_ref()).ok()?, deficit))
+        let attempt = AttemptId::try_from(chunk.attempt.as_ref()).ok()?;
+        (deficit.missing > 0).then_some(ChunkDeficit { attempt, deficit })
     };
     // The seal lists no copies for chunks kept from a base version. The repair scan (survey) finds their deficits.
     seal.chunks.iter().filter(|chunk| !chunk.copies.is_empty()).filter_map(deficit_of).collect()

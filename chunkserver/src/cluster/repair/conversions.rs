@@ -9,6 +9,7 @@ use common::time::{ClusterTime, Instant};
 use proto::erasure::chunk_of;
 use proto::erasure::v1::{ClusterReport, Tolerance};
 
+use super::moves::CopyTarget;
 use crate::cluster::store::overview::Overview;
 use crate::cluster::store::stripe::Task;
 
@@ -16,31 +17,27 @@ use crate::cluster::store::stripe::Task;
 const DROPS_AWAITED: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
-pub(crate) struct Conversions {
+pub(super) struct Conversions {
     /// The node and the disk for each fragment that is not leased yet.
-    waiting: BTreeMap<AttemptId, (NodeId, i64)>,
+    waiting: BTreeMap<AttemptId, CopyTarget>,
     /// The fragments that were leased while the next plan was being made.
     just_started: Vec<AttemptId>,
     /// For each chunk that is being coded, how many of its fragments were leased.
-    pub(crate) leases: BTreeMap<AttemptId, u32>,
+    pub(super) leases: BTreeMap<AttemptId, u32>,
     /// When each node last failed to write a fragment.
-    pub(crate) failed_at: BTreeMap<NodeId, Instant>,
-    pub(crate) held_because: Option<String>,
-    pub(crate) tolerance: Option<Tolerance>,
+    pub(super) failed_at: BTreeMap<NodeId, Instant>,
+    pub(super) held_because: Option<String>,
+    pub(super) tolerance: Option<Tolerance>,
 }
 
 impl Conversions {
     /// Call this before reading the tables for [`Conversions::replace_plan`].
-    pub(crate) fn begin_planning(&mut self) {
+    pub(super) fn begin_planning(&mut self) {
         self.just_started.clear();
     }
 
     /// Also forgets the leases of the chunks that are not `continued`.
-    pub(crate) fn replace_plan(
-        &mut self,
-        waiting: BTreeMap<AttemptId, (NodeId, i64)>,
-        continued: &BTreeSet<AttemptId>,
-    ) {
+    pub(super) fn replace_plan(&mut self, waiting: BTreeMap<AttemptId, CopyTarget>, continued: &BTreeSet<AttemptId>) {
         self.waiting = waiting;
         for attempt in &self.just_started {
             self.waiting.remove(attempt);
@@ -49,13 +46,13 @@ impl Conversions {
     }
 
     /// Returns the fragments that `node` may write now, and the disk for each.
-    pub(crate) fn waiting_for(&self, node: NodeId) -> BTreeMap<AttemptId, i64> {
-        let own = self.waiting.iter().filter(|(_, (target, _))| *target == node);
-        own.map(|(attempt, (_, disk))| (*attempt, *disk)).collect()
+    pub(super) fn waiting_for(&self, node: NodeId) -> BTreeMap<AttemptId, i64> {
+        let own = self.waiting.iter().filter(|(_, target)| target.node == node);
+        own.map(|(attempt, target)| (*attempt, target.disk)).collect()
     }
 
     /// Records that a node has leased `attempt`, if it is a planned fragment.
-    pub(crate) fn mark_started(&mut self, attempt: AttemptId) {
+    pub(super) fn mark_started(&mut self, attempt: AttemptId) {
         if self.waiting.remove(&attempt).is_some() {
             *self.leases.entry(chunk_of(attempt)).or_default() += 1;
             self.just_started.push(attempt);
@@ -63,7 +60,7 @@ impl Conversions {
     }
 
     /// `None` if erasure coding is not in use.
-    pub(crate) fn report(&self, overview: &Overview, now: ClusterTime) -> Option<ClusterReport> {
+    pub(super) fn report(&self, overview: &Overview, now: ClusterTime) -> Option<ClusterReport> {
         let (stripes, mut report) = (&overview.stripes, ClusterReport::default());
         let is_dropping = overview.has_drop_orders && stripes.settles > ClusterTime::default();
         let is_settling = now < stripes.settles || is_dropping && now < stripes.settles + DROPS_AWAITED;

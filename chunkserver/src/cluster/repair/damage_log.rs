@@ -11,7 +11,7 @@ use common::time::Instant;
 /// Limit on listed copies. Repaired ones are evicted first.
 pub(crate) const FINDINGS_MAX: u32 = 100;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct DamageLog {
     /// Oldest first.
     pub(crate) findings: Vec<Finding>,

@@ -13,8 +13,8 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
 
+use super::findings::Findings;
 use super::queue::ReplicaDeficit;
-use super::repairs::Findings;
 use super::survey::{PAGE, read_page};
 use crate::cluster::core::drain::Obstacle;
 use crate::cluster::core::placement::Candidate;
@@ -56,7 +56,7 @@ pub(crate) async fn find(Leader { cluster, leadership }: Leader) -> Result<Step,
             found.insert(disk.disk, obstacles);
         }
     }
-    leadership.repairs.findings.lock().drain_obstacles = found;
+    leadership.repairs.record_drain_obstacles(found);
     Ok(Step::Idle)
 }
 
@@ -66,8 +66,7 @@ async fn global_obstacles(
     leadership: &Leadership,
     topology: &Arc<ClusterTopology>,
 ) -> Result<BTreeSet<Obstacle>, RpcError> {
-    let mut first = leadership.repairs.queue.lock().attempts_after(None, PAGE as usize);
-    first.retain(|attempt| !leadership.repairs.queue.lock().lacks_target(*attempt));
+    let first = leadership.repairs.queued_with_target(PAGE as usize);
     let mut obstacles = page_obstacles(cluster, leadership, topology, move |_| Ok(first)).await?;
     // Drains wait for the repair queue to empty, and only these two obstacles keep a chunk waiting in that queue.
     obstacles.retain(|obstacle| matches!(obstacle, Obstacle::NoSpace | Obstacle::CopiesFail));
@@ -111,7 +110,7 @@ async fn page_obstacles(
     let mut obstacles = BTreeSet::new();
     // A chunk that is in a tier needs no readable replica.
     for (chunk, copies) in page.chunks.iter().filter(|(it, all)| it.record.is_none() || all.iter().any(Copy::is_good)) {
-        let failures = leadership.repairs.queue.lock().failures(chunk.attempt);
+        let failures = leadership.repairs.count_failures(chunk.attempt);
         let free = Vec::from_iter(candidates.iter().filter(|it| chunk.may_hold(copies, it.domain.node)).cloned());
         let deficit = ReplicaDeficit { wanted: chunk.copies, ..chunk.deficit(topology, copies) };
         obstacles.extend(chunk_obstacle(topology, &free, copies, deficit, failures));

@@ -14,6 +14,8 @@ use common::ids::{AttemptId, NodeId};
 use common::time::Instant;
 use proto::erasure::Fragment;
 
+use super::moves::CopyTarget;
+
 /// Limit on hot chunks (P10).
 const HOT_MAX: usize = 16_384;
 /// Limit on the total length of the chunks that get extra copies. It bounds the space that readers can make a cluster
@@ -21,20 +23,20 @@ const HOT_MAX: usize = 16_384;
 const COPIED_BYTES_MAX: u64 = 16 << 30;
 
 #[derive(Debug, Default)]
-pub(crate) struct HotChunks {
+pub(super) struct HotChunks {
     /// When each chunk was last reported as hot.
     reported: BTreeMap<AttemptId, Instant>,
     /// The length of each reported chunk that counts towards [`COPIED_BYTES_MAX`], and the sum of these lengths.
     admitted: BTreeMap<AttemptId, u64>,
     admitted_bytes: u64,
     /// The target node and disk for each chunk's next extra copy.
-    pub(super) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
+    pub(super) waiting: BTreeMap<AttemptId, CopyTarget>,
     has_cooled: bool,
 }
 
 impl HotChunks {
     /// Records that a node reports these chunks as hot.
-    pub(crate) fn record(&mut self, attempts: Vec<AttemptId>, now: Instant) {
+    pub(super) fn record(&mut self, attempts: Vec<AttemptId>, now: Instant) {
         // The fragments of a chunk already spread its readers.
         for attempt in attempts.into_iter().filter(|attempt| Fragment::from_id(*attempt).is_none()) {
             if self.reported.len() < HOT_MAX || self.contains(attempt) {
@@ -56,7 +58,7 @@ impl HotChunks {
         self.reported.contains_key(&attempt)
     }
 
-    pub(crate) fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.reported.len()
     }
 
@@ -81,8 +83,8 @@ impl HotChunks {
 
     /// Returns the chunks that `node` may copy now, and the disk for each.
     pub(super) fn waiting_for(&self, node: NodeId) -> impl Iterator<Item = (AttemptId, i64)> {
-        let own = self.waiting.iter().filter(move |(_, (target, _))| *target == node);
-        own.map(|(attempt, (_, disk))| (*attempt, *disk))
+        let own = self.waiting.iter().filter(move |(_, target)| target.node == node);
+        own.map(|(attempt, target)| (*attempt, target.disk))
     }
 }
 

@@ -9,6 +9,7 @@ use common::ids::AttemptId;
 use proto::error::RpcError;
 use server::background::Step;
 
+use super::moves::CopyTarget;
 use super::survey::read_page;
 use crate::cluster::Leader;
 use crate::cluster::core::hot::place_hot_copy;
@@ -17,26 +18,25 @@ use crate::cluster::core::hot::place_hot_copy;
 const STILL_HOT_FOR: Duration = Duration::from_secs(3);
 
 pub(crate) async fn plan(Leader { cluster, leadership }: Leader) -> Result<Step, RpcError> {
-    let (repairs, now) = (&leadership.repairs, cluster.clock.now());
-    let hot = {
-        let mut hot = repairs.hot.lock();
-        hot.forget_cold(cluster.config.timings.cold_after.get(), now);
-        hot.reported_within(STILL_HOT_FOR, now)
-    };
-    let is_repairing = repairs.queue.lock().has_work(now) || repairs.findings.lock().held_because.is_some();
+    let repairs = &leadership.repairs;
+    let now = cluster.clock.now();
+    repairs.forget_cold(cluster.config.timings.cold_after.get(), now);
+    let hot = repairs.hot_within(STILL_HOT_FOR, now);
+    let is_repairing = repairs.has_ready_chunks(now) || repairs.is_held();
     let mut waiting = BTreeMap::<AttemptId, _>::new();
     if !hot.is_empty() && !is_repairing && !cluster.overview.current().await?.rebalance_paused {
         let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
-        let (nodes, disks) = (leadership.nodes.candidates(&topology), leadership.nodes.disk_uses(&topology));
+        let nodes = leadership.nodes.candidates(&topology);
+        let disks = leadership.nodes.disk_uses(&topology);
         for (chunk, copies) in read_page(&cluster, &topology, move |_| Ok(hot)).await?.chunks {
             if chunk.stripe.is_none()
-                && repairs.hot.lock().admit(chunk.attempt, chunk.length)
+                && repairs.admit_hot(chunk.attempt, chunk.length)
                 && let Some(disk) = place_hot_copy(&copies, chunk.copies, &nodes, &disks)
             {
-                waiting.insert(chunk.attempt, (disk.node, disk.disk));
+                waiting.insert(chunk.attempt, CopyTarget { node: disk.node, disk: disk.disk });
             }
         }
     }
-    repairs.hot.lock().waiting = waiting;
+    repairs.offer_hot_copies(waiting);
     Ok(Step::Idle)
 }

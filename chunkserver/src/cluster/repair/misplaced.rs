@@ -86,8 +86,7 @@ pub(crate) fn count(leadership: &Leadership, topology: &ClusterTopology) -> Opti
     if domains.is_uniform() {
         return Some(0);
     }
-    let findings = leadership.repairs.findings.lock();
-    findings.misplaced.as_ref().filter(|(counted_for, _)| *counted_for == domains).map(|(_, chunks)| *chunks)
+    leadership.repairs.count_misplaced(&domains)
 }
 
 /// The count in progress.
@@ -116,7 +115,7 @@ impl Counter {
         let domains = topology.domains();
         if domains != self.domains {
             *self = Self { domains, ..Self::default() };
-            leadership.repairs.findings.lock().misplaced = None;
+            leadership.repairs.forget_misplaced();
         }
         if self.domains.is_uniform() {
             return Ok(Step::Idle);
@@ -136,7 +135,7 @@ impl Counter {
         self.scan.advance(page.next, cluster.clock.now());
         // A partial count is a lower bound, so it is reported as soon as it exceeds the previous count.
         if self.scan.is_done() || self.found > count(leadership, &topology).unwrap_or(0) {
-            leadership.repairs.findings.lock().misplaced = Some((self.domains.clone(), self.found));
+            leadership.repairs.record_misplaced(self.domains.clone(), self.found);
         }
         cluster.clock.sleep(PAGE_PAUSE).await;
         Ok(Step::More)

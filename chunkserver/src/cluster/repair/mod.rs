@@ -7,7 +7,7 @@
 //!
 //! [`rebalance`] uses the same steps to move copies from full disks to empty ones. [`hot_copies`] uses them to spread
 //! the readers of hot chunks. [`misplaced`] counts the chunks that rebalancing must move to other failure domains, and
-//! [`drain_obstacles`] explains why a drain does not finish.
+//! [`drain_obstacles`] explains why a drain does not finish. [`repairs`] owns the state that they share.
 //!
 //! Invariants: a copy is committed as `Writing`, with its own generation, before its first byte is written (P7).
 //! Nothing is copied or dropped during a suspected correlated outage ([`super::core::outage`], P6).
@@ -19,9 +19,10 @@
 //! work instead, it would need the current load of every node. A queue replicated through Raft would need one huge
 //! command to add all chunks of a dead node.
 
-pub(crate) mod conversions;
+mod conversions;
 pub(crate) mod damage_log;
-pub(crate) mod hot_chunks;
+pub(crate) mod findings;
+mod hot_chunks;
 pub(crate) mod moves;
 pub(crate) mod queue;
 pub(crate) mod repairs;

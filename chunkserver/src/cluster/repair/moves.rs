@@ -9,6 +9,13 @@ use std::collections::BTreeMap;
 use common::ids::{AttemptId, NodeId};
 use common::time::Instant;
 
+/// Where a planned copy goes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct CopyTarget {
+    pub(crate) node: NodeId,
+    pub(crate) disk: i64,
+}
+
 /// The move of one copy from one disk to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Move {
@@ -33,7 +40,7 @@ pub(crate) struct BalanceSummary {
     pub(crate) uneven_bytes: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Moves {
     /// Moves in progress. While rebalancing is paused, the moves that would be made.
     pub(crate) planned: BTreeMap<AttemptId, Move>,

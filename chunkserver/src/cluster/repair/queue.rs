@@ -50,6 +50,27 @@ pub(crate) struct ReplicaDeficit {
     pub(crate) length: u64,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ChunkDeficit {
+    pub(crate) attempt: AttemptId,
+    pub(crate) deficit: ReplicaDeficit,
+}
+
+/// A replica that `node` is writing, and the deficit of its chunk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CopyOperation {
+    pub(crate) replica: ReplicaId,
+    pub(crate) node: NodeId,
+    pub(crate) deficit: ReplicaDeficit,
+}
+
+/// A chunk's place in the priority order: fewest copies first, then the oldest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct QueuePosition {
+    copies: u32,
+    pub(crate) attempt: AttemptId,
+}
+
 #[derive(Debug)]
 struct Lease {
     node: NodeId,
@@ -65,10 +86,10 @@ struct Failures {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct RepairQueue {
+pub(super) struct RepairQueue {
     waiting: BTreeMap<AttemptId, ReplicaDeficit>,
     /// Chunks that may be copied now, in priority order.
-    order: BTreeSet<(u32, AttemptId)>,
+    order: BTreeSet<QueuePosition>,
     /// Chunks that wait after a failure, ordered by the end of the delay.
     delayed: BTreeSet<(Instant, AttemptId)>,
     failures: BTreeMap<AttemptId, Failures>,
@@ -160,7 +181,7 @@ impl RepairQueue {
         }
         match self.failures.get(&attempt).filter(|failures| failures.until > now) {
             Some(failures) => self.delayed.insert((failures.until, attempt)),
-            None => self.order.insert((deficit.copies, attempt)),
+            None => self.order.insert(QueuePosition { copies: deficit.copies, attempt }),
         };
     }
 
@@ -216,7 +237,7 @@ impl RepairQueue {
         self.deferred.remove(&attempt);
         let stuck = self.stuck.remove(&attempt);
         if let Some(deficit) = self.waiting.remove(&attempt).or(stuck) {
-            self.order.remove(&(deficit.copies, attempt));
+            self.order.remove(&QueuePosition { copies: deficit.copies, attempt });
             if let Some(failures) = self.failures.get(&attempt) {
                 self.delayed.remove(&(failures.until, attempt));
             }
@@ -239,10 +260,10 @@ impl RepairQueue {
     /// Returns the first `limit` chunks after `after` that can be copied now, in priority order.
     pub(crate) fn ready_chunks(
         &mut self,
-        after: Option<(u32, AttemptId)>,
+        after: Option<QueuePosition>,
         limit: usize,
         now: Instant,
-    ) -> Vec<(u32, AttemptId)> {
+    ) -> Vec<QueuePosition> {
         use std::ops::Bound::{Excluded, Unbounded};
         self.requeue_due(now);
         let from = after.map_or(Unbounded, Excluded);
@@ -376,7 +397,7 @@ impl RepairQueue {
         {
             self.delayed.pop_first();
             if let Some(deficit) = self.waiting.get(&attempt).or_else(|| self.stuck.get(&attempt)) {
-                self.order.insert((deficit.copies, attempt));
+                self.order.insert(QueuePosition { copies: deficit.copies, attempt });
             }
         }
     }
@@ -400,7 +421,7 @@ mod tests {
     }
 
     fn order(queue: &mut RepairQueue, now: Instant) -> Vec<u64> {
-        queue.ready_chunks(None, 9, now).iter().map(|(_, attempt)| attempt.sequence()).collect()
+        queue.ready_chunks(None, 9, now).iter().map(|position| position.attempt.sequence()).collect()
     }
 
     #[test]

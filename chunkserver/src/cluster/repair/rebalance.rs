@@ -82,10 +82,11 @@ impl SpreadPlanner {
         leadership: &Leadership,
         topology: &Arc<ClusterTopology>,
     ) -> Result<Option<Step>, RpcError> {
-        let (repairs, now) = (&leadership.repairs, cluster.clock.now());
+        let repairs = &leadership.repairs;
+        let now = cluster.clock.now();
         if misplaced::count(leadership, topology).unwrap_or(0) == 0 {
             *self = Self::default();
-            repairs.findings.lock().misplaced_lack_room = false;
+            repairs.record_lack_of_room(false);
             return Ok(None);
         }
         self.scan.restart_if_due(now);
@@ -93,7 +94,8 @@ impl SpreadPlanner {
         let Some(page) = self.scan.page_of(cluster, topology, chunk::page).await? else {
             return Ok(None);
         };
-        let (domains, mut disks) = (topology.domains(), leadership.nodes.disk_uses(topology));
+        let domains = topology.domains();
+        let mut disks = leadership.nodes.disk_uses(topology);
         let (moves, pass) =
             choose_moves(topology, page, now, |chunk| match domains.plan(chunk, &mut disks, topology.copy_sets()) {
                 Plan::Move { from, to } => Some((from, to)),
@@ -105,10 +107,10 @@ impl SpreadPlanner {
             });
         self.scan.advance(pass, cluster.clock.now());
         if self.lacks_room || self.scan.is_done() {
-            repairs.findings.lock().misplaced_lack_room = self.lacks_room;
+            repairs.record_lack_of_room(self.lacks_room);
         }
         let step = if moves.is_empty() { Step::More } else { Step::Idle };
-        repairs.moves.lock().planned = moves;
+        repairs.offer_moves(moves);
         Ok(Some(step))
     }
 }
@@ -123,10 +125,11 @@ impl DiskScans {
         // Use the current topology, so that moves that have just ended are included.
         let topology = leadership.nodes.with_doubtful_disks(cluster.topology.current().await?);
         let is_paused = cluster.overview.current().await?.rebalance_paused;
-        let (disks, repairs) = (leadership.nodes.disk_uses(&topology), &leadership.repairs);
-        repairs.moves.lock().evenness = summarize_balance(&disks, is_paused);
+        let disks = leadership.nodes.disk_uses(&topology);
+        let repairs = &leadership.repairs;
+        repairs.record_balance(summarize_balance(&disks, is_paused));
         let are_under_way = advance_moves(cluster, leadership, &topology, is_paused).await?;
-        let is_repairing = !repairs.queue.lock().is_empty() || repairs.findings.lock().held_because.is_some();
+        let is_repairing = repairs.is_active() || repairs.is_held();
         if are_under_way || is_repairing || !leadership.nodes.is_all_compared(&topology) {
             return Ok(Step::Idle);
         }
@@ -169,7 +172,7 @@ impl DiskScans {
         if !is_paused || !has_found {
             self.by_disk.insert(from, pass);
         }
-        leadership.repairs.moves.lock().planned = moves;
+        leadership.repairs.offer_moves(moves);
         Ok(if has_found { Step::Idle } else { Step::More })
     }
 }
@@ -185,7 +188,8 @@ fn choose_moves(
     since: Instant,
     mut place: impl FnMut(ChunkCopies<'_>) -> Option<(i64, i64)>,
 ) -> (BTreeMap<AttemptId, Move>, ScanCursor) {
-    let (mut moves, mut bytes) = (BTreeMap::new(), 0);
+    let mut moves = BTreeMap::new();
+    let mut bytes = 0;
     for (chunk, copies) in &page.chunks {
         let length = chunk.length;
         // The move of a fragment assumes that its siblings stay.
@@ -214,7 +218,7 @@ async fn advance_moves(
     topology: &Arc<ClusterTopology>,
     is_paused: bool,
 ) -> Result<bool, RpcError> {
-    let planned = leadership.repairs.moves.lock().planned.clone();
+    let planned = leadership.repairs.planned_moves();
     if planned.is_empty() {
         return Ok(false);
     }
@@ -241,9 +245,8 @@ async fn advance_moves(
         ended.push(attempt);
     }
     let unverified = drop_verified(cluster, leadership, topology, surplus).await?;
-    let planned = &mut leadership.repairs.moves.lock().planned;
-    planned.retain(|attempt, _| !ended.contains(attempt) || unverified.contains(attempt));
-    Ok(!planned.is_empty())
+    ended.retain(|attempt| !unverified.contains(attempt));
+    Ok(leadership.repairs.end_moves(&ended))
 }
 
 enum Progress {

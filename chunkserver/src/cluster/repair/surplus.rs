@@ -13,7 +13,7 @@ use rusqlite::Connection;
 use super::chunk_copies::read_with_copies;
 use crate::cluster::Cluster;
 use crate::cluster::core::redundancy::{Copy, ReplicaAvailability, has_enough};
-use crate::cluster::core::verifications::{PlannedDrop, Purpose, RemainingCopy};
+use crate::cluster::core::verifications::{PlannedDrop, Purpose};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::remaining;
 use crate::cluster::store::topology::ClusterTopology;
@@ -39,7 +39,7 @@ pub(super) async fn drop_verified(
     let topology = Arc::clone(topology);
     let drops = cluster.scan_local(move |tables| plan_drops(tables, &topology, surplus)).await?;
     let mut waiting: BTreeSet<AttemptId> = drops.iter().map(|it| it.item.attempt).collect();
-    let verified = leadership.repairs.verifications.lock().confirm(Purpose::Commit, drops, cluster.clock.now());
+    let verified = leadership.repairs.confirm_drops(Purpose::Commit, drops, cluster.clock.now());
     let mut by_node = BTreeMap::<NodeId, Vec<ReplicaId>>::new();
     for Surplus { attempt, copies } in verified {
         waiting.remove(&attempt);
@@ -87,8 +87,8 @@ pub(crate) fn verification_orders(
     let Some(report) = leadership.nodes.report(node).filter(|report| report.is_compared) else { return Vec::new() };
     let present = topology.disks_of(node).filter(|row| report.disk(row.id).is_some());
     let disks: Vec<_> = present.filter(|row| topology.availability(row) == ReplicaAvailability::Sound).collect();
-    let mut verifications = leadership.repairs.verifications.lock();
-    disks.iter().flat_map(|row| verifications.orders(row.disk, ORDERS_MAX.div_ceil(disks.len()), now)).collect()
+    let share = ORDERS_MAX.div_ceil(disks.len().max(1));
+    disks.iter().flat_map(|row| leadership.repairs.due_verifications(row.disk, share, now)).collect()
 }
 
 pub(crate) fn record_verifications(
@@ -101,11 +101,8 @@ pub(crate) fn record_verifications(
     let failed: BTreeSet<_> =
         request.failed_verifications.iter().chain(&request.suspect_replicas).map(|id| &id[..]).collect();
     let verified: Vec<ReplicaId> = id_list::decode(&request.verified_replicas);
-    let mut verifications = leadership.repairs.verifications.lock();
-    for row in topology.disks_of(NodeId::new(request.node_id)) {
-        for &replica in &verified {
-            let is_intact = !failed.contains(replica.to_bytes().as_slice());
-            verifications.record(RemainingCopy { disk: row.disk, replica }, is_intact, now);
-        }
-    }
+    let (failed, intact): (Vec<_>, Vec<_>) =
+        verified.into_iter().partition(|replica| failed.contains(replica.to_bytes().as_slice()));
+    let disks: Vec<i64> = topology.disks_of(NodeId::new(request.node_id)).map(|row| row.disk).collect();
+    leadership.repairs.record_verifications(&disks, &intact, &failed, now);
 }

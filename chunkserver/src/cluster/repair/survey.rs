@@ -18,7 +18,9 @@ use rusqlite::Connection;
 use server::background::Step;
 
 use super::chunk_copies::{LiveChunk, end_copies, read_with_copies};
-use super::queue::{RepairQueue, ReplicaDeficit};
+use super::findings::SurveyProgress;
+use super::queue::{ChunkDeficit, CopyOperation};
+use super::repairs::Repairs;
 use super::surplus::{Surplus, drop_verified};
 use crate::cluster::core::balance::free_share;
 use crate::cluster::core::copy_sets::count_siblings;
@@ -176,7 +178,7 @@ pub(crate) async fn run(Leader { cluster, leadership }: Leader) {
         let outcome = survey.step(&cluster, &leadership).await;
         let mut has_changed = false;
         let changed = async {
-            leadership.repairs.changed.notified().await;
+            leadership.repairs.wait_for_survey_request().await;
             has_changed = true;
         };
         pace.pause(outcome, changed).await;
@@ -202,30 +204,27 @@ impl Survey {
             false => detect_outage(&nodes, overview.losses_accepted),
         };
         let is_held = held_because.is_some();
-        let (known, now) = (leadership.repairs.queue.lock().len() as u64, cluster.clock.now());
+        let known = leadership.repairs.count_known() as u64;
+        let now = cluster.clock.now();
         if short > known && self.short.current().is_none() && now.since(self.short_since) >= SHORT_PERIOD {
             self.short = ScanSequence::under_replicated();
             self.short_since = now;
         }
-        {
-            let mut findings = leadership.repairs.findings.lock();
-            if held_because.is_some() && findings.held_because.is_none() {
-                tracing::warn!(reason = held_because, "repair is suspended: nothing is copied or dropped");
-            }
-            findings.held_because = held_because;
-            let unseen = if self.short.current().is_none() { 0 } else { short.saturating_sub(known) };
-            findings.unseen = self.unseen_replicas(&topology) + unseen;
-            findings.has_scanned &= self.short.current().is_none();
-            findings.examined.retain(|disk| self.lost.get(disk).is_some_and(LostDisk::is_examined));
+        if is_held && !leadership.repairs.is_held() {
+            tracing::warn!(reason = held_because, "repair is suspended: nothing is copied or dropped");
         }
+        let progress = self.progress();
+        let unseen = if progress.has_scanned { 0 } else { short.saturating_sub(known) };
+        leadership.repairs.begin_survey_step(held_because, self.unseen_replicas(&topology) + unseen, &progress);
         let more = self.find_under_replicated(cluster, leadership, &topology).await?;
         if more {
             return Ok(Step::More);
         }
         self.refresh_queue(cluster, leadership, &topology).await?;
         find_damaged(cluster, leadership).await?;
-        self.record_progress(leadership);
-        let (is_short, now) = (!leadership.repairs.queue.lock().is_empty(), cluster.clock.now());
+        leadership.repairs.record_survey_progress(self.progress());
+        let is_short = leadership.repairs.is_active();
+        let now = cluster.clock.now();
         let is_draining = self.lost.values().any(|lost| lost.is_draining);
         let period = if is_draining { DRAIN_PERIOD } else { SURPLUS_PERIOD };
         let is_over = self.surplus.current().is_none() && now.since(self.surplus_since) >= period;
@@ -233,7 +232,7 @@ impl Survey {
             self.was_short |= is_short;
             return Ok(Step::Idle);
         }
-        let has_cooled = leadership.repairs.hot.lock().take_cooled();
+        let has_cooled = leadership.repairs.take_cooled();
         if std::mem::take(&mut self.was_short) || is_over || has_cooled {
             self.restart_surplus_scan();
             self.surplus_since = now;
@@ -272,7 +271,7 @@ impl Survey {
             self.restart_surplus_scan();
             self.short = ScanSequence::under_replicated();
             self.lost.values_mut().for_each(|lost| (lost.preview, lost.walk) = (ScanCursor::START, ScanCursor::START));
-            leadership.repairs.queue.lock().forget_stuck();
+            leadership.repairs.forget_stuck();
         }
     }
 
@@ -286,13 +285,11 @@ impl Survey {
         unseen.filter_map(|(disk, _)| topology.disks.get(disk)).map(|disk| disk.replicas).sum()
     }
 
-    /// Records which scans are complete. The list of unreadable chunks includes their results.
-    fn record_progress(&mut self, leadership: &Leadership) {
-        let mut findings = leadership.repairs.findings.lock();
-        findings.has_scanned = self.short.current().is_none();
+    fn progress(&mut self) -> SurveyProgress {
+        let has_scanned = self.short.current().is_none();
         // The chunks of a draining disk are examined again if the disk is lost.
         let examined = self.lost.iter().filter(|(_, lost)| lost.is_examined() && !lost.is_draining);
-        findings.examined = examined.map(|(disk, _)| *disk).collect();
+        SurveyProgress { has_scanned, examined: examined.map(|(disk, _)| *disk).collect() }
     }
 
     /// Compares the next page of queued chunks with the tables. Otherwise a chunk that no node can lease would stay in
@@ -303,27 +300,29 @@ impl Survey {
         leadership: &Leadership,
         topology: &Arc<ClusterTopology>,
     ) -> Result<(), RpcError> {
-        let ((after, at), now) = (self.refreshed, cluster.clock.now());
+        let (after, at) = self.refreshed;
+        let now = cluster.clock.now();
         if now.since(at) < REFRESH_PERIOD {
             return Ok(());
         }
-        let queued = leadership.repairs.queue.lock().attempts_after(after, PAGE as usize);
+        let queued = leadership.repairs.queued_after(after, PAGE as usize);
         self.refreshed = (queued.last().copied().filter(|_| queued.len() == PAGE as usize), now);
         if queued.is_empty() {
             return Ok(());
         }
         let mut deleted: BTreeSet<AttemptId> = queued.iter().copied().collect();
         let page = read_page(cluster, topology, move |_| Ok(queued)).await?;
-        let mut queue = leadership.repairs.queue.lock();
+        let mut deficits = Vec::new();
         for (chunk, copies) in &page.chunks {
             deleted.remove(&chunk.attempt);
             // Skip chunks with a copy in progress. `deficit` assumes that such a copy will succeed, but the copy may
             // have failed since its row was read.
             if copies.iter().all(|copy| copy.state != Replica::Writing) {
-                queue.refresh(chunk.attempt, Some(chunk.queued_deficit(topology, copies, &self.full)), now);
+                let deficit = chunk.queued_deficit(topology, copies, &self.full);
+                deficits.push(ChunkDeficit { attempt: chunk.attempt, deficit });
             }
         }
-        deleted.into_iter().for_each(|attempt| queue.refresh(attempt, None, now));
+        leadership.repairs.refresh_queued(deficits, &deleted, now);
         Ok(())
     }
 
@@ -334,15 +333,16 @@ impl Survey {
         leadership: &Leadership,
         topology: &Arc<ClusterTopology>,
     ) -> Result<bool, RpcError> {
-        if !leadership.repairs.queue.lock().has_room() {
+        if !leadership.repairs.has_room() {
             return Ok(false);
         }
         if let Some((kind, after, pass)) = self.short.current() {
             let page = move |tables: &Connection| kind.page(tables, after);
-            *pass = examine_page(cluster, leadership, topology, &self.full, RepairQueue::add, page).await?;
+            *pass = examine_page(cluster, leadership, topology, &self.full, Repairs::enqueue_surveyed, page).await?;
             return Ok(true);
         }
-        let (now, patience) = (cluster.clock.now(), cluster.config.timings.dead_after.get());
+        let now = cluster.clock.now();
+        let patience = cluster.config.timings.dead_after.get();
         for (disk, lost) in &mut self.lost {
             // A missing or failing disk on a live node may return soon, for example after a restart. Wait for
             // `dead_after`, as for a silent node, before repairing the disk's chunks. Until then, only count them.
@@ -350,7 +350,7 @@ impl Survey {
             let node = row.and_then(|row| topology.nodes.get(&row.node));
             let waits = node.is_some_and(|node| node.state.may_be_chosen()) && now.since(lost.since) < patience;
             let only_counts = waits && lost.walk == ScanCursor::START;
-            let record: EnqueueFn = if only_counts { RepairQueue::defer } else { RepairQueue::add };
+            let record: EnqueueFn = if only_counts { Repairs::defer } else { Repairs::enqueue_surveyed };
             let pass = if only_counts { &mut lost.preview } else { &mut lost.walk };
             let ScanCursor::After(after) = *pass else {
                 continue;
@@ -402,7 +402,7 @@ fn choose_surplus(leadership: &Leadership, topology: &ClusterTopology, page: &Pa
         siblings.retain(|it| !vacated.contains(&(chunk_of(chunk.attempt), it.node)));
         let siblings_near = |disk| Some(count_siblings(&domain(topology.disks.get(&disk)?.node)?, &siblings));
         let merit = |disk| (Reverse(siblings_near(disk)), uses.get(&disk).map_or(0, free_share));
-        let is_hot = leadership.repairs.hot.lock().contains(chunk.attempt);
+        let is_hot = leadership.repairs.is_hot(chunk.attempt);
         let mut copies = redundancy::surplus(copies, topology.attainable_copies(chunk.copies), domain, merit);
         copies.retain(|copy| !is_hot || !copy.counts());
         vacated.extend(copies.iter().map(|copy| (chunk_of(chunk.attempt), copy.node)));
@@ -413,10 +413,9 @@ fn choose_surplus(leadership: &Leadership, topology: &ClusterTopology, page: &Pa
 
 /// Finds the versions that contain unreadable chunks. Runs after the scan for under-replicated chunks is complete.
 async fn find_damaged(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
-    let unreadable = leadership.repairs.queue.lock().unreadable();
-    if unreadable == leadership.repairs.findings.lock().unreadable {
+    let Some(unreadable) = leadership.repairs.unreadable_if_changed() else {
         return Ok(());
-    }
+    };
     let chunks = unreadable.clone();
     let damaged = cluster.scan_local(move |tables| manifest::holders_of(tables, &chunks, DAMAGED_MAX)).await?;
     if !unreadable.is_empty() {
@@ -426,8 +425,7 @@ async fn find_damaged(cluster: &Cluster, leadership: &Leadership) -> Result<(), 
             "chunks have no readable copy; `dbfs heal status --files` lists their files"
         );
     }
-    let mut findings = leadership.repairs.findings.lock();
-    (findings.unreadable, findings.damaged) = (unreadable, damaged.into_iter().collect());
+    leadership.repairs.record_unreadable(unreadable, damaged.into_iter().collect());
     Ok(())
 }
 
@@ -439,38 +437,38 @@ async fn settle_leases(
     topology: &Arc<ClusterTopology>,
 ) -> Result<bool, RpcError> {
     let now = cluster.clock.now();
-    let expired = leadership.repairs.queue.lock().expired(now);
+    let expired = leadership.repairs.expired_leases(now);
     let has_ended = !expired.is_empty();
     for (node, copies) in expired {
         tracing::warn!(%node, copies = copies.len(), "a node's copy leases have expired");
         end_copies(cluster, leadership, node, &[], &copies).await?;
     }
-    leadership.repairs.queue.lock().begin_adoption();
+    leadership.repairs.begin_adoption();
     if !cluster.overview.current().await?.has_copies_in_progress {
         return Ok(has_ended);
     }
-    let leased = leadership.repairs.queue.lock().leased(false);
+    let leased = leadership.repairs.leases(false);
     let leased: BTreeSet<AttemptId> = leased.into_values().flatten().map(|copy| copy.attempt()).collect();
     let unknown = move |tables: &Connection| {
         Ok(replica::attempts_being_written(tables, PAGE)?.into_iter().filter(|it| !leased.contains(it)).collect())
     };
     let writing = read_page(cluster, topology, unknown).await?;
-    let mut queue = leadership.repairs.queue.lock();
+    let mut adopted = Vec::new();
     for (chunk, copies) in writing.chunks {
         for copy in copies.iter().filter(|copy| copy.state == Replica::Writing) {
-            queue.adopt(
-                ReplicaId::new(chunk.attempt, copy.generation),
-                copy.node,
-                chunk.deficit(topology, &copies),
-                now,
-            );
+            adopted.push(CopyOperation {
+                replica: ReplicaId::new(chunk.attempt, copy.generation),
+                node: copy.node,
+                deficit: chunk.deficit(topology, &copies),
+            });
         }
     }
+    leadership.repairs.adopt_leases(adopted, now);
     Ok(has_ended)
 }
 
-/// [`RepairQueue::add`] or [`RepairQueue::defer`].
-type EnqueueFn = fn(&mut RepairQueue, AttemptId, ReplicaDeficit, Instant);
+/// [`Repairs::enqueue_surveyed`] or [`Repairs::defer`].
+type EnqueueFn = fn(&Repairs, Vec<ChunkDeficit>, Instant);
 
 /// Examines a page of chunks and queues the under-replicated ones.
 async fn examine_page(
@@ -482,13 +480,14 @@ async fn examine_page(
     page: impl FnOnce(&Connection) -> rusqlite::Result<Vec<AttemptId>> + Send + 'static,
 ) -> Result<ScanCursor, RpcError> {
     let page = read_page(cluster, topology, page).await?;
-    let (mut queue, now) = (leadership.repairs.queue.lock(), cluster.clock.now());
+    let mut deficits = Vec::new();
     for (chunk, copies) in &page.chunks {
         let deficit = chunk.queued_deficit(topology, copies, full);
         if deficit.missing > 0 {
-            record(&mut queue, chunk.attempt, deficit, now);
+            deficits.push(ChunkDeficit { attempt: chunk.attempt, deficit });
         }
     }
+    record(&leadership.repairs, deficits, cluster.clock.now());
     Ok(page.next)
 }
 

@@ -28,7 +28,8 @@ struct Search {
 }
 
 pub(crate) async fn run(Leader { cluster, leadership }: Leader) {
-    let (mut pace, mut search) = (cluster.periodic_loop("tolerance", PERIOD), Search::default());
+    let mut pace = cluster.periodic_loop("tolerance", PERIOD);
+    let mut search = Search::default();
     loop {
         pace.pause(search.step(&cluster, &leadership).await, pending()).await;
     }
@@ -36,9 +37,10 @@ pub(crate) async fn run(Leader { cluster, leadership }: Leader) {
 
 impl Search {
     async fn step(&mut self, cluster: &Cluster, leadership: &Leadership) -> Result<Step, RpcError> {
-        let (revision, conversions) = (cluster.group.revision(), &leadership.repairs.conversions);
+        let revision = cluster.group.revision();
         if cluster.overview.view().await?.stripes.widest().is_none() {
-            (*self, conversions.lock().tolerance) = (Self::default(), None);
+            *self = Self::default();
+            leadership.repairs.record_tolerance(None);
             return Ok(Step::Idle);
         }
         let topology = cluster.topology.current().await?;
@@ -57,12 +59,11 @@ impl Search {
         let found = coded.map(|it| tolerance::of_fragments(&topology, it.code, &it.holders(Copy::is_good)));
         self.lowest = found.chain(self.lowest).reduce(Tolerance::lowest);
         self.scan.advance(page.next, cluster.clock.now());
-        // A partial result can only lower the previous one.
-        let previous = conversions.lock().tolerance;
-        conversions.lock().tolerance = match self.scan.is_done() {
-            true => self.lowest,
-            false => previous.map(|previous| self.lowest.into_iter().fold(previous, Tolerance::lowest)),
-        };
+        if self.scan.is_done() {
+            leadership.repairs.record_tolerance(self.lowest);
+        } else if let Some(lowest) = self.lowest {
+            leadership.repairs.lower_tolerance(lowest);
+        }
         cluster.clock.sleep(PAGE_PAUSE).await;
         Ok(Step::More)
     }

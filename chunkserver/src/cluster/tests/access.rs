@@ -144,7 +144,8 @@ async fn copies_are_reported_with_a_grant_to_read_them() {
         assert_eq!(code(report(wrong).await.unwrap_err()), denied);
     }
     assert_eq!(code(report(&[&to_read; 65]).await.unwrap_err()).0, Kind::Invalid);
-    let reported = || member.cluster.require_leadership().unwrap().reported.lock().due(member.cluster.node_id()).len();
+    let reported =
+        || member.cluster.require_leadership().unwrap().repairs.due_reader_reports(member.cluster.node_id()).len();
     assert_eq!(reported(), 0);
     report(&[&forged, &to_read]).await.unwrap();
     assert_eq!(reported(), 1);

@@ -198,9 +198,10 @@ async fn copy_reported_by_a_reader_is_verified_by_its_node() {
         member.files.clone().report_copies(report).await.unwrap();
         let leadership = member.cluster.require_leadership().unwrap();
         let node = member.cluster.node_id();
-        assert_eq!(leadership.reported.lock().due(node), [attempt]);
+        assert_eq!(leadership.repairs.due_reader_reports(node), [attempt]);
         let beating = tokio::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
-        eventually("the node has verified the copy", async || leadership.reported.lock().due(node).is_empty()).await;
+        eventually("the node has verified the copy", async || leadership.repairs.due_reader_reports(node).is_empty())
+            .await;
         if is_damaged || !is_stored {
             wait_until_suspect(&member, attempt).await;
         } else {

@@ -23,11 +23,11 @@ async fn chunks_that_the_queue_has_missed_are_found() {
     let attempt = AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap();
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
     let leadership = member.cluster.require_leadership().unwrap();
-    let missing = || leadership.repairs.queue.lock().len();
+    let missing = || leadership.repairs.count_known();
     eventually("the chunk is under-replicated", async || missing() == 1).await;
     // Repeat the check. The first time, the survey may find the chunk only because the node has just joined.
     for _ in 0..3 {
-        leadership.repairs.queue.lock().remove(attempt);
+        leadership.repairs.dequeue(attempt);
         assert_eq!(missing(), 0);
         eventually("the survey finds the chunk again", async || missing() == 1).await;
     }

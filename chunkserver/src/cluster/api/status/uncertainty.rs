@@ -8,7 +8,7 @@ use common::lifecycle::Node;
 
 use crate::cluster::core::redundancy::ReplicaAvailability;
 use crate::cluster::nodes::NodeReport;
-use crate::cluster::repair::repairs::Findings;
+use crate::cluster::repair::findings::Findings;
 use crate::cluster::store::disk::DiskRow;
 use crate::cluster::store::topology::ClusterTopology;
 

@@ -242,7 +242,7 @@ fn new_fragment_on_a_failing_disk_goes_to_another_node_or_aborts_the_conversion(
     let topology = ClusterTopology::read(&log.connection).unwrap();
     let failing = || topology.with_doubtful(topology.disks_of(NodeId::new(4)).map(|row| row.disk).collect());
     assert_eq!(log.plan(failing(), &[4]).abort[0].item, attempt(1));
-    assert_eq!(log.plan(failing(), &[4, 5]).waiting[&stored[3].attempt()].0, NodeId::new(5));
+    assert_eq!(log.plan(failing(), &[4, 5]).waiting[&stored[3].attempt()].node, NodeId::new(5));
 }
 
 #[test]
