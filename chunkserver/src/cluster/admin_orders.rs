@@ -239,7 +239,7 @@ fn check_drain(
 fn check_stores_can_move(topology: &ClusterTopology, row: &NodeRow) -> Result<(), RpcError> {
     let remains = |other: &&NodeRow| other.node != row.node && other.state == Node::Live && !other.drain_ordered;
     let others = topology.nodes.values().filter(remains).count();
-    let Some(store) = topology.stores_on(row.node).find(|store| store.replicas as usize > others) else {
+    let Some(store) = topology.stores_needing(row.node).find(|store| store.replicas as usize > others) else {
         return Ok(());
     };
     let message = format!(

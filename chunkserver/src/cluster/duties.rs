@@ -18,7 +18,7 @@ pub(crate) fn of_node(cluster: &Cluster, topology: &ClusterTopology, node: NodeI
     let can_vote = |member: &Member| !member.voter && topology.accepts_copies(member.node_id);
     NodeDependencies {
         copies: topology.assigned_replicas(node),
-        stores: topology.stores_on(node).count(),
+        stores: topology.stores_needing(node).count(),
         leads: cluster.node_id() == node,
         votes: group.member(node).is_some_and(|member| member.voter),
         has_substitute: others().filter(is_up).any(can_vote),

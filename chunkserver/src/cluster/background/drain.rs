@@ -22,7 +22,7 @@ pub(super) async fn advance_drains(Leader { cluster, leadership }: Leader) -> Re
     let leaving = nodes(|row| row.drain_ordered || row.state == Node::Gone);
     cluster.group.set_departures(&leaving, &nodes(|row| row.state == Node::Gone));
     let mut empty = nodes(|row| row.state == Node::Draining);
-    empty.retain(|node| topology.assigned_replicas(*node) == 0 && topology.stores_on(*node).next().is_none());
+    empty.retain(|node| topology.assigned_replicas(*node) == 0 && topology.stores_needing(*node).next().is_none());
     if empty.is_empty() {
         return Ok(Step::Idle);
     }

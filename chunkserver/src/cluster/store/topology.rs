@@ -58,9 +58,9 @@ impl ClusterTopology {
 
     /// The key-value stores that need their replicas on `node`. A dropped store does not, if other live nodes have a
     /// majority of each shard.
-    pub(crate) fn stores_on(&self, node: NodeId) -> impl Iterator<Item = &StoreDefinition> {
+    pub(crate) fn stores_needing(&self, node: NodeId) -> impl Iterator<Item = &StoreDefinition> {
         let stays = move |id: NodeId| id != node && self.nodes.get(&id).is_some_and(|row| row.state == Node::Live);
-        let is_here = move |placement: &&Placement| {
+        let needs_node = move |placement: &&Placement| {
             let is_dropped = placement.definition.as_ref().is_some_and(|store| store.dropped_millis.is_some());
             placement.shards.iter().any(|shard| {
                 let holders = || shard.replicas.iter().map(|replica| NodeId::new(replica.node_id));
@@ -68,7 +68,7 @@ impl ClusterTopology {
                 holders().any(|id| id == node) && !(is_dropped && has_majority_elsewhere)
             })
         };
-        self.stores.iter().filter(is_here).filter_map(|placement| placement.definition.as_ref())
+        self.stores.iter().filter(needs_node).filter_map(|placement| placement.definition.as_ref())
     }
 
     /// The availability of replicas on `disk`.
@@ -204,7 +204,7 @@ mod tests {
                 stores: Arc::new(vec![placement]),
                 ..ClusterTopology::new(nodes.collect(), Vec::new())
             };
-            assert_eq!(topology.stores_on(NodeId::new(1)).count(), needed, "{dropped_millis:?} {third:?}");
+            assert_eq!(topology.stores_needing(NodeId::new(1)).count(), needed, "{dropped_millis:?} {third:?}");
         }
     }
 
