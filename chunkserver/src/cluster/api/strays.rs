@@ -140,18 +140,8 @@ fn plan(
     // The file may be an update, which has kept chunks of earlier versions at its path.
     if !is_whole && !path.is_empty() {
         let earlier = leadership.strays.lock().before(id, &path);
-        let bases = base.into_iter().chain(origin::latest_at(tables, &path, id)?);
-        for kept in bases.map(|base| pieces_of(tables, base)).chain([Ok(Vec::new())]) {
-            let kept = kept?;
-            let update = match digest {
-                Some(digest) => strays::assemble_named(&[&own, &earlier, &kept], wanted.size, digest),
-                None => strays::assemble_update(&own, &[&earlier, &kept]),
-            };
-            if update.is_some() {
-                found = update;
-                break;
-            }
-        }
+        let update = Update { id, path: &path, size: wanted.size, digest, base, own: &own, earlier: &earlier };
+        found = update.assemble(tables)?.or(found);
     }
     Ok(found.map(|found| {
         let maybe_partial = digest.is_none() && !is_whole;
@@ -164,6 +154,49 @@ fn plan(
             ..to_command(&found)
         }
     }))
+}
+
+/// A version that may have kept chunks of earlier versions at its path.
+struct Update<'a> {
+    id: VersionId,
+    path: &'a str,
+    size: u64,
+    /// `None` if no name refers to the version.
+    digest: Option<Digest>,
+    /// The version that it has replaced, if the supernodes know that.
+    base: Option<VersionId>,
+    own: &'a [Piece],
+    /// The stray chunks of earlier versions at the path.
+    earlier: &'a [Piece],
+}
+
+impl Update<'_> {
+    /// Scans the origins for a base only if the cheaper sources of chunks do not suffice.
+    fn assemble(&self, tables: &Connection) -> rusqlite::Result<Option<Assembly>> {
+        let from_strays = self.assemble_with(&[]);
+        // Only a digest proves that the strays are the whole file. Without one, a base may add further chunks.
+        if from_strays.is_some() && self.digest.is_some() {
+            return Ok(from_strays);
+        }
+        if let Some(base) = self.base
+            && let Some(found) = self.assemble_with(&pieces_of(tables, base)?)
+        {
+            return Ok(Some(found));
+        }
+        for base in origin::latest_at(tables, self.path, self.id)? {
+            if let Some(found) = self.assemble_with(&pieces_of(tables, base)?) {
+                return Ok(Some(found));
+            }
+        }
+        Ok(from_strays)
+    }
+
+    fn assemble_with(&self, kept: &[Piece]) -> Option<Assembly> {
+        match self.digest {
+            Some(digest) => strays::assemble_named(&[self.own, self.earlier, kept], self.size, digest),
+            None => strays::assemble_update(self.own, &[self.earlier, kept]),
+        }
+    }
 }
 
 fn pieces_of(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<Piece>> {
@@ -207,5 +240,41 @@ fn to_command(found: &Assembly) -> log::RebuildVersion {
         chunk_bytes,
         chunks: found.pieces.iter().map(chunk).collect(),
         ..log::RebuildVersion::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::ids::{AttemptId, Epoch};
+
+    use super::*;
+
+    #[test]
+    fn origins_are_scanned_unless_a_digest_confirms_the_strays() {
+        let piece = |version, index| Piece {
+            attempt: AttemptId::new(Epoch::new(1), version),
+            version: VersionId::new(version),
+            index,
+            length: 1 << 20,
+            digest: Some(Digest::new([7; 32])),
+            file_digest: None,
+            replicas: Default::default(),
+            in_tier: None,
+        };
+        let whole = strays::assemble_unnamed(&[piece(1, 0), piece(2, 1)]).unwrap();
+        let named = Update {
+            id: VersionId::new(2),
+            path: "/bucket/file",
+            size: whole.size,
+            digest: Some(whole.digest),
+            base: None,
+            own: &[piece(2, 1)],
+            earlier: &[piece(1, 0)],
+        };
+        // This database has no tables, so a scan fails.
+        let tables = Connection::open_in_memory().unwrap();
+        assert_eq!(named.assemble(&tables).unwrap(), Some(whole));
+        let error = Update { digest: None, ..named }.assemble(&tables).unwrap_err();
+        assert!(error.to_string().contains("origins"), "{error}");
     }
 }
