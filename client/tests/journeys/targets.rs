@@ -81,6 +81,24 @@ async fn patterns_are_reported_and_no_glob_disables_them() {
 }
 
 #[tokio::test]
+async fn emptying_the_trash_warns_once_of_a_held_item_and_lists_once_per_argument() {
+    let user = User::with_remote_files(&["/me/a"]).await;
+    user.dbfs(&["delete", "/me/a"]).await.succeeds();
+    let world = &user.fake.world;
+    world.state().trash_hold = "successor".to_owned();
+    let id = world.state().trash[0].0.to_string();
+    for selection in [&["/me/a"][..], &[&id], &[&id, "/me"]] {
+        // Without `-n`, the command stops at its question.
+        for options in [&["-n"][..], &[]] {
+            let before = world.count("list trash");
+            let ended = user.dbfs(&[&["trash", "empty"], options, selection].concat()).await;
+            assert_eq!(ended.err.matches("/me/a is held in the trash").count(), 1, "{selection:?}: {ended:?}");
+            assert_eq!(world.count("list trash") - before, selection.len(), "{selection:?} {options:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_pattern_means_the_same_to_every_command() {
     let user = User::with_remote_files(&["/me/top.rs", "/me/src/a.rs", "/me/src/deep/b.rs", "/me/src/c.txt"]).await;
     let all = ["/me/src/a.rs", "/me/src/deep/b.rs", "/me/top.rs"];

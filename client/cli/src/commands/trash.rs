@@ -154,19 +154,32 @@ fn describe_hold(reason: &str) -> &'static str {
     }
 }
 
-/// Names the first held items at or below the `paths` that are about to be emptied (P14).
-async fn warn_of_held(console: &Console, client: &Client, paths: &Spool<String>) -> Result<(), Failure> {
-    let mut shown = 0;
+/// Warns of the first held items among `items`, and at or below `paths` (P14). A dry run also prints every item.
+async fn preview_emptying(
+    console: &Console,
+    client: &Client,
+    items: &[RestoreItem],
+    paths: &Spool<String>,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let mut warned = BTreeSet::new();
+    let mut preview = |item: &RestoreItem| -> Result<WalkControl, Failure> {
+        if let Some(reason) = &item.held
+            && warned.len() < SHOWN_MAX
+            && warned.insert((item.id, item.path.clone()))
+        {
+            console.warn(&format!("{} is held in the trash: {}", console.name(&item.path), describe_hold(reason)));
+        }
+        if dry_run {
+            console.print_planned(&item.path)?;
+        }
+        Ok(if dry_run || warned.len() < SHOWN_MAX { WalkControl::Skip } else { WalkControl::Stop })
+    };
+    for item in items {
+        preview(item)?;
+    }
     for path in paths.reader() {
-        let warn = |entry: &TrashEntry| {
-            if let Some(reason) = entry.held.as_deref().filter(|_| shown < SHOWN_MAX) {
-                shown += 1;
-                let name = console.name(entry.item.path.as_str());
-                console.warn(&format!("{name} is held in the trash: {}", describe_hold(reason)));
-            }
-            Ok(if shown < SHOWN_MAX { WalkControl::Skip } else { WalkControl::Stop })
-        };
-        walk(client, &path?.parse()?, warn).await?;
+        walk(client, &path?.parse()?, |entry| preview(&RestoreItem::from_entry(entry))).await?;
     }
     Ok(())
 }
@@ -265,12 +278,22 @@ struct RestoreItem {
     /// Whether the item is merged with the directory that exists at its original path.
     #[prost(bool, tag = "5")]
     merges: bool,
+    /// Why the item does not expire.
+    #[prost(string, optional, tag = "6")]
+    held: Option<String>,
 }
 
 impl RestoreItem {
     fn from_entry(entry: &TrashEntry) -> Self {
         let path = entry.item.path.to_string();
-        Self { id: entry.item.id, name: path.clone(), path, is_part: entry.inside.is_some(), merges: entry.merges }
+        Self {
+            id: entry.item.id,
+            name: path.clone(),
+            path,
+            is_part: entry.inside.is_some(),
+            merges: entry.merges,
+            held: entry.held.clone(),
+        }
     }
 
     /// Whether restoring this item also restores `other`.
@@ -427,16 +450,10 @@ async fn empty(context: &Context, what: &[String], dry_run: bool) -> Result<(), 
         }
     }
     let console = &context.console;
-    // A caller may have the right to empty the trash without the right to list it.
-    warn_of_held(console, &connection.client, &chosen).await.ok();
+    let previewed = preview_emptying(console, &connection.client, &items, &chosen, dry_run).await;
+    // A real run ignores a failure: a caller may have the right to empty the trash without the right to list it.
     if dry_run {
-        items.iter().try_for_each(|item| console.print_planned(&item.path))?;
-        for path in chosen.reader() {
-            let print =
-                |entry: &TrashEntry| console.print_planned(entry.item.path.as_str()).map(|()| WalkControl::Skip);
-            walk(&connection.client, &path?.parse()?, print).await?;
-        }
-        return Ok(());
+        return previewed;
     }
     let by_id = items.iter().map(|item| Ok(format!("{} (only item {})", console.name(&item.path), item.id)));
     let shown = by_id.chain(chosen.reader().map(|path| Ok(console.name(&path?)))).take(SHOWN_MAX);

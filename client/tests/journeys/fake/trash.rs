@@ -42,6 +42,7 @@ impl Service for Trash {
                 size: Some(version.size),
                 trashed_ago_millis: 2_000,
                 due_in_millis: 60_000,
+                held: state.trash_hold.clone(),
                 ..Item::default()
             });
             let next_page_token = next.map(|(id, ..)| id.to_string()).unwrap_or_default();

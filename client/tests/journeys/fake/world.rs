@@ -58,6 +58,8 @@ pub(crate) struct State {
     pub(crate) metadata: BTreeMap<String, HashMap<String, String>>,
     /// The ids, paths and versions of deleted files, the oldest first.
     pub(crate) trash: Vec<(u64, String, Version)>,
+    /// Why the items of the trash are held; empty if they are not.
+    pub(crate) trash_hold: String,
     pub(crate) next_attempt: u64,
     /// The node that stores the second copy of an attempt, as planned.
     pub(crate) delegates: BTreeMap<AttemptId, u64>,
@@ -123,6 +125,7 @@ impl Default for State {
             many: 0,
             metadata: BTreeMap::new(),
             trash: Vec::new(),
+            trash_hold: String::new(),
             next_attempt: 1,
             delegates: BTreeMap::new(),
             lengths: BTreeMap::new(),
