@@ -14,6 +14,7 @@ mod links;
 mod rules;
 mod services;
 mod shapes;
+mod shipped;
 mod soak;
 mod tree;
 
@@ -73,6 +74,10 @@ fn tidy(root: &Path) -> ExitCode {
     findings.extend(cycles::check(&tree));
     findings.extend(layers::check(&tree));
     findings.extend(links::check(&tree));
+    match shipped::check(root) {
+        Ok(found) => findings.extend(found),
+        Err(error) => findings.push(format!("Cargo.toml: {error:#}")),
+    }
     match generate::stale(root) {
         Ok(stale) => findings.extend(stale),
         Err(error) => findings.push(format!("{}: {error:#}", generate::SOURCE)),

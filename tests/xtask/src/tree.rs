@@ -16,9 +16,8 @@ pub(crate) struct SourceFile {
 impl SourceFile {
     /// Whether the file holds only tests, benches or examples.
     pub(crate) fn is_test(&self) -> bool {
-        // These two crates are in `tests/`, but are programs.
-        let programs = ["tests/bench/src/", "tests/xtask/src/"];
-        let path = programs.iter().find_map(|folder| self.path.strip_prefix(folder)).unwrap_or(&self.path);
+        // This crate is in `tests/`, but is a program.
+        let path = self.path.strip_prefix("tests/xtask/src/").unwrap_or(&self.path);
         let in_folder = |name: &str| path.split('/').any(|part| part == name);
         in_folder("tests")
             || in_folder("benches")
