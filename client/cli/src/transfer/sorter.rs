@@ -3,16 +3,19 @@
 //! Invariants: the sort is stable. Memory holds at most one unsorted run and one block of every run that is being
 //! merged. The number of runs grows with the logarithm of the number of records, because `MERGED_MAX` runs of one
 //! level are merged into one run of the next.
+//!
+//! The runs are spools, so a sort survives a full or missing temporary directory. `extsort` and `ext-sort` create their
+//! own files, and keep one open for every run. `grenad` merges records with equal keys, and rewrites all its data
+//! whenever it reaches its limit on runs.
 
-use proto::error::ErrorCode;
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::marker::PhantomData;
 
+use itertools::{Either, Itertools};
 use prost::Message;
+use proto::error::ErrorCode;
 
 use crate::output::failure::Failure;
-use crate::transfer::spool::{Reader, Spool, SpoolStorage};
+use crate::transfer::spool::{Spool, SpoolStorage};
 
 /// The total size of the records that are sorted in memory as one run.
 const RUN_BYTES: usize = 16 << 20;
@@ -31,6 +34,9 @@ struct KeyedRecord {
     record: Vec<u8>,
 }
 
+/// Yields records in the order of their keys.
+pub(crate) type Sorted<T> = Box<dyn Iterator<Item = Result<T, Failure>> + Send>;
+
 /// Accepts records in any order.
 #[derive(Debug)]
 pub(crate) struct Sorter<T> {
@@ -45,7 +51,7 @@ pub(crate) struct Sorter<T> {
     of: PhantomData<fn(T)>,
 }
 
-impl<T: Message + Default> Sorter<T> {
+impl<T: Message + Default + 'static> Sorter<T> {
     pub(crate) fn new(place: &SpoolStorage) -> Self {
         Self::with_run_bytes(place, RUN_BYTES)
     }
@@ -69,8 +75,14 @@ impl<T: Message + Default> Sorter<T> {
         let mut new = std::mem::take(&mut self.new);
         new.sort_by(|left, right| left.key.cmp(&right.key));
         let runs = self.levels.iter().rev().flatten().map(Spool::reader);
-        let runs = runs.map(Run::Spooled).chain([Run::Held(new.into_iter())]);
-        Ok(Sorted { merge: Merge::from_runs(runs.collect())?, of: PhantomData })
+        let runs = runs.map(Either::Left).chain([Either::Right(new.into_iter().map(Ok))]);
+        let mut merged = merge(runs.collect()).peekable();
+        if let Some(Err(failure)) = merged.peek() {
+            return Err(failure.clone());
+        }
+        Ok(Box::new(merged.map(|keyed| {
+            T::decode(keyed?.record.as_slice()).map_err(|error| Failure::of(ErrorCode::LocalFile, error.to_string()))
+        })))
     }
 
     fn end_run(&mut self) -> Result<(), Failure> {
@@ -91,8 +103,7 @@ impl<T: Message + Default> Sorter<T> {
             }
             let full = std::mem::take(runs);
             run = Spool::with_block_bytes(&self.place, BLOCK_BYTES);
-            let readers = full.iter().map(|run| Run::Spooled(run.reader()));
-            for keyed in Merge::from_runs(readers.collect())? {
+            for keyed in merge(full.iter().map(Spool::reader).collect()) {
                 run.push(&keyed?)?;
             }
         }
@@ -100,76 +111,17 @@ impl<T: Message + Default> Sorter<T> {
     }
 }
 
-/// A sorted run, in memory or in a spool.
-#[derive(Debug)]
-enum Run {
-    Spooled(Reader<KeyedRecord>),
-    Held(std::vec::IntoIter<KeyedRecord>),
-}
-
-impl Run {
-    fn next(&mut self) -> Result<Option<KeyedRecord>, Failure> {
-        match self {
-            Run::Spooled(reader) => reader.next().transpose(),
-            Run::Held(records) => Ok(records.next()),
-        }
-    }
-}
-
-/// The next record of a run: its key, the index of the run, and the record.
-type RunHead = (Vec<u8>, usize, Vec<u8>);
-
-/// Merges several runs. For equal keys, records of the earlier run come first.
-#[derive(Debug)]
-struct Merge {
-    runs: Vec<Run>,
-    /// The next record of each run that has not ended.
-    next: BinaryHeap<Reverse<RunHead>>,
-}
-
-impl Merge {
-    fn from_runs(runs: Vec<Run>) -> Result<Self, Failure> {
-        let mut merge = Self { next: BinaryHeap::with_capacity(runs.len()), runs };
-        for number in 0..merge.runs.len() {
-            merge.advance(number)?;
-        }
-        Ok(merge)
-    }
-
-    fn advance(&mut self, number: usize) -> Result<(), Failure> {
-        if let Some(run) = self.runs.get_mut(number)
-            && let Some(keyed) = run.next()?
-        {
-            self.next.push(Reverse((keyed.key, number, keyed.record)));
-        }
-        Ok(())
-    }
-}
-
-impl Iterator for Merge {
-    type Item = Result<KeyedRecord, Failure>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let Reverse((key, number, record)) = self.next.pop()?;
-        Some(self.advance(number).map(|()| KeyedRecord { key, record }))
-    }
-}
-
-#[derive(Debug)]
-pub(crate) struct Sorted<T> {
-    merge: Merge,
-    of: PhantomData<fn() -> T>,
-}
-
-impl<T: Message + Default> Iterator for Sorted<T> {
-    type Item = Result<T, Failure>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let decode = |keyed: KeyedRecord| {
-            T::decode(keyed.record.as_slice()).map_err(|error| Failure::of(ErrorCode::LocalFile, error.to_string()))
-        };
-        Some(self.merge.next()?.and_then(decode))
-    }
+/// Merges sorted runs. For equal keys, records of the earlier run come first. A failed read comes before any further
+/// record, so that no caller acts on a list with a gap.
+fn merge(
+    runs: Vec<impl Iterator<Item = Result<KeyedRecord, Failure>>>,
+) -> impl Iterator<Item = Result<KeyedRecord, Failure>> {
+    let numbered = runs.into_iter().enumerate().map(|(number, run)| run.map_ok(move |keyed| (number, keyed)));
+    let merged = numbered.kmerge_by(|left, right| match (left, right) {
+        (Ok((left_run, left)), Ok((right_run, right))) => (&left.key, left_run) < (&right.key, right_run),
+        _ => right.is_ok(),
+    });
+    merged.map_ok(|(_, keyed)| keyed)
 }
 
 #[cfg(test)]
@@ -196,6 +148,16 @@ mod tests {
         assert_eq!(sorted.len() as u64, RECORDS);
         // The values within a key were added in ascending order, so this also checks that the sort is stable.
         assert!(sorted.is_sorted());
+    }
+
+    #[test]
+    fn failed_read_comes_before_later_records() {
+        let record = |key| Ok(KeyedRecord { key: vec![key], record: Vec::new() });
+        let intact = [record(1), record(3)];
+        let broken = [record(2), Err(Failure::of(ErrorCode::LocalFile, "cannot read"))];
+        let merged = merge(vec![intact.into_iter(), broken.into_iter()]);
+        let keys: Vec<_> = merged.map(|keyed| Some(keyed.ok()?.key[0])).take(3).collect();
+        assert_eq!(keys, [Some(1), Some(2), None]);
     }
 
     #[test]

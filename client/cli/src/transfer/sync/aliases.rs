@@ -61,7 +61,7 @@ pub(super) fn pair(
         }
         matcher.pair_group(&key, group)?;
     }
-    Ok(Box::new(matcher.paired.sorted()?))
+    Ok(matcher.paired.sorted()?)
 }
 
 struct Matcher {
