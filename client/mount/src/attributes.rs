@@ -15,7 +15,7 @@ use proto::metadata::{
 };
 use proto::mounts::v1::{Pair, SeenMetadata};
 
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 
 const ACCESSED_NANOS: &str = "posix.accessed-nanos";
 /// Precedes the name of an extended attribute that is stored in base64.
@@ -259,7 +259,7 @@ impl Properties {
     /// The edit that sets or removes an extended attribute.
     pub(crate) fn edit_xattr(&self, name: &str, value: Option<&[u8]>) -> Result<Edit> {
         if name.is_empty() || name.contains(char::is_control) {
-            return Err(Errno::INVAL);
+            return Err(Error::new(Errno::INVAL, "the attribute's name is empty or has a control character"));
         }
         let plain = value.and_then(|value| as_plain_text(name, value));
         let encoded = value.filter(|_| plain.is_none()).map(|value| BASE64_STANDARD.encode(value));
@@ -267,14 +267,17 @@ impl Properties {
         edit.extend(is_user_key(name).then(|| (name.to_owned(), plain)));
         edit.retain(|key, value| value.is_some() || self.entries.contains_key(key));
         if edit.keys().any(|key| key.len() > KEY_BYTES_MAX) {
-            return Err(Errno::RANGE);
+            return Err(Error::new(Errno::RANGE, "the attribute's name is too long"));
         }
         let mut after = self.clone();
         after.apply(&edit, 0);
         let others = after.entries.iter().filter(|(key, _)| key.starts_with(ENCODED_XATTR) || is_user_key(key));
         let (count, bytes) = others.fold((0, 0), |(count, bytes), (key, it)| (count + 1, bytes + key.len() + it.len()));
         let fits = count + RESERVED_ENTRIES <= ENTRIES_MAX && bytes + RESERVED_BYTES <= BYTES_MAX;
-        if fits || value.is_none() { Ok(edit) } else { Err(Errno::NOSPC) }
+        if !fits && value.is_some() {
+            return Err(Error::new(Errno::NOSPC, "the attributes would exceed the limit on a file's metadata"));
+        }
+        Ok(edit)
     }
 }
 
@@ -366,7 +369,7 @@ mod tests {
         assert_eq!(properties.xattr_names().count(), cases.len());
         assert_eq!(properties.to_attributes(Kind::File, OWNER).mode, 0o600);
         assert!(properties.to_pairs().contains(&Pair { key: "color".to_owned(), value: "red".to_owned() }));
-        assert_eq!(properties.edit_xattr("large", Some(&[b'x'; BYTES_MAX])), Err(Errno::NOSPC));
-        assert_eq!(properties.edit_xattr(&"n".repeat(200), Some(b"")), Err(Errno::RANGE));
+        assert_eq!(properties.edit_xattr("large", Some(&[b'x'; BYTES_MAX])).unwrap_err().errno, Errno::NOSPC);
+        assert_eq!(properties.edit_xattr(&"n".repeat(200), Some(b"")).unwrap_err().errno, Errno::RANGE);
     }
 }

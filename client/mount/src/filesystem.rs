@@ -20,13 +20,15 @@ use proto::mounts::v1 as wire;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::data::staging::Staging;
-use crate::errno::{self, Errno, PASSING, Result};
+use crate::error::{Errno, Error, PASSING, Result};
 use crate::options::Options;
 use crate::state::State;
 use crate::state::node::NodeId;
 
 const RETRIES: Schedule =
     Schedule { first: Duration::from_millis(50), longest: Duration::from_secs(1), tries_max: u32::MAX };
+
+const MISSING_OUTCOMES: Error = Error::new(Errno::IO, "the supernode did not return one outcome per change");
 
 /// The caches of the kernel. Both methods may block until other calls have been answered.
 pub trait KernelCache: Send + Sync {
@@ -87,21 +89,28 @@ impl Filesystem {
 
     /// The state, unless the mount has failed.
     pub(crate) fn working_state(&self) -> Result<MutexGuard<'_, State>> {
-        Some(self.state.lock()).filter(|state| state.failure.is_none()).ok_or(Errno::IO)
+        let state = self.state.lock();
+        match &state.failure {
+            Some(failure) => Err(Error::formatted(Errno::IO, format!("the mount has failed: {failure}"))),
+            None => Ok(state),
+        }
     }
 
     /// Like [`Filesystem::working_state`], for a call that changes something.
     pub(crate) fn writable_state(&self) -> Result<MutexGuard<'_, State>> {
         if self.options.read_only {
-            return Err(Errno::ROFS);
+            return Err(Error::new(Errno::ROFS, "the mount is read-only"));
         }
-        Some(self.working_state()?).filter(|state| !state.is_closed).ok_or(Errno::IO)
+        Some(self.working_state()?).filter(|state| !state.is_closed).ok_or(Error::new(Errno::IO, "the mount is ending"))
     }
 
     /// Like [`Filesystem::writable_state`], for a call that begins a change of the node `id` or of its entries.
     pub(crate) fn state_to_change(&self, id: NodeId) -> Result<MutexGuard<'_, State>> {
         let mut state = self.writable_state()?;
-        if state.tree.node(id)?.is_in_snapshot { Err(Errno::ROFS) } else { Ok(state) }
+        if state.tree.node(id)?.is_in_snapshot {
+            return Err(Error::new(Errno::ROFS, "a snapshot is read-only"));
+        }
+        Ok(state)
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -122,7 +131,7 @@ impl Filesystem {
         let mut backoff = RETRIES.start();
         loop {
             match attempt().await {
-                Err(PASSING) => {}
+                Err(Error { errno: PASSING, .. }) => {}
                 outcome => return outcome,
             }
             self.clock.sleep(backoff.next(&self.random, Duration::ZERO).unwrap_or(RETRIES.longest)).await;
@@ -133,23 +142,25 @@ impl Filesystem {
     pub(crate) async fn call<'a, T>(&self, request: impl Fn() -> BoxFuture<'a, Result<T, client::Error>>) -> Result<T> {
         self.retry(|| {
             let reply = request();
-            async { reply.await.map_err(|error| self.to_errno(&error)) }
+            async { reply.await.map_err(|error| self.to_error(&error)) }
         })
         .await
     }
 
-    /// Logs `error`, because an error number cannot say why a call failed.
-    pub(crate) fn to_errno(&self, error: &client::Error) -> Errno {
-        let (errno, text) = (errno::of_error(error), common::error::chain(error));
-        match errno {
-            _ if error.error_code() == ErrorCode::LeaseLost && self.options.exclusive => self.fail_with(text, true),
+    /// Converts and logs the failure of a request. The loss of its lease fails the mount.
+    pub(crate) fn to_error(&self, cause: &client::Error) -> Error {
+        let error = Error::from(cause);
+        let text = error.reason();
+        let has_lost_lease = cause.error_code() == ErrorCode::LeaseLost;
+        match error.errno {
+            _ if has_lost_lease && self.options.exclusive => self.fail_with(text.to_owned(), true),
             // The next renewal registers the mount again.
-            _ if error.error_code() == ErrorCode::LeaseLost => return PASSING,
+            _ if has_lost_lease => return error.with_errno(PASSING),
             Errno::NOENT | Errno::EXIST | Errno::NOTEMPTY | Errno::STALE => tracing::debug!(error = text, "refused"),
             PASSING => tracing::warn!(error = text, "a request failed; retrying"),
-            _ => tracing::warn!(error = text, code = error.code(), hint = error.hint(), "a request was refused"),
+            _ => tracing::warn!(error = text, code = cause.code(), hint = cause.hint(), "a request was refused"),
         }
-        errno
+        error
     }
 
     pub(crate) async fn ask(&self, place: &wire::Place, with_content: bool) -> Result<wire::LookupReply> {
@@ -167,8 +178,9 @@ impl Filesystem {
             let attempt = || async {
                 match self.client.mounts().change(key, request.clone()).await {
                     Ok(outcomes) if outcomes.len() == count => Ok(outcomes),
-                    Err(error) if error.error_code() != ErrorCode::KeyExpired => Err(self.to_errno(&error)),
-                    _ => Err(Errno::IO),
+                    Err(error) if error.error_code() != ErrorCode::KeyExpired => Err(self.to_error(&error)),
+                    Err(expired) => Err(Error::from(&expired).with_errno(Errno::IO)),
+                    Ok(_) => Err(MISSING_OUTCOMES),
                 }
             };
             self.retry(attempt).await
@@ -177,13 +189,13 @@ impl Filesystem {
 
     /// Like [`Filesystem::send`], for one change.
     pub(crate) async fn send_one(&self, time_nanos: i64, action: wire::change::Action) -> Result<Outcome> {
-        self.send(vec![wire::Change { time_nanos, action: Some(action) }]).await?.pop().ok_or(Errno::IO)
+        self.send(vec![wire::Change { time_nanos, action: Some(action) }]).await?.pop().ok_or(MISSING_OUTCOMES)
     }
 
     /// Like [`Filesystem::send_one`], but a refusal is an error.
     pub(crate) async fn change(&self, time_nanos: i64, action: wire::change::Action) -> Result<()> {
         let attempt = || async {
-            self.send_one(time_nanos, action.clone()).await?.map(drop).map_err(|error| self.to_errno(&error))
+            self.send_one(time_nanos, action.clone()).await?.map(drop).map_err(|error| self.to_error(&error))
         };
         self.retry(attempt).await
     }
@@ -197,7 +209,7 @@ impl Filesystem {
     ) -> Result<()> {
         let mut unknown = UnknownEntries(self, entries);
         let outcome = request.await;
-        if outcome != Err(Errno::IO) {
+        if !matches!(outcome, Err(Error { errno: Errno::IO, .. })) {
             unknown.1 = &[];
         }
         outcome
@@ -213,9 +225,9 @@ impl Filesystem {
         let task = tokio::spawn(async move {
             let outcome = filesystem.shutdown.guard(work).await;
             filesystem.tasks.send_modify(|count| *count -= 1);
-            outcome.unwrap_or(Err(Errno::IO))
+            outcome.unwrap_or(Err(Error::STOPPED))
         });
-        Box::pin(async { task.await.unwrap_or(Err(Errno::IO)) })
+        Box::pin(async { task.await.unwrap_or(Err(Error::STOPPED)) })
     }
 
     /// Marks a change of the node as in flight until the result is dropped.
@@ -269,12 +281,15 @@ impl Drop for UnknownEntries<'_> {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T> {
-    let outcome = tokio::task::spawn_blocking(work).await.map_err(|_| Errno::IO)?;
-    outcome.map_err(|error| match error.kind() {
-        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => Errno::NOSPC,
-        _ => {
-            tracing::error!(%error, "cannot use the mount's local directory");
-            Errno::IO
-        }
+    let outcome = tokio::task::spawn_blocking(work).await.map_err(|_| Error::STOPPED)?;
+    outcome.map_err(|error| {
+        let errno = match error.kind() {
+            std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => Errno::NOSPC,
+            _ => {
+                tracing::error!(%error, "cannot use the mount's local directory");
+                Errno::IO
+            }
+        };
+        Error::formatted(errno, format!("cannot use the mount's local directory: {error}"))
     })
 }

@@ -10,7 +10,7 @@
 //! for how changes reach the servers.
 
 mod attributes;
-mod errno;
+mod error;
 mod options;
 mod report;
 
@@ -29,7 +29,7 @@ mod fuzz;
 
 pub use attributes::{AttributeChange, Attributes, Kind, NewEntry, Owner, Time};
 pub use calls::xattrs::XattrMode;
-pub use errno::Errno;
+pub use error::{Errno, Error};
 pub use filesystem::{Filesystem, KernelCache};
 pub use fuse::Session;
 pub use options::Options;

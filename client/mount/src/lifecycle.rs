@@ -16,7 +16,7 @@ use proto::mounts::v1 as wire;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::data::staging::Staging;
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::{Filesystem, Shared};
 use crate::options::Options;
 use crate::publish::chunks::CHUNK_MIB_MAX;
@@ -190,10 +190,10 @@ impl Filesystem {
         }
     }
 
-    pub(crate) fn count_timeout(&self) -> Errno {
+    pub(crate) fn count_timeout(&self) -> Error {
         tracing::warn!(timeout = ?self.options.outage_timeout, "the servers do not answer; a call fails with EIO");
         self.state.lock().counts.timeouts += 1;
-        Errno::IO
+        Error::new(Errno::IO, "the servers did not answer within the outage timeout")
     }
 
     /// Publishes what has been closed, saves everything else in the recovery directory, and gives up the lease and the

@@ -42,8 +42,8 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     RUNTIME.block_on(Box::pin(future))
 }
 
-fn run<T>(filesystem: &Filesystem, call: impl Future<Output = Result<T>>) -> Result<T> {
-    block_on(filesystem.while_progressing(Box::pin(call)))
+fn run<T>(filesystem: &Filesystem, call: impl Future<Output = Result<T, mount::Error>>) -> Result<T> {
+    block_on(filesystem.while_progressing(Box::pin(call))).map_err(|error| error.errno)
 }
 
 /// A mount. Paths are relative to its root, which is the empty path.
@@ -109,7 +109,7 @@ impl Driver {
         names.into_values().chain(unnamed).for_each(|id| self.filesystem.forget(id, 1));
     }
 
-    fn run<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+    fn run<T>(&self, call: impl Future<Output = Result<T, mount::Error>>) -> Result<T> {
         run(&self.filesystem, call)
     }
 
@@ -152,7 +152,11 @@ impl Driver {
         if path.is_empty() { Ok(NodeId::ROOT) } else { self.child(self.place(path)?)?.ok_or(Errno::NOENT) }
     }
 
-    fn with_node<T, F: Future<Output = Result<T>>>(&self, path: &str, call: impl Fn(NodeId) -> F) -> Result<T> {
+    fn with_node<T, F: Future<Output = Result<T, mount::Error>>>(
+        &self,
+        path: &str,
+        call: impl Fn(NodeId) -> F,
+    ) -> Result<T> {
         self.repeat_if_stale(|| self.run(call(self.node(path)?)))
     }
 

@@ -9,7 +9,7 @@ use proto::mounts::v1::change::Action;
 
 use super::lookup::check_name;
 use crate::attributes::{Attributes, Kind, LINK_BYTES_MAX, NewEntry, Properties};
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::job::Job;
 use crate::state::State;
@@ -43,12 +43,12 @@ impl Filesystem {
     async fn create_node(&self, parent: NodeId, name: &str, new: &NewEntry) -> Result<(NodeId, Attributes)> {
         check_name(name)?;
         if new.link.len() as u64 > LINK_BYTES_MAX {
-            return Err(Errno::NAMETOOLONG);
+            return Err(Error::new(Errno::NAMETOOLONG, "the link's target is too long"));
         }
         if self.queues {
             self.wait_for_room_in_queue().await?;
             if self.find(parent, name).await?.is_some() {
-                return Err(Errno::EXIST);
+                return Err(Error::EXISTS);
             }
         }
         let (mut node, location) = {
@@ -78,7 +78,7 @@ impl Filesystem {
 
     fn new_node(&self, state: &mut State, parent: NodeId, name: &str, new: &NewEntry) -> Result<(Node, Location)> {
         if state.tree.node(parent)?.link == Link::Removed {
-            return Err(Errno::NOENT);
+            return Err(Error::new(Errno::NOENT, "the directory has been removed"));
         }
         let location = Location { place: state.tree.place(parent, name)?, path: state.tree.path(parent, name)? };
         let above = state.tree.attributes(parent, self.now())?;
@@ -99,8 +99,10 @@ impl Filesystem {
         let content = node.file()?.content.clone();
         let mut job = Job::new(node, location, content);
         job.target.if_absent = true;
-        let published =
-            self.publish(&job).await.map_err(|errno| if errno == Errno::ISDIR { Errno::EXIST } else { errno })?;
+        let published = self.publish(&job).await.map_err(|error| match error.errno {
+            Errno::ISDIR => error.with_errno(Errno::EXIST),
+            _ => error,
+        })?;
         let file = node.file()?;
         file.content.rebase(&published.base, job.content.sequence);
         let since = (job.content.size > 0).then(|| self.now());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::v1 as wire;
 
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::room_in_quota;
 use crate::state::State;
@@ -41,23 +41,22 @@ impl Filesystem {
         let answer = self.clock.timeout(outage / WAITS_PER_OUTAGE, Box::pin(self.ask_for_limits(id))).await;
         let until = self.now() + if answer.is_some() { ANSWER_LIFETIME } else { outage / 2 };
         let limits = match answer {
-            Some(Ok(limits)) if limits.file_bytes.is_some_and(|max| size > max) => Err(Errno::FBIG),
-            Some(Ok(limits)) if limits.quota_bytes.is_some_and(|max| size > max) => Err(Errno::DQUOT),
-            Some(answer @ (Ok(_) | Err(Errno::ACCESS | Errno::PERM | Errno::BUSY))) => answer,
+            Some(Ok(limits)) => check_size(size, &limits).map(|()| limits),
+            Some(Err(error)) if matches!(error.errno, Errno::ACCESS | Errno::PERM | Errno::BUSY) => Err(error),
             Some(Err(_)) | None => Ok(wire::SizeLimits::default()),
         };
         let tree = &mut self.writable_state()?.tree;
         let parent = tree.node(id)?.parent;
         let limits = match limits {
             Ok(limits) => limits,
-            Err(errno) => {
+            Err(error) => {
                 let node = tree.node(id)?;
-                node.file()?.refused_write = Some(RefusedWrite { errno, size });
+                node.file()?.refused_write = Some(RefusedWrite { error: error.clone(), size });
                 // The truncation of an empty file has changed only its time, which the stored file keeps too.
                 if !node.has_dirty_content() {
                     node.pending.remove(MODIFIED_NANOS);
                 }
-                return Err(errno);
+                return Err(error);
             }
         };
         let growth_bytes = limits.quota_bytes.unwrap_or(u64::MAX).saturating_sub(size);
@@ -97,4 +96,16 @@ impl Filesystem {
         };
         Ok(self.call(|| self.client.mounts().lookup(request.clone())).await?.limits.unwrap_or_default())
     }
+}
+
+fn check_size(size: u64, limits: &wire::SizeLimits) -> Result<()> {
+    if let Some(max) = limits.file_bytes.filter(|max| size > *max) {
+        let reason = format!("the file would have {size} bytes, but the bucket allows {max}");
+        return Err(Error::formatted(Errno::FBIG, reason));
+    }
+    if let Some(max) = limits.quota_bytes.filter(|max| size > *max) {
+        let reason = format!("the file would have {size} bytes, but the quota leaves {max}");
+        return Err(Error::formatted(Errno::DQUOT, reason));
+    }
+    Ok(())
 }

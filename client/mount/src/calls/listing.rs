@@ -7,7 +7,7 @@ use std::time::Duration;
 use proto::mounts::v1 as wire;
 
 use crate::attributes::Attributes;
-use crate::errno::Result;
+use crate::error::Result;
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::absorb::Found;

@@ -16,7 +16,7 @@ use proto::mounts::v1::change::Action;
 use proto::mounts::v1::{self as wire, LockMode};
 use tokio::sync::oneshot;
 
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::lock_table::{HeldLocks, Lock, LockKind};
 use crate::state::node::{Link, NodeId};
@@ -69,7 +69,10 @@ impl Filesystem {
                 Some(Holder::OtherMount) if request.is_flock && self.now().since(begun) < FLOCK_GRACE => {
                     self.clock.sleep(FLOCK_GRACE / 4).await;
                 }
-                Some(_) => return Err(Errno::AGAIN),
+                Some(Holder::OtherMount) => {
+                    return Err(Error::new(Errno::AGAIN, "another mount holds a lock or a lease"));
+                }
+                Some(Holder::ThisMount) => return Err(Error::new(Errno::AGAIN, "a local program holds a lock")),
             }
         }
     }
@@ -129,9 +132,9 @@ impl Filesystem {
             if locks.get(&number).is_some_and(|table| table.held.len() == 0 && Arc::strong_count(&table.turn) == 1) {
                 locks.remove(&number);
             }
-            sender.send(released.and(outcome)).map_err(|_| Errno::INTR)
+            sender.send(released.and(outcome)).map_err(|_| Error::new(Errno::INTR, "the caller stopped waiting"))
         }));
-        outcome.await.unwrap_or(Err(Errno::IO))
+        outcome.await.unwrap_or(Err(Error::STOPPED))
     }
 
     /// Does what must precede a change from the locks `before`. Returns the holder of a conflicting lock.
@@ -147,7 +150,7 @@ impl Filesystem {
             return Ok(None);
         }
         if before.len() >= RANGES_PER_FILE_MAX {
-            return Err(Errno::NOLCK);
+            return Err(Error::new(Errno::NOLCK, "the file has too many locked ranges"));
         }
         let (place, granted, is_validated) = {
             let state = &mut *self.working_state()?;
@@ -163,8 +166,8 @@ impl Filesystem {
                 match self.send_one(0, action.clone()).await? {
                     Ok(_) => Ok(true),
                     Err(error) if error.error_code() == ErrorCode::Leased => Ok(false),
-                    Err(error) if error.error_code() == ErrorCode::Absent => Err(Errno::STALE),
-                    Err(error) => Err(self.to_errno(&error)),
+                    Err(error) if error.error_code() == ErrorCode::Absent => Err(Error::DISPLACED),
+                    Err(error) => Err(self.to_error(&error)),
                 }
             };
             if !self.retry(attempt).await? {

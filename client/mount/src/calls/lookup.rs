@@ -9,7 +9,7 @@ use common::path::COMPONENT_BYTES_MAX;
 use proto::names::v1::ResolveReply;
 
 use crate::attributes::Attributes;
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::absorb::Found;
 use crate::state::node::{Link, NodeId};
@@ -17,9 +17,11 @@ use crate::state::node::{Link, NodeId};
 /// Checks that an entry can have this name.
 pub(super) fn check_name(name: &str) -> Result<()> {
     match name {
-        _ if name.len() > COMPONENT_BYTES_MAX => Err(Errno::NAMETOOLONG),
-        "" | "." | ".." => Err(Errno::INVAL),
-        _ if name.contains(|it: char| it.is_control() || it == '/') => Err(Errno::ILSEQ),
+        _ if name.len() > COMPONENT_BYTES_MAX => Err(Error::new(Errno::NAMETOOLONG, "the name is too long")),
+        "" | "." | ".." => Err(Error::new(Errno::INVAL, "the name is empty or reserved")),
+        _ if name.contains(|it: char| it.is_control() || it == '/') => {
+            Err(Error::new(Errno::ILSEQ, "the name has a control character or a slash"))
+        }
         _ => Ok(()),
     }
 }
@@ -28,7 +30,7 @@ impl Filesystem {
     /// Returns the entry `name` of `parent`, if there is one.
     pub async fn lookup(&self, parent: NodeId, name: &str) -> Result<Option<(NodeId, Attributes)>> {
         match check_name(name) {
-            Err(Errno::ILSEQ) => return Ok(None),
+            Err(Error { errno: Errno::ILSEQ, .. }) => return Ok(None),
             checked => checked?,
         }
         let was_contended = self.state.lock().is_contended(parent, name);
@@ -103,7 +105,7 @@ impl Filesystem {
             let tree = &mut self.working_state()?.tree;
             (tree.node(id)?.address(), tree.begin_request(self.now()))
         };
-        let found = self.ask(&place, false).await?.node.ok_or(Errno::STALE)?;
+        let found = self.ask(&place, false).await?.node.ok_or(Error::DISPLACED)?;
         self.working_state()?.tree.absorb_in_place(id, found.into(), asked)
     }
 
@@ -120,7 +122,7 @@ impl Filesystem {
             Some((false, ..)) => self.refresh_in_place(id).await?,
             Some((true, Link::Linked, parent, name)) => match self.fetch_entry(parent, &name, false).await {
                 // The directory is gone.
-                Err(Errno::STALE) => self.state.lock().tree.unlink(id, Link::Detached),
+                Err(Error { errno: Errno::STALE, .. }) => self.state.lock().tree.unlink(id, Link::Detached),
                 fetched => drop(fetched?),
             },
             _ => {}
@@ -128,7 +130,7 @@ impl Filesystem {
         let state = &mut *self.working_state()?;
         let node = state.tree.node(id)?;
         if node.link == Link::Detached && !node.is_uncached && node.file().is_ok_and(|file| file.users == 0) {
-            return Err(self.refuse_node_as_stale(state, id));
+            return Err(self.refuse_node_as_stale(state, id, Error::DISPLACED));
         }
         state.tree.attributes(id, self.now())
     }

@@ -3,12 +3,15 @@
 //! Invariant: content is published only at a `close`, an `fsync`, an unlock or a rename over another file, never in
 //! the background. A killed mount therefore leaves no half-written version.
 
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::handles::{HandleId, OpenMode};
 use crate::state::lock_table::{Lock, LockKind};
 use crate::state::node::{Link, NodeId};
+
+const OUTDATED_IN_KERNEL: Error =
+    Error::new(Errno::STALE, "the kernel has cached an earlier version or name of the file");
 
 /// Counts as an open handle of a file. Must not be dropped while the state is locked.
 pub(crate) struct FileInUse(Filesystem, NodeId);
@@ -33,18 +36,19 @@ impl Filesystem {
         };
         // A writer asks for the content too. An inline file then stays complete, whatever becomes of its version.
         let checked = match self.revalidate(id, !mode.truncates).await {
-            Err(errno) if errno != Errno::STALE && !mode.reads => self.revalidate(id, false).await,
+            Err(error) if error.errno != Errno::STALE && !mode.reads => self.revalidate(id, false).await,
             checked => checked,
         };
         let _in_use = {
             let state = &mut *self.working_state()?;
             match checked {
                 Ok(()) if !state.tree.file(id)?.is_stale_in_kernel => return self.add_handle(state, id, mode),
-                Ok(()) | Err(Errno::STALE) if is_uncached && !state.tree.file(id)?.is_given_up => {
+                Ok(()) | Err(Error { errno: Errno::STALE, .. }) if is_uncached && !state.tree.file(id)?.is_given_up => {
                     self.begin_use(state, id)
                 }
-                Ok(()) | Err(Errno::STALE) => return Err(self.refuse_node_as_stale(state, id)),
-                Err(errno) => return Err(errno),
+                Ok(()) => return Err(self.refuse_node_as_stale(state, id, OUTDATED_IN_KERNEL)),
+                Err(error) if error.errno == Errno::STALE => return Err(self.refuse_node_as_stale(state, id, error)),
+                Err(error) => return Err(error),
             }
         };
         // The kernel drops the pages of a truncated file by itself, and holds locks meanwhile.
@@ -62,7 +66,7 @@ impl Filesystem {
             let mut state = self.working_state()?;
             let node = state.tree.node(id)?;
             match node.link {
-                Link::Detached if self.options.exclusive => return Err(Errno::STALE),
+                Link::Detached if self.options.exclusive => return Err(Error::DISPLACED),
                 _ if self.options.exclusive || node.link == Link::Removed => return Ok(()),
                 _ => (node.parent, node.place.name.clone()),
             }
@@ -70,7 +74,7 @@ impl Filesystem {
         let (current, content) = self.fetch_entry(parent, &name, with_content).await?;
         let base = self.state.lock().tree.file(id)?.content.base.clone();
         if current != Some(id) {
-            return Err(Errno::STALE);
+            return Err(Error::DISPLACED);
         }
         if base.reader().is_none() {
             base.set_reader(self.reader_of(&base, content));
@@ -172,7 +176,7 @@ impl Filesystem {
             // The program asks for the content as it is.
             file.refused_write = None;
             // Try again after a refusal: there may be room now.
-            if file.failure.is_some_and(|failure| failure.is_reported) {
+            if file.failure.as_ref().is_some_and(|failure| failure.is_reported) {
                 file.submitted = 0;
             }
             id

@@ -11,7 +11,7 @@ use common::path::RemotePath;
 
 use crate::attributes::Kind;
 use crate::data::base::Base;
-use crate::errno::Result;
+use crate::error::Result;
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::node::NodeId;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::attributes::LINK_BYTES_MAX;
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Result};
 use crate::filesystem::Filesystem;
 use crate::state::handles::HandleId;
 use crate::state::node::NodeId;
@@ -33,19 +33,20 @@ impl Filesystem {
                 (tree.file(id)?.content.view(offset..offset.saturating_add(length)), tree.location(id)?)
             };
             let base = Arc::clone(&view.base);
-            let errno = match self.read_view(view, &location).await {
+            let error = match self.read_view(view, &location).await {
                 Ok(bytes) => {
                     self.state.lock().counts.read_bytes += bytes.len() as u64;
                     return Ok(bytes);
                 }
-                Err(errno) => errno,
+                Err(error) => error,
             };
             // A publication of this mount may have replaced the base or ended a draft. Wait until it is recorded.
             drop(self.take_turn(Some(id)).await);
             // A user who may not read the whole bucket finds a file only once its queued move is sent.
-            let has_drained = errno == Errno::STALE && std::mem::take(&mut may_drain) && self.drain().await.is_ok();
+            let has_drained =
+                error.errno == Errno::STALE && std::mem::take(&mut may_drain) && self.drain().await.is_ok();
             if !has_drained && Arc::ptr_eq(&base, &self.working_state()?.tree.file(id)?.content.base) {
-                return Err(errno);
+                return Err(error);
             }
         }
     }

@@ -4,7 +4,7 @@ use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
 use crate::attributes::Kind;
-use crate::errno::{Errno, Result};
+use crate::error::{Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::node::{Link, NodeId};
@@ -32,14 +32,14 @@ impl Filesystem {
 
     async fn queue_removal(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<()> {
         self.wait_for_room_in_queue().await?;
-        let id = self.find(parent, name).await?.ok_or(Errno::NOENT)?;
+        let id = self.find(parent, name).await?.ok_or(Error::ABSENT)?;
         if is_directory && !self.is_empty_directory(id).await? {
-            return Err(Errno::NOTEMPTY);
+            return Err(Error::NOT_EMPTY);
         }
         let state = &mut *self.writable_state()?;
         let node = state.tree.node(id)?;
         if !is_directory && node.kind == Kind::Directory {
-            return Err(Errno::ISDIR);
+            return Err(Error::IS_DIRECTORY);
         }
         let (is_stored, time) = (is_directory || node.file()?.is_stored, self.next_time(state));
         if is_stored {

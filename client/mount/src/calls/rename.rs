@@ -8,7 +8,7 @@ use proto::mounts::v1::change::Action;
 
 use super::lookup::check_name;
 use crate::attributes::Kind;
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::node::NodeId;
@@ -28,7 +28,7 @@ impl Filesystem {
         check_name(to.1)?;
         self.state_to_change(to.0)?.tree.path(to.0, to.1)?;
         let known = self.state_to_change(from.0)?.tree.child(from.0, from.1)?;
-        let id = if known.is_some() { known } else { self.find(from.0, from.1).await? }.ok_or(Errno::NOENT)?;
+        let id = if known.is_some() { known } else { self.find(from.0, from.1).await? }.ok_or(Error::ABSENT)?;
         let replaced =
             if self.queues { self.find(to.0, to.1).await? } else { self.state.lock().tree.child(to.0, to.1)? };
         if replaced == Some(id) {
@@ -43,7 +43,7 @@ impl Filesystem {
         if let Some(replaced) = replaced.filter(|_| self.queues)
             && !self.is_empty_directory(replaced).await?
         {
-            return Err(Errno::NOTEMPTY);
+            return Err(Error::NOT_EMPTY);
         }
         // The supernodes may refuse to move a directory for reasons that the mount cannot foresee.
         self.drain().await?;
@@ -69,9 +69,8 @@ impl Filesystem {
             if it.replaced.is_some() { self.save(it.id).await? } else { self.drain().await? }
         }
         let state = &mut *self.writable_state()?;
-        // The file has lost its name if its content was refused.
         if state.tree.child(it.from.0, it.from.1)? != Some(it.id) {
-            return Err(Errno::STALE);
+            return Err(Error::new(Errno::STALE, "the file has lost its name, because its content was refused"));
         }
         let (time, action) = (self.next_time(state), self.move_action(state, it)?);
         if state.tree.file(it.id)?.is_stored {
@@ -89,7 +88,7 @@ impl Filesystem {
         let mut replaces_open_file = false;
         if let Some(replaced) = it.replaced {
             if !it.may_replace {
-                return Err(Errno::EXIST);
+                return Err(Error::EXISTS);
             }
             replaces_open_file = state.tree.file(replaced)?.disposal(true, self.now()).is_open;
             self.submit(state, it.id);

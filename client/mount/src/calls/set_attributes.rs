@@ -4,7 +4,7 @@
 //! being created. A shared mount sends other changes at once, so that they are ordered with those of other clients.
 
 use crate::attributes::{AttributeChange, Attributes, Edit, sets_only_times};
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::job::attribute_action;
 use crate::state::State;
@@ -68,9 +68,9 @@ impl Filesystem {
                 node.properties.apply(&edit, time);
             }
             // Another client has removed the file. The conflict copy gets the change.
-            Err(Errno::NOENT | Errno::STALE) if node.has_dirty_content() => node.defer(edit, time),
-            Err(Errno::NOENT) => return Err(Errno::STALE),
-            Err(errno) => return Err(errno),
+            Err(Error { errno: Errno::NOENT | Errno::STALE, .. }) if node.has_dirty_content() => node.defer(edit, time),
+            Err(Error { errno: Errno::NOENT, .. }) => return Err(Error::DISPLACED),
+            Err(error) => return Err(error),
         }
         Ok(())
     }

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use crate::errno::Errno;
+use crate::error::{Errno, Error};
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::node::NodeId;
@@ -18,16 +18,16 @@ const UNCACHED_PERIOD: Duration = Duration::from_secs(5);
 
 impl Filesystem {
     /// The error for a call that the kernel should repeat with a fresh lookup of `name`.
-    pub(crate) fn refuse_as_stale(&self, state: &mut State, parent: NodeId, name: &str) -> Errno {
+    pub(crate) fn refuse_as_stale(&self, state: &mut State, parent: NodeId, name: &str, cause: Error) -> Error {
         self.mark_contended(state, parent, name);
-        Errno::STALE
+        cause.with_errno(Errno::STALE)
     }
 
     /// Like [`Filesystem::refuse_as_stale`], for the last known name of a node.
-    pub(super) fn refuse_node_as_stale(&self, state: &mut State, id: NodeId) -> Errno {
+    pub(super) fn refuse_node_as_stale(&self, state: &mut State, id: NodeId, cause: Error) -> Error {
         match state.tree.node(id).map(|node| (node.parent, node.place.name.clone())) {
-            Ok((parent, name)) => self.refuse_as_stale(state, parent, &name),
-            Err(errno) => errno,
+            Ok((parent, name)) => self.refuse_as_stale(state, parent, &name, cause),
+            Err(error) => error,
         }
     }
 

@@ -9,13 +9,14 @@ use proto::metadata::MODIFIED_NANOS;
 
 use crate::attributes::AttributeChange;
 use crate::data::content::Data;
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::{Filesystem, run_blocking};
 use crate::state::State;
 use crate::state::handles::HandleId;
 use crate::state::node::NodeId;
 
 const FILE_BYTES_MAX: u64 = CHUNKS_PER_VERSION_MAX as u64 * CHUNK_BYTES_MAX;
+const TOO_LARGE: Error = Error::new(Errno::FBIG, "the file would exceed the largest size that DBFS can store");
 /// How often a write looks for room while all memory belongs to publications.
 const ROOM_POLL_PERIOD: Duration = Duration::from_millis(20);
 
@@ -35,8 +36,8 @@ impl Filesystem {
             match self.spill().await {
                 Ok(true) => {}
                 Ok(false) => self.clock.sleep(ROOM_POLL_PERIOD).await,
-                Err(Errno::NOSPC) => Box::pin(self.free_staging_space(id)).await?,
-                Err(errno) => return Err(errno),
+                Err(Error { errno: Errno::NOSPC, .. }) => Box::pin(self.free_staging_space(id)).await?,
+                Err(error) => return Err(error),
             }
         }
         Ok(())
@@ -49,7 +50,7 @@ impl Filesystem {
         let node = state.tree.node(id)?;
         let file = node.file()?;
         let offset = offset.unwrap_or(file.content.size);
-        let end = offset.checked_add(bytes.len() as u64).filter(|end| *end <= FILE_BYTES_MAX).ok_or(Errno::FBIG)?;
+        let end = offset.checked_add(bytes.len() as u64).filter(|end| *end <= FILE_BYTES_MAX).ok_or(TOO_LARGE)?;
         file.content.write(offset, bytes, &self.staging);
         file.stream.record_write(offset..end);
         node.properties.touch(time);
@@ -70,7 +71,7 @@ impl Filesystem {
 
     pub(super) fn truncate(&self, state: &mut State, id: NodeId, size: u64) -> Result<()> {
         if size > FILE_BYTES_MAX {
-            return Err(Errno::FBIG);
+            return Err(TOO_LARGE);
         }
         let time = self.next_time(state);
         let node = state.tree.node(id)?;

@@ -12,7 +12,7 @@ use common::ids::VersionId;
 
 use super::base::Base;
 use super::content::{BLOCK_BYTES, Data, Extent, View};
-use crate::errno::{Errno, PASSING, Result};
+use crate::error::{Errno, Error, PASSING, Result};
 use crate::filesystem::{Filesystem, run_blocking};
 use crate::state::node::Location;
 
@@ -60,12 +60,12 @@ impl Filesystem {
     async fn fetch(&self, data: &Data, base: &Arc<Base>, at: &Location, range: Range<u64>) -> Result<Bytes> {
         let Data::Sent(chunk) = data else { return self.read_base(base, at, range, false).await };
         let read = || async {
-            match chunk.read(range.start, range.end - range.start).await.map_err(|error| self.to_errno(&error)) {
+            match chunk.read(range.start, range.end - range.start).await.map_err(|error| self.to_error(&error)) {
                 // Only the cluster's leader knows whether the chunk is gone with its upload.
-                Err(PASSING)
+                Err(Error { errno: PASSING, .. })
                     if chunk.draft().is_over() || chunk.draft().hold().await.is_err_and(|it| it.is_upload_over()) =>
                 {
-                    Err(Errno::IO)
+                    Err(Error::new(Errno::IO, "the data was only in an upload that has ended"))
                 }
                 parts => parts.map(join),
             }
@@ -87,10 +87,10 @@ impl Filesystem {
                 false => reader.read_parts(offset, length).await.map(join),
             };
             // A new reader finds content that has moved, and learns if it is lost.
-            bytes.inspect_err(|_| base.set_reader(None)).map_err(|error| self.to_errno(&error))
+            bytes.inspect_err(|_| base.set_reader(None)).map_err(|error| self.to_error(&error))
         };
         match self.retry(read).await {
-            Err(Errno::STALE) => self.retry(read).await,
+            Err(Error { errno: Errno::STALE, .. }) => self.retry(read).await,
             bytes => bytes,
         }
     }
@@ -102,9 +102,9 @@ impl Filesystem {
             return Ok(reader);
         }
         let reader = match self.call(|| self.client.open_reader(&at.path, Some(VersionId::new(base.version)))).await {
-            Err(Errno::STALE | Errno::ISDIR) => {
-                self.reader_of(base, self.ask(&at.place, true).await?.content).ok_or(Errno::STALE)?
-            }
+            Err(Error { errno: Errno::STALE | Errno::ISDIR, .. }) => self
+                .reader_of(base, self.ask(&at.place, true).await?.content)
+                .ok_or(Error::new(Errno::STALE, "the version that was opened no longer exists"))?,
             reader => reader?,
         };
         base.set_reader(Some(reader.clone()));

@@ -67,7 +67,7 @@ impl Staging {
         let slot_bytes = (bytes.len() as u64).next_power_of_two().max(SLOT_BYTES_MIN);
         let mut disk = self.disk.lock();
         if disk.used_bytes + slot_bytes > self.disk_bytes_max {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "the staging file has reached its limit"));
         }
         let file = match disk.file.clone() {
             Some(file) => file,

@@ -7,7 +7,7 @@ use fuser::{FileAttr, FileType, INodeNo, TimeOrNow};
 use rustix::fs::OFlags;
 
 use crate::attributes::{Attributes, Kind, Owner, Time};
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::state::handles::OpenMode;
 use crate::state::lock_table::LockKind;
 use crate::state::node::NodeId;
@@ -18,12 +18,12 @@ const IO_BYTES: u32 = 128 << 10;
 /// The values of `F_RDLCK`, `F_WRLCK` and `F_UNLCK`.
 const LOCK_TYPES: [(LockKind, i32); 3] = [(LockKind::Read, 0), (LockKind::Write, 1), (LockKind::Unlock, 2)];
 
-pub(super) fn errno(errno: Errno) -> fuser::Errno {
-    fuser::Errno::from_i32(errno.raw_os_error())
+pub(super) fn errno(error: Error) -> fuser::Errno {
+    fuser::Errno::from_i32(error.errno.raw_os_error())
 }
 
 pub(super) fn name(name: &OsStr) -> Result<String> {
-    name.to_str().map(str::to_owned).ok_or(Errno::ILSEQ)
+    name.to_str().map(str::to_owned).ok_or(Error::new(Errno::ILSEQ, "the name is not UTF-8"))
 }
 
 pub(super) const fn owner(owner: fuser::Owner) -> Owner {

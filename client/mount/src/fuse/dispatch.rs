@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::caller::has_pending_signal;
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 
 /// A signal interrupts a call only once the call has lasted this long. Programs do not expect `EINTR` from a file, and
@@ -117,7 +117,7 @@ impl Dispatcher {
             let outcome = tokio::select! {
                 biased;
                 outcome = limited => outcome,
-                () = interrupted => Err(Errno::INTR),
+                () = interrupted => Err(Error::new(Errno::INTR, "a signal interrupted the call")),
             };
             waiting.lock().remove(&id);
             reply(outcome);

@@ -18,7 +18,7 @@ use super::convert::{self, errno};
 use super::dispatch::{Dispatcher, Patience};
 use crate::attributes::{AttributeChange, Attributes, Kind, NewEntry};
 use crate::calls::xattrs::XattrMode;
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::handles::{HandleId, OpenMode};
 use crate::state::lock_table::{Lock, LockKind};
@@ -52,7 +52,9 @@ fn send_entry(reply: ReplyEntry, (id, attributes): (NodeId, Attributes)) {
 fn send_xattr(reply: ReplyXattr, room: u32, value: &[u8]) {
     match room {
         0 => reply.size(value.len() as u32),
-        _ if value.len() > room as usize => reply.error(errno(Errno::RANGE)),
+        _ if value.len() > room as usize => {
+            reply.error(errno(Error::new(Errno::RANGE, "the caller's buffer is too small")))
+        }
         _ => reply.data(value),
     }
 }
@@ -115,13 +117,13 @@ impl fuser::Filesystem for Dispatcher {
     }
 
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let Ok(name) = convert::name(name) else { return reply.error(errno(Errno::NOENT)) };
+        let Ok(name) = convert::name(name) else { return reply.error(errno(Error::ABSENT)) };
         let is_exclusive = self.filesystem.options.exclusive;
         let call = |it: Filesystem| async move { it.lookup(NodeId(parent.0), &name).await };
         self.run(request, Patience::Read, call, move |outcome| match outcome {
             Ok(Some(entry)) => send_entry(reply, entry),
             Ok(None) if is_exclusive => reply.entry(&ABSENT_TTL, &convert::placeholder(0), GENERATION),
-            failed => reply.error(errno(failed.err().unwrap_or(Errno::NOENT))),
+            failed => reply.error(errno(failed.err().unwrap_or(Error::ABSENT))),
         });
     }
 
@@ -208,7 +210,7 @@ impl fuser::Filesystem for Dispatcher {
     }
 
     fn link(&self, _: &Request, _: INodeNo, _: INodeNo, _: &OsStr, reply: ReplyEntry) {
-        reply.error(errno(Errno::PERM));
+        reply.error(errno(Error::new(Errno::PERM, "hard links are not supported")));
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -231,7 +233,7 @@ impl fuser::Filesystem for Dispatcher {
         reply: ReplyEmpty,
     ) {
         if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
-            return reply.error(errno(Errno::INVAL));
+            return reply.error(errno(Error::new(Errno::INVAL, "only the flag RENAME_NOREPLACE is supported")));
         }
         let (name, new_name) = (convert::name(name), convert::name(new_name));
         self.change(request, reply, |it| async move {
@@ -258,7 +260,9 @@ impl fuser::Filesystem for Dispatcher {
             let (parent, name) = (NodeId(parent.0), name?);
             match it.create_and_open(parent, &name, new, mode).await {
                 // Another client has just created the file. The kernel looks it up, and opens it.
-                Err(Errno::EXIST) if !must_be_new => Err(it.refuse_as_stale(&mut it.state.lock(), parent, &name)),
+                Err(error) if error.errno == Errno::EXIST && !must_be_new => {
+                    Err(it.refuse_as_stale(&mut it.state.lock(), parent, &name, error))
+                }
                 created => created,
             }
         };
@@ -360,7 +364,7 @@ impl fuser::Filesystem for Dispatcher {
     ) {
         // Space cannot be reserved. Without this, `posix_fallocate` would write one byte into every block.
         if mode.cast_unsigned() & !FallocateFlags::KEEP_SIZE.bits() != 0 {
-            return reply.error(errno(Errno::OPNOTSUPP));
+            return reply.error(errno(Error::new(Errno::OPNOTSUPP, "fallocate can only extend a file")));
         }
         self.change(request, reply, |it| async move {
             let (id, size) = (NodeId(node.0), offset.saturating_add(length));
@@ -496,7 +500,7 @@ impl fuser::Filesystem for Dispatcher {
     }
 
     fn getxattr(&self, request: &Request, node: INodeNo, name: &OsStr, room: u32, reply: ReplyXattr) {
-        let name = convert::name(name).map_err(|_| Errno::NODATA);
+        let name = convert::name(name).map_err(|error| error.with_errno(Errno::NODATA));
         let call = |it: Filesystem| async move { it.xattr(NodeId(node.0), &name?).await };
         self.run(request, Patience::Read, call, answer!(reply, |value| send_xattr(reply, room, Vec::as_slice(&value))));
     }

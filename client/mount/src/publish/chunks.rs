@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::Error;
 use client::download::Reader;
 use client::upload::{Draft, DraftChunk, DraftOptions, DraftOutcome, UploadReceipt};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -21,7 +20,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::job::Job;
 use crate::data::content::{BLOCK_BYTES, Content, Extent, View};
-use crate::errno::{Errno, PASSING, Result};
+use crate::error::{Errno, Error, PASSING, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::file::CHUNKS_IN_FLIGHT_MAX;
@@ -78,7 +77,7 @@ impl Filesystem {
         match self.send_one(job.time(), action).await? {
             Ok(_) => Ok(true),
             Err(error) if error.is_upload_over() => Ok(false),
-            Err(error) => Err(self.to_errno(&error)),
+            Err(error) => Err(self.to_error(&error)),
         }
     }
 
@@ -96,8 +95,8 @@ impl Filesystem {
             chunks.extend(stored.boxed().try_collect::<Vec<_>>().await?);
             let finish = || async {
                 match draft.finish(content.size, &chunks, base).await {
-                    Err(error @ Error::UploadFailed { .. }) => Ok(Err(self.to_errno(&error))),
-                    outcome => outcome.map(Ok).map_err(|error| self.to_errno(&error)),
+                    Err(error @ client::Error::UploadFailed { .. }) => Ok(Err(self.to_error(&error))),
+                    outcome => outcome.map(Ok).map_err(|error| self.to_error(&error)),
                 }
             };
             match self.retry(finish).await?? {
@@ -105,20 +104,20 @@ impl Filesystem {
                 DraftOutcome::Need(indices) => needed = BTreeSet::from_iter(indices),
             }
         }
-        Err(PASSING)
+        Err(Error::new(PASSING, "the cluster keeps asking for chunks again"))
     }
 
     async fn reserve_chunk(&self, draft: &Draft) -> Result<OwnedSemaphorePermit> {
         let mib = (draft.chunk_bytes().div_ceil(1 << 20) as u32).min(CHUNK_MIB_MAX);
-        Arc::clone(&self.chunk_memory).acquire_many_owned(mib).await.map_err(|_| Errno::IO)
+        Arc::clone(&self.chunk_memory).acquire_many_owned(mib).await.map_err(|_| Error::STOPPED)
     }
 
     /// Fails with [`PASSING`] only if the draft has ended.
     async fn store_chunk(&self, draft: &Draft, index: u32, view: View, at: &Location) -> Result<DraftChunk> {
         let parts = self.gather(view, at).await?;
         let store = || async {
-            match draft.store(index, parts.clone()).await.map_err(|error| self.to_errno(&error)) {
-                Err(PASSING) if !draft.is_over() => Err(PASSING),
+            match draft.store(index, parts.clone()).await.map_err(|error| self.to_error(&error)) {
+                Err(error) if error.errno == PASSING && !draft.is_over() => Err(error),
                 outcome => Ok(outcome),
             }
         };
@@ -169,11 +168,13 @@ impl Filesystem {
         match self.stream_staged_chunks(id).await {
             Ok(()) => self.drop_sent_data(id).await.map(drop),
             // The publication or the rescue of another file frees its space soon.
-            Err(Errno::NOSPC) if *self.tasks.borrow() > 0 || self.state.lock().queue.has_content() => {
+            Err(Error { errno: Errno::NOSPC, .. })
+                if *self.tasks.borrow() > 0 || self.state.lock().queue.has_content() =>
+            {
                 self.clock.sleep(TASK_WAIT).await;
                 Ok(())
             }
-            Err(errno) => Err(errno),
+            Err(error) => Err(error),
         }
     }
 
@@ -182,7 +183,7 @@ impl Filesystem {
         let Some(draft) = self.working_state()?.tree.file(id)?.stream.draft.clone() else { return Ok(false) };
         let hold = || async {
             match draft.hold().await {
-                Err(error) if !draft.is_over() => Err(self.to_errno(&error)),
+                Err(error) if !draft.is_over() => Err(self.to_error(&error)),
                 _ => Ok(()),
             }
         };
@@ -197,7 +198,7 @@ impl Filesystem {
     async fn stream_staged_chunks(&self, id: NodeId) -> Result<()> {
         let content = self.working_state()?.tree.file(id)?.content.clone();
         if content.extents().filter(|(_, it)| it.is_staged()).map(|(_, it)| it.length).sum::<u64>() < BLOCK_BYTES / 16 {
-            return Err(Errno::NOSPC);
+            return Err(Error::new(Errno::NOSPC, "the mount's memory and staging space are full"));
         }
         let draft = self.stream_draft(id).await?;
         for index in { content }.chunks_with(draft.chunk_bytes(), Extent::is_staged) {
@@ -243,8 +244,8 @@ impl Filesystem {
                 _ if file.stream.draft.as_ref().is_none_or(|current| current.id() != draft.id()) => {}
                 Ok(chunk) => file.content.record_sent(chunk, sequence),
                 // The data is still staged, and goes to the next draft.
-                Err(PASSING) => {}
-                Err(errno) => file.stream.error = Some(errno),
+                Err(Error { errno: PASSING, .. }) => {}
+                Err(error) => file.stream.error = Some(error),
             }
             Ok(())
         }));

@@ -13,7 +13,7 @@ use proto::mounts::v1::change::Action;
 use crate::attributes::{Edit, pairs_set_by};
 use crate::data::base::Base;
 use crate::data::content::Content;
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::file::{Failure, OwnVersion};
@@ -99,9 +99,9 @@ impl Filesystem {
         let file = state.tree.file(id)?;
         let Published { base, bytes, conflict } = match outcome {
             Ok(published) => published,
-            Err(errno) => {
+            Err(error) => {
                 // The outcome of a later snapshot decides.
-                file.failure = file.ready.is_none().then_some(Failure { errno, is_reported: false });
+                file.failure = file.ready.is_none().then_some(Failure { error, is_reported: false });
                 self.settle_failure(state, id);
                 return Ok(());
             }
@@ -139,7 +139,9 @@ impl Filesystem {
         let (parent, name) = (node.parent, std::mem::replace(&mut node.place, job.conflict_place()).name);
         (node.number, node.link) = (number, Link::Detached);
         let file = node.file()?;
-        (file.failure, file.own_version) = (Some(Failure { errno: Errno::STALE, is_reported: false }), None);
+        let reason = format!("another client has changed the file; this version is saved as {copy}");
+        let error = Error::formatted(Errno::STALE, reason);
+        (file.failure, file.own_version) = (Some(Failure { error, is_reported: false }), None);
         drop(self.notify_kernel(move |kernel| kernel.forget_name(parent, &name)));
         Ok(())
     }

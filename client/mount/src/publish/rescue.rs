@@ -17,7 +17,7 @@ use proto::mounts::UNSAVED_PATHS_MAX;
 use proto::mounts::v1::UnsavedFiles;
 
 use crate::data::content::{BLOCK_BYTES, Content, Data};
-use crate::errno::Result;
+use crate::error::Result;
 use crate::filesystem::{Filesystem, run_blocking};
 use crate::report::printable;
 use crate::state::State;
@@ -66,8 +66,8 @@ impl Filesystem {
                     tracing::error!(path = %at.path, copy = %copy.display(), "a file was not published; saved a copy");
                     self.rescued.notify_one();
                 }
-                Err(errno) => {
-                    tracing::error!(path = %at.path, %errno, "a file was not published, and cannot be saved yet");
+                Err(error) => {
+                    tracing::error!(path = %at.path, %error, "a file was not published, and cannot be saved yet");
                     self.state.lock().refused.push((content, at));
                 }
             }
@@ -86,7 +86,8 @@ impl Filesystem {
         let size = content.size;
         run_blocking(move || {
             let is_complete = filled == Ok(true) && file.set_len(size).is_ok();
-            if let Err(error) = filled.map_err(io::Error::from).and_then(|_| client::durable::sync(&file, &partial)) {
+            let filled = filled.map_err(|error| io::Error::new(error.errno.kind(), error));
+            if let Err(error) = filled.and_then(|_| client::durable::sync(&file, &partial)) {
                 std::fs::remove_file(&partial).ok();
                 return Err(error);
             }

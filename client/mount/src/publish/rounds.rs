@@ -17,7 +17,7 @@ use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::{REQUEST_BYTES_MAX, v1 as wire};
 
 use super::job::{Job, attribute_action};
-use crate::errno::{Errno, Result};
+use crate::error::{Error, Result};
 use crate::filesystem::{ChangeInFlight, Filesystem};
 use crate::state::State;
 use crate::state::node::{Body, Link, NodeId};
@@ -73,7 +73,7 @@ impl Filesystem {
         };
         if *self.rounds.borrow() < awaited {
             self.queued.notify_one();
-            self.rounds.subscribe().wait_for(|ended| *ended >= awaited).await.map_err(|_| Errno::IO)?;
+            self.rounds.subscribe().wait_for(|ended| *ended >= awaited).await.map_err(|_| Error::STOPPED)?;
         }
         self.working_state().map(drop)
     }
@@ -152,8 +152,8 @@ impl Filesystem {
             ),
         );
         let report = |refusal| {
-            let errno = self.to_errno(&refusal);
-            self.state.lock().unreported = Some(errno);
+            let error = self.to_error(&refusal);
+            self.state.lock().unreported = Some(error);
             Ok(())
         };
         self.send_in_order(attributes, report).await?;
@@ -182,7 +182,7 @@ impl Filesystem {
         on_refusal: impl Fn(client::Error) -> Result<(), String>,
     ) -> Result<(), String> {
         for batch in batches(changes, Message::encoded_len) {
-            let outcomes = self.send(batch).await.map_err(|errno| format!("cannot send queued changes: {errno}"))?;
+            let outcomes = self.send(batch).await.map_err(|error| format!("cannot send queued changes: {error}"))?;
             // A file is absent if its content was refused.
             let refusals = outcomes.into_iter().filter_map(Result::err);
             refusals.filter(|refusal| refusal.error_code() != ErrorCode::Absent).try_for_each(&on_refusal)?;
@@ -200,14 +200,14 @@ impl Filesystem {
         for file in batch {
             match self.read_small_file(&file.job).await {
                 Ok(small) => files.push((file, small)),
-                Err(errno) => drop(self.finish_job(file.id, &file.job, Err(errno))),
+                Err(error) => drop(self.finish_job(file.id, &file.job, Err(error))),
             }
         }
         let changes: Vec<_> = files.iter().map(|(file, small)| small.to_change(&file.job)).collect();
         let outcomes = if changes.is_empty() { Ok(Vec::new()) } else { self.send(changes).await };
         let mut outcomes = outcomes.map(Vec::into_iter);
         let finish = |(file, small): (Queued, _)| {
-            let outcome = outcomes.as_mut().map(Iterator::next).map_err(|errno| *errno);
+            let outcome = outcomes.as_mut().map(Iterator::next).map_err(|error| error.clone());
             async move {
                 let published = async { self.finish_small_file(&file.job, small, outcome?).await };
                 self.finish_job(file.id, &file.job, Box::pin(published).await).ok();

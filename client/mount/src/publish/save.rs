@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tokio::sync::OwnedMutexGuard;
 
 use super::job::attribute_action;
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::file::CHUNKS_IN_FLIGHT_MAX;
@@ -43,9 +43,9 @@ impl Filesystem {
         self.save_unreported(id).await?;
         let mut state = self.working_state()?;
         let file = state.tree.file(id)?;
-        let failure = if file.content.is_dirty() { file.failure } else { file.failure.take() };
+        let failure = if file.content.is_dirty() { file.failure.clone() } else { file.failure.take() };
         file.failure.iter_mut().for_each(|failure| failure.is_reported = true);
-        failure.map_or(Ok(()), |failure| Err(failure.errno))
+        failure.map_or(Ok(()), |failure| Err(failure.error))
     }
 
     /// Like [`Filesystem::save`], but leaves a refusal in the file's state.
@@ -113,7 +113,7 @@ impl Filesystem {
         };
         match self.change(time, action).await {
             // Another client has deleted or replaced the file. No data depends on the attributes.
-            Err(Errno::NOENT | Errno::STALE) => Ok(()),
+            Err(Error { errno: Errno::NOENT | Errno::STALE, .. }) => Ok(()),
             changed => changed,
         }
     }
@@ -133,7 +133,7 @@ impl Filesystem {
         let name = location.place.name.clone();
         drop(self.notify_kernel(move |kernel| kernel.forget_name(parent, &name)));
         if !failure.is_reported {
-            state.unreported = Some(failure.errno);
+            state.unreported = Some(failure.error);
         }
         if content.has_written_bytes() || !failure.is_reported {
             self.rescue(state, content, location);

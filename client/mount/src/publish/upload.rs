@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::Error;
 use client::upload::{Source, UploadOptions};
 use futures::future::BoxFuture;
 use proto::BATCHED_FILE_BYTES_MAX;
@@ -16,7 +15,7 @@ use proto::mounts::v1::change::Action;
 use proto::objects::v1::Write;
 
 use super::job::{Job, Published};
-use crate::errno::{Errno, PASSING, Result};
+use crate::error::{Errno, Error, PASSING, Result};
 use crate::filesystem::{Filesystem, Outcome};
 
 /// A small file with its bytes.
@@ -67,7 +66,7 @@ impl Filesystem {
         let (version, may_conflict) = match inline {
             Some(Ok(outcome)) => (outcome.version, outcome.is_conflict),
             Some(Err(error)) if error.error_code() != ErrorCode::NotInline && !error.kind().is_passing() => {
-                return Err(self.to_errno(&error));
+                return Err(self.to_error(&error));
             }
             _ => (self.retry(|| Box::pin(self.upload_bytes(job, file.bytes.clone()))).await?, true),
         };
@@ -81,18 +80,24 @@ impl Filesystem {
         let options = UploadOptions { metadata: self.upload_metadata(Some(job)), ..UploadOptions::default() };
         let upload = match self.client.upload(Source::bytes(bytes), &job.location.path, options).await {
             Ok(receipt) => return Ok(receipt.version.get()),
-            Err(Error::OutcomeUnknown { upload: Some(upload), .. }) => upload,
-            Err(error) => return Err(self.to_errno(&error)),
+            Err(client::Error::OutcomeUnknown { upload: Some(upload), .. }) => upload,
+            Err(error) => return Err(self.to_error(&error)),
         };
         let abort = || async {
             match self.client.abort_upload(upload).await {
                 Err(error) if error.error_code() == ErrorCode::Published => Ok(true),
-                Err(error) if error.kind().is_passing() && !error.is_upload_over() => Err(PASSING),
-                Err(error) if error.is_denied() => Err(Errno::ACCESS),
+                Err(error) if error.kind().is_passing() && !error.is_upload_over() => {
+                    Err(Error::from(&error).with_errno(PASSING))
+                }
+                Err(error) if error.is_denied() => Err(Error::from(&error).with_errno(Errno::ACCESS)),
                 _ => Ok(false),
             }
         };
-        if self.retry(abort).await? { Ok(upload.version().get()) } else { Err(PASSING) }
+        if self.retry(abort).await? {
+            Ok(upload.version().get())
+        } else {
+            Err(Error::new(PASSING, "the upload was aborted, because its outcome was unknown"))
+        }
     }
 
     /// The metadata with which an upload is opened. Without a job, the target is supplied later.
@@ -111,7 +116,7 @@ impl Filesystem {
         match self.ask(&job.conflict_place(), false).await {
             Ok(reply) => Some(reply.node?.inode?.number),
             // The directory is gone, so the copy is at its whole path. Later writes make further copies.
-            Err(Errno::STALE) => job.target.inode.map(|inode| inode.number),
+            Err(Error { errno: Errno::STALE, .. }) => job.target.inode.map(|inode| inode.number),
             Err(_) => None,
         }
     }

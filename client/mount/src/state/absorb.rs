@@ -14,7 +14,7 @@ use super::node::{Body, Link, Node, NodeId};
 use super::tree::Tree;
 use crate::attributes::{Kind, Properties};
 use crate::data::base::Base;
-use crate::errno::Result;
+use crate::error::Result;
 
 /// When a request was sent.
 #[derive(Clone, Copy)]

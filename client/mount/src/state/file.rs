@@ -10,7 +10,7 @@ use proto::mounts::v1::Disposal;
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::data::content::Content;
-use crate::errno::Errno;
+use crate::error::Error;
 
 /// How many chunks of one file are sent in parallel.
 pub(crate) const CHUNKS_IN_FLIGHT_MAX: u32 = 4;
@@ -50,17 +50,17 @@ pub(crate) struct File {
 }
 
 /// A publication that was refused, or that became a conflict copy.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Failure {
-    pub(crate) errno: Errno,
+    pub(crate) error: Error,
     /// Whether a call has returned the error. The program may still have ignored it.
     pub(crate) is_reported: bool,
 }
 
 /// The last `write` that was refused.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct RefusedWrite {
-    pub(crate) errno: Errno,
+    pub(crate) error: Error,
     /// The size that the file would have had.
     pub(crate) size: u64,
 }
@@ -81,7 +81,7 @@ pub(crate) struct Stream {
     pub(crate) sent: u64,
     pub(crate) draft: Option<Draft>,
     /// Why a chunk was refused. The next write reports it.
-    pub(crate) error: Option<Errno>,
+    pub(crate) error: Option<Error>,
     pub(crate) slots: Arc<Semaphore>,
 }
 
@@ -111,7 +111,7 @@ impl File {
         if self.content.is_dirty() && self.submitted != self.content.sequence {
             self.submitted = self.content.sequence;
             // The first part of a new content must not pass for the whole file.
-            self.failure = self.cut_short_by().map(|it| Failure { errno: it.errno, is_reported: false });
+            self.failure = self.cut_short_by().map(|it| Failure { error: it.error.clone(), is_reported: false });
             if self.failure.is_none() {
                 self.ready = Some((self.content.clone(), now));
             }
@@ -121,8 +121,9 @@ impl File {
     }
 
     /// The refused write, if it has left an entirely new content incomplete.
-    pub(crate) fn cut_short_by(&self) -> Option<RefusedWrite> {
+    pub(crate) fn cut_short_by(&self) -> Option<&RefusedWrite> {
         self.refused_write
+            .as_ref()
             .filter(|it| self.content.is_dirty() && self.content.size < it.size && !self.content.uses_base())
     }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::node::NodeId;
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 
 /// Identifies an open file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -51,10 +51,10 @@ impl Handles {
     }
 
     pub(crate) fn file(&self, handle: HandleId) -> Result<(NodeId, OpenMode)> {
-        self.files.get(&handle).copied().ok_or(Errno::BADF)
+        self.files.get(&handle).copied().ok_or(Error::new(Errno::BADF, "the handle is not an open file"))
     }
 
     pub(crate) fn listing(&mut self, handle: HandleId) -> Result<&mut Listing> {
-        self.listings.get_mut(&handle).ok_or(Errno::BADF)
+        self.listings.get_mut(&handle).ok_or(Error::new(Errno::BADF, "the handle is not an open directory"))
     }
 }

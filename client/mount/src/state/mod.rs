@@ -15,7 +15,7 @@ use common::time::Instant;
 use proto::mounts::v1 as wire;
 
 use crate::data::content::Content;
-use crate::errno::Errno;
+use crate::error::Error;
 use crate::report::Statistics;
 use handles::Handles;
 use lock_table::LockTable;
@@ -43,7 +43,7 @@ pub(crate) struct State {
     pub(crate) failure: Option<String>,
     pub(crate) has_lost_lease: bool,
     /// The error of a file that was closed before its publication failed. The next `fsync` of a directory reports it.
-    pub(crate) unreported: Option<Errno>,
+    pub(crate) unreported: Option<Error>,
     pub(crate) counts: Statistics,
     /// The last time that was given to a change.
     pub(crate) last_nanos: i64,

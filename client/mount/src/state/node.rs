@@ -9,7 +9,7 @@ use proto::mounts::v1 as wire;
 
 use super::file::File;
 use crate::attributes::{Edit, Kind, Properties};
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 
 /// Identifies a node to the kernel. It equals the inode number, unless an earlier node of the same file still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -122,11 +122,14 @@ impl Node {
     }
 
     pub(crate) fn file(&mut self) -> Result<&mut File> {
-        if let Body::File(file) = &mut self.body { Ok(file) } else { Err(Errno::ISDIR) }
+        if let Body::File(file) = &mut self.body { Ok(file) } else { Err(Error::IS_DIRECTORY) }
     }
 
     pub(crate) fn directory(&mut self) -> Result<&mut Directory> {
-        if let Body::Directory(directory) = &mut self.body { Ok(directory) } else { Err(Errno::NOTDIR) }
+        match &mut self.body {
+            Body::Directory(directory) => Ok(directory),
+            Body::File(_) => Err(Error::new(Errno::NOTDIR, "the call needs a directory, but this is a file")),
+        }
     }
 
     /// The place by which requests name this node. A directory is found wherever it is.

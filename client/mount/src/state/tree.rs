@@ -13,11 +13,12 @@ use proto::mounts::v1 as wire;
 use super::file::File;
 use super::node::{Body, Directory, Link, Location, Node, NodeId};
 use crate::attributes::{Attributes, Owner};
-use crate::errno::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 
 /// The supernodes' limit on the components of a path.
 const DEPTH_MAX: usize = 255;
 const DIRECTORY_BYTES: u64 = 4096;
+const UNKNOWN_NODE: Error = Error::new(Errno::STALE, "the mount no longer has this inode");
 
 pub(crate) struct Tree {
     pub(super) nodes: HashMap<NodeId, Node>,
@@ -49,7 +50,7 @@ impl Tree {
     }
 
     pub(crate) fn node(&mut self, id: NodeId) -> Result<&mut Node> {
-        self.nodes.get_mut(&id).ok_or(Errno::STALE)
+        self.nodes.get_mut(&id).ok_or(UNKNOWN_NODE)
     }
 
     pub(crate) fn file(&mut self, id: NodeId) -> Result<&mut File> {
@@ -96,11 +97,12 @@ impl Tree {
         }
         names.reverse();
         let path = self.root_path.join(&names.join("/")).ok();
-        path.filter(|path| path.components().count() <= DEPTH_MAX).ok_or(Errno::NAMETOOLONG)
+        path.filter(|path| path.components().count() <= DEPTH_MAX)
+            .ok_or(Error::new(Errno::NAMETOOLONG, "the path is too long or has too many components"))
     }
 
     pub(crate) fn location(&self, id: NodeId) -> Result<Location> {
-        let Node { parent, place, .. } = self.nodes.get(&id).ok_or(Errno::STALE)?;
+        let Node { parent, place, .. } = self.nodes.get(&id).ok_or(UNKNOWN_NODE)?;
         let path = self.path(*parent, &place.name).or_else(|_| self.path(NodeId::ROOT, &place.name))?;
         Ok(Location { place: place.clone(), path })
     }
