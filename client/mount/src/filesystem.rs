@@ -24,6 +24,7 @@ use crate::error::{Errno, Error, PASSING, Result};
 use crate::options::Options;
 use crate::state::State;
 use crate::state::node::NodeId;
+use crate::state::policy::Policy;
 
 const RETRIES: Schedule =
     Schedule { first: Duration::from_millis(50), longest: Duration::from_secs(1), tries_max: u32::MAX };
@@ -47,8 +48,6 @@ pub struct Shared {
     pub(crate) client: Client,
     pub(crate) clock: Clock,
     pub(crate) random: Random,
-    /// Whether changes are queued. An exclusive mount does not queue them if it cannot foresee the bucket's refusals.
-    pub(crate) queues: bool,
     pub(crate) state: Mutex<State>,
     pub(crate) staging: Arc<Staging>,
     pub(crate) kernel: OnceLock<Arc<dyn KernelCache>>,
@@ -111,6 +110,16 @@ impl Filesystem {
             return Err(Error::new(Errno::ROFS, "a snapshot is read-only"));
         }
         Ok(state)
+    }
+
+    /// `Tree::policy`, for a caller that has not locked the state.
+    pub(crate) fn policy(&self, id: NodeId) -> Policy {
+        self.state.lock().tree.policy(id)
+    }
+
+    /// Identifies this mount as the writer of `target`.
+    pub(crate) fn describe_write(&self, target: Option<wire::Target>) -> wire::MountWrite {
+        wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target }
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -201,7 +210,7 @@ impl Filesystem {
     }
 
     /// Waits for `request`, which changes these entries. If it is dropped or its outcome stays unknown, the next lookup
-    /// of each entry asks the supernodes, even in exclusive mode.
+    /// of each entry asks the supernodes, even if the cache is trusted.
     pub(crate) async fn change_names(
         &self,
         entries: &[(NodeId, &str)],

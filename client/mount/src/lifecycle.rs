@@ -25,10 +25,9 @@ use crate::report::{Report, Space, Statistics, printable};
 use crate::state::State;
 use crate::state::absorb::Found;
 use crate::state::node::NodeId;
+use crate::state::policy::Policy;
 use crate::state::tree::Tree;
 
-/// How long the kernel caches names and attributes in exclusive mode. It bounds how long a failed mount seems to work.
-const EXCLUSIVE_TTL: Duration = Duration::from_secs(60);
 const RENEWALS_PER_LEASE: u32 = 6;
 const NODES_MAX: usize = 250_000;
 const PRUNE_PERIOD: Duration = Duration::from_secs(1);
@@ -50,10 +49,13 @@ impl Filesystem {
             let unsaved = list_unsaved(options.recovery_directory.clone()).await;
             let reply = client.mounts().register(registration(id, &options, wire::Step::Begin, 0, unsaved)).await?;
             let root = Found::from(reply.root.unwrap_or_default()).into_node(clock.now());
-            let queues = options.exclusive && !reply.has_rules;
-            let ttl = if options.exclusive { EXCLUSIVE_TTL } else { options.cache_ttl };
+            let policy = match options.exclusive {
+                false => Policy::Shared,
+                true if reply.has_rules => Policy::WriteThrough,
+                true => Policy::WriteBack,
+            };
             let state = State {
-                tree: Tree::new(root, options.path.clone(), options.owner, options.exclusive, ttl),
+                tree: Tree::new(root, options.path.clone(), options.owner, policy, options.cache_ttl),
                 handles: Default::default(),
                 queue: Default::default(),
                 locks: HashMap::new(),
@@ -76,7 +78,6 @@ impl Filesystem {
                 client,
                 clock,
                 random,
-                queues,
                 state: Mutex::new(state),
                 kernel: OnceLock::new(),
                 chunk_memory: Arc::new(Semaphore::new(CHUNK_MIB_MAX as usize)),
@@ -148,7 +149,7 @@ impl Filesystem {
 
     /// Reads the space that queued changes may use.
     pub(crate) async fn refresh_space(&self) {
-        if self.queues {
+        if self.policy(NodeId::ROOT).queues_changes() {
             self.space().await.ok();
         }
     }

@@ -45,7 +45,8 @@ impl Filesystem {
         if new.link.len() as u64 > LINK_BYTES_MAX {
             return Err(Error::new(Errno::NAMETOOLONG, "the link's target is too long"));
         }
-        if self.queues {
+        let policy = self.policy(parent);
+        if policy.queues_changes() {
             self.wait_for_room_in_queue().await?;
             if self.find(parent, name).await?.is_some() {
                 return Err(Error::EXISTS);
@@ -55,7 +56,7 @@ impl Filesystem {
             let state = &mut *self.state_to_change(parent)?;
             let (node, location) = self.new_node(state, parent, name, new)?;
             let queued = (state.queue.len() + state.queue.changes_in_flight) as u64;
-            if self.queues && state.space.free_entries > 2 * queued + SPARE_ENTRIES {
+            if policy.queues_changes() && state.space.free_entries > 2 * queued + SPARE_ENTRIES {
                 state.queue.log.extend(make_directory(&node, &location.place));
                 let (id, attributes) = self.add_node(state, node, parent, name)?;
                 self.enqueue(state, id);
@@ -90,7 +91,7 @@ impl Filesystem {
                 file.content.write(0, &new.link, &self.staging);
                 file.is_temporary = true;
             }
-            Err(_) => node.directory()?.is_complete = self.options.exclusive,
+            Err(_) => node.directory()?.is_complete = state.tree.policy(parent).trusts_cache(),
         }
         Ok((node, location))
     }

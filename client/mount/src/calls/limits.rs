@@ -69,7 +69,7 @@ impl Filesystem {
 
     /// Whether the file may reach `size` without a request. Charges the `growth` to its directory's allowance.
     fn admit_locally(&self, state: &mut State, id: NodeId, size: u64, growth: u64) -> Result<bool> {
-        let fits_into_queue = self.queues && size <= room_in_quota(state);
+        let fits_into_queue = state.tree.policy(id).queues_changes() && size <= room_in_quota(state);
         let node = state.tree.node(id)?;
         // The limit depends on the stored version, which a publication in flight is about to replace.
         if fits_into_queue || node.link == Link::Removed || node.changes_in_flight > 0 {
@@ -91,7 +91,7 @@ impl Filesystem {
             let discarded = node.file()?.discardable_version(self.now());
             let replaced = discarded.map(|own| wire::Disposal { discard_version: own.id, is_open: false });
             let target = Some(wire::Target { place: place.clone(), replaced, ..Default::default() });
-            let write = Some(wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target });
+            let write = Some(self.describe_write(target));
             wire::LookupRequest { place, write, ..Default::default() }
         };
         Ok(self.call(|| self.client.mounts().lookup(request.clone())).await?.limits.unwrap_or_default())

@@ -28,7 +28,7 @@ impl Filesystem {
         let (evictions, handle) = (state.tree.directory(directory)?.evictions, state.handles.next_id());
         let listing = Listing { directory, page: Vec::new(), position: 0, next: Some(String::new()), evictions };
         state.handles.listings.insert(handle, listing);
-        if self.options.exclusive {
+        if state.tree.policy(directory).trusts_cache() {
             self.prefetch_directories(&mut state, directory).ok();
         }
         Ok(handle)
@@ -119,7 +119,8 @@ impl Filesystem {
     /// The page after the name `after`. `evictions` is the directory's count at the first page.
     async fn next_page(&self, directory: NodeId, after: &str, evictions: u64) -> Result<Page> {
         let loading = Arc::clone(&self.working_state()?.tree.directory(directory)?.loading);
-        let _loading = if self.options.exclusive { Some(loading.lock().await) } else { None };
+        let policy = self.policy(directory);
+        let _loading = if policy.trusts_cache() { Some(loading.lock().await) } else { None };
         loop {
             let (request, asked) = {
                 let mut state = self.working_state()?;
@@ -146,7 +147,7 @@ impl Filesystem {
                 state.tree.absorb(directory, &found.name.clone(), Some(found), asked)?;
             }
             let entries = state.tree.directory(directory)?;
-            entries.is_complete |= self.options.exclusive && last.is_none() && entries.evictions == evictions;
+            entries.is_complete |= policy.trusts_cache() && last.is_none() && entries.evictions == evictions;
             return take_page(&mut state, directory, after, last);
         }
     }

@@ -56,7 +56,7 @@ impl Filesystem {
 
     /// The node that `name` has now.
     pub(super) async fn find(&self, parent: NodeId, name: &str) -> Result<Option<NodeId>> {
-        if self.options.exclusive {
+        if self.policy(parent).trusts_cache() {
             if let Some(known) = self.find_in_memory(parent, name)? {
                 return Ok(known);
             }
@@ -71,7 +71,7 @@ impl Filesystem {
         Ok(self.fetch_entry(parent, name, false).await?.0)
     }
 
-    /// In exclusive mode: the answer to a lookup, if it needs no request.
+    /// With a trusted cache: the answer to a lookup, if it needs no request.
     fn find_in_memory(&self, parent: NodeId, name: &str) -> Result<Option<Option<NodeId>>> {
         let mut state = self.working_state()?;
         let directory = state.tree.directory(parent)?;
@@ -113,8 +113,9 @@ impl Filesystem {
     pub async fn attributes(&self, id: NodeId) -> Result<Attributes> {
         let outdated = {
             let mut state = self.working_state()?;
+            let policy = state.tree.policy(id);
             let node = state.tree.node(id)?;
-            let is_local = self.options.exclusive || node.link == Link::Removed || node.has_dirty_content();
+            let is_local = policy.trusts_cache() || node.link == Link::Removed || node.has_dirty_content();
             let is_fresh = is_local || node.changes_in_flight > 0 || self.now() < node.fresh_until;
             (!is_fresh).then(|| (node.file().is_ok(), node.link, node.parent, node.place.name.clone()))
         };

@@ -64,12 +64,12 @@ impl Filesystem {
     pub(super) async fn revalidate(&self, id: NodeId, with_content: bool) -> Result<()> {
         let (parent, name) = {
             let mut state = self.working_state()?;
+            let policy = state.tree.policy(id);
             let node = state.tree.node(id)?;
-            match node.link {
-                Link::Detached if self.options.exclusive => return Err(Error::DISPLACED),
-                _ if self.options.exclusive || node.link == Link::Removed => return Ok(()),
-                _ => (node.parent, node.place.name.clone()),
+            if policy.trusts_cache() || node.link == Link::Removed {
+                return if node.link == Link::Detached { Err(Error::DISPLACED) } else { Ok(()) };
             }
+            (node.parent, node.place.name.clone())
         };
         let (current, content) = self.fetch_entry(parent, &name, with_content).await?;
         let base = self.state.lock().tree.file(id)?.content.base.clone();
@@ -200,10 +200,11 @@ impl Filesystem {
             let is_tried = file.content.is_dirty() && file.submitted == file.content.sequence;
             needs_saving && !is_tried && (mode.writes || mode.truncates || file.users == 1)
         };
-        if publishes && self.queues {
+        let is_queued = publishes && self.policy(id).queues_changes();
+        if is_queued {
             self.submit(&mut self.state.lock(), id);
         }
-        if unlock.is_some() || (publishes && !self.queues) {
+        if unlock.is_some() || (publishes && !is_queued) {
             drop(self.spawn(|filesystem| async move {
                 let _in_use = in_use;
                 let published = if publishes { filesystem.save_unreported(id).await } else { Ok(()) };

@@ -14,7 +14,7 @@ impl Filesystem {
     /// Returns `length` bytes, or fewer at the end of the file.
     pub async fn read(&self, handle: HandleId, offset: u64, length: u64) -> Result<Bytes> {
         let (id, _) = self.working_state()?.handles.file(handle)?;
-        if self.options.exclusive && offset == 0 {
+        if offset == 0 && self.policy(id).trusts_cache() {
             self.prefetch_siblings(&mut self.state.lock(), id).ok();
         }
         self.read_node(id, offset, length).await
@@ -26,7 +26,7 @@ impl Filesystem {
     }
 
     async fn read_node(&self, id: NodeId, offset: u64, length: u64) -> Result<Bytes> {
-        let mut may_drain = self.queues;
+        let mut may_drain = true;
         loop {
             let (view, location) = {
                 let tree = &mut self.working_state()?.tree;
@@ -43,8 +43,8 @@ impl Filesystem {
             // A publication of this mount may have replaced the base or ended a draft. Wait until it is recorded.
             drop(self.take_turn(Some(id)).await);
             // A user who may not read the whole bucket finds a file only once its queued move is sent.
-            let has_drained =
-                error.errno == Errno::STALE && std::mem::take(&mut may_drain) && self.drain().await.is_ok();
+            let may_have_moved = error.errno == Errno::STALE && self.policy(id).queues_changes();
+            let has_drained = may_have_moved && std::mem::take(&mut may_drain) && self.drain().await.is_ok();
             if !has_drained && Arc::ptr_eq(&base, &self.working_state()?.tree.file(id)?.content.base) {
                 return Err(error);
             }

@@ -12,7 +12,7 @@ use crate::state::node::{Link, NodeId};
 impl Filesystem {
     /// Removes the file `name`, or with `is_directory` the empty directory.
     pub async fn remove(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<()> {
-        if self.queues {
+        if self.policy(parent).queues_changes() {
             return self.queue_removal(parent, name, is_directory).await;
         }
         let id = self.state_to_change(parent)?.tree.child(parent, name)?;

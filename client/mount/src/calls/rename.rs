@@ -29,18 +29,19 @@ impl Filesystem {
         self.state_to_change(to.0)?.tree.path(to.0, to.1)?;
         let known = self.state_to_change(from.0)?.tree.child(from.0, from.1)?;
         let id = if known.is_some() { known } else { self.find(from.0, from.1).await? }.ok_or(Error::ABSENT)?;
+        let target_queues = self.policy(to.0).queues_changes();
         let replaced =
-            if self.queues { self.find(to.0, to.1).await? } else { self.state.lock().tree.child(to.0, to.1)? };
+            if target_queues { self.find(to.0, to.1).await? } else { self.state.lock().tree.child(to.0, to.1)? };
         if replaced == Some(id) {
             return Ok(());
         }
         let it = Move { id, from, to, replaced, may_replace };
         let is_file = self.state.lock().tree.node(id)?.kind != Kind::Directory;
-        if is_file && self.queues {
+        if is_file && target_queues && self.policy(from.0).queues_changes() {
             return self.queue_move(it).await;
         }
         // The supernodes do not know of new files that are still open.
-        if let Some(replaced) = replaced.filter(|_| self.queues)
+        if let Some(replaced) = replaced.filter(|_| target_queues)
             && !self.is_empty_directory(replaced).await?
         {
             return Err(Error::NOT_EMPTY);

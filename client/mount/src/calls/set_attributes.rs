@@ -42,7 +42,8 @@ impl Filesystem {
 
     /// Changes the metadata of a node. `build` gets the time of the change.
     pub(super) async fn edit(&self, id: NodeId, build: impl FnOnce(&mut State, i64) -> Result<Edit>) -> Result<()> {
-        let _turn = if self.queues { None } else { self.take_turn(Some(id)).await };
+        let policy = self.policy(id);
+        let _turn = if policy.queues_changes() { None } else { self.take_turn(Some(id)).await };
         let (edit, time, action, _change) = {
             let state = &mut *self.state_to_change(id)?;
             let time = self.next_time(state);
@@ -50,8 +51,8 @@ impl Filesystem {
             let node = state.tree.node(id)?;
             let is_new =
                 node.file().is_ok_and(|it| it.overwriters > 0 && it.own_version.is_some_and(|it| it.since.is_none()));
-            let belongs_to_content = node.has_dirty_content() && (self.options.exclusive || sets_only_times(&edit));
-            if self.queues || node.link == Link::Removed || belongs_to_content || is_new {
+            let belongs_to_content = node.has_dirty_content() && (policy.trusts_cache() || sets_only_times(&edit));
+            if policy.queues_changes() || node.link == Link::Removed || belongs_to_content || is_new {
                 node.defer(edit, time);
                 self.enqueue(state, id);
                 return Ok(());

@@ -23,6 +23,7 @@ use crate::filesystem::Filesystem;
 use crate::state::handles::{HandleId, OpenMode};
 use crate::state::lock_table::{Lock, LockKind};
 use crate::state::node::NodeId;
+use crate::state::tree::TRUSTED_TTL;
 
 /// No two files share an inode number, so no node needs a generation.
 const GENERATION: Generation = Generation(0);
@@ -31,9 +32,6 @@ const BACKGROUND_REQUESTS_MAX: u16 = 64;
 const STATFS_BLOCK_BYTES: u32 = 4096;
 /// A listing begins with `.` and `..`.
 const DOT_ENTRIES: u64 = 2;
-/// How long the kernel remembers an absent name in exclusive mode.
-const ABSENT_TTL: Duration = Duration::from_secs(60);
-
 /// A closure that sends an outcome through `$reply`.
 macro_rules! answer {
     ($reply:ident, |$value:pat_param| $send:expr) => {
@@ -87,10 +85,15 @@ impl Dispatcher {
         self.change(request, reply, |it| async move { it.set_lock(NodeId(node.0), lock).await });
     }
 
+    /// FUSE settles this once for the whole mount, so it cannot depend on a directory's policy.
+    fn kernel_handles_locks(&self) -> bool {
+        self.filesystem.options.exclusive
+    }
+
     /// The kernel keeps a file's pages until the mount says that they are out of date. Where it also handles the locks,
     /// the `close` of a reader needs no request.
     fn open_flags(&self, mode: OpenMode) -> FopenFlags {
-        let skips_flush = self.filesystem.options.exclusive && !mode.writes && !mode.truncates;
+        let skips_flush = self.kernel_handles_locks() && !mode.writes && !mode.truncates;
         FopenFlags::FOPEN_KEEP_CACHE | if skips_flush { FopenFlags::FOPEN_NOFLUSH } else { FopenFlags::empty() }
     }
 }
@@ -98,7 +101,7 @@ impl Dispatcher {
 impl fuser::Filesystem for Dispatcher {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> std::io::Result<()> {
         let mut required = InitFlags::FUSE_ATOMIC_O_TRUNC | InitFlags::FUSE_DO_READDIRPLUS;
-        if !self.filesystem.options.exclusive {
+        if !self.kernel_handles_locks() {
             required |= InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS;
         }
         // Without `KILLPRIV_V2`, the kernel asks for `security.capability` before every write.
@@ -118,11 +121,11 @@ impl fuser::Filesystem for Dispatcher {
 
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let Ok(name) = convert::name(name) else { return reply.error(errno(Error::ABSENT)) };
-        let is_exclusive = self.filesystem.options.exclusive;
+        let policy = self.filesystem.policy(NodeId(parent.0));
         let call = |it: Filesystem| async move { it.lookup(NodeId(parent.0), &name).await };
         self.run(request, Patience::Read, call, move |outcome| match outcome {
             Ok(Some(entry)) => send_entry(reply, entry),
-            Ok(None) if is_exclusive => reply.entry(&ABSENT_TTL, &convert::placeholder(0), GENERATION),
+            Ok(None) if policy.trusts_cache() => reply.entry(&TRUSTED_TTL, &convert::placeholder(0), GENERATION),
             failed => reply.error(errno(failed.err().unwrap_or(Error::ABSENT))),
         });
     }

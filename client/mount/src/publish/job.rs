@@ -1,7 +1,7 @@
 //! One publication of a file: its description, and its effect on the node.
 //!
-//! Invariant: in shared mode, a version replaces only the content on which it is based. Otherwise the supernodes
-//! publish it as a conflict copy, in the same commit, so that neither writer's data is lost.
+//! Invariant: in a shared directory, a version replaces only the content on which it is based. Otherwise the
+//! supernodes publish it as a conflict copy, in the same commit, so that neither writer's data is lost.
 
 use std::sync::Arc;
 
@@ -74,10 +74,11 @@ impl Filesystem {
     pub(crate) fn take_job(&self, state: &mut State, id: NodeId) -> Result<Option<Job>> {
         let Some((content, _)) = state.tree.file(id)?.ready.take() else { return Ok(None) };
         let location = state.tree.location(id)?;
+        let policy = state.tree.policy(id);
         let node = state.tree.node(id)?;
         node.pending.clear();
         let mut job = Job::new(node, location, content);
-        if !self.options.exclusive {
+        if !policy.trusts_cache() {
             let name = conflict_name(&node.place.name, &self.options.host, self.random.number() as u32);
             let path = job.location.path.parent().and_then(|parent| parent.join(&name).ok());
             job.target.conflict_path = path.map_or_else(|| format!("/{name}"), |path| path.to_string());

@@ -54,12 +54,15 @@ struct Round {
 }
 
 impl Filesystem {
-    /// Makes the next round look at the node. Does nothing unless changes are queued.
+    /// Makes the next round look at the node. Does nothing unless its changes are queued.
     pub(crate) fn enqueue(&self, state: &mut State, id: NodeId) {
-        if self.queues && state.queue.nodes.insert(id) {
+        if !state.tree.policy(id).queues_changes() {
+            return;
+        }
+        if state.queue.nodes.insert(id) {
             state.tree.hold(id);
         }
-        if self.queues && (state.queue.nodes.len() == 1 || is_large(state)) {
+        if state.queue.nodes.len() == 1 || is_large(state) {
             self.queued.notify_one();
         }
     }
@@ -83,7 +86,7 @@ impl Filesystem {
     }
 
     pub(crate) async fn send_rounds(&self) {
-        while self.queues && self.working_state().is_ok() {
+        while self.working_state().is_ok() {
             self.wait_until(|state| state.queue.len() > 0).await;
             self.clock.timeout(SETTLE_TIME, self.wait_until(|state| state.queue.is_awaited)).await;
             self.clock.timeout(ROUND_DELAY, self.wait_until(|state| state.queue.is_awaited || is_large(state))).await;

@@ -22,7 +22,7 @@ pub(crate) const fn room_in_quota(state: &State) -> u64 {
 impl Filesystem {
     /// What `close` does: publishes the file, or queues it if nothing speaks against that.
     pub(crate) async fn commit(&self, id: NodeId) -> Result<()> {
-        if self.queues {
+        if self.policy(id).queues_changes() {
             self.wait_for_room_in_queue().await?;
             let state = &mut *self.working_state()?;
             let (room, file) = (room_in_quota(state), state.tree.file(id)?);
@@ -63,8 +63,9 @@ impl Filesystem {
         let in_use = {
             let state = &mut *self.working_state()?;
             self.submit(state, id);
+            let is_queued = state.tree.policy(id).queues_changes();
             let node = state.tree.node(id)?;
-            (!self.queues && (node.needs_saving() || node.changes_in_flight > 0)).then(|| self.begin_use(state, id))
+            (!is_queued && (node.needs_saving() || node.changes_in_flight > 0)).then(|| self.begin_use(state, id))
         };
         drop(streamed);
         let Some(in_use) = in_use else { return self.drain().await };
@@ -82,8 +83,9 @@ impl Filesystem {
         let size_of = |ready: &Option<(crate::data::content::Content, _)>| ready.as_ref().map_or(0, |(it, _)| it.size);
         let before = size_of(&file.ready);
         file.make_ready(self.now());
-        if self.queues {
-            state.queue.bytes += size_of(&file.ready).saturating_sub(before);
+        let growth = size_of(&file.ready).saturating_sub(before);
+        if state.tree.policy(id).queues_changes() {
+            state.queue.bytes += growth;
             self.enqueue(state, id);
         }
     }

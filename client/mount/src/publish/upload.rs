@@ -103,7 +103,7 @@ impl Filesystem {
     /// The metadata with which an upload is opened. Without a job, the target is supplied later.
     pub(super) fn upload_metadata(&self, job: Option<&Job>) -> BTreeMap<String, String> {
         let target = job.map(|job| job.target.clone());
-        let mount = wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target };
+        let mount = self.describe_write(target);
         let pairs = job.iter().flat_map(|job| &job.metadata).map(|pair| (pair.key.clone(), pair.value.clone()));
         pairs.chain([Write { mount: Some(mount), ..Write::default() }.to_metadata()]).collect()
     }

@@ -122,7 +122,8 @@ impl Tree {
         asked: Asked,
     ) -> Result<Option<NodeId>> {
         let local = self.child(parent, name)?;
-        if self.is_exclusive && (local.is_some() || self.directory(parent)?.removed.contains_key(name)) {
+        if self.policy(parent).trusts_cache() && (local.is_some() || self.directory(parent)?.removed.contains_key(name))
+        {
             return Ok(local);
         }
         let known = found.as_ref().and_then(|found| self.numbers.get(&found.number)).copied();
@@ -166,13 +167,14 @@ mod tests {
 
     use super::*;
     use crate::attributes::Owner;
+    use crate::state::policy::Policy;
 
     const ROOT: NodeId = NodeId::ROOT;
     const NOW: Instant = Instant::new(Duration::ZERO);
 
     fn tree() -> Tree {
         let root = Node::new(2, Kind::Directory, Properties::default(), NOW);
-        Tree::new(root, "/b".parse().unwrap(), Owner { uid: 0, gid: 0 }, false, Duration::from_secs(1))
+        Tree::new(root, "/b".parse().unwrap(), Owner { uid: 0, gid: 0 }, Policy::Shared, Duration::from_secs(1))
     }
 
     /// A version of the file with the inode number 9.
@@ -201,11 +203,29 @@ mod tests {
     #[test]
     fn exclusive_tree_follows_a_rename_whose_reply_was_lost() {
         let mut tree = tree();
-        tree.is_exclusive = true;
+        tree.directory(ROOT).unwrap().policy = Policy::WriteBack;
         let id = absorb(&mut tree, "old", version(1, 10, 0)).unwrap();
         assert_eq!(absorb(&mut tree, "old", None), Some(id));
         tree.forget_entry(ROOT, "old");
         assert_eq!([absorb(&mut tree, "old", None), absorb(&mut tree, "new", version(1, 10, 0))], [None, Some(id)]);
+    }
+
+    #[test]
+    fn policy_of_a_directory_applies_only_to_its_subtree() {
+        let mut tree = tree();
+        let new = |number, kind| Node::new(number, kind, Properties::default(), NOW);
+        let leased = tree.insert(new(3, Kind::Directory), ROOT, "leased").unwrap();
+        tree.directory(leased).unwrap().policy = Policy::WriteBack;
+        let below = tree.insert(new(4, Kind::Directory), leased, "below").unwrap();
+        let inside = tree.insert(new(5, Kind::File), below, "f").unwrap();
+        let outside = tree.insert(new(6, Kind::File), ROOT, "f").unwrap();
+        assert_eq!([inside, outside].map(|id| tree.policy(id)), [Policy::WriteBack, Policy::Shared]);
+
+        let asked = tree.begin_request(NOW);
+        assert_eq!(tree.absorb(below, "f", None, asked), Ok(Some(inside)));
+        assert_eq!(tree.absorb(ROOT, "f", None, asked), Ok(None));
+        tree.link(inside, ROOT, "moved").unwrap();
+        assert_eq!(tree.policy(inside), Policy::Shared);
     }
 
     #[test]

@@ -4,6 +4,7 @@ pub(crate) mod file;
 pub(crate) mod handles;
 pub(crate) mod lock_table;
 pub(crate) mod node;
+pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod tree;
 

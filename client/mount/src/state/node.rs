@@ -8,6 +8,7 @@ use common::time::Instant;
 use proto::mounts::v1 as wire;
 
 use super::file::File;
+use super::policy::Policy;
 use crate::attributes::{Edit, Kind, Properties};
 use crate::error::{Errno, Error, Result};
 
@@ -63,16 +64,18 @@ pub(crate) enum Body {
 
 #[derive(Default)]
 pub(crate) struct Directory {
+    /// Read it through `Tree::policy`.
+    pub(super) policy: Policy,
     pub(crate) children: BTreeMap<String, NodeId>,
-    /// In exclusive mode: `children` has every entry.
+    /// With a trusted cache: `children` has every entry.
     pub(crate) is_complete: bool,
-    /// In exclusive mode: the first page has been asked for without a listing.
+    /// With a trusted cache: the first page has been asked for without a listing.
     pub(crate) was_probed: bool,
-    /// In exclusive mode: a program has listed the directory.
+    /// With a trusted cache: a program has listed the directory.
     pub(crate) was_opened: bool,
-    /// In exclusive mode: held while a page is loaded, so that no two calls ask for the same one.
+    /// With a trusted cache: held while a page is loaded, so that no two calls ask for the same one.
     pub(crate) loading: Arc<tokio::sync::Mutex<()>>,
-    /// In exclusive mode: the file that was last read from its start.
+    /// With a trusted cache: the file that was last read from its start.
     pub(crate) last_read: Option<NodeId>,
     /// The names whose removal is queued, each with the number of the round that sends it.
     pub(crate) removed: HashMap<String, u64>,

@@ -12,11 +12,14 @@ use proto::mounts::v1 as wire;
 
 use super::file::File;
 use super::node::{Body, Directory, Link, Location, Node, NodeId};
+use super::policy::Policy;
 use crate::attributes::{Attributes, Owner};
 use crate::error::{Errno, Error, Result};
 
 /// The supernodes' limit on the components of a path.
 const DEPTH_MAX: usize = 255;
+/// How long the kernel keeps the entries of a trusted cache. It bounds how long a failed mount seems to work.
+pub(crate) const TRUSTED_TTL: Duration = Duration::from_secs(60);
 const DIRECTORY_BYTES: u64 = 4096;
 const UNKNOWN_NODE: Error = Error::new(Errno::STALE, "the mount no longer has this inode");
 
@@ -24,8 +27,7 @@ pub(crate) struct Tree {
     pub(super) nodes: HashMap<NodeId, Node>,
     /// The newest node of each inode number.
     pub(super) numbers: HashMap<u64, NodeId>,
-    /// Nobody else changes the tree, so nodes are never out of date.
-    pub(super) is_exclusive: bool,
+    /// How long a reply about a shared directory stays fresh.
     pub(super) ttl: Duration,
     root_path: RemotePath,
     owner: Owner,
@@ -36,9 +38,12 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    pub(crate) fn new(root: Node, root_path: RemotePath, owner: Owner, is_exclusive: bool, ttl: Duration) -> Self {
+    pub(crate) fn new(mut root: Node, root_path: RemotePath, owner: Owner, policy: Policy, ttl: Duration) -> Self {
+        if let Ok(directory) = root.directory() {
+            directory.policy = policy;
+        }
         let nodes = HashMap::from([(NodeId::ROOT, Node { references: 1, link: Link::Linked, ..root })]);
-        Self { nodes, numbers: HashMap::new(), is_exclusive, ttl, root_path, owner, tick: 0, last_alias: 1 << 63 }
+        Self { nodes, numbers: HashMap::new(), ttl, root_path, owner, tick: 0, last_alias: 1 << 63 }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -61,6 +66,19 @@ impl Tree {
         self.node(id)?.directory()
     }
 
+    /// The policy of the directory `id`, or of the directory that has the file `id`. An open file can outlast its
+    /// directory, and then follows the root.
+    pub(crate) fn policy(&self, id: NodeId) -> Policy {
+        let of_directory = |id| match &self.nodes.get(&id)?.body {
+            Body::Directory(directory) => Some(directory.policy),
+            Body::File(_) => None,
+        };
+        of_directory(id)
+            .or_else(|| of_directory(self.nodes.get(&id)?.parent))
+            .or_else(|| of_directory(NodeId::ROOT))
+            .unwrap_or_default()
+    }
+
     pub(crate) fn child(&mut self, parent: NodeId, name: &str) -> Result<Option<NodeId>> {
         Ok(self.directory(parent)?.children.get(name).copied())
     }
@@ -76,13 +94,14 @@ impl Tree {
     }
 
     pub(crate) fn attributes(&mut self, id: NodeId, now: Instant) -> Result<Attributes> {
-        let (owner, ttl, is_exclusive) = (self.owner, self.ttl, self.is_exclusive);
+        let owner = self.owner;
+        let policy = self.policy(id);
         let node = self.node(id)?;
         Ok(Attributes {
             number: if id == NodeId::ROOT { id.0 } else { node.number },
             size: node.file().map_or(DIRECTORY_BYTES, |file| file.content.size),
             is_linked: node.link != Link::Removed,
-            valid_for: if is_exclusive { ttl } else { node.fresh_until.since(now) },
+            valid_for: if policy.trusts_cache() { TRUSTED_TTL } else { node.fresh_until.since(now) },
             ..node.properties.to_attributes(node.kind, owner)
         })
     }
@@ -108,7 +127,10 @@ impl Tree {
     }
 
     /// Adds `node` as the entry `name` of `parent`.
-    pub(crate) fn insert(&mut self, node: Node, parent: NodeId, name: &str) -> Result<NodeId> {
+    pub(crate) fn insert(&mut self, mut node: Node, parent: NodeId, name: &str) -> Result<NodeId> {
+        if let Ok(directory) = node.directory() {
+            directory.policy = self.policy(parent);
+        }
         let mut id = NodeId(node.number);
         if self.nodes.contains_key(&id) {
             self.last_alias += 1;
