@@ -13,7 +13,7 @@ use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::job::Job;
 use crate::state::State;
-use crate::state::file::OwnVersion;
+use crate::state::file::{OwnVersion, StoredVersion};
 use crate::state::handles::{HandleId, OpenMode};
 use crate::state::node::{Link, Location, Node, NodeId};
 
@@ -88,7 +88,7 @@ impl Filesystem {
         let mut node = Node::new(number, new.kind, properties, self.now() + self.options.cache_ttl);
         match node.file() {
             Ok(file) => {
-                file.content.write(0, &new.link, &self.staging);
+                file.write(0, &new.link, &self.staging);
                 file.is_temporary = true;
             }
             Err(_) => node.directory()?.is_complete = state.tree.policy(parent).trusts_cache(),
@@ -97,7 +97,7 @@ impl Filesystem {
     }
 
     async fn store_new_file(&self, node: &mut Node, location: Location) -> Result<()> {
-        let content = node.file()?.content.clone();
+        let content = node.file()?.content().clone();
         let mut job = Job::new(node, location, content);
         job.target.if_absent = true;
         let published = self.publish(&job).await.map_err(|error| match error.errno {
@@ -105,9 +105,9 @@ impl Filesystem {
             _ => error,
         })?;
         let file = node.file()?;
-        file.content.rebase(&published.base, job.content.sequence);
+        file.record_published(&published.base, job.content.sequence);
         let since = (job.content.size > 0).then(|| self.now());
-        (file.is_stored, file.own_version) = (true, Some(OwnVersion { id: published.base.version, since }));
+        file.stored = StoredVersion::Own(OwnVersion { id: published.base.version, since });
         Ok(())
     }
 

@@ -28,7 +28,7 @@ impl Filesystem {
             let state = &mut *self.writable_state()?;
             let (id, _) = state.handles.file(handle)?;
             let file = state.tree.file(id)?;
-            let before = file.content.size;
+            let before = file.content().size;
             // Programs overlook a short write. The next one must fail too, unless the refused bytes fit by now.
             let size_min = file.cut_short_by().map_or(before, |refused| refused.size);
             let size = offset.unwrap_or(before).saturating_add(length).max(size_min);
@@ -53,7 +53,7 @@ impl Filesystem {
                 let node = tree.node(id)?;
                 node.file()?.refused_write = Some(RefusedWrite { error: error.clone(), size });
                 // The truncation of an empty file has changed only its time, which the stored file keeps too.
-                if !node.has_dirty_content() {
+                if !node.has_unpublished_content() {
                     node.pending.remove(MODIFIED_NANOS);
                 }
                 return Err(error);

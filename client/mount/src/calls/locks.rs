@@ -143,7 +143,7 @@ impl Filesystem {
             return Ok(Some(Holder::ThisMount));
         }
         let is_weaker = before.is_weakened_by(&request);
-        if is_weaker && self.working_state()?.tree.node(id)?.has_dirty_content() {
+        if is_weaker && self.working_state()?.tree.node(id)?.has_unpublished_content() {
             self.save(id).await?;
         }
         if request.kind == LockKind::Unlock {

@@ -115,7 +115,7 @@ impl Filesystem {
             let mut state = self.working_state()?;
             let policy = state.tree.policy(id);
             let node = state.tree.node(id)?;
-            let is_local = policy.trusts_cache() || node.link == Link::Removed || node.has_dirty_content();
+            let is_local = policy.trusts_cache() || node.link == Link::Removed || node.has_unpublished_content();
             let is_fresh = is_local || node.changes_in_flight > 0 || self.now() < node.fresh_until;
             (!is_fresh).then(|| (node.file().is_ok(), node.link, node.parent, node.place.name.clone()))
         };

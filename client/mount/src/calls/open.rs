@@ -9,6 +9,7 @@ use crate::state::State;
 use crate::state::handles::{HandleId, OpenMode};
 use crate::state::lock_table::{Lock, LockKind};
 use crate::state::node::{Link, NodeId};
+use crate::state::write_state::WriteState;
 
 const OUTDATED_IN_KERNEL: Error =
     Error::new(Errno::STALE, "the kernel has cached an earlier version or name of the file");
@@ -43,7 +44,9 @@ impl Filesystem {
             let state = &mut *self.working_state()?;
             match checked {
                 Ok(()) if !state.tree.file(id)?.is_stale_in_kernel => return self.add_handle(state, id, mode),
-                Ok(()) | Err(Error { errno: Errno::STALE, .. }) if is_uncached && !state.tree.file(id)?.is_given_up => {
+                Ok(()) | Err(Error { errno: Errno::STALE, .. })
+                    if is_uncached && *state.tree.file(id)?.state() != WriteState::Abandoned =>
+                {
                     self.begin_use(state, id)
                 }
                 Ok(()) => return Err(self.refuse_node_as_stale(state, id, OUTDATED_IN_KERNEL)),
@@ -72,7 +75,7 @@ impl Filesystem {
             (node.parent, node.place.name.clone())
         };
         let (current, content) = self.fetch_entry(parent, &name, with_content).await?;
-        let base = self.state.lock().tree.file(id)?.content.base.clone();
+        let base = self.state.lock().tree.file(id)?.content().base.clone();
         if current != Some(id) {
             return Err(Error::DISPLACED);
         }
@@ -85,12 +88,12 @@ impl Filesystem {
     /// Drops the kernel's pages and attributes of a file, if they are out of date.
     pub(super) async fn refresh_kernel(&self, id: NodeId) -> Result<()> {
         let stale =
-            self.state.lock().tree.file(id).map(|it| it.is_stale_in_kernel.then_some(it.content.base.version))?;
+            self.state.lock().tree.file(id).map(|it| it.is_stale_in_kernel.then_some(it.content().base.version))?;
         if let Some(version) = stale {
             self.notify_kernel(move |kernel| kernel.forget_content(id)).await;
             let mut state = self.state.lock();
             let file = state.tree.file(id)?;
-            file.is_stale_in_kernel &= file.content.base.version != version;
+            file.is_stale_in_kernel &= file.content().base.version != version;
         }
         Ok(())
     }
@@ -98,8 +101,7 @@ impl Filesystem {
     pub(super) fn add_handle(&self, state: &mut State, id: NodeId, mode: OpenMode) -> Result<HandleId> {
         if mode.truncates {
             self.truncate(state, id, 0)?;
-            let file = state.tree.file(id)?;
-            file.truncated = file.content.sequence;
+            state.tree.file(id)?.mark_truncated_by_open();
         }
         let file = state.tree.file(id)?;
         (file.users, file.overwriters) = (file.users + 1, file.overwriters + u32::from(mode.overwrites()));
@@ -122,13 +124,13 @@ impl Filesystem {
             file.users -= 1;
             if file.users == 0 {
                 // A rescue may need the base.
-                if !file.content.is_dirty() {
-                    file.content.base.close();
+                if !file.has_unpublished_changes() {
+                    file.content().base.close();
                 }
                 file.lock_number = None;
                 file.refused_write = None;
                 if is_removed {
-                    file.content.reset(Default::default());
+                    file.reset(Default::default());
                     file.stream.restart();
                 }
                 self.settle_failure(state, id);
@@ -151,7 +153,7 @@ impl Filesystem {
             let mut state = self.working_state()?;
             let (id, mode) = state.handles.file(handle)?;
             let file = state.tree.file(id)?;
-            (id, mode, file.is_only_truncated() && file.is_stored)
+            (id, mode, file.content().is_only_truncated() && file.stored.exists())
         };
         let publishes = (mode.writes || mode.truncates) && !(is_only_truncated && has_other_descriptors());
         let unlock = Lock::whole_file(lock_owner, false, LockKind::Unlock);
@@ -172,13 +174,7 @@ impl Filesystem {
         let id = {
             let mut state = self.working_state()?;
             let (id, _) = state.handles.file(handle)?;
-            let file = state.tree.file(id)?;
-            // The program asks for the content as it is.
-            file.refused_write = None;
-            // Try again after a refusal: there may be room now.
-            if file.failure.as_ref().is_some_and(|failure| failure.is_reported) {
-                file.submitted = 0;
-            }
+            state.tree.file(id)?.allow_retry();
             id
         };
         self.save(id).await
@@ -197,7 +193,7 @@ impl Filesystem {
             let needs_saving = node.needs_saving();
             let Ok(file) = node.file() else { return };
             file.overwriters -= u32::from(mode.overwrites());
-            let is_tried = file.content.is_dirty() && file.submitted == file.content.sequence;
+            let is_tried = matches!(file.state(), WriteState::Submitted | WriteState::Failed(_));
             needs_saving && !is_tried && (mode.writes || mode.truncates || file.users == 1)
         };
         let is_queued = publishes && self.policy(id).queues_changes();

@@ -51,7 +51,8 @@ impl Filesystem {
     /// Call this before the first byte of a file is read.
     pub(super) fn prefetch_siblings(&self, state: &mut State, id: NodeId) -> Result<()> {
         let node = state.tree.node(id)?;
-        let (parent, name, is_fetched) = (node.parent, node.place.name.clone(), node.file()?.content.base.is_fetched());
+        let (parent, name, is_fetched) =
+            (node.parent, node.place.name.clone(), node.file()?.content().base.is_fetched());
         let directory = state.tree.directory(parent)?;
         let last_read = directory.last_read.replace(id);
         if is_fetched {
@@ -72,7 +73,7 @@ impl Filesystem {
             }
         }
         for id in state.prefetched.drain(..state.prefetched.len().saturating_sub(UNREAD_FILES_MAX)) {
-            state.tree.file(id).into_iter().filter(|file| file.users == 0).for_each(|file| file.content.base.close());
+            state.tree.file(id).into_iter().filter(|file| file.users == 0).for_each(|file| file.content().base.close());
         }
         let filesystem = self.clone();
         tokio::spawn(async move {
@@ -94,6 +95,6 @@ impl Filesystem {
 
 /// The base of a regular file that is not empty and has no unpublished changes.
 fn stored_base(state: &mut State, id: NodeId) -> Option<Arc<Base>> {
-    let content = &state.tree.node(id).ok().filter(|node| node.kind == Kind::File)?.file().ok()?.content;
-    (content.size > 0 && !content.is_dirty()).then(|| Arc::clone(&content.base))
+    let file = state.tree.node(id).ok().filter(|node| node.kind == Kind::File)?.file().ok()?;
+    (file.content().size > 0 && !file.has_unpublished_changes()).then(|| Arc::clone(&file.content().base))
 }

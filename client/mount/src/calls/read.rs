@@ -30,7 +30,7 @@ impl Filesystem {
         loop {
             let (view, location) = {
                 let tree = &mut self.working_state()?.tree;
-                (tree.file(id)?.content.view(offset..offset.saturating_add(length)), tree.location(id)?)
+                (tree.file(id)?.content().view(offset..offset.saturating_add(length)), tree.location(id)?)
             };
             let base = Arc::clone(&view.base);
             let error = match self.read_view(view, &location).await {
@@ -45,7 +45,7 @@ impl Filesystem {
             // A user who may not read the whole bucket finds a file only once its queued move is sent.
             let may_have_moved = error.errno == Errno::STALE && self.policy(id).queues_changes();
             let has_drained = may_have_moved && std::mem::take(&mut may_drain) && self.drain().await.is_ok();
-            if !has_drained && Arc::ptr_eq(&base, &self.working_state()?.tree.file(id)?.content.base) {
+            if !has_drained && Arc::ptr_eq(&base, &self.working_state()?.tree.file(id)?.content().base) {
                 return Err(error);
             }
         }

@@ -41,7 +41,7 @@ impl Filesystem {
         if !is_directory && node.kind == Kind::Directory {
             return Err(Error::IS_DIRECTORY);
         }
-        let (is_stored, time) = (is_directory || node.file()?.is_stored, self.next_time(state));
+        let (is_stored, time) = (is_directory || node.file()?.stored.exists(), self.next_time(state));
         if is_stored {
             let action = self.removal(state, parent, name, is_directory)?;
             self.log_departure(state, parent, name, wire::Change { time_nanos: time, action: Some(action) })?;
@@ -78,9 +78,9 @@ impl Filesystem {
         if let Ok(node) = state.tree.node(id) {
             node.properties.changed = time;
             if let Ok(file) = node.file() {
-                file.ready = None;
+                file.take_ready();
                 if file.users == 0 {
-                    file.content.reset(Default::default());
+                    file.reset(Default::default());
                 }
             }
         }

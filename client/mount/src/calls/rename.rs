@@ -11,6 +11,7 @@ use crate::attributes::Kind;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
+use crate::state::file::StoredVersion;
 use crate::state::node::NodeId;
 
 #[derive(Clone, Copy)]
@@ -74,7 +75,7 @@ impl Filesystem {
             return Err(Error::new(Errno::STALE, "the file has lost its name, because its content was refused"));
         }
         let (time, action) = (self.next_time(state), self.move_action(state, it)?);
-        if state.tree.file(it.id)?.is_stored {
+        if state.tree.file(it.id)?.stored.exists() {
             self.log_departure(state, it.from.0, it.from.1, wire::Change { time_nanos: time, action: Some(action) })?;
         }
         self.move_node(state, it, time)?;
@@ -97,11 +98,15 @@ impl Filesystem {
         let node = state.tree.node(it.id)?;
         let is_in_flight = node.changes_in_flight > 0;
         let file = node.file()?;
-        let lacks_content = it.replaced.is_some() && file.content.is_dirty();
-        if lacks_content && file.failure.is_some() {
+        let lacks_content = it.replaced.is_some() && file.has_unpublished_changes();
+        if lacks_content && file.state().failure().is_some() {
             return Ok(true);
         }
-        Ok(if file.is_stored { is_in_flight || file.ready.is_some() || lacks_content } else { replaces_open_file })
+        Ok(if file.stored.exists() {
+            is_in_flight || file.ready().is_some() || lacks_content
+        } else {
+            replaces_open_file
+        })
     }
 
     fn move_action(&self, state: &mut State, it: Move<'_>) -> Result<Action> {
@@ -124,15 +129,18 @@ impl Filesystem {
     /// Makes the file `id` continue the saves of the file that it replaces.
     fn inherit_history(&self, state: &mut State, id: NodeId, replaced: NodeId) -> Result<()> {
         let old = state.tree.file(replaced)?;
-        let (was_stored, was_temporary, discarded) =
-            (old.is_stored, old.is_temporary, old.discardable_version(self.now()));
+        let was_stored = old.stored.exists();
+        let was_temporary = old.is_temporary;
+        let discarded = old.discardable_version(self.now());
         let new = state.tree.file(id)?;
         new.is_temporary &= was_temporary && (discarded.is_some() || !was_stored);
-        match (&mut new.own_version, discarded) {
+        match &mut new.stored {
             // The file's first publication replaces the stored version.
-            _ if !new.is_stored => (new.is_stored, new.own_version) = (was_stored, discarded),
-            (Some(own), Some(discarded)) => own.since = discarded.since.or(own.since),
-            _ => {}
+            StoredVersion::Absent if was_stored => {
+                new.stored = discarded.map_or(StoredVersion::Kept, StoredVersion::Own)
+            }
+            StoredVersion::Own(own) => own.since = discarded.and_then(|it| it.since).or(own.since),
+            StoredVersion::Absent | StoredVersion::Kept => {}
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use crate::filesystem::Filesystem;
 use crate::publish::job::attribute_action;
 use crate::state::State;
 use crate::state::node::{Link, NodeId};
+use crate::state::write_state::WriteState;
 
 impl Filesystem {
     /// `is_through_handle`: the call is `ftruncate`, so a later `close` publishes the new size.
@@ -28,8 +29,7 @@ impl Filesystem {
             }
             let state = &mut *self.state_to_change(id)?;
             // The writes of another program may be incomplete. Its `close` publishes the truncation too.
-            let is_written =
-                state.tree.file(id).map(|file| file.content.sequence > file.submitted && file.content.is_dirty())?;
+            let is_written = matches!(state.tree.file(id)?.state(), WriteState::Dirty { .. });
             self.truncate(state, id, size)?;
             truncation = (!is_through_handle && !is_written).then(|| self.begin_use(state, id));
         }
@@ -50,8 +50,9 @@ impl Filesystem {
             let edit = build(state, time)?;
             let node = state.tree.node(id)?;
             let is_new =
-                node.file().is_ok_and(|it| it.overwriters > 0 && it.own_version.is_some_and(|it| it.since.is_none()));
-            let belongs_to_content = node.has_dirty_content() && (policy.trusts_cache() || sets_only_times(&edit));
+                node.file().is_ok_and(|it| it.overwriters > 0 && it.stored.own().is_some_and(|it| it.since.is_none()));
+            let belongs_to_content =
+                node.has_unpublished_content() && (policy.trusts_cache() || sets_only_times(&edit));
             if policy.queues_changes() || node.link == Link::Removed || belongs_to_content || is_new {
                 node.defer(edit, time);
                 self.enqueue(state, id);
@@ -69,7 +70,9 @@ impl Filesystem {
                 node.properties.apply(&edit, time);
             }
             // Another client has removed the file. The conflict copy gets the change.
-            Err(Error { errno: Errno::NOENT | Errno::STALE, .. }) if node.has_dirty_content() => node.defer(edit, time),
+            Err(Error { errno: Errno::NOENT | Errno::STALE, .. }) if node.has_unpublished_content() => {
+                node.defer(edit, time)
+            }
             Err(Error { errno: Errno::NOENT, .. }) => return Err(Error::DISPLACED),
             Err(error) => return Err(error),
         }

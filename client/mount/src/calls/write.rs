@@ -49,10 +49,11 @@ impl Filesystem {
         let ((id, _), time) = (state.handles.file(handle)?, self.next_time(state));
         let node = state.tree.node(id)?;
         let file = node.file()?;
-        let offset = offset.unwrap_or(file.content.size);
-        let end = offset.checked_add(bytes.len() as u64).filter(|end| *end <= FILE_BYTES_MAX).ok_or(TOO_LARGE)?;
-        file.content.write(offset, bytes, &self.staging);
-        file.stream.record_write(offset..end);
+        let offset = offset.unwrap_or(file.content().size);
+        if offset.saturating_add(bytes.len() as u64) > FILE_BYTES_MAX {
+            return Err(TOO_LARGE);
+        }
+        file.write(offset, bytes, &self.staging);
         node.properties.touch(time);
         state.counts.written_bytes += bytes.len() as u64;
         Ok(offset)
@@ -78,11 +79,10 @@ impl Filesystem {
         node.properties.touch(time);
         let file = node.file()?;
         file.refused_write = None;
-        if size == file.content.size {
+        if size == file.content().size {
             node.pending.insert(MODIFIED_NANOS.to_owned(), Some(time.to_string()));
         } else {
-            file.content.truncate(size);
-            file.stream.record_write(size..size);
+            file.truncate(size);
         }
         Ok(())
     }
@@ -94,7 +94,7 @@ impl Filesystem {
             let State { handles, tree, .. } = &mut *self.working_state()?;
             let files: std::collections::BTreeSet<NodeId> = handles.files.values().map(|(id, _)| *id).collect();
             for id in files {
-                let in_memory = tree.file(id)?.content.extents().filter(|(_, it)| matches!(it.data, Data::Memory(_)));
+                let in_memory = tree.file(id)?.content().extents().filter(|(_, it)| matches!(it.data, Data::Memory(_)));
                 extents.extend(in_memory.map(|(start, extent)| (id, start, extent.clone())));
             }
         }
@@ -105,7 +105,7 @@ impl Filesystem {
                 let bytes = block.to_bytes().slice(extent.skip as usize..).slice(..extent.length as usize);
                 let spilled = Data::Disk(Arc::new(filesystem.staging.spill(&bytes)?));
                 if let Ok(file) = filesystem.state.lock().tree.file(id) {
-                    file.content.relocate(start..start + extent.length, extent.sequence, spilled);
+                    file.relocate(start..start + extent.length, extent.sequence, spilled);
                 }
             }
             Ok(has_data)

@@ -98,6 +98,8 @@ pub(crate) struct Content {
     pub(crate) sequence: u64,
     /// The last change that `base` contains.
     published: u64,
+    /// The last change that was the truncation of an `open`.
+    truncated: u64,
     /// By offset.
     extents: BTreeMap<u64, Extent>,
     /// The chunks of the latest upload, by index. Some may have been overwritten since.
@@ -108,6 +110,15 @@ impl Content {
     /// Whether some change is not published.
     pub(crate) const fn is_dirty(&self) -> bool {
         self.sequence > self.published
+    }
+
+    /// Whether `open` has truncated the content, and nothing has been written or published since.
+    pub(crate) const fn is_only_truncated(&self) -> bool {
+        self.is_dirty() && self.truncated == self.sequence
+    }
+
+    pub(crate) const fn mark_truncated_by_open(&mut self) {
+        self.truncated = self.sequence;
     }
 
     /// Drops all changes, and continues with `base`.

@@ -23,8 +23,8 @@ use crate::data::content::{BLOCK_BYTES, Content, Extent, View};
 use crate::error::{Errno, Error, PASSING, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
-use crate::state::file::CHUNKS_IN_FLIGHT_MAX;
 use crate::state::node::{Location, NodeId};
+use crate::state::stream::CHUNKS_IN_FLIGHT_MAX;
 
 /// The limit on the chunks that all files send at the same time, in MiB.
 pub(crate) const CHUNK_MIB_MAX: u32 = 128;
@@ -156,7 +156,7 @@ impl Filesystem {
     pub(crate) async fn free_staging_space(&self, id: NodeId) -> Result<()> {
         let mut open: Vec<(u64, NodeId)> = {
             let State { handles, tree, .. } = &mut *self.working_state()?;
-            handles.files.values().filter_map(|(id, _)| Some((tree.file(*id).ok()?.content.size, *id))).collect()
+            handles.files.values().filter_map(|(id, _)| Some((tree.file(*id).ok()?.content().size, *id))).collect()
         };
         open.sort_unstable();
         open.dedup();
@@ -191,12 +191,12 @@ impl Filesystem {
         let mut state = self.working_state()?;
         let file = state.tree.file(id)?;
         let is_current = !draft.is_over() && file.stream.draft.as_ref().is_some_and(|it| it.id() == draft.id());
-        Ok(is_current && file.content.drop_copies(&draft))
+        Ok(is_current && file.drop_copies(&draft))
     }
 
     /// Sends every chunk that has staged data. Fails with `ENOSPC` if that would free too little.
     async fn stream_staged_chunks(&self, id: NodeId) -> Result<()> {
-        let content = self.working_state()?.tree.file(id)?.content.clone();
+        let content = self.working_state()?.tree.file(id)?.content().clone();
         if content.extents().filter(|(_, it)| it.is_staged()).map(|(_, it)| it.length).sum::<u64>() < BLOCK_BYTES / 16 {
             return Err(Error::new(Errno::NOSPC, "the mount's memory and staging space are full"));
         }
@@ -214,10 +214,10 @@ impl Filesystem {
         let (content, location) = {
             let tree = &mut self.working_state()?.tree;
             let file = tree.file(id)?;
-            if let Some(draft) = file.stream.draft.clone().filter(|draft| has_room(draft, file.content.size)) {
+            if let Some(draft) = file.stream.draft.clone().filter(|draft| has_room(draft, file.content().size)) {
                 return Ok(draft);
             }
-            (file.content.clone(), tree.location(id)?)
+            (file.content().clone(), tree.location(id)?)
         };
         let draft = self.open_draft(&location, None, content.size, self.kept_base(&content, &location).await?).await?;
         self.working_state()?.tree.file(id)?.stream.draft = Some(draft.clone());
@@ -229,7 +229,7 @@ impl Filesystem {
         let slots = Arc::clone(&self.working_state()?.tree.file(id)?.stream.slots);
         let permits = (slots.acquire_owned().await, self.reserve_chunk(draft).await?);
         let tree = &mut self.working_state()?.tree;
-        let (location, draft, content) = (tree.location(id)?, draft.clone(), &tree.file(id)?.content);
+        let (location, draft, content) = (tree.location(id)?, draft.clone(), tree.file(id)?.content());
         let (range, sequence) = (content.chunk_range(index, draft.chunk_bytes()), content.sequence);
         let view = content.view(range.clone());
         if range.is_empty() {
@@ -242,7 +242,7 @@ impl Filesystem {
             let file = state.tree.file(id)?;
             match stored {
                 _ if file.stream.draft.as_ref().is_none_or(|current| current.id() != draft.id()) => {}
-                Ok(chunk) => file.content.record_sent(chunk, sequence),
+                Ok(chunk) => file.record_sent(chunk, sequence),
                 // The data is still staged, and goes to the next draft.
                 Err(Error { errno: PASSING, .. }) => {}
                 Err(error) => file.stream.error = Some(error),

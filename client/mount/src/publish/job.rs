@@ -16,7 +16,7 @@ use crate::data::content::Content;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
-use crate::state::file::{Failure, OwnVersion};
+use crate::state::file::{OwnVersion, StoredVersion};
 use crate::state::node::{Link, Location, Node, NodeId};
 
 pub(crate) struct Job {
@@ -72,7 +72,7 @@ pub(crate) fn attribute_action(node: &Node, edit: &Edit) -> Action {
 impl Filesystem {
     /// Begins the publication of the file's ready content, if it has any.
     pub(crate) fn take_job(&self, state: &mut State, id: NodeId) -> Result<Option<Job>> {
-        let Some((content, _)) = state.tree.file(id)?.ready.take() else { return Ok(None) };
+        let Some(content) = state.tree.file(id)?.take_ready() else { return Ok(None) };
         let location = state.tree.location(id)?;
         let policy = state.tree.policy(id);
         let node = state.tree.node(id)?;
@@ -89,7 +89,10 @@ impl Filesystem {
         let file = node.file()?;
         let discarded = file.discardable_version(self.now());
         job.target.replaced = discarded.map(|own| wire::Disposal { discard_version: own.id, is_open: false });
-        job.keeps_earlier_version = std::mem::replace(&mut file.is_stored, true) && discarded.is_none();
+        job.keeps_earlier_version = file.stored.exists() && discarded.is_none();
+        if !file.stored.exists() {
+            file.stored = StoredVersion::Kept;
+        }
         Ok(Some(job))
     }
 
@@ -101,8 +104,7 @@ impl Filesystem {
         let Published { base, bytes, conflict } = match outcome {
             Ok(published) => published,
             Err(error) => {
-                // The outcome of a later snapshot decides.
-                file.failure = file.ready.is_none().then_some(Failure { error, is_reported: false });
+                file.record_refusal(error);
                 self.settle_failure(state, id);
                 return Ok(());
             }
@@ -112,13 +114,9 @@ impl Filesystem {
             // The copy frees the staged blocks.
             base.keep_bytes(Bytes::copy_from_slice(&bytes), permit);
         }
-        // Content that was dropped meanwhile stays dropped.
-        if file.content.is_dirty() {
-            file.content.rebase(&base, job.content.sequence);
-        }
-        file.ready.iter_mut().for_each(|(ready, _)| ready.rebase(&base, job.content.sequence));
-        let since = file.own_version.and_then(|own| own.since).filter(|_| !job.keeps_earlier_version);
-        file.own_version = Some(OwnVersion { id: base.version, since: since.or(Some(self.now())) });
+        file.record_published(&base, job.content.sequence);
+        let since = file.stored.own().and_then(|own| own.since).filter(|_| !job.keeps_earlier_version);
+        file.stored = StoredVersion::Own(OwnVersion { id: base.version, since: since.or(Some(self.now())) });
         file.is_temporary &= !job.keeps_earlier_version;
         if let Some(table) = state.locks.get_mut(&number) {
             table.validated.retain(|other| *other == id);
@@ -139,10 +137,8 @@ impl Filesystem {
         let node = state.tree.node(id)?;
         let (parent, name) = (node.parent, std::mem::replace(&mut node.place, job.conflict_place()).name);
         (node.number, node.link) = (number, Link::Detached);
-        let file = node.file()?;
         let reason = format!("another client has changed the file; this version is saved as {copy}");
-        let error = Error::formatted(Errno::STALE, reason);
-        (file.failure, file.own_version) = (Some(Failure { error, is_reported: false }), None);
+        node.file()?.record_conflict(Error::formatted(Errno::STALE, reason));
         drop(self.notify_kernel(move |kernel| kernel.forget_name(parent, &name)));
         Ok(())
     }

@@ -37,10 +37,10 @@ impl Filesystem {
             let state = &mut *self.state.lock();
             for id in state.tree.unsaved() {
                 let (Ok(location), Ok(file)) = (state.tree.location(id), state.tree.file(id)) else { continue };
-                state.refused.push((file.content.clone(), location));
+                state.refused.push((file.content().clone(), location));
                 state.counts.unsaved_files += 1;
-                file.content.reset(Default::default());
-                file.ready = None;
+                file.reset(Default::default());
+                file.take_ready();
             }
         }
         self.write_copies().await;

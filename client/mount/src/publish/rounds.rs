@@ -112,10 +112,10 @@ impl Filesystem {
         let (mut nodes, mut directories) = (std::mem::take(&mut state.queue.nodes), Vec::new());
         state.queue.bytes = 0;
         while let Some(id) = nodes.pop_first() {
-            match state.tree.file(id).map(|file| file.ready.as_ref().map(|(content, since)| (content.size, *since))) {
-                Ok(Some((size, since))) if !is_awaited && now.since(since) < SETTLE_TIME => {
+            match state.tree.file(id).map(|file| file.ready()) {
+                Ok(Some(ready)) if !is_awaited && now.since(ready.taken_at) < SETTLE_TIME => {
                     state.queue.nodes.insert(id);
-                    state.queue.bytes += size;
+                    state.queue.bytes += ready.content.size;
                     continue;
                 }
                 Ok(Some(_)) => directories.extend(self.add_file(state, id, &mut round)),
@@ -134,7 +134,7 @@ impl Filesystem {
 
     /// Returns the file's directory if the publication adds a name to it, which changes the directory's stored time.
     fn add_file(&self, state: &mut State, id: NodeId, round: &mut Round) -> Option<NodeId> {
-        let was_stored = state.tree.file(id).ok()?.is_stored;
+        let was_stored = state.tree.file(id).ok()?.stored.exists();
         let job = self.take_job(state, id).ok()??;
         round.files.push(Queued { id, job, _change: self.begin_change(state, id) });
         state.tree.node(id).ok().map(|node| node.parent).filter(|_| !was_stored)
@@ -227,7 +227,7 @@ fn is_large(state: &State) -> bool {
 /// The change that sends the node's pending attributes. A directory's time is always sent, because the publication of
 /// a file may have changed it.
 fn take_attributes(state: &mut State, id: NodeId) -> Option<wire::Change> {
-    let node = state.tree.node(id).ok().filter(|node| node.link == Link::Linked && !node.has_dirty_content())?;
+    let node = state.tree.node(id).ok().filter(|node| node.link == Link::Linked && !node.has_unpublished_content())?;
     let mut edit = node.take_pending();
     if matches!(node.body, Body::Directory(_)) {
         edit.insert(MODIFIED_NANOS.to_owned(), Some(node.properties.modified.to_string()));

@@ -11,8 +11,9 @@ use super::job::attribute_action;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
-use crate::state::file::CHUNKS_IN_FLIGHT_MAX;
+use crate::state::file::{AbandonedContent, File};
 use crate::state::node::{Link, NodeId};
+use crate::state::stream::CHUNKS_IN_FLIGHT_MAX;
 
 /// The bytes that are free once the queue is sent.
 pub(crate) const fn room_in_quota(state: &State) -> u64 {
@@ -27,9 +28,9 @@ impl Filesystem {
             let state = &mut *self.working_state()?;
             let (room, file) = (room_in_quota(state), state.tree.file(id)?);
             // Sent chunks may have no local copy that could be rescued after a refusal.
-            let is_streamed = file.stream.draft.is_some() || file.content.draft().is_some();
-            let is_safe = !is_streamed && file.failure.is_none() && file.refused_write.is_none();
-            if !file.content.is_dirty() || (is_safe && file.content.size <= room) {
+            let is_streamed = file.stream.draft.is_some() || file.content().draft().is_some();
+            let is_safe = !is_streamed && file.state().failure().is_none() && file.refused_write.is_none();
+            if !file.has_unpublished_changes() || (is_safe && file.content().size <= room) {
                 self.submit(state, id);
                 return Ok(());
             }
@@ -41,11 +42,7 @@ impl Filesystem {
     pub(crate) async fn save(&self, id: NodeId) -> Result<()> {
         let _in_use = self.begin_use(&mut self.state.lock(), id);
         self.save_unreported(id).await?;
-        let mut state = self.working_state()?;
-        let file = state.tree.file(id)?;
-        let failure = if file.content.is_dirty() { file.failure.clone() } else { file.failure.take() };
-        file.failure.iter_mut().for_each(|failure| failure.is_reported = true);
-        failure.map_or(Ok(()), |failure| Err(failure.error))
+        self.working_state()?.tree.file(id)?.report_failure()
     }
 
     /// Like [`Filesystem::save`], but leaves a refusal in the file's state.
@@ -53,7 +50,7 @@ impl Filesystem {
         // The files of a round compete for the quota. Those whose `close` has succeeded must get it first.
         let may_displace = {
             let state = &mut *self.working_state()?;
-            state.queue.has_content() && room_in_quota(state) < state.tree.file(id)?.content.size
+            state.queue.has_content() && room_in_quota(state) < state.tree.file(id)?.content().size
         };
         if may_displace {
             self.drain().await?;
@@ -80,10 +77,10 @@ impl Filesystem {
     pub(crate) fn submit(&self, state: &mut State, id: NodeId) {
         let Some(node) = state.tree.node(id).ok().filter(|node| node.needs_saving()) else { return };
         let Ok(file) = node.file() else { return };
-        let size_of = |ready: &Option<(crate::data::content::Content, _)>| ready.as_ref().map_or(0, |(it, _)| it.size);
-        let before = size_of(&file.ready);
-        file.make_ready(self.now());
-        let growth = size_of(&file.ready).saturating_sub(before);
+        let ready_bytes = |file: &File| file.ready().map_or(0, |ready| ready.content.size);
+        let before = ready_bytes(file);
+        file.submit(self.now());
+        let growth = ready_bytes(file).saturating_sub(before);
         if state.tree.policy(id).queues_changes() {
             state.queue.bytes += growth;
             self.enqueue(state, id);
@@ -107,7 +104,7 @@ impl Filesystem {
         let (time, action) = {
             let mut state = self.working_state()?;
             let node = state.tree.node(id)?;
-            if !node.needs_saving() || node.has_dirty_content() {
+            if !node.needs_saving() || node.has_unpublished_content() {
                 return Ok(());
             }
             let edit = node.take_pending();
@@ -122,13 +119,11 @@ impl Filesystem {
 
     /// Once nobody has the file open, gives up content that was refused. The name then shows the stored file again.
     pub(crate) fn settle_failure(&self, state: &mut State, id: NodeId) {
-        let (Ok(location), Ok(node)) = (state.tree.location(id), state.tree.node(id)) else { return };
-        let (parent, is_removed) = (node.parent, node.link == Link::Removed);
-        let Some(file) = node.file().ok().filter(|file| file.users == 0 && file.ready.is_none()) else { return };
-        let Some(failure) = file.failure.take().filter(|_| file.content.is_dirty() && !is_removed) else { return };
-        let content = file.content.clone();
-        file.content.reset(Default::default());
-        file.is_given_up = true;
+        let Ok(location) = state.tree.location(id) else { return };
+        let Ok(node) = state.tree.node(id) else { return };
+        let parent = node.parent;
+        let abandoned = node.file().ok().and_then(File::settle_failure).filter(|_| node.link != Link::Removed);
+        let Some(AbandonedContent { content, failure }) = abandoned else { return };
         node.pending.clear();
         node.is_uncached = false;
         state.tree.disown(id);

@@ -10,6 +10,7 @@ use common::time::Instant;
 use proto::mounts::v1 as wire;
 use proto::names::v1::EntryKind;
 
+use super::file::StoredVersion;
 use super::node::{Body, Link, Node, NodeId};
 use super::tree::Tree;
 use crate::attributes::{Kind, Properties};
@@ -64,8 +65,8 @@ impl Found {
         let mut node = Node::new(self.number, self.kind, self.properties, fresh_until);
         node.is_in_snapshot = self.is_in_snapshot;
         if let Ok(file) = node.file() {
-            file.content.reset(self.base);
-            file.is_stored = true;
+            file.reset(self.base);
+            file.stored = StoredVersion::Kept;
         }
         node
     }
@@ -76,10 +77,10 @@ impl Node {
     fn can_follow(&self, found: &Found) -> bool {
         let is_same_kind = self.kind == found.kind && self.link != Link::Removed;
         let Body::File(file) = &self.body else { return is_same_kind };
-        let (old, new) = (&file.content.base, &found.base);
+        let (old, new) = (&file.content().base, &found.base);
         let has_grown = new.lineage == old.lineage && new.size >= old.size && file.overwriters == 0;
         let may_change = self.kind == Kind::File && (file.users == 0 || file.lock_number.is_some() || has_grown);
-        is_same_kind && (new.digest == old.digest || (may_change && !file.content.is_dirty()))
+        is_same_kind && (new.digest == old.digest || (may_change && !file.has_unpublished_changes()))
     }
 
     /// Takes over the content and the attributes of `found`, except where this mount has changed them.
@@ -90,15 +91,8 @@ impl Node {
         } else {
             self.properties.follow_entries(found.properties);
         }
-        let Ok(file) = self.file() else { return };
-        let differs = found.base.digest != file.content.base.digest;
-        if differs && file.is_only_truncated() {
-            file.content.base = found.base.into();
-        } else if !file.content.is_dirty() && (differs || found.base.version != file.content.base.version) {
-            file.content.reset(found.base);
-        }
-        if differs {
-            (file.is_stale_in_kernel, file.own_version, file.is_temporary) = (true, None, false);
+        if let Ok(file) = self.file() {
+            file.follow(found.base);
         }
     }
 }

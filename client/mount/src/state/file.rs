@@ -1,39 +1,37 @@
 //! The state of a file between its writes and their publication.
+//!
+//! Invariant: the content changes only through [`File`], so the [`WriteState`] always describes it. This file sends
+//! nothing: `publish/` does, and records the outcomes here.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::upload::Draft;
+use client::upload::{Draft, DraftChunk};
 use common::time::Instant;
 use proto::mounts::v1::Disposal;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 
-use crate::data::content::Content;
-use crate::error::Error;
+use super::stream::Stream;
+use super::write_state::{Failure, WriteState};
+use crate::data::base::Base;
+use crate::data::content::{Content, Data};
+use crate::data::staging::Staging;
+use crate::error::{Error, Result};
 
-/// How many chunks of one file are sent in parallel.
-pub(crate) const CHUNKS_IN_FLIGHT_MAX: u32 = 4;
 /// A mount keeps at most one of its own versions of a file per this period, in the trash or the history.
 const DISCARD_PERIOD: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(crate) struct File {
-    pub(crate) content: Content,
-    /// The content at the last `close` or `fsync`, and that time, until its publication begins.
-    pub(crate) ready: Option<(Content, Instant)>,
-    /// The last change that was made ready.
-    pub(crate) submitted: u64,
-    /// The last change that was the truncation of an `open`.
-    pub(crate) truncated: u64,
-    /// Whether the servers have a file under this name once the queue is sent. It may be the file that this one has
-    /// replaced.
-    pub(crate) is_stored: bool,
-    pub(crate) failure: Option<Failure>,
+    content: Content,
+    state: WriteState,
+    /// The latest snapshot, until its publication begins.
+    ready: Option<Snapshot>,
+    /// Whether the file has ever been submitted. Its stored version may then be newer than the base.
+    was_submitted: bool,
     pub(crate) refused_write: Option<RefusedWrite>,
-    /// The content was refused and has left this node, which must not be opened again.
-    pub(crate) is_given_up: bool,
-    pub(crate) own_version: Option<OwnVersion>,
+    pub(crate) stored: StoredVersion,
     /// Created by this mount, and has no earlier version that was worth keeping.
     pub(crate) is_temporary: bool,
     /// Open handles, and calls that wait for a publication.
@@ -49,12 +47,16 @@ pub(crate) struct File {
     pub(crate) turn: Arc<Mutex<()>>,
 }
 
-/// A publication that was refused, or that became a conflict copy.
-#[derive(Clone)]
-pub(crate) struct Failure {
-    pub(crate) error: Error,
-    /// Whether a call has returned the error. The program may still have ignored it.
-    pub(crate) is_reported: bool,
+/// The content at a `close` or an `fsync`.
+pub(crate) struct Snapshot {
+    pub(crate) content: Content,
+    pub(crate) taken_at: Instant,
+}
+
+/// Refused content that has left its file.
+pub(crate) struct AbandonedContent {
+    pub(crate) content: Content,
+    pub(crate) failure: Failure,
 }
 
 /// The last `write` that was refused.
@@ -65,6 +67,32 @@ pub(crate) struct RefusedWrite {
     pub(crate) size: u64,
 }
 
+/// The version that the servers have under a file's name once the queue is sent. It may belong to the file that this
+/// one has replaced.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum StoredVersion {
+    /// The file is only local until its first publication begins.
+    #[default]
+    Absent,
+    /// A version that goes to the trash or the history when it is replaced.
+    Kept,
+    /// A version that this mount may discard while it is recent.
+    Own(OwnVersion),
+}
+
+impl StoredVersion {
+    pub(crate) const fn exists(self) -> bool {
+        !matches!(self, Self::Absent)
+    }
+
+    pub(crate) const fn own(self) -> Option<OwnVersion> {
+        match self {
+            Self::Own(own) => Some(own),
+            Self::Absent | Self::Kept => None,
+        }
+    }
+}
+
 /// A stored version that this mount has written.
 #[derive(Clone, Copy)]
 pub(crate) struct OwnVersion {
@@ -73,74 +101,166 @@ pub(crate) struct OwnVersion {
     pub(crate) since: Option<Instant>,
 }
 
-/// Sends the chunks of a long sequential write before the file is closed.
-pub(crate) struct Stream {
-    /// The latest consecutive writes.
-    pub(crate) run: Range<u64>,
-    /// The end of the chunks in `run` that have been started.
-    pub(crate) sent: u64,
-    pub(crate) draft: Option<Draft>,
-    /// Why a chunk was refused. The next write reports it.
-    pub(crate) error: Option<Error>,
-    pub(crate) slots: Arc<Semaphore>,
-}
-
-impl Default for Stream {
-    fn default() -> Self {
-        let slots = Arc::new(Semaphore::new(CHUNKS_IN_FLIGHT_MAX as usize));
-        Self { run: 0..0, sent: 0, draft: None, error: None, slots }
-    }
-}
-
-impl Stream {
-    pub(crate) const fn record_write(&mut self, range: Range<u64>) {
-        if range.start != self.run.end {
-            (self.run.start, self.sent) = (range.start, range.start);
-        }
-        self.run.end = range.end;
-    }
-
-    pub(crate) fn restart(&mut self) {
-        *self = Self { slots: Arc::clone(&self.slots), run: 0..0, sent: 0, draft: None, error: None };
-    }
-}
-
 impl File {
-    /// Takes a snapshot of the content for publication, unless that has been done.
-    pub(crate) fn make_ready(&mut self, now: Instant) {
-        if self.content.is_dirty() && self.submitted != self.content.sequence {
-            self.submitted = self.content.sequence;
-            // The first part of a new content must not pass for the whole file.
-            self.failure = self.cut_short_by().map(|it| Failure { error: it.error.clone(), is_reported: false });
-            if self.failure.is_none() {
-                self.ready = Some((self.content.clone(), now));
-            }
-            // The snapshot's publication seals the draft.
-            self.stream.restart();
+    pub(crate) const fn content(&self) -> &Content {
+        &self.content
+    }
+
+    pub(crate) const fn state(&self) -> &WriteState {
+        &self.state
+    }
+
+    pub(crate) const fn ready(&self) -> Option<&Snapshot> {
+        self.ready.as_ref()
+    }
+
+    pub(crate) const fn has_unpublished_changes(&self) -> bool {
+        self.state.has_unpublished_changes()
+    }
+
+    /// The last change was the truncation of an `open`.
+    pub(crate) const fn mark_truncated_by_open(&mut self) {
+        self.content.mark_truncated_by_open();
+    }
+
+    pub(crate) fn write(&mut self, offset: u64, bytes: &[u8], staging: &Arc<Staging>) {
+        self.content.write(offset, bytes, staging);
+        self.stream.record_write(offset..offset + bytes.len() as u64);
+        self.state.mark_dirty();
+    }
+
+    pub(crate) fn truncate(&mut self, size: u64) {
+        self.content.truncate(size);
+        self.stream.record_write(size..size);
+        self.state.mark_dirty();
+    }
+
+    /// Drops all changes, and continues with `base`.
+    pub(crate) fn reset(&mut self, base: Base) {
+        self.content.reset(base);
+        self.state.mark_clean();
+    }
+
+    /// Continues with the stored version `base`, unless local changes depend on the current one.
+    pub(crate) fn follow(&mut self, base: Base) {
+        let differs = base.digest != self.content.base.digest;
+        if differs && self.content.is_only_truncated() {
+            self.content.base = base.into();
+        } else if !self.has_unpublished_changes() && (differs || base.version != self.content.base.version) {
+            self.reset(base);
         }
+        if differs {
+            self.is_stale_in_kernel = true;
+            self.stored = StoredVersion::Kept;
+            self.is_temporary = false;
+        }
+    }
+
+    /// Takes a snapshot of the content for publication, unless that has been done.
+    pub(crate) fn submit(&mut self, now: Instant) {
+        let WriteState::Dirty { .. } = self.state else { return };
+        self.was_submitted = true;
+        // The first part of a new content must not pass for the whole file.
+        if let Some(refused) = self.cut_short_by() {
+            self.state = WriteState::Failed(refused.error.clone().into());
+        } else {
+            self.state = WriteState::Submitted;
+            self.ready = Some(Snapshot { content: self.content.clone(), taken_at: now });
+        }
+        // The snapshot's publication seals the draft.
+        self.stream.restart();
+    }
+
+    /// Prepares an `fsync`, which asks for the content as it is. After a reported refusal, there may be room now.
+    pub(crate) fn allow_retry(&mut self) {
+        self.refused_write = None;
+        if let WriteState::Failed(Failure { is_reported: true, .. }) = self.state {
+            self.state.mark_dirty();
+        }
+    }
+
+    /// Takes the snapshot, to publish it or to drop it.
+    pub(crate) fn take_ready(&mut self) -> Option<Content> {
+        self.ready.take().map(|snapshot| snapshot.content)
+    }
+
+    /// Records that the servers have `base`, which is the content as it was after the change `sequence`.
+    pub(crate) fn record_published(&mut self, base: &Arc<Base>, sequence: u64) {
+        // Content that was dropped meanwhile stays dropped.
+        if self.has_unpublished_changes() {
+            self.content.rebase(base, sequence);
+        }
+        if let Some(ready) = &mut self.ready {
+            ready.content.rebase(base, sequence);
+        }
+        if !self.content.is_dirty() {
+            self.state.mark_clean();
+        }
+    }
+
+    /// Records that a publication was refused. If a later snapshot waits, its outcome decides instead.
+    pub(crate) fn record_refusal(&mut self, error: Error) {
+        self.state.set_failure(self.ready.is_none().then(|| error.into()));
+    }
+
+    /// Records that the version just published has become a conflict copy.
+    pub(crate) fn record_conflict(&mut self, error: Error) {
+        self.state.set_failure(Some(error.into()));
+        self.stored = StoredVersion::Kept;
+    }
+
+    /// See [`WriteState::report`].
+    pub(crate) fn report_failure(&mut self) -> Result<()> {
+        self.state.report()
+    }
+
+    /// Ends a failure once no program and no snapshot can repair it. Returns the content, if that is unpublished.
+    pub(crate) fn settle_failure(&mut self) -> Option<AbandonedContent> {
+        if self.users > 0 || self.ready.is_some() {
+            return None;
+        }
+        let failure = self.state.failure()?.clone();
+        if let WriteState::Diverted(_) = self.state {
+            self.state = WriteState::Clean;
+            return None;
+        }
+        let content = self.content.clone();
+        self.content.reset(Base::default());
+        self.state = WriteState::Abandoned;
+        Some(AbandonedContent { content, failure })
+    }
+
+    /// See [`Content::relocate`].
+    pub(crate) fn relocate(&mut self, range: Range<u64>, sequence: u64, data: Data) {
+        self.content.relocate(range, sequence, data);
+    }
+
+    /// See [`Content::record_sent`].
+    pub(crate) fn record_sent(&mut self, chunk: DraftChunk, sequence: u64) {
+        self.content.record_sent(chunk, sequence);
+    }
+
+    /// See [`Content::drop_copies`].
+    pub(crate) fn drop_copies(&mut self, draft: &Draft) -> bool {
+        self.content.drop_copies(draft)
     }
 
     /// The refused write, if it has left an entirely new content incomplete.
     pub(crate) fn cut_short_by(&self) -> Option<&RefusedWrite> {
         self.refused_write
             .as_ref()
-            .filter(|it| self.content.is_dirty() && self.content.size < it.size && !self.content.uses_base())
-    }
-
-    /// Whether `open` has truncated the file, and nothing has been written since.
-    pub(crate) const fn is_only_truncated(&self) -> bool {
-        self.content.is_dirty() && self.truncated == self.content.sequence
+            .filter(|it| self.has_unpublished_changes() && self.content.size < it.size && !self.content.uses_base())
     }
 
     /// The stored version, if it is so recent that it need not go to the trash when it is replaced.
     pub(crate) fn discardable_version(&self, now: Instant) -> Option<OwnVersion> {
-        self.own_version.filter(|own| own.since.is_none_or(|since| now.since(since) < DISCARD_PERIOD))
+        self.stored.own().filter(|own| own.since.is_none_or(|since| now.since(since) < DISCARD_PERIOD))
     }
 
     /// What becomes of the stored version when the file loses its name. `is_replaced`: another file takes the name.
     pub(crate) fn disposal(&self, is_replaced: bool, now: Instant) -> Disposal {
         let base = &self.content.base;
-        let is_open = self.users > 0 && (self.submitted > 0 || base.size > 0) && base.bytes().is_none();
+        let is_open = self.users > 0 && (self.was_submitted || base.size > 0) && base.bytes().is_none();
         let discarded = self.discardable_version(now).filter(|_| !is_open && (is_replaced || self.is_temporary));
         Disposal { discard_version: discarded.map_or(0, |own| own.id), is_open }
     }
@@ -149,15 +269,93 @@ impl File {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::base::Base;
+
+    const NOW: Instant = Instant::new(Duration::ZERO);
+    const REFUSAL: Error = Error::new(crate::error::Errno::DQUOT, "refused");
+    const CONFLICT: Error = Error::new(crate::error::Errno::STALE, "conflict");
+
+    fn append(file: &mut File) {
+        file.write(file.content.size, b"x", &Staging::new("unused".into(), u64::MAX, 0));
+    }
+
+    /// An open file with one written byte.
+    fn dirty_file() -> File {
+        let mut file = File { users: 1, ..File::default() };
+        append(&mut file);
+        file
+    }
+
+    fn begin_publication(file: &mut File) -> Content {
+        file.submit(NOW);
+        assert_eq!(file.state, WriteState::Submitted);
+        file.take_ready().unwrap()
+    }
+
+    fn finish_publication(file: &mut File, sent: &Content) {
+        file.record_published(&Arc::new(Base::new(1, bytes::Bytes::new(), sent.size, 0)), sent.sequence);
+    }
+
+    #[test]
+    fn write_during_a_publication_stays_dirty() {
+        let mut file = dirty_file();
+        let first = begin_publication(&mut file);
+        append(&mut file);
+        finish_publication(&mut file, &first);
+        assert_eq!(file.state, WriteState::Dirty { earlier: None });
+        let second = begin_publication(&mut file);
+        finish_publication(&mut file, &second);
+        assert_eq!(file.state, WriteState::Clean);
+    }
+
+    #[test]
+    fn refusal_is_repeated_until_fsync_retries() {
+        let mut file = dirty_file();
+        begin_publication(&mut file);
+        file.record_refusal(REFUSAL);
+        file.allow_retry();
+        assert_eq!(file.state, WriteState::Failed(REFUSAL.into()), "a refusal is reported before it is retried");
+        for _ in 0..2 {
+            file.submit(NOW);
+            assert_eq!(file.report_failure(), Err(REFUSAL));
+        }
+        file.allow_retry();
+        let retried = begin_publication(&mut file);
+        finish_publication(&mut file, &retried);
+        assert_eq!(file.report_failure(), Ok(()));
+    }
+
+    #[test]
+    fn conflict_outlasts_a_waiting_snapshot_and_is_reported_once() {
+        let mut file = dirty_file();
+        let first = begin_publication(&mut file);
+        append(&mut file);
+        file.submit(NOW);
+        finish_publication(&mut file, &first);
+        file.record_conflict(CONFLICT);
+        let second = file.take_ready().unwrap();
+        finish_publication(&mut file, &second);
+        assert_eq!([file.report_failure(), file.report_failure()], [Err(CONFLICT), Ok(())]);
+    }
+
+    #[test]
+    fn refused_content_is_abandoned_with_later_writes_after_the_last_close() {
+        let mut file = dirty_file();
+        begin_publication(&mut file);
+        file.record_refusal(REFUSAL);
+        append(&mut file);
+        assert!(file.settle_failure().is_none());
+        file.users = 0;
+        assert_eq!(file.settle_failure().unwrap().content.size, 2);
+        assert_eq!(file.state, WriteState::Abandoned);
+    }
 
     #[test]
     fn only_recent_versions_of_this_mount_skip_the_trash() {
         let at = |seconds| Instant::default() + Duration::from_secs(seconds);
         let mut file = File::default();
-        file.content.reset(Base::new(7, bytes::Bytes::new(), 100, 0));
+        file.reset(Base::new(7, bytes::Bytes::new(), 100, 0));
         assert_eq!(file.disposal(true, at(0)).discard_version, 0);
-        file.own_version = Some(OwnVersion { id: 7, since: Some(at(0)) });
+        file.stored = StoredVersion::Own(OwnVersion { id: 7, since: Some(at(0)) });
         assert_eq!([59, 60].map(|now| file.disposal(true, at(now)).discard_version), [7, 0]);
         assert_eq!(file.disposal(false, at(1)).discard_version, 0, "the deletion of an edited file can be undone");
         file.is_temporary = true;

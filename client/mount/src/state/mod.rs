@@ -6,7 +6,9 @@ pub(crate) mod lock_table;
 pub(crate) mod node;
 pub(crate) mod policy;
 pub(crate) mod queue;
+pub(crate) mod stream;
 pub(crate) mod tree;
+pub(crate) mod write_state;
 
 pub(crate) mod absorb;
 

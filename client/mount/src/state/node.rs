@@ -155,13 +155,13 @@ impl Node {
         std::mem::take(&mut self.pending)
     }
 
-    pub(crate) fn has_dirty_content(&self) -> bool {
-        matches!(&self.body, Body::File(file) if file.content.is_dirty())
+    pub(crate) fn has_unpublished_content(&self) -> bool {
+        matches!(&self.body, Body::File(file) if file.has_unpublished_changes())
     }
 
     /// Whether the servers lack a change of the content or the attributes.
     pub(crate) fn needs_saving(&self) -> bool {
-        self.link != Link::Removed && (self.has_dirty_content() || !self.pending.is_empty())
+        self.link != Link::Removed && (self.has_unpublished_content() || !self.pending.is_empty())
     }
 
     /// Whether a reply to a request that was sent at `tick` may lack a change of this mount.

@@ -89,7 +89,7 @@ impl Tree {
 
     /// The nodes with changes that the servers lack.
     pub(crate) fn unsaved(&self) -> Vec<NodeId> {
-        let is_unsaved = |node: &Node| node.link != Link::Removed && node.has_dirty_content();
+        let is_unsaved = |node: &Node| node.link != Link::Removed && node.has_unpublished_content();
         self.nodes.iter().filter(|(_, node)| is_unsaved(node)).map(|(id, _)| *id).collect()
     }
 
@@ -99,7 +99,7 @@ impl Tree {
         let node = self.node(id)?;
         Ok(Attributes {
             number: if id == NodeId::ROOT { id.0 } else { node.number },
-            size: node.file().map_or(DIRECTORY_BYTES, |file| file.content.size),
+            size: node.file().map_or(DIRECTORY_BYTES, |file| file.content().size),
             is_linked: node.link != Link::Removed,
             valid_for: if policy.trusts_cache() { TRUSTED_TTL } else { node.fresh_until.since(now) },
             ..node.properties.to_attributes(node.kind, owner)
