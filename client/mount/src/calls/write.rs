@@ -94,18 +94,18 @@ impl Filesystem {
             let State { handles, tree, .. } = &mut *self.working_state()?;
             let files: std::collections::BTreeSet<NodeId> = handles.files.values().map(|(id, _)| *id).collect();
             for id in files {
-                let in_memory = tree.file(id)?.content().extents().filter(|(_, it)| matches!(it.data, Data::Memory(_)));
-                extents.extend(in_memory.map(|(start, extent)| (id, start, extent.clone())));
+                let in_memory = tree.file(id)?.content().extents().filter(|it| matches!(it.data, Data::Memory(_)));
+                extents.extend(in_memory.map(|extent| (id, extent)));
             }
         }
         let (filesystem, has_data) = (self.clone(), !extents.is_empty());
         run_blocking(move || {
-            for (id, start, extent) in extents {
+            for (id, extent) in extents {
                 let Data::Memory(block) = &extent.data else { continue };
                 let bytes = block.to_bytes().slice(extent.skip as usize..).slice(..extent.length as usize);
                 let spilled = Data::Disk(Arc::new(filesystem.staging.spill(&bytes)?));
                 if let Ok(file) = filesystem.state.lock().tree.file(id) {
-                    file.relocate(start..start + extent.length, extent.sequence, spilled);
+                    file.relocate(extent.range(), extent.sequence, spilled);
                 }
             }
             Ok(has_data)

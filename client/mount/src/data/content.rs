@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use client::upload::{Draft, DraftChunk};
+use rangemap::RangeMap;
 
 use super::base::Base;
 use super::staging::{DiskBlock, MemoryBlock, Staging};
@@ -29,8 +30,25 @@ pub(crate) enum Data {
     Base,
 }
 
+/// Compares identities, not bytes.
+impl PartialEq for Data {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Zeros, Self::Zeros) | (Self::Base, Self::Base) => true,
+            (Self::Memory(one), Self::Memory(other)) => Arc::ptr_eq(one, other),
+            (Self::Disk(one), Self::Disk(other)) => Arc::ptr_eq(one, other),
+            (Self::Sent(one), Self::Sent(other)) => {
+                one.draft().id() == other.draft().id() && one.index() == other.index()
+            }
+            _ => false,
+        }
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct Extent {
+    /// The offset in the file.
+    pub(crate) start: u64,
     pub(crate) data: Data,
     /// The offset of the extent's first byte within `data`.
     pub(crate) skip: u64,
@@ -40,31 +58,51 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
-    /// The part within `range` of this extent, which begins at `start`.
-    fn clip(&self, start: u64, range: &Range<u64>) -> (u64, Self) {
-        let (from, to) = (start.max(range.start), (start + self.length).min(range.end));
-        (from, Self { skip: self.skip + (from - start), length: to - from, ..self.clone() })
+    pub(crate) const fn range(&self) -> Range<u64> {
+        self.start..self.start + self.length
     }
 
     pub(crate) const fn is_staged(&self) -> bool {
         matches!(self.data, Data::Memory(_) | Data::Disk(_))
     }
+}
 
-    /// Appends `bytes` if that is cheap. Returns whether it did.
-    fn try_append(&mut self, bytes: &[u8], staging: &Arc<Staging>) -> bool {
+/// The data of a range of the file. It stays valid for every part of that range, so the map can split it.
+#[derive(Clone, PartialEq)]
+struct Source {
+    data: Data,
+    /// The offset in the file of the first byte of `data`.
+    origin: u64,
+    sequence: u64,
+}
+
+impl Source {
+    fn to_extent(&self, range: Range<u64>) -> Extent {
+        Extent {
+            start: range.start,
+            data: self.data.clone(),
+            skip: range.start - self.origin,
+            length: range.end - range.start,
+            sequence: self.sequence,
+        }
+    }
+
+    /// Appends `bytes` to the data of `range` if that is cheap. Returns whether it did.
+    fn try_append(&mut self, range: &Range<u64>, bytes: &[u8], staging: &Arc<Staging>) -> bool {
         let Data::Memory(block) = &mut self.data else { return false };
-        let (start, end) = (self.skip as usize, (self.skip + self.length) as usize);
+        let start = (range.start - self.origin) as usize;
+        let end = (range.end - self.origin) as usize;
         match Arc::get_mut(block).filter(|own| own.as_slice().len() == end) {
             Some(own) => own.extend(bytes),
-            None if self.length <= COPIED_BYTES_MAX => {
+            None if range.end - range.start <= COPIED_BYTES_MAX => {
                 let mut copy = staging.allocate(end - start + bytes.len());
                 copy.extend(block.as_slice().get(start..end).unwrap_or_default());
                 copy.extend(bytes);
-                (*block, self.skip) = (Arc::new(copy), 0);
+                *block = Arc::new(copy);
+                self.origin = range.start;
             }
             None => return false,
         }
-        self.length += bytes.len() as u64;
         true
     }
 }
@@ -100,8 +138,7 @@ pub(crate) struct Content {
     published: u64,
     /// The last change that was the truncation of an `open`.
     truncated: u64,
-    /// By offset.
-    extents: BTreeMap<u64, Extent>,
+    extents: RangeMap<u64, Source>,
     /// The chunks of the latest upload, by index. Some may have been overwritten since.
     sent: BTreeMap<u32, SentChunk>,
 }
@@ -129,14 +166,14 @@ impl Content {
 
     /// Continues with `base`, which is the content as it was after the change `sequence`.
     pub(crate) fn rebase(&mut self, base: &Arc<Base>, sequence: u64) {
-        self.extents.retain(|_, extent| extent.sequence > sequence);
+        self.extents = std::mem::take(&mut self.extents).into_iter().filter(|(_, it)| it.sequence > sequence).collect();
         self.sent.retain(|_, sent| sent.sequence > sequence);
         (self.base, self.published) = (Arc::clone(base), sequence);
     }
 
     /// Whether the base is a prefix of the content.
     pub(crate) fn only_appends(&self) -> bool {
-        self.extents.first_key_value().map_or(self.size, |(start, _)| *start) >= self.base.size
+        self.extents.first_range_value().map_or(self.size, |(range, _)| range.start) >= self.base.size
     }
 
     pub(crate) fn uses_base(&self) -> bool {
@@ -145,24 +182,24 @@ impl Content {
 
     /// The number of bytes that only the base has.
     pub(crate) fn base_bytes(&self) -> u64 {
-        self.size - self.extents.values().map(|extent| extent.length).sum::<u64>()
+        self.size - self.extents().map(|extent| extent.length).sum::<u64>()
     }
 
     pub(crate) fn has_written_bytes(&self) -> bool {
-        self.extents.values().any(|extent| !matches!(extent.data, Data::Zeros))
+        self.extents().any(|extent| !matches!(extent.data, Data::Zeros))
     }
 
-    pub(crate) fn extents(&self) -> impl Iterator<Item = (u64, &Extent)> {
-        self.extents.iter().map(|(start, extent)| (*start, extent))
+    pub(crate) fn extents(&self) -> impl Iterator<Item = Extent> {
+        self.extents_within(0..self.size)
     }
 
     pub(crate) fn truncate(&mut self, size: u64) {
         self.sequence += 1;
-        self.remove(&(size..u64::MAX));
+        self.extents.remove(size..u64::MAX);
         if size > self.size {
-            let last = self.extents.last_key_value();
-            let zeros = last.filter(|(at, it)| matches!(it.data, Data::Zeros) && *at + it.length == self.size);
-            self.insert(zeros.map_or(self.size, |(start, _)| *start)..size, Data::Zeros, self.sequence);
+            let last = self.extents.last_range_value();
+            let zeros = last.filter(|(range, source)| source.data == Data::Zeros && range.end == self.size);
+            self.insert(zeros.map_or(self.size, |(range, _)| range.start)..size, Data::Zeros, self.sequence);
         }
         self.size = size;
     }
@@ -182,28 +219,39 @@ impl Content {
 
     fn write_within_block(&mut self, offset: u64, bytes: &[u8], staging: &Arc<Staging>) {
         let range = offset..offset + bytes.len() as u64;
-        self.remove(&range);
-        let before = self.extents.range_mut(..offset).next_back().filter(|(start, it)| *start + it.length == offset);
+        self.extents.remove(range.clone());
         let starts_block = offset.is_multiple_of(BLOCK_BYTES);
-        // A program that has filled one block probably fills the next.
-        let fills_block = starts_block && before.as_ref().is_some_and(|(_, it)| it.length == BLOCK_BYTES);
-        if let Some((_, before)) = before
-            && !starts_block
-            && before.try_append(bytes, staging)
-        {
-            before.sequence = self.sequence;
+        if !starts_block && self.extend_extent(offset, bytes, staging) {
             return;
         }
+        // A program that has filled one block probably fills the next.
+        let before = offset.checked_sub(1).and_then(|last| self.extents.get_key_value(&last));
+        let fills_block = starts_block && before.is_some_and(|(range, _)| range.end - range.start == BLOCK_BYTES);
         let mut block = staging.allocate(if fills_block { BLOCK_BYTES as usize } else { bytes.len() });
         block.extend(bytes);
         self.insert(range, Data::Memory(Arc::new(block)), self.sequence);
+    }
+
+    /// Appends `bytes` to the extent that ends at `end`, if there is one and that is cheap. Returns whether it did.
+    fn extend_extent(&mut self, end: u64, bytes: &[u8], staging: &Arc<Staging>) -> bool {
+        let Some((range, source)) = self.extents.get_key_value(&(end - 1)) else { return false };
+        let mut range = range.clone();
+        let mut source = source.clone();
+        // A block grows in place only while it has a single reference.
+        self.extents.remove(range.clone());
+        let is_appended = source.try_append(&range, bytes, staging);
+        if is_appended {
+            range.end += bytes.len() as u64;
+            source.sequence = self.sequence;
+        }
+        self.extents.insert(range, source);
+        is_appended
     }
 
     /// Records that `range`, as it was after the change `sequence`, is now held by `data`. Does nothing if the range
     /// has changed since.
     pub(crate) fn relocate(&mut self, range: Range<u64>, sequence: u64, data: Data) {
         if self.is_unchanged(&range, sequence) {
-            self.remove(&range);
             self.insert(range, data, sequence);
         }
     }
@@ -212,38 +260,28 @@ impl Content {
     fn is_unchanged(&self, range: &Range<u64>, sequence: u64) -> bool {
         range.end <= self.size
             && sequence > self.published
-            && self.overlapping(range).all(|(_, extent)| extent.sequence <= sequence)
+            && self.extents_within(range.clone()).all(|extent| extent.sequence <= sequence)
     }
 
     fn insert(&mut self, range: Range<u64>, data: Data, sequence: u64) {
-        self.extents.insert(range.start, Extent { data, skip: 0, length: range.end - range.start, sequence });
+        let origin = range.start;
+        self.extents.insert(range, Source { data, origin, sequence });
     }
 
-    fn remove(&mut self, range: &Range<u64>) {
-        let starts: Vec<u64> = self.overlapping(range).map(|(start, _)| start).collect();
-        for start in starts {
-            let Some(extent) = self.extents.remove(&start) else { continue };
-            let rests = [start..range.start, range.end..start + extent.length];
-            self.extents.extend(rests.iter().filter(|rest| !rest.is_empty()).map(|rest| extent.clip(start, rest)));
-        }
-    }
-
-    fn overlapping(&self, range: &Range<u64>) -> impl Iterator<Item = (u64, &Extent)> {
-        let before = self.extents.range(..range.start).next_back().filter(|(at, it)| *at + it.length > range.start);
-        before.into_iter().chain(self.extents.range(range.clone())).map(|(start, extent)| (*start, extent))
+    /// The extents that overlap `range`, cut to it.
+    fn extents_within(&self, range: Range<u64>) -> impl Iterator<Item = Extent> {
+        self.extents
+            .overlapping(range.clone())
+            .map(move |(whole, source)| source.to_extent(whole.start.max(range.start)..whole.end.min(range.end)))
     }
 
     /// The part of `range` that lies within the file.
     pub(crate) fn view(&self, range: Range<u64>) -> View {
         let range = range.start.min(self.size)..range.end.min(self.size);
-        let of_base = |from: u64, to: u64| Extent { data: Data::Base, skip: from, length: to - from, sequence: 0 };
-        let (mut extents, mut position) = (Vec::new(), range.start);
-        for (start, extent) in self.overlapping(&range).map(|(start, extent)| extent.clip(start, &range)) {
-            let gap = of_base(position, start);
-            position = start + extent.length;
-            extents.extend([gap, extent]);
-        }
-        extents.push(of_base(position, range.end));
+        let base = Source { data: Data::Base, origin: 0, sequence: 0 };
+        let mut extents: Vec<Extent> = self.extents.gaps(&range).map(|gap| base.to_extent(gap)).collect();
+        extents.extend(self.extents_within(range));
+        extents.sort_by_key(|extent| extent.start);
         extents.retain(|extent| extent.length > 0);
         View { base: Arc::clone(&self.base), extents }
     }
@@ -256,9 +294,8 @@ impl Content {
 
     /// The indices of the chunks that overlap an extent for which `is_wanted` holds.
     pub(crate) fn chunks_with(&self, chunk_bytes: u64, is_wanted: impl Fn(&Extent) -> bool) -> BTreeSet<u32> {
-        let indices =
-            |(start, extent): (u64, &Extent)| start / chunk_bytes..(start + extent.length).div_ceil(chunk_bytes);
-        self.extents().filter(|(_, extent)| is_wanted(extent)).flat_map(indices).map(|index| index as u32).collect()
+        let indices = |extent: Extent| extent.start / chunk_bytes..extent.range().end.div_ceil(chunk_bytes);
+        self.extents().filter(is_wanted).flat_map(indices).map(|index| index as u32).collect()
     }
 
     /// The upload that has received the last of the sent chunks.
@@ -282,7 +319,7 @@ impl Content {
 
     /// Drops the staged data that `draft` has too. Returns whether there was any.
     pub(crate) fn drop_copies(&mut self, draft: &Draft) -> bool {
-        let has_copy = |sent: &&SentChunk| self.overlapping(&sent.range()).any(|(_, extent)| extent.is_staged());
+        let has_copy = |sent: &&SentChunk| self.extents_within(sent.range()).any(|extent| extent.is_staged());
         let copied: Vec<SentChunk> = self.unchanged_chunks(draft).filter(has_copy).cloned().collect();
         for sent in &copied {
             self.relocate(sent.range(), sent.sequence, Data::Sent(sent.chunk.clone()));
@@ -337,17 +374,32 @@ mod tests {
         content.view(0..u64::MAX).extents.into_iter().map(part).collect::<Vec<_>>().concat()
     }
 
+    #[test]
+    fn small_appends_need_one_extent_per_block() {
+        let staging = Staging::new("unused".into(), u64::MAX, 0);
+        let mut content = Content::default();
+        while content.size <= BLOCK_BYTES {
+            content.write(content.size, &[1; 5000], &staging);
+        }
+        let ranges: Vec<_> = content.extents().map(|extent| extent.range()).collect();
+        assert_eq!(ranges, [0..BLOCK_BYTES, BLOCK_BYTES..content.size]);
+        assert!(content.view(7..7).extents.is_empty());
+    }
+
     proptest! {
         #[test]
         fn content_and_snapshots_equal_a_plain_file(steps in prop::collection::vec(step(), 1..25)) {
             let directory = tempfile::tempdir().unwrap();
             let staging = Staging::new(directory.path().join("staging"), u64::MAX, u64::MAX);
-            let (mut content, mut model, mut base) = (Content::default(), Vec::new(), Vec::new());
+            let mut content = Content::default();
+            let mut model = Vec::new();
+            let mut base = Vec::new();
             let mut snapshot: Option<(Content, Vec<u8>)> = None;
             for (number, step) in steps.into_iter().enumerate() {
                 match step {
                     Step::Write(offset, length) => {
-                        let (bytes, at) = (vec![number as u8 + 1; length], offset as usize);
+                        let bytes = vec![number as u8 + 1; length];
+                        let at = offset as usize;
                         content.write(offset, &bytes, &staging);
                         model.append(&mut vec![0; (at + length).saturating_sub(model.len())]);
                         model[at..at + length].copy_from_slice(&bytes);
@@ -358,10 +410,10 @@ mod tests {
                         model.append(&mut vec![0; size as usize - model.len()]);
                     }
                     Step::Spill => {
-                        for (start, extent) in content.clone().extents() {
+                        for extent in content.clone().extents() {
                             let Data::Memory(block) = &extent.data else { continue };
                             let spilled = staging.spill(&block.as_slice()[extent.skip as usize..][..extent.length as usize]);
-                            content.relocate(start..start + extent.length, extent.sequence, Data::Disk(spilled.unwrap().into()));
+                            content.relocate(extent.range(), extent.sequence, Data::Disk(spilled.unwrap().into()));
                         }
                     }
                     Step::Snapshot => snapshot = Some((content.clone(), model.clone())),

@@ -18,6 +18,14 @@ use crate::state::node::Location;
 
 static ZEROS: LazyLock<Bytes> = LazyLock::new(|| vec![0; BLOCK_BYTES as usize].into());
 
+/// A part of a base or of a sent chunk.
+struct Fetched<'a> {
+    data: &'a Data,
+    /// The offset of `bytes` within `data`.
+    skip: u64,
+    bytes: Bytes,
+}
+
 impl Filesystem {
     /// The bytes of `view` as one buffer. A base is read ahead.
     pub(crate) async fn read_view(&self, view: View, at: &Location) -> Result<Bytes> {
@@ -31,7 +39,7 @@ impl Filesystem {
     pub(crate) async fn gather(&self, view: View, at: &Location) -> Result<Vec<Bytes>> {
         let mut parts = Vec::with_capacity(view.extents.len());
         // Many small writes cut a base or a sent chunk into many extents. Fetch each such source only once.
-        let mut fetched: Vec<(&Data, u64, Bytes)> = Vec::new();
+        let mut fetched: Vec<Fetched<'_>> = Vec::new();
         let mut spilled = read_spilled(&view.extents).await?.into_iter();
         for Extent { data, skip, length, .. } in &view.extents {
             match data {
@@ -42,15 +50,17 @@ impl Filesystem {
                 Data::Memory(block) => parts.push(block.to_bytes().slice(*skip as usize..(skip + length) as usize)),
                 Data::Disk(_) => parts.extend(spilled.next()),
                 Data::Sent(_) | Data::Base => {
-                    if !fetched.iter().any(|(source, ..)| is_same_source(source, data)) {
-                        let last = view.extents.iter().rfind(|other| is_same_source(&other.data, data));
+                    if !fetched.iter().any(|it| it.data == data) {
+                        let last = view.extents.iter().rfind(|other| other.data == *data);
                         let range = *skip..last.map_or(*skip, |last| last.skip + last.length);
-                        fetched.push((data, *skip, self.fetch(data, &view.base, at, range).await?));
+                        fetched.push(Fetched {
+                            data,
+                            skip: *skip,
+                            bytes: self.fetch(data, &view.base, at, range).await?,
+                        });
                     }
-                    let found = fetched.iter().filter(|(source, ..)| is_same_source(source, data));
-                    parts.extend(
-                        found.map(|(_, from, it)| it.slice((skip - from) as usize..).slice(..*length as usize)),
-                    );
+                    let found = fetched.iter().filter(|it| it.data == data);
+                    parts.extend(found.map(|it| it.bytes.slice((skip - it.skip) as usize..).slice(..*length as usize)));
                 }
             }
         }
@@ -120,20 +130,15 @@ impl Filesystem {
 
 /// The bytes of those extents that are in the staging file.
 async fn read_spilled(extents: &[Extent]) -> Result<Vec<Bytes>> {
-    let on_disk =
-        |it: &Extent| if let Data::Disk(block) = &it.data { Some((block.clone(), it.skip, it.length)) } else { None };
-    let blocks: Vec<_> = extents.iter().filter_map(on_disk).collect();
-    if blocks.is_empty() {
+    let spilled: Vec<Extent> = extents.iter().filter(|it| matches!(it.data, Data::Disk(_))).cloned().collect();
+    if spilled.is_empty() {
         return Ok(Vec::new());
     }
-    run_blocking(move || blocks.iter().map(|(block, skip, length)| block.read(*skip, *length)).collect()).await
-}
-
-fn is_same_source(one: &Data, other: &Data) -> bool {
-    match (one, other) {
-        (Data::Sent(one), Data::Sent(other)) => (one.draft().id(), one.index()) == (other.draft().id(), other.index()),
-        (one, other) => matches!((one, other), (Data::Base, Data::Base)),
-    }
+    let read = |extent: Extent| match extent.data {
+        Data::Disk(block) => Some(block.read(extent.skip, extent.length)),
+        _ => None,
+    };
+    run_blocking(move || spilled.into_iter().filter_map(read).collect()).await
 }
 
 fn join(parts: Vec<Bytes>) -> Bytes {

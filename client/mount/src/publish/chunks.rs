@@ -197,7 +197,7 @@ impl Filesystem {
     /// Sends every chunk that has staged data. Fails with `ENOSPC` if that would free too little.
     async fn stream_staged_chunks(&self, id: NodeId) -> Result<()> {
         let content = self.working_state()?.tree.file(id)?.content().clone();
-        if content.extents().filter(|(_, it)| it.is_staged()).map(|(_, it)| it.length).sum::<u64>() < BLOCK_BYTES / 16 {
+        if content.extents().filter(Extent::is_staged).map(|it| it.length).sum::<u64>() < BLOCK_BYTES / 16 {
             return Err(Error::new(Errno::NOSPC, "the mount's memory and staging space are full"));
         }
         let draft = self.stream_draft(id).await?;

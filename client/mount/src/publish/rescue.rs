@@ -103,8 +103,8 @@ impl Filesystem {
     /// Writes the staged bytes, then the sent ones, and then the unchanged ones. Returns whether it wrote them all.
     async fn fill_copy(&self, content: &Content, at: &Location, file: &Arc<File>) -> Result<bool> {
         let mut sent = Vec::new();
-        for (start, extent) in content.extents() {
-            let range = start..start + extent.length;
+        for extent in content.extents() {
+            let range = extent.range();
             match extent.data {
                 Data::Memory(_) | Data::Disk(_) => self.copy_range(content, at, range, file).await?,
                 Data::Sent(_) => sent.push(range),
@@ -121,7 +121,7 @@ impl Filesystem {
             return Ok(false);
         }
         let unchanged = content.view(0..content.size).extents.into_iter().filter(|it| matches!(it.data, Data::Base));
-        let unchanged = unchanged.map(|it| it.skip..it.skip + it.length).collect();
+        let unchanged = unchanged.map(|it| it.range()).collect();
         Ok(self.download_ranges(content, at, unchanged, file).await)
     }
 

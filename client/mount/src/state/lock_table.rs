@@ -1,8 +1,13 @@
 //! The locks that the programs of this machine hold on one file.
+//!
+//! Invariant: an owner's ranges split and merge as POSIX requires. `calls/locks.rs` deals with the other mounts.
 
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use proto::mounts::v1::LockMode;
+use rangemap::RangeInclusiveMap;
 
 use super::node::NodeId;
 
@@ -21,7 +26,7 @@ pub struct Lock {
     pub is_flock: bool,
     pub kind: LockKind,
     pub first: u64,
-    /// Inclusive.
+    /// Inclusive, and at least `first`.
     pub last: u64,
     pub pid: u32,
 }
@@ -31,8 +36,12 @@ impl Lock {
         Self { owner, is_flock, kind, first: 0, last: i64::MAX as u64, pid: 0 }
     }
 
-    const fn overlaps(&self, other: &Self) -> bool {
-        self.is_flock == other.is_flock && self.first <= other.last && other.first <= self.last
+    const fn range(&self) -> RangeInclusive<u64> {
+        self.first..=self.last
+    }
+
+    const fn holder(&self) -> LockOwner {
+        LockOwner { id: self.owner, is_flock: self.is_flock }
     }
 
     /// The lock that the mount needs for this one.
@@ -45,47 +54,84 @@ impl Lock {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct LockOwner {
+    id: u64,
+    is_flock: bool,
+}
+
+/// The request that last locked a range.
+#[derive(Clone, Copy, Eq)]
+struct Grant {
+    request: Lock,
+    sequence: u64,
+}
+
+/// Adjacent ranges of one kind merge, and the later grant then stands for both.
+impl PartialEq for Grant {
+    fn eq(&self, other: &Self) -> bool {
+        self.request.kind == other.request.kind
+    }
+}
+
 #[derive(Clone, Default)]
-pub(crate) struct HeldLocks(Vec<Lock>);
+pub(crate) struct HeldLocks {
+    owners: BTreeMap<LockOwner, RangeInclusiveMap<u64, Grant>>,
+    /// Counts the requests.
+    sequence: u64,
+}
 
 impl HeldLocks {
-    /// A lock of another owner that excludes `request`.
+    /// The oldest lock of another owner that excludes `request`.
     pub(crate) fn conflict(&self, request: &Lock) -> Option<Lock> {
-        let excludes =
-            |held: &&Lock| held.kind.max(request.kind) == LockKind::Write && request.kind != LockKind::Unlock;
-        self.0.iter().filter(|held| held.owner != request.owner && held.overlaps(request)).find(excludes).copied()
+        if request.kind == LockKind::Unlock {
+            return None;
+        }
+        let (range, grant) = self
+            .owners
+            .iter()
+            .filter(|(owner, _)| owner.is_flock == request.is_flock && owner.id != request.owner)
+            .flat_map(|(_, ranges)| ranges.overlapping(request.range()))
+            .filter(|(_, grant)| grant.request.kind.max(request.kind) == LockKind::Write)
+            .min_by_key(|(_, grant)| grant.sequence)?;
+        Some(Lock { first: *range.start(), last: *range.end(), ..grant.request })
     }
 
     /// Whether `request` releases a lock, or turns a write lock into a read lock.
     pub(crate) fn is_weakened_by(&self, request: &Lock) -> bool {
-        self.0.iter().any(|held| held.owner == request.owner && held.overlaps(request) && held.kind > request.kind)
+        let Some(ranges) = self.owners.get(&request.holder()) else { return false };
+        ranges.overlapping(request.range()).any(|(_, grant)| grant.request.kind > request.kind)
     }
 
     /// The locks after `request` is granted.
-    pub(crate) fn with(&self, request: &Lock) -> Self {
-        let (mut locks, mut new) = (Vec::new(), *request);
-        let nearby = Lock { first: new.first.saturating_sub(1), last: new.last.saturating_add(1), ..new };
-        for held in &self.0 {
-            if held.owner == request.owner && held.kind == request.kind && held.overlaps(&nearby) {
-                (new.first, new.last) = (new.first.min(held.first), new.last.max(held.last));
-            } else if held.owner == request.owner && held.overlaps(request) {
-                locks.extend((held.first < request.first).then(|| Lock { last: request.first - 1, ..*held }));
-                locks.extend((held.last > request.last).then(|| Lock { first: request.last + 1, ..*held }));
-            } else {
-                locks.push(*held);
+    pub(crate) fn with(mut self, request: &Lock) -> Self {
+        self.sequence += 1;
+        let ranges = self.owners.entry(request.holder()).or_default();
+        match request.kind {
+            LockKind::Unlock => ranges.remove(request.range()),
+            LockKind::Read | LockKind::Write => {
+                ranges.insert(request.range(), Grant { request: *request, sequence: self.sequence })
             }
         }
-        locks.extend((new.kind != LockKind::Unlock).then_some(new));
-        Self(locks)
+        if ranges.is_empty() {
+            self.owners.remove(&request.holder());
+        }
+        self
     }
 
     /// The lock that the mount needs for all of these.
     pub(crate) fn mode(&self) -> LockMode {
-        self.0.iter().map(Lock::mode).max().unwrap_or_default()
+        self.owners
+            .values()
+            .flat_map(RangeInclusiveMap::iter)
+            .map(|(_, grant)| grant.request.mode())
+            .max()
+            .unwrap_or_default()
     }
 
-    pub(crate) const fn len(&self) -> usize {
-        self.0.len()
+    /// The number of ranges.
+    pub(crate) fn len(&self) -> usize {
+        self.owners.values().map(RangeInclusiveMap::len).sum()
     }
 }
 
@@ -109,6 +155,22 @@ mod tests {
     }
 
     #[test]
+    fn conflict_is_the_oldest_lock_with_the_process_that_last_extended_it() {
+        let older = lock(2, LockKind::Read, 10, 19);
+        let newer = lock(1, LockKind::Read, 0, 4);
+        let probe = lock(3, LockKind::Write, 0, u64::MAX);
+        let held = HeldLocks::default().with(&older).with(&newer);
+        assert_eq!(held.conflict(&probe), Some(older));
+
+        let extension = Lock { pid: 7, ..lock(2, LockKind::Read, 20, u64::MAX) };
+        let held = held.with(&extension);
+        assert_eq!(held.conflict(&probe), Some(newer));
+        let held = held.with(&lock(1, LockKind::Unlock, 0, u64::MAX));
+        assert_eq!(held.conflict(&probe), Some(Lock { first: 10, ..extension }));
+        assert_eq!(held.owners.len(), 1);
+    }
+
+    #[test]
     fn ranges_split_merge_and_conflict_as_in_posix() {
         let held = HeldLocks::default().with(&lock(1, LockKind::Write, 0, 9)).with(&lock(1, LockKind::Write, 10, 19));
         assert_eq!(held.conflict(&lock(2, LockKind::Read, 19, 30)), Some(lock(1, LockKind::Write, 0, 19)));
@@ -121,7 +183,7 @@ mod tests {
         assert_eq!((split.len(), split.conflict(&lock(2, LockKind::Read, 5, 6))), (3, None));
         assert_eq!(split.conflict(&lock(2, LockKind::Write, 6, 6)), Some(downgrade));
 
-        let readers = split.with(&lock(1, LockKind::Unlock, 0, 4)).with(&lock(1, LockKind::Unlock, 7, 99));
+        let readers = split.clone().with(&lock(1, LockKind::Unlock, 0, 4)).with(&lock(1, LockKind::Unlock, 7, 99));
         assert_eq!((split.mode(), readers.mode()), (LockMode::Exclusive, LockMode::Shared));
     }
 }
