@@ -241,7 +241,8 @@ impl Properties {
 
     /// Records a change of the content, or of a directory's names.
     pub(crate) const fn touch(&mut self, now: i64) {
-        (self.modified, self.changed) = (now, now);
+        self.modified = now;
+        self.changed = now;
     }
 
     /// The names of the extended attributes, without `user.`.
@@ -272,7 +273,8 @@ impl Properties {
         let mut after = self.clone();
         after.apply(&edit, 0);
         let others = after.entries.iter().filter(|(key, _)| key.starts_with(ENCODED_XATTR) || is_user_key(key));
-        let (count, bytes) = others.fold((0, 0), |(count, bytes), (key, it)| (count + 1, bytes + key.len() + it.len()));
+        let count = others.clone().count();
+        let bytes: usize = others.map(|(key, value)| key.len() + value.len()).sum();
         let fits = count + RESERVED_ENTRIES <= ENTRIES_MAX && bytes + RESERVED_BYTES <= BYTES_MAX;
         if !fits && value.is_some() {
             return Err(Error::new(Errno::NOSPC, "the attributes would exceed the limit on a file's metadata"));
@@ -291,7 +293,8 @@ impl AttributeChange {
             edit.extend(new.filter(|new| *new != old).map(|new| (key.to_owned(), Some(new.to_string()))));
         }
         let nanos = |time| if let Time::At(nanos) = time { nanos } else { now };
-        let (accessed, modified) = (self.accessed.map(nanos), self.modified.map(nanos));
+        let accessed = self.accessed.map(nanos);
+        let modified = self.modified.map(nanos);
         if let Some(modified) = modified {
             edit.extend([(MODIFIED_NANOS.to_owned(), Some(modified.to_string())), (S3_MODIFIED.to_owned(), None)]);
         }

@@ -23,7 +23,7 @@ use crate::data::staging::Staging;
 use crate::error::{Errno, Error, PASSING, Result};
 use crate::options::Options;
 use crate::state::State;
-use crate::state::node::NodeId;
+use crate::state::node::{EntryName, NodeId};
 use crate::state::policy::Policy;
 
 const RETRIES: Schedule =
@@ -35,7 +35,7 @@ const MISSING_OUTCOMES: Error = Error::new(Errno::IO, "the supernode did not ret
 pub trait KernelCache: Send + Sync {
     /// Drops the pages and the attributes of a file.
     fn forget_content(&self, node: NodeId);
-    fn forget_name(&self, parent: NodeId, name: &str);
+    fn forget_name(&self, entry: &EntryName);
 }
 
 /// A mounted directory. Its methods correspond to the requests of FUSE, and must run inside a tokio runtime.
@@ -213,13 +213,13 @@ impl Filesystem {
     /// of each entry asks the supernodes, even if the cache is trusted.
     pub(crate) async fn change_names(
         &self,
-        entries: &[(NodeId, &str)],
+        entries: &[&EntryName],
         request: impl Future<Output = Result<()>>,
     ) -> Result<()> {
-        let mut unknown = UnknownEntries(self, entries);
+        let mut unknown = UnknownEntries { filesystem: self, entries };
         let outcome = request.await;
         if !matches!(outcome, Err(Error { errno: Errno::IO, .. })) {
-            unknown.1 = &[];
+            unknown.entries = &[];
         }
         outcome
     }
@@ -229,7 +229,8 @@ impl Filesystem {
         &self,
         work: impl FnOnce(Self) -> F,
     ) -> BoxFuture<'static, Result<T>> {
-        let (filesystem, work) = (self.clone(), Box::pin(work(self.clone())));
+        let filesystem = self.clone();
+        let work = Box::pin(work(self.clone()));
         self.tasks.send_modify(|count| *count += 1);
         let task = tokio::spawn(async move {
             let outcome = filesystem.shutdown.guard(work).await;
@@ -243,7 +244,12 @@ impl Filesystem {
     pub(crate) fn begin_change(&self, state: &mut State, id: NodeId) -> ChangeInFlight {
         state.tree.hold(id);
         state.tree.node(id).map(|node| node.changes_in_flight += 1).ok();
-        ChangeInFlight(self.clone(), id)
+        ChangeInFlight { filesystem: self.clone(), id }
+    }
+
+    /// Makes the kernel drop a name soon.
+    pub(crate) fn forget_name_in_kernel(&self, entry: EntryName) {
+        drop(self.notify_kernel(move |kernel| kernel.forget_name(&entry)));
     }
 
     /// Calls the kernel on a thread that may block. The returned future need not be polled.
@@ -262,26 +268,39 @@ impl Filesystem {
 
 pub(crate) type Outcome = Result<wire::Outcome, client::Error>;
 
+/// A change that was built while the state was locked, and is sent afterwards.
+pub(crate) struct PreparedChange {
+    pub(crate) time: i64,
+    pub(crate) action: wire::change::Action,
+    /// The nodes that it affects.
+    pub(crate) _in_flight: Vec<ChangeInFlight>,
+}
+
 /// Must not be dropped while the state is locked.
-pub(crate) struct ChangeInFlight(Filesystem, NodeId);
+pub(crate) struct ChangeInFlight {
+    filesystem: Filesystem,
+    id: NodeId,
+}
 
 impl Drop for ChangeInFlight {
     fn drop(&mut self) {
-        let tree = &mut self.0.state.lock().tree;
-        tree.node(self.1).map(|node| node.changes_in_flight -= 1).ok();
-        tree.mark_changed(self.1);
-        tree.release_to_cache(self.1);
+        let tree = &mut self.filesystem.state.lock().tree;
+        tree.node(self.id).map(|node| node.changes_in_flight -= 1).ok();
+        tree.mark_changed(self.id);
+        tree.release_to_cache(self.id);
     }
 }
 
-struct UnknownEntries<'a>(&'a Filesystem, &'a [(NodeId, &'a str)]);
+struct UnknownEntries<'a> {
+    filesystem: &'a Filesystem,
+    entries: &'a [&'a EntryName],
+}
 
 impl Drop for UnknownEntries<'_> {
     fn drop(&mut self) {
-        for (parent, name) in self.1 {
-            self.0.state.lock().tree.forget_entry(*parent, name);
-            let (parent, name) = (*parent, (*name).to_owned());
-            drop(self.0.notify_kernel(move |kernel| kernel.forget_name(parent, &name)));
+        for &entry in self.entries {
+            self.filesystem.state.lock().tree.forget_entry(entry.parent, &entry.name);
+            self.filesystem.forget_name_in_kernel(entry.clone());
         }
     }
 }

@@ -36,4 +36,4 @@ pub use options::Options;
 pub use report::{Report, Space, Statistics};
 pub use state::handles::{HandleId, OpenMode};
 pub use state::lock_table::{Lock, LockKind};
-pub use state::node::NodeId;
+pub use state::node::{Entry, EntryName, NodeId};

@@ -44,7 +44,8 @@ impl Filesystem {
     /// The path is not a directory that the caller may use, another mount holds a lease, or no supernode answers.
     pub fn attach(client: Client, options: Options) -> BoxFuture<'static, Result<Self, client::Error>> {
         Box::pin(async move {
-            let (clock, random) = (Clock::real(), Random::system());
+            let clock = Clock::real();
+            let random = Random::system();
             let id = (random.number() >> 1).max(1);
             let unsaved = list_unsaved(options.recovery_directory.clone()).await;
             let reply = client.mounts().register(registration(id, &options, wire::Step::Begin, 0, unsaved)).await?;
@@ -126,13 +127,13 @@ impl Filesystem {
         loop {
             self.clock.sleep(PRUNE_PERIOD).await;
             let names = {
-                let (state, now) = (&mut *self.state.lock(), self.now());
+                let state = &mut *self.state.lock();
+                let now = self.now();
                 state.contended.retain(|_, until| now < *until);
                 if state.tree.len() > NODES_MAX { state.tree.prune(NODES_MAX / 10 * 9) } else { Vec::new() }
             };
             if !names.is_empty() {
-                self.notify_kernel(|it| names.into_iter().for_each(|(parent, name)| it.forget_name(parent, &name)))
-                    .await;
+                self.notify_kernel(move |kernel| names.iter().for_each(|entry| kernel.forget_name(entry))).await;
             }
         }
     }
@@ -243,7 +244,8 @@ impl Filesystem {
         let mut state = self.state.lock();
         if state.failure.is_none() {
             tracing::error!(reason, "the mount has failed: unmount it and mount it again");
-            (state.failure, state.has_lost_lease) = (Some(reason), has_lost_lease);
+            state.failure = Some(reason);
+            state.has_lost_lease = has_lost_lease;
             drop(state);
             self.rounds.send_replace(u64::MAX);
             self.unlocked.notify_waiters();

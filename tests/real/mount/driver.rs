@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use client::Client;
 use common::path::RemotePath;
 use mount::{
-    AttributeChange, Attributes, Errno, Filesystem, HandleId, Kind, Lock, LockKind, NewEntry, NodeId, OpenMode,
-    Options, Owner, Report, XattrMode,
+    AttributeChange, Attributes, EntryName, Errno, Filesystem, HandleId, Kind, Lock, LockKind, NewEntry, NodeId,
+    OpenMode, Options, Owner, Report, XattrMode,
 };
 use parking_lot::Mutex;
 use tempfile::TempDir;
@@ -50,7 +50,7 @@ fn run<T>(filesystem: &Filesystem, call: impl Future<Output = Result<T, mount::E
 pub(crate) struct Driver {
     pub(crate) filesystem: Filesystem,
     /// Each name holds a reference to its node.
-    names: Mutex<HashMap<(NodeId, String), NodeId>>,
+    names: Mutex<HashMap<EntryName, NodeId>>,
     /// The references of names that were replaced or removed.
     unnamed: Mutex<Vec<NodeId>>,
     is_closed: bool,
@@ -123,33 +123,33 @@ impl Driver {
         }
     }
 
-    fn set_name(&self, (parent, name): (NodeId, &str), id: Option<NodeId>) {
-        let (key, mut names) = ((parent, name.to_owned()), self.names.lock());
-        let old = if let Some(id) = id { names.insert(key, id) } else { names.remove(&key) };
+    fn set_name(&self, place: &EntryName, id: Option<NodeId>) {
+        let mut names = self.names.lock();
+        let old = if let Some(id) = id { names.insert(place.clone(), id) } else { names.remove(place) };
         drop(names);
         self.unnamed.lock().extend(old);
     }
 
-    fn child(&self, (parent, name): (NodeId, &str)) -> Result<Option<NodeId>> {
-        if let Some(id) = self.names.lock().get(&(parent, name.to_owned())) {
+    fn child(&self, place: &EntryName) -> Result<Option<NodeId>> {
+        if let Some(id) = self.names.lock().get(place) {
             return Ok(Some(*id));
         }
-        let found = self.run(self.filesystem.lookup(parent, name))?;
-        let id = found.map(|(id, _)| id);
-        self.set_name((parent, name), id);
-        if found.is_some_and(|(_, attributes)| attributes.valid_for.is_zero()) {
-            self.set_name((parent, name), None);
+        let found = self.run(self.filesystem.lookup(place.parent, &place.name))?;
+        let id = found.map(|entry| entry.id);
+        self.set_name(place, id);
+        if found.is_some_and(|entry| entry.attributes.valid_for.is_zero()) {
+            self.set_name(place, None);
         }
         Ok(id)
     }
 
-    fn place<'a>(&self, path: &'a str) -> Result<(NodeId, &'a str)> {
+    fn place(&self, path: &str) -> Result<EntryName> {
         let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
-        Ok((self.node(directory)?, name))
+        Ok(EntryName::new(self.node(directory)?, name))
     }
 
     fn node(&self, path: &str) -> Result<NodeId> {
-        if path.is_empty() { Ok(NodeId::ROOT) } else { self.child(self.place(path)?)?.ok_or(Errno::NOENT) }
+        if path.is_empty() { Ok(NodeId::ROOT) } else { self.child(&self.place(path)?)?.ok_or(Errno::NOENT) }
     }
 
     fn with_node<T, F: Future<Output = Result<T, mount::Error>>>(
@@ -186,8 +186,8 @@ impl Driver {
 
     fn add(&self, path: &str, new: &NewEntry) -> Result<()> {
         self.repeat_if_stale(|| {
-            let place = self.place(path)?;
-            let (id, _) = self.run(self.filesystem.create(place.0, place.1, new.clone()))?;
+            let place = &self.place(path)?;
+            let mount::Entry { id, .. } = self.run(self.filesystem.create(place.parent, &place.name, new.clone()))?;
             self.set_name(place, Some(id));
             Ok(())
         })
@@ -205,8 +205,8 @@ impl Driver {
     pub(crate) fn remove(&self, path: &str) -> Result<()> {
         self.repeat_if_stale(|| {
             let is_directory = self.run(self.filesystem.attributes(self.node(path)?))?.kind == Kind::Directory;
-            let place = self.place(path)?;
-            self.run(self.filesystem.remove(place.0, place.1, is_directory))?;
+            let place = &self.place(path)?;
+            self.run(self.filesystem.remove(place.parent, &place.name, is_directory))?;
             self.set_name(place, None);
             Ok(())
         })
@@ -214,11 +214,12 @@ impl Driver {
 
     pub(crate) fn rename(&self, from: &str, to: &str) -> Result<()> {
         self.repeat_if_stale(|| {
-            let (from, to) = (self.place(from)?, self.place(to)?);
+            let from = &self.place(from)?;
+            let to = &self.place(to)?;
             self.child(from)?.ok_or(Errno::NOENT)?;
             self.child(to)?;
             self.run(self.filesystem.rename(from, to, true))?;
-            let id = self.names.lock().remove(&(from.0, from.1.to_owned()));
+            let id = self.names.lock().remove(from);
             self.set_name(to, id);
             Ok(())
         })
@@ -245,9 +246,9 @@ impl Driver {
                 return Ok(names);
             }
             for (next, name, id, valid_for) in reply {
-                self.set_name((directory, &name), Some(id));
+                self.set_name(&EntryName::new(directory, &name), Some(id));
                 if valid_for.is_zero() {
-                    self.set_name((directory, &name), None);
+                    self.set_name(&EntryName::new(directory, &name), None);
                 }
                 visit(&name);
                 names.push(name);
@@ -271,12 +272,13 @@ impl Driver {
     pub(crate) fn create(&self, path: &str, mode: OpenMode) -> Result<OpenFile> {
         let process = new_process();
         self.repeat_if_stale(|| {
-            let place = self.place(path)?;
+            let place = &self.place(path)?;
             if let Some(id) = self.child(place)? {
                 return self.open_node(id, mode, process);
             }
             let new = NewEntry::new(Kind::File, 0o644, OWNER);
-            let (id, _, handle) = self.run(self.filesystem.create_and_open(place.0, place.1, new, mode))?;
+            let (mount::Entry { id, .. }, handle) =
+                self.run(self.filesystem.create_and_open(place.parent, &place.name, new, mode))?;
             self.set_name(place, Some(id));
             Ok(OpenFile { filesystem: self.filesystem.clone(), id, handle, process })
         })

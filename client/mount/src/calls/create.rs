@@ -8,24 +8,24 @@ use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
 use super::lookup::check_name;
-use crate::attributes::{Attributes, Kind, LINK_BYTES_MAX, NewEntry, Properties};
+use crate::attributes::{Kind, LINK_BYTES_MAX, NewEntry, Properties};
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::job::Job;
 use crate::state::State;
 use crate::state::file::{OwnVersion, StoredVersion};
 use crate::state::handles::{HandleId, OpenMode};
-use crate::state::node::{Link, Location, Node, NodeId};
+use crate::state::node::{Entry, EntryName, Link, Location, Node, NodeId};
 
 /// Queued changes must leave this many entries of the owner's limit, because directories and metadata count too.
 const SPARE_ENTRIES: u64 = 64;
 
 impl Filesystem {
     /// Creates the entry `name`, which must be unused.
-    pub async fn create(&self, parent: NodeId, name: &str, new: NewEntry) -> Result<(NodeId, Attributes)> {
-        let (id, attributes) = self.create_node(parent, name, &new).await?;
-        self.submit(&mut self.state.lock(), id);
-        Ok((id, attributes))
+    pub async fn create(&self, parent: NodeId, name: &str, new: NewEntry) -> Result<Entry> {
+        let entry = self.create_node(parent, name, &new).await?;
+        self.submit(&mut self.state.lock(), entry.id);
+        Ok(entry)
     }
 
     /// Creates a regular file and opens it.
@@ -35,12 +35,12 @@ impl Filesystem {
         name: &str,
         new: NewEntry,
         mode: OpenMode,
-    ) -> Result<(NodeId, Attributes, HandleId)> {
-        let (id, attributes) = self.create_node(parent, name, &new).await?;
-        Ok((id, attributes, self.add_handle(&mut self.state.lock(), id, OpenMode { truncates: false, ..mode })?))
+    ) -> Result<(Entry, HandleId)> {
+        let entry = self.create_node(parent, name, &new).await?;
+        Ok((entry, self.add_handle(&mut self.state.lock(), entry.id, OpenMode { truncates: false, ..mode })?))
     }
 
-    async fn create_node(&self, parent: NodeId, name: &str, new: &NewEntry) -> Result<(NodeId, Attributes)> {
+    async fn create_node(&self, parent: NodeId, name: &str, new: &NewEntry) -> Result<Entry> {
         check_name(name)?;
         if new.link.len() as u64 > LINK_BYTES_MAX {
             return Err(Error::new(Errno::NAMETOOLONG, "the link's target is too long"));
@@ -58,10 +58,10 @@ impl Filesystem {
             let queued = (state.queue.len() + state.queue.changes_in_flight) as u64;
             if policy.queues_changes() && state.space.free_entries > 2 * queued + SPARE_ENTRIES {
                 state.queue.log.extend(make_directory(&node, &location.place));
-                let (id, attributes) = self.add_node(state, node, parent, name)?;
-                self.enqueue(state, id);
+                let entry = self.add_node(state, node, parent, name)?;
+                self.enqueue(state, entry.id);
                 self.enqueue(state, parent);
-                return Ok((id, attributes));
+                return Ok(entry);
             }
             (node, location)
         };
@@ -73,7 +73,7 @@ impl Filesystem {
                 None => self.store_new_file(&mut node, location).await,
             }
         };
-        self.change_names(&[(parent, name)], store).await?;
+        self.change_names(&[&EntryName::new(parent, name)], store).await?;
         self.add_node(&mut *self.working_state()?, node, parent, name)
     }
 
@@ -111,12 +111,12 @@ impl Filesystem {
         Ok(())
     }
 
-    fn add_node(&self, state: &mut State, node: Node, parent: NodeId, name: &str) -> Result<(NodeId, Attributes)> {
+    fn add_node(&self, state: &mut State, node: Node, parent: NodeId, name: &str) -> Result<Entry> {
         self.touch_directory(state, parent, node.properties.changed);
         let id = state.tree.insert(node, parent, name)?;
         state.tree.mark_changed(id);
         state.tree.hold(id);
-        Ok((id, state.tree.attributes(id, self.now())?))
+        Ok(Entry { id, attributes: state.tree.attributes(id, self.now())? })
     }
 
     /// Records that a name was added to or removed from the directory at `time`.

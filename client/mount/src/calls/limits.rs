@@ -26,7 +26,7 @@ impl Filesystem {
     pub async fn check_write(&self, handle: HandleId, offset: Option<u64>, length: u64) -> Result<()> {
         let (id, size) = {
             let state = &mut *self.writable_state()?;
-            let (id, _) = state.handles.file(handle)?;
+            let id = state.handles.file(handle)?.id;
             let file = state.tree.file(id)?;
             let before = file.content().size;
             // Programs overlook a short write. The next one must fail too, unless the refused bytes fit by now.

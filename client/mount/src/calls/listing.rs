@@ -11,21 +11,30 @@ use crate::error::Result;
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::absorb::Found;
-use crate::state::handles::{HandleId, Listing};
-use crate::state::node::{Link, NodeId};
+use crate::state::handles::{Child, HandleId, Listing};
+use crate::state::node::{EntryName, Link, NodeId};
 
 const PAGE_ENTRIES_MAX: usize = 1000;
 
 /// Entries in order of name, each with a reference, and the name after which the next page begins.
 struct Page {
-    entries: Vec<(String, NodeId)>,
+    entries: Vec<Child>,
     next: Option<String>,
+}
+
+/// The start of a page.
+struct Cursor {
+    directory: NodeId,
+    after: String,
+    /// The directory's count of evictions at the first page.
+    evictions: u64,
 }
 
 impl Filesystem {
     pub fn open_directory(&self, directory: NodeId) -> Result<HandleId> {
         let mut state = self.working_state()?;
-        let (evictions, handle) = (state.tree.directory(directory)?.evictions, state.handles.next_id());
+        let evictions = state.tree.directory(directory)?.evictions;
+        let handle = state.handles.next_id();
         let listing = Listing { directory, page: Vec::new(), position: 0, next: Some(String::new()), evictions };
         state.handles.listings.insert(handle, listing);
         if state.tree.policy(directory).trusts_cache() {
@@ -51,17 +60,17 @@ impl Filesystem {
     ) -> Result<()> {
         self.rewind_if_before(handle, position)?;
         loop {
-            let (directory, after, evictions) = {
+            let cursor = {
                 let State { handles, tree, contended, .. } = &mut *self.working_state()?;
                 let listing = handles.listing(handle)?;
                 let mut has_entries = false;
-                for (next, (name, _)) in
+                for (next, Child { name, .. }) in
                     (listing.position + 1..).zip(&listing.page).filter(|(next, _)| *next > position)
                 {
                     let Some(id) = tree.child(listing.directory, name)? else { continue };
                     has_entries = true;
                     let mut attributes = tree.attributes(id, self.now())?;
-                    if !contended.is_empty() && contended.contains_key(&(listing.directory, name.clone())) {
+                    if !contended.is_empty() && contended.contains_key(&EntryName::new(listing.directory, name)) {
                         attributes.valid_for = Duration::ZERO;
                     }
                     if !add(next, name, id, &attributes) {
@@ -71,12 +80,13 @@ impl Filesystem {
                     tree.hold(id);
                 }
                 let Some(after) = listing.next.clone().filter(|_| !has_entries) else { return Ok(()) };
-                (listing.directory, after, listing.evictions)
+                Cursor { directory: listing.directory, after, evictions: listing.evictions }
             };
-            let Page { entries, next } = self.next_page(directory, &after, evictions).await?;
+            let Page { entries, next } = self.next_page(cursor).await?;
             let mut state = self.state.lock();
             let listing = state.handles.listing(handle)?;
-            (listing.position, listing.next) = (listing.position + listing.page.len() as u64, next);
+            listing.position += listing.page.len() as u64;
+            listing.next = next;
             let done = std::mem::replace(&mut listing.page, entries);
             release_page(&mut state, done);
         }
@@ -88,7 +98,9 @@ impl Filesystem {
         let listing = state.handles.listing(handle)?;
         if position == 0 || position < listing.position {
             let evictions = state.tree.directory(listing.directory)?.evictions;
-            (listing.position, listing.next, listing.evictions) = (0, Some(String::new()), evictions);
+            listing.position = 0;
+            listing.next = Some(String::new());
+            listing.evictions = evictions;
             let page = std::mem::take(&mut listing.page);
             release_page(state, page);
         }
@@ -98,15 +110,16 @@ impl Filesystem {
     /// Loads the first page of a directory.
     pub(super) async fn probe(&self, directory: NodeId) -> Result<()> {
         let evictions = self.working_state()?.tree.directory(directory)?.evictions;
-        let page = self.next_page(directory, "", evictions).await?;
+        let page = self.next_page(Cursor { directory, after: String::new(), evictions }).await?;
         release_page(&mut self.state.lock(), page.entries);
         Ok(())
     }
 
     pub(super) async fn is_empty_directory(&self, directory: NodeId) -> Result<bool> {
-        let (evictions, mut after) = (self.working_state()?.tree.directory(directory)?.evictions, Some(String::new()));
+        let evictions = self.working_state()?.tree.directory(directory)?.evictions;
+        let mut after = Some(String::new());
         while let Some(name) = after {
-            let Page { entries, next } = self.next_page(directory, &name, evictions).await?;
+            let Page { entries, next } = self.next_page(Cursor { directory, after: name, evictions }).await?;
             if !entries.is_empty() {
                 release_page(&mut self.state.lock(), entries);
                 return Ok(false);
@@ -116,8 +129,8 @@ impl Filesystem {
         Ok(true)
     }
 
-    /// The page after the name `after`. `evictions` is the directory's count at the first page.
-    async fn next_page(&self, directory: NodeId, after: &str, evictions: u64) -> Result<Page> {
+    async fn next_page(&self, cursor: Cursor) -> Result<Page> {
+        let Cursor { directory, ref after, evictions } = cursor;
         let loading = Arc::clone(&self.working_state()?.tree.directory(directory)?.loading);
         let policy = self.policy(directory);
         let _loading = if policy.trusts_cache() { Some(loading.lock().await) } else { None };
@@ -160,12 +173,13 @@ fn between<'a>(after: &'a str, last: Option<&'a str>) -> (Bound<&'a str>, Bound<
 /// The page of the children after `after` and up to `last`.
 fn take_page(state: &mut State, directory: NodeId, after: &str, last: Option<String>) -> Result<Page> {
     let mut children = state.tree.directory(directory)?.children.range::<str, _>(between(after, last.as_deref()));
-    let entries: Vec<_> = children.by_ref().take(PAGE_ENTRIES_MAX).map(|(name, id)| (name.clone(), *id)).collect();
-    let next = if children.next().is_some() { entries.last().map(|(name, _)| name.clone()) } else { last };
-    entries.iter().for_each(|(_, id)| state.tree.hold(*id));
+    let entries: Vec<_> =
+        children.by_ref().take(PAGE_ENTRIES_MAX).map(|(name, id)| Child { name: name.clone(), id: *id }).collect();
+    let next = if children.next().is_some() { entries.last().map(|child| child.name.clone()) } else { last };
+    entries.iter().for_each(|child| state.tree.hold(child.id));
     Ok(Page { entries, next })
 }
 
-fn release_page(state: &mut State, page: Vec<(String, NodeId)>) {
-    page.into_iter().for_each(|(_, id)| state.tree.release_to_cache(id));
+fn release_page(state: &mut State, page: Vec<Child>) {
+    page.into_iter().for_each(|child| state.tree.release_to_cache(child.id));
 }

@@ -40,12 +40,17 @@ impl Filesystem {
     /// A lock that excludes `request`. A lock of another mount covers the whole file, and has the process id 0.
     pub async fn test_lock(&self, id: NodeId, request: Lock) -> Result<Option<Lock>> {
         let number = self.lock_number(id)?;
-        let (place, is_local) = self.working_state()?.tree.node(id).map(|it| (it.place.clone(), it.is_in_snapshot))?;
-        let local = self.state.lock().locks.get(&number).map(|table| (table.held.conflict(&request), table.granted));
-        let (conflict, granted) = local.unwrap_or_default();
-        if conflict.is_some() || is_local || granted >= request.mode() {
-            return Ok(conflict);
-        }
+        let place = {
+            let state = &mut *self.working_state()?;
+            let node = state.tree.node(id)?;
+            let table = state.locks.get(&number);
+            let conflict = table.and_then(|table| table.held.conflict(&request));
+            let granted = table.map_or(LockMode::None, |table| table.granted);
+            if conflict.is_some() || node.is_in_snapshot || granted >= request.mode() {
+                return Ok(conflict);
+            }
+            node.place.clone()
+        };
         let lookup = || wire::LookupRequest {
             place: Some(place.clone()),
             with_content: false,
@@ -121,7 +126,8 @@ impl Filesystem {
         };
         let (sender, outcome) = oneshot::channel();
         drop(self.spawn(|filesystem| async move {
-            let (_in_use, turn) = (in_use, turn.lock_owned().await);
+            let _in_use = in_use;
+            let turn = turn.lock_owned().await;
             let before = filesystem.state.lock().locks.entry(number).or_default().held.clone();
             let outcome = filesystem.apply_lock(id, number, &before, request).await;
             let is_granted = outcome == Ok(None) && !sender.is_closed();
@@ -152,16 +158,18 @@ impl Filesystem {
         if before.len() >= RANGES_PER_FILE_MAX {
             return Err(Error::new(Errno::NOLCK, "the file has too many locked ranges"));
         }
-        let (place, granted, is_validated) = {
+        let (upgrade, is_validated) = {
             let state = &mut *self.working_state()?;
-            let (table, node) = (state.locks.entry(number).or_default(), state.tree.node(id)?);
+            let table = state.locks.entry(number).or_default();
+            let node = state.tree.node(id)?;
             if node.link == Link::Removed || node.is_in_snapshot {
                 return Ok(None);
             }
-            (node.place.clone(), table.granted, table.validated.contains(&id))
+            let lock = wire::SetLock { place: Some(node.place.clone()), number, mode: request.mode().into() };
+            let upgrade = (request.mode() > table.granted).then_some(Action::SetLock(lock));
+            (upgrade, table.validated.contains(&id))
         };
-        if request.mode() > granted {
-            let action = Action::SetLock(wire::SetLock { place: Some(place), number, mode: request.mode().into() });
+        if let Some(action) = upgrade {
             let attempt = || async {
                 match self.send_one(0, action.clone()).await? {
                     Ok(_) => Ok(true),

@@ -12,7 +12,19 @@ use crate::attributes::Attributes;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::absorb::Found;
-use crate::state::node::{Link, NodeId};
+use crate::state::node::{Body, Entry, EntryName, Link, NodeId};
+
+/// The supernodes' answer about a name.
+pub(super) struct FetchedEntry {
+    pub(super) id: Option<NodeId>,
+    pub(super) content: Option<ResolveReply>,
+}
+
+/// The request that renews the attributes of a node.
+enum Refresh {
+    Directory,
+    File(EntryName),
+}
 
 /// Checks that an entry can have this name.
 pub(super) fn check_name(name: &str) -> Result<()> {
@@ -28,7 +40,7 @@ pub(super) fn check_name(name: &str) -> Result<()> {
 
 impl Filesystem {
     /// Returns the entry `name` of `parent`, if there is one.
-    pub async fn lookup(&self, parent: NodeId, name: &str) -> Result<Option<(NodeId, Attributes)>> {
+    pub async fn lookup(&self, parent: NodeId, name: &str) -> Result<Option<Entry>> {
         match check_name(name) {
             Err(Error { errno: Errno::ILSEQ, .. }) => return Ok(None),
             checked => checked?,
@@ -38,7 +50,7 @@ impl Filesystem {
         let state = &mut *self.working_state()?;
         // An outage must not use up the period in which the kernel repeats its call.
         if was_contended && !state.is_contended(parent, name) {
-            self.mark_contended(state, parent, name);
+            self.mark_contended(state, EntryName::new(parent, name));
         }
         let mut attributes = state.tree.attributes(id, self.now())?;
         if state.is_contended(parent, name) {
@@ -46,7 +58,7 @@ impl Filesystem {
         }
         state.tree.node(id)?.is_uncached = attributes.valid_for.is_zero();
         state.tree.hold(id);
-        Ok(Some((id, attributes)))
+        Ok(Some(Entry { id, attributes }))
     }
 
     /// Gives back `count` references to a node.
@@ -68,7 +80,7 @@ impl Filesystem {
                 }
             }
         }
-        Ok(self.fetch_entry(parent, name, false).await?.0)
+        Ok(self.fetch_entry(parent, name, false).await?.id)
     }
 
     /// With a trusted cache: the answer to a lookup, if it needs no request.
@@ -80,12 +92,7 @@ impl Filesystem {
     }
 
     /// Asks the supernodes for an entry.
-    pub(super) async fn fetch_entry(
-        &self,
-        parent: NodeId,
-        name: &str,
-        with_content: bool,
-    ) -> Result<(Option<NodeId>, Option<ResolveReply>)> {
+    pub(super) async fn fetch_entry(&self, parent: NodeId, name: &str, with_content: bool) -> Result<FetchedEntry> {
         loop {
             let (place, asked) = {
                 let tree = &mut self.working_state()?.tree;
@@ -94,7 +101,8 @@ impl Filesystem {
             let reply = self.ask(&place, with_content).await?;
             let tree = &mut self.working_state()?.tree;
             if !tree.is_outdated(parent, asked)? {
-                return Ok((tree.absorb(parent, name, reply.node.map(Found::from), asked)?, reply.content));
+                let id = tree.absorb(parent, name, reply.node.map(Found::from), asked)?;
+                return Ok(FetchedEntry { id, content: reply.content });
             }
         }
     }
@@ -111,22 +119,26 @@ impl Filesystem {
 
     /// The attributes of a node. Fails with `ESTALE` if it is no longer at its name, and nobody has it open.
     pub async fn attributes(&self, id: NodeId) -> Result<Attributes> {
-        let outdated = {
+        let refresh = {
             let mut state = self.working_state()?;
             let policy = state.tree.policy(id);
             let node = state.tree.node(id)?;
             let is_local = policy.trusts_cache() || node.link == Link::Removed || node.has_unpublished_content();
             let is_fresh = is_local || node.changes_in_flight > 0 || self.now() < node.fresh_until;
-            (!is_fresh).then(|| (node.file().is_ok(), node.link, node.parent, node.place.name.clone()))
+            match node.body {
+                _ if is_fresh => None,
+                Body::Directory(_) => Some(Refresh::Directory),
+                Body::File(_) => (node.link == Link::Linked).then(|| Refresh::File(node.entry_name())),
+            }
         };
-        match outdated {
-            Some((false, ..)) => self.refresh_in_place(id).await?,
-            Some((true, Link::Linked, parent, name)) => match self.fetch_entry(parent, &name, false).await {
+        match refresh {
+            Some(Refresh::Directory) => self.refresh_in_place(id).await?,
+            Some(Refresh::File(entry)) => match self.fetch_entry(entry.parent, &entry.name, false).await {
                 // The directory is gone.
                 Err(Error { errno: Errno::STALE, .. }) => self.state.lock().tree.unlink(id, Link::Detached),
                 fetched => drop(fetched?),
             },
-            _ => {}
+            None => {}
         }
         let state = &mut *self.working_state()?;
         let node = state.tree.node(id)?;

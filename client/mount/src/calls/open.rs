@@ -6,7 +6,7 @@
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
-use crate::state::handles::{HandleId, OpenMode};
+use crate::state::handles::{HandleId, OpenFile, OpenMode};
 use crate::state::lock_table::{Lock, LockKind};
 use crate::state::node::{Link, NodeId};
 use crate::state::write_state::WriteState;
@@ -15,11 +15,14 @@ const OUTDATED_IN_KERNEL: Error =
     Error::new(Errno::STALE, "the kernel has cached an earlier version or name of the file");
 
 /// Counts as an open handle of a file. Must not be dropped while the state is locked.
-pub(crate) struct FileInUse(Filesystem, NodeId);
+pub(crate) struct FileInUse {
+    filesystem: Filesystem,
+    id: NodeId,
+}
 
 impl Drop for FileInUse {
     fn drop(&mut self) {
-        self.0.end_use(self.1);
+        self.filesystem.end_use(self.id);
     }
 }
 
@@ -65,22 +68,22 @@ impl Filesystem {
 
     /// Checks that the node is still the file at its name, and updates it.
     pub(super) async fn revalidate(&self, id: NodeId, with_content: bool) -> Result<()> {
-        let (parent, name) = {
+        let entry = {
             let mut state = self.working_state()?;
             let policy = state.tree.policy(id);
             let node = state.tree.node(id)?;
             if policy.trusts_cache() || node.link == Link::Removed {
                 return if node.link == Link::Detached { Err(Error::DISPLACED) } else { Ok(()) };
             }
-            (node.parent, node.place.name.clone())
+            node.entry_name()
         };
-        let (current, content) = self.fetch_entry(parent, &name, with_content).await?;
+        let current = self.fetch_entry(entry.parent, &entry.name, with_content).await?;
         let base = self.state.lock().tree.file(id)?.content().base.clone();
-        if current != Some(id) {
+        if current.id != Some(id) {
             return Err(Error::DISPLACED);
         }
         if base.reader().is_none() {
-            base.set_reader(self.reader_of(&base, content));
+            base.set_reader(self.reader_of(&base, current.content));
         }
         Ok(())
     }
@@ -104,17 +107,18 @@ impl Filesystem {
             state.tree.file(id)?.mark_truncated_by_open();
         }
         let file = state.tree.file(id)?;
-        (file.users, file.overwriters) = (file.users + 1, file.overwriters + u32::from(mode.overwrites()));
+        file.users += 1;
+        file.overwriters += u32::from(mode.overwrites());
         state.tree.hold(id);
         let handle = state.handles.next_id();
-        state.handles.files.insert(handle, (id, mode));
+        state.handles.files.insert(handle, OpenFile { id, mode });
         Ok(handle)
     }
 
     pub(crate) fn begin_use(&self, state: &mut State, id: NodeId) -> FileInUse {
         state.tree.hold(id);
         state.tree.file(id).map(|file| file.users += 1).ok();
-        FileInUse(self.clone(), id)
+        FileInUse { filesystem: self.clone(), id }
     }
 
     fn end_use(&self, id: NodeId) {
@@ -149,12 +153,12 @@ impl Filesystem {
         lock_owner: u64,
         has_other_descriptors: impl FnOnce() -> bool,
     ) -> Result<()> {
-        let (id, mode, is_only_truncated) = {
-            let mut state = self.working_state()?;
-            let (id, mode) = state.handles.file(handle)?;
-            let file = state.tree.file(id)?;
-            (id, mode, file.content().is_only_truncated() && file.stored.exists())
-        };
+        let OpenFile { id, mode } = self.working_state()?.handles.file(handle)?;
+        let is_only_truncated = self
+            .working_state()?
+            .tree
+            .file(id)
+            .map(|file| file.content().is_only_truncated() && file.stored.exists())?;
         let publishes = (mode.writes || mode.truncates) && !(is_only_truncated && has_other_descriptors());
         let unlock = Lock::whole_file(lock_owner, false, LockKind::Unlock);
         if self.holds_lock(id, &unlock) {
@@ -173,7 +177,7 @@ impl Filesystem {
     pub async fn fsync(&self, handle: HandleId) -> Result<()> {
         let id = {
             let mut state = self.working_state()?;
-            let (id, _) = state.handles.file(handle)?;
+            let id = state.handles.file(handle)?.id;
             state.tree.file(id)?.allow_retry();
             id
         };
@@ -183,8 +187,8 @@ impl Filesystem {
     /// The last descriptor and the last mapping of `handle` are gone. Publishes what was written through a mapping, and
     /// releases the `flock` lock of `lock_owner`. No program waits for this.
     pub fn release(&self, handle: HandleId, lock_owner: Option<u64>) {
-        let Some((id, mode)) = self.state.lock().handles.files.remove(&handle) else { return };
-        let in_use = FileInUse(self.clone(), id);
+        let Some(OpenFile { id, mode }) = self.state.lock().handles.files.remove(&handle) else { return };
+        let in_use = FileInUse { filesystem: self.clone(), id };
         let unlock =
             lock_owner.map(|it| Lock::whole_file(it, true, LockKind::Unlock)).filter(|it| self.holds_lock(id, it));
         let publishes = {

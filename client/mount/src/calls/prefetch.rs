@@ -28,7 +28,8 @@ impl Filesystem {
     /// Call this when a directory is opened.
     pub(super) fn prefetch_directories(&self, state: &mut State, id: NodeId) -> Result<()> {
         let node = state.tree.node(id)?;
-        let (parent, name) = (node.parent, node.place.name.clone());
+        let parent = node.parent;
+        let name = node.place.name.clone();
         node.directory()?.was_opened = true;
         if id == NodeId::ROOT || !state.tree.directory(parent)?.was_opened {
             return Ok(());
@@ -51,8 +52,9 @@ impl Filesystem {
     /// Call this before the first byte of a file is read.
     pub(super) fn prefetch_siblings(&self, state: &mut State, id: NodeId) -> Result<()> {
         let node = state.tree.node(id)?;
-        let (parent, name, is_fetched) =
-            (node.parent, node.place.name.clone(), node.file()?.content().base.is_fetched());
+        let parent = node.parent;
+        let name = node.place.name.clone();
+        let is_fetched = node.file()?.content().base.is_fetched();
         let directory = state.tree.directory(parent)?;
         let last_read = directory.last_read.replace(id);
         if is_fetched {
@@ -65,10 +67,10 @@ impl Filesystem {
             return Ok(());
         }
 
-        let mut files = Vec::new();
+        let mut fetches = Vec::new();
         for id in after {
             if let Some(base) = stored_base(state, id).filter(|it| it.size <= FILE_BYTES_MAX && !it.is_fetched()) {
-                files.push((base, state.tree.location(id)?.path));
+                fetches.push(self.clone().prefetch(base, state.tree.location(id)?.path));
                 state.prefetched.push_back(id);
             }
         }
@@ -76,18 +78,15 @@ impl Filesystem {
             state.tree.file(id).into_iter().filter(|file| file.users == 0).for_each(|file| file.content().base.close());
         }
         let filesystem = self.clone();
-        tokio::spawn(async move {
-            let fetches = futures::future::join_all(files.iter().map(|(base, path)| filesystem.prefetch(base, path)));
-            filesystem.shutdown.guard(fetches).await
-        });
+        tokio::spawn(async move { filesystem.shutdown.guard(futures::future::join_all(fetches)).await });
         Ok(())
     }
 
     /// A failure is left for the program's own read to report.
-    async fn prefetch(&self, base: &Base, path: &RemotePath) -> Option<()> {
+    async fn prefetch(self, base: Arc<Base>, path: RemotePath) -> Option<()> {
         let _opening = base.opening.try_lock().ok()?;
         let permit = Arc::clone(&self.base_memory).try_acquire_many_owned(base.size as u32).ok()?;
-        let reader = self.client.open_reader(path, Some(VersionId::new(base.version))).await.ok()?;
+        let reader = self.client.open_reader(&path, Some(VersionId::new(base.version))).await.ok()?;
         base.keep_bytes(reader.read_parts(0, base.size).await.ok()?.concat().into(), permit);
         Some(())
     }

@@ -13,7 +13,7 @@ use crate::state::node::NodeId;
 impl Filesystem {
     /// Returns `length` bytes, or fewer at the end of the file.
     pub async fn read(&self, handle: HandleId, offset: u64, length: u64) -> Result<Bytes> {
-        let (id, _) = self.working_state()?.handles.file(handle)?;
+        let id = self.working_state()?.handles.file(handle)?.id;
         if offset == 0 && self.policy(id).trusts_cache() {
             self.prefetch_siblings(&mut self.state.lock(), id).ok();
         }

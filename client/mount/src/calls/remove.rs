@@ -5,9 +5,9 @@ use proto::mounts::v1::change::Action;
 
 use crate::attributes::Kind;
 use crate::error::{Error, Result};
-use crate::filesystem::Filesystem;
+use crate::filesystem::{Filesystem, PreparedChange};
 use crate::state::State;
-use crate::state::node::{Link, NodeId};
+use crate::state::node::{EntryName, Link, NodeId};
 
 impl Filesystem {
     /// Removes the file `name`, or with `is_directory` the empty directory.
@@ -17,13 +17,14 @@ impl Filesystem {
         }
         let id = self.state_to_change(parent)?.tree.child(parent, name)?;
         let _turn = self.take_turn(id).await;
-        let (time, action, _changes) = {
+        let change = {
             let state = &mut *self.writable_state()?;
             let action = self.removal(state, parent, name, is_directory)?;
             let changes: Vec<_> = id.into_iter().chain([parent]).map(|id| self.begin_change(state, id)).collect();
-            (self.next_time(state), action, changes)
+            PreparedChange { time: self.next_time(state), action, _in_flight: changes }
         };
-        self.change_names(&[(parent, name)], self.change(time, action)).await?;
+        let time = change.time;
+        self.change_names(&[&EntryName::new(parent, name)], self.change(time, change.action)).await?;
         let state = &mut *self.state.lock();
         self.touch_directory(state, parent, time);
         id.into_iter().for_each(|id| self.mark_removed(state, id, time));
@@ -41,7 +42,8 @@ impl Filesystem {
         if !is_directory && node.kind == Kind::Directory {
             return Err(Error::IS_DIRECTORY);
         }
-        let (is_stored, time) = (is_directory || node.file()?.stored.exists(), self.next_time(state));
+        let is_stored = is_directory || node.file()?.stored.exists();
+        let time = self.next_time(state);
         if is_stored {
             let action = self.removal(state, parent, name, is_directory)?;
             self.log_departure(state, parent, name, wire::Change { time_nanos: time, action: Some(action) })?;

@@ -9,36 +9,40 @@ use proto::mounts::v1::change::Action;
 use super::lookup::check_name;
 use crate::attributes::Kind;
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::Filesystem;
+use crate::filesystem::{Filesystem, PreparedChange};
 use crate::state::State;
 use crate::state::file::StoredVersion;
-use crate::state::node::NodeId;
+use crate::state::node::{EntryName, NodeId};
 
 #[derive(Clone, Copy)]
 struct Move<'a> {
     id: NodeId,
-    from: (NodeId, &'a str),
-    to: (NodeId, &'a str),
+    from: &'a EntryName,
+    to: &'a EntryName,
     replaced: Option<NodeId>,
     may_replace: bool,
 }
 
 impl Filesystem {
-    /// Moves the entry `from` to `to`. Each is a directory and a name.
-    pub async fn rename(&self, from: (NodeId, &str), to: (NodeId, &str), may_replace: bool) -> Result<()> {
-        check_name(to.1)?;
-        self.state_to_change(to.0)?.tree.path(to.0, to.1)?;
-        let known = self.state_to_change(from.0)?.tree.child(from.0, from.1)?;
-        let id = if known.is_some() { known } else { self.find(from.0, from.1).await? }.ok_or(Error::ABSENT)?;
-        let target_queues = self.policy(to.0).queues_changes();
-        let replaced =
-            if target_queues { self.find(to.0, to.1).await? } else { self.state.lock().tree.child(to.0, to.1)? };
+    /// Fails with `EEXIST` if `to` is in use, unless `may_replace`.
+    pub async fn rename(&self, from: &EntryName, to: &EntryName, may_replace: bool) -> Result<()> {
+        check_name(&to.name)?;
+        self.state_to_change(to.parent)?.tree.path(to.parent, &to.name)?;
+        let known = self.state_to_change(from.parent)?.tree.child(from.parent, &from.name)?;
+        let id =
+            if known.is_some() { known } else { self.find(from.parent, &from.name).await? }.ok_or(Error::ABSENT)?;
+        let target_queues = self.policy(to.parent).queues_changes();
+        let replaced = if target_queues {
+            self.find(to.parent, &to.name).await?
+        } else {
+            self.state.lock().tree.child(to.parent, &to.name)?
+        };
         if replaced == Some(id) {
             return Ok(());
         }
         let it = Move { id, from, to, replaced, may_replace };
         let is_file = self.state.lock().tree.node(id)?.kind != Kind::Directory;
-        if is_file && target_queues && self.policy(from.0).queues_changes() {
+        if is_file && target_queues && self.policy(from.parent).queues_changes() {
             return self.queue_move(it).await;
         }
         // The supernodes do not know of new files that are still open.
@@ -53,16 +57,20 @@ impl Filesystem {
             self.save(id).await?;
         }
         // The turns are taken in order of id, so that two renames cannot wait for each other.
-        let _turns = (self.take_turn(replaced.min(Some(id))).await, self.take_turn(replaced.max(Some(id))).await);
-        let (time, action, _changes) = {
+        let _first_turn = self.take_turn(replaced.min(Some(id))).await;
+        let _second_turn = self.take_turn(replaced.max(Some(id))).await;
+        let change = {
             let state = &mut *self.writable_state()?;
             let action = self.move_action(state, it)?;
-            let changes: Vec<_> =
-                replaced.into_iter().chain([id, from.0, to.0]).map(|id| self.begin_change(state, id)).collect();
-            (self.next_time(state), action, changes)
+            let changes: Vec<_> = replaced
+                .into_iter()
+                .chain([id, from.parent, to.parent])
+                .map(|id| self.begin_change(state, id))
+                .collect();
+            PreparedChange { time: self.next_time(state), action, _in_flight: changes }
         };
-        self.change_names(&[from, to], self.change(time, action)).await?;
-        self.move_node(&mut self.state.lock(), it, time)
+        self.change_names(&[from, to], self.change(change.time, change.action)).await?;
+        self.move_node(&mut self.state.lock(), it, change.time)
     }
 
     async fn queue_move(&self, it: Move<'_>) -> Result<()> {
@@ -71,15 +79,21 @@ impl Filesystem {
             if it.replaced.is_some() { self.save(it.id).await? } else { self.drain().await? }
         }
         let state = &mut *self.writable_state()?;
-        if state.tree.child(it.from.0, it.from.1)? != Some(it.id) {
+        if state.tree.child(it.from.parent, &it.from.name)? != Some(it.id) {
             return Err(Error::new(Errno::STALE, "the file has lost its name, because its content was refused"));
         }
-        let (time, action) = (self.next_time(state), self.move_action(state, it)?);
+        let time = self.next_time(state);
+        let action = self.move_action(state, it)?;
         if state.tree.file(it.id)?.stored.exists() {
-            self.log_departure(state, it.from.0, it.from.1, wire::Change { time_nanos: time, action: Some(action) })?;
+            self.log_departure(
+                state,
+                it.from.parent,
+                &it.from.name,
+                wire::Change { time_nanos: time, action: Some(action) },
+            )?;
         }
         self.move_node(state, it, time)?;
-        [it.id, it.from.0, it.to.0].into_iter().for_each(|id| self.enqueue(state, id));
+        [it.id, it.from.parent, it.to.parent].into_iter().for_each(|id| self.enqueue(state, id));
         Ok(())
     }
 
@@ -111,7 +125,8 @@ impl Filesystem {
 
     fn move_action(&self, state: &mut State, it: Move<'_>) -> Result<Action> {
         let replaced = it.replaced.and_then(|id| state.tree.file(id).ok()).map(|file| file.disposal(true, self.now()));
-        let (from, to) = (state.tree.place(it.from.0, it.from.1)?, state.tree.place(it.to.0, it.to.1)?);
+        let from = state.tree.place(it.from.parent, &it.from.name)?;
+        let to = state.tree.place(it.to.parent, &it.to.name)?;
         Ok(Action::Rename(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced }))
     }
 
@@ -120,9 +135,9 @@ impl Filesystem {
             self.inherit_history(state, it.id, replaced).ok();
             self.mark_removed(state, replaced, time);
         }
-        state.tree.link(it.id, it.to.0, it.to.1)?;
+        state.tree.link(it.id, it.to.parent, &it.to.name)?;
         state.tree.mark_changed(it.id);
-        [it.from.0, it.to.0].into_iter().for_each(|directory| self.touch_directory(state, directory, time));
+        [it.from.parent, it.to.parent].into_iter().for_each(|directory| self.touch_directory(state, directory, time));
         Ok(())
     }
 

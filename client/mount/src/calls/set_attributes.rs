@@ -5,7 +5,7 @@
 
 use crate::attributes::{AttributeChange, Attributes, Edit, sets_only_times};
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::Filesystem;
+use crate::filesystem::{Filesystem, PreparedChange};
 use crate::publish::job::attribute_action;
 use crate::state::State;
 use crate::state::node::{Link, NodeId};
@@ -44,7 +44,7 @@ impl Filesystem {
     pub(super) async fn edit(&self, id: NodeId, build: impl FnOnce(&mut State, i64) -> Result<Edit>) -> Result<()> {
         let policy = self.policy(id);
         let _turn = if policy.queues_changes() { None } else { self.take_turn(Some(id)).await };
-        let (edit, time, action, _change) = {
+        let (edit, change) = {
             let state = &mut *self.state_to_change(id)?;
             let time = self.next_time(state);
             let edit = build(state, time)?;
@@ -59,9 +59,10 @@ impl Filesystem {
                 return Ok(());
             }
             let action = attribute_action(node, &edit);
-            (edit, time, action, self.begin_change(state, id))
+            (edit, PreparedChange { time, action, _in_flight: vec![self.begin_change(state, id)] })
         };
-        let outcome = self.change(time, action).await;
+        let time = change.time;
+        let outcome = self.change(time, change.action).await;
         let mut state = self.state.lock();
         let node = state.tree.node(id)?;
         match outcome {

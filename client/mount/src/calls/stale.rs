@@ -11,33 +11,33 @@ use std::time::Duration;
 use crate::error::{Errno, Error};
 use crate::filesystem::Filesystem;
 use crate::state::State;
-use crate::state::node::NodeId;
+use crate::state::node::{EntryName, NodeId};
 
 /// Far longer than the kernel takes to repeat a call.
 const UNCACHED_PERIOD: Duration = Duration::from_secs(5);
 
 impl Filesystem {
-    /// The error for a call that the kernel should repeat with a fresh lookup of `name`.
-    pub(crate) fn refuse_as_stale(&self, state: &mut State, parent: NodeId, name: &str, cause: Error) -> Error {
-        self.mark_contended(state, parent, name);
+    /// The error for a call that the kernel should repeat with a fresh lookup of `entry`.
+    pub(crate) fn refuse_as_stale(&self, state: &mut State, entry: EntryName, cause: Error) -> Error {
+        self.mark_contended(state, entry);
         cause.with_errno(Errno::STALE)
     }
 
     /// Like [`Filesystem::refuse_as_stale`], for the last known name of a node.
     pub(super) fn refuse_node_as_stale(&self, state: &mut State, id: NodeId, cause: Error) -> Error {
-        match state.tree.node(id).map(|node| (node.parent, node.place.name.clone())) {
-            Ok((parent, name)) => self.refuse_as_stale(state, parent, &name, cause),
+        match state.tree.node(id).map(|node| node.entry_name()) {
+            Ok(entry) => self.refuse_as_stale(state, entry, cause),
             Err(error) => error,
         }
     }
 
-    pub(super) fn mark_contended(&self, state: &mut State, parent: NodeId, name: &str) {
-        state.contended.insert((parent, name.to_owned()), self.now() + UNCACHED_PERIOD);
+    pub(super) fn mark_contended(&self, state: &mut State, entry: EntryName) {
+        state.contended.insert(entry, self.now() + UNCACHED_PERIOD);
     }
 }
 
 impl State {
     pub(super) fn is_contended(&self, parent: NodeId, name: &str) -> bool {
-        !self.contended.is_empty() && self.contended.contains_key(&(parent, name.to_owned()))
+        !self.contended.is_empty() && self.contended.contains_key(&EntryName::new(parent, name))
     }
 }

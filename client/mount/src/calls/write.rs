@@ -23,7 +23,7 @@ const ROOM_POLL_PERIOD: Duration = Duration::from_millis(20);
 impl Filesystem {
     /// Waits until the file can take another write. Call this before [`Filesystem::write`].
     pub async fn wait_for_room(&self, handle: HandleId) -> Result<()> {
-        let (id, _) = self.writable_state()?.handles.file(handle)?;
+        let id = self.writable_state()?.handles.file(handle)?.id;
         self.stream_finished_chunks(id).await?;
         while self.staging.is_memory_full() {
             let _spilling = self.spilling.lock().await;
@@ -46,7 +46,8 @@ impl Filesystem {
     /// Writes `bytes` at `offset`, or with `None` at the end. Returns the offset.
     pub fn write(&self, handle: HandleId, offset: Option<u64>, bytes: &[u8]) -> Result<u64> {
         let state = &mut *self.writable_state()?;
-        let ((id, _), time) = (state.handles.file(handle)?, self.next_time(state));
+        let id = state.handles.file(handle)?.id;
+        let time = self.next_time(state);
         let node = state.tree.node(id)?;
         let file = node.file()?;
         let offset = offset.unwrap_or(file.content().size);
@@ -63,7 +64,8 @@ impl Filesystem {
     pub(crate) fn drop_privileges(&self, id: NodeId) -> Result<()> {
         let tree = &mut self.writable_state()?.tree;
         let change = AttributeChange { drops_privileges: true, ..AttributeChange::default() };
-        let (edit, node) = (change.to_edit(&tree.attributes(id, self.now())?, 0), tree.node(id)?);
+        let edit = change.to_edit(&tree.attributes(id, self.now())?, 0);
+        let node = tree.node(id)?;
         if !edit.is_empty() {
             node.defer(edit, node.properties.changed);
         }
@@ -92,13 +94,14 @@ impl Filesystem {
         let mut extents = Vec::new();
         {
             let State { handles, tree, .. } = &mut *self.working_state()?;
-            let files: std::collections::BTreeSet<NodeId> = handles.files.values().map(|(id, _)| *id).collect();
+            let files: std::collections::BTreeSet<NodeId> = handles.files.values().map(|open| open.id).collect();
             for id in files {
                 let in_memory = tree.file(id)?.content().extents().filter(|it| matches!(it.data, Data::Memory(_)));
                 extents.extend(in_memory.map(|extent| (id, extent)));
             }
         }
-        let (filesystem, has_data) = (self.clone(), !extents.is_empty());
+        let filesystem = self.clone();
+        let has_data = !extents.is_empty();
         run_blocking(move || {
             for (id, extent) in extents {
                 let Data::Memory(block) = &extent.data else { continue };

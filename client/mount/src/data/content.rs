@@ -168,7 +168,8 @@ impl Content {
     pub(crate) fn rebase(&mut self, base: &Arc<Base>, sequence: u64) {
         self.extents = std::mem::take(&mut self.extents).into_iter().filter(|(_, it)| it.sequence > sequence).collect();
         self.sent.retain(|_, sent| sent.sequence > sequence);
-        (self.base, self.published) = (Arc::clone(base), sequence);
+        self.base = Arc::clone(base);
+        self.published = sequence;
     }
 
     /// Whether the base is a prefix of the content.
@@ -212,7 +213,8 @@ impl Content {
         while !bytes.is_empty() {
             let (piece, rest) = bytes.split_at(bytes.len().min((BLOCK_BYTES - offset % BLOCK_BYTES) as usize));
             self.write_within_block(offset, piece, staging);
-            (offset, bytes) = (offset + piece.len() as u64, rest);
+            offset += piece.len() as u64;
+            bytes = rest;
         }
         self.size = self.size.max(offset);
     }

@@ -89,7 +89,8 @@ impl Filesystem {
         if let Some(bytes) = base.bytes() {
             return Ok(bytes.slice(range.start as usize..range.end as usize));
         }
-        let (offset, length) = (range.start, range.end - range.start);
+        let offset = range.start;
+        let length = range.end - range.start;
         let read = || async {
             let reader = self.open_base(base, at).await?;
             let bytes = match reads_ahead {

@@ -90,9 +90,12 @@ impl Dispatcher {
         call: BoxFuture<'static, Result<T>>,
         reply: Box<dyn FnOnce(Result<T>) + Send>,
     ) {
-        let (id, (sender, signal)) = (request.request_id().0, oneshot::channel());
+        let id = request.request_id().0;
+        let (sender, signal) = oneshot::channel();
         self.waiting.lock().insert(id, sender);
-        let (filesystem, waiting, begun) = (self.filesystem.clone(), Arc::clone(&self.waiting), self.filesystem.now());
+        let filesystem = self.filesystem.clone();
+        let waiting = Arc::clone(&self.waiting);
+        let begun = self.filesystem.now();
         let thread = request.pid();
         self.runtime.spawn(async move {
             let limited = async {

@@ -14,7 +14,7 @@ use fuser::{INodeNo, MountOption, Notifier, SessionACL};
 use tokio::sync::oneshot;
 
 use crate::filesystem::{Filesystem, KernelCache};
-use crate::state::node::NodeId;
+use crate::state::node::{EntryName, NodeId};
 use dispatch::Dispatcher;
 
 /// A file system that the kernel has mounted.
@@ -46,7 +46,8 @@ impl Session {
         ];
         let mut session = fuser::Session::new(Dispatcher::new(filesystem.clone()), &options.directory, &config)?;
         filesystem.kernel.set(Arc::new(session.notifier())).ok();
-        let (unmounter, (sender, ended)) = (session.unmount_callable(), oneshot::channel());
+        let unmounter = session.unmount_callable();
+        let (sender, ended) = oneshot::channel();
         std::thread::Builder::new().name("fuse".to_owned()).spawn(move || sender.send(session.run()))?;
         Ok(Self { unmounter, ended: Some(ended) })
     }
@@ -77,7 +78,7 @@ impl KernelCache for Notifier {
         self.inval_inode(INodeNo(node.0), 0, 0).ok();
     }
 
-    fn forget_name(&self, parent: NodeId, name: &str) {
-        self.inval_entry(INodeNo(parent.0), name.as_ref()).ok();
+    fn forget_name(&self, entry: &EntryName) {
+        self.inval_entry(INodeNo(entry.parent.0), entry.name.as_ref()).ok();
     }
 }

@@ -22,7 +22,7 @@ use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::handles::{HandleId, OpenMode};
 use crate::state::lock_table::{Lock, LockKind};
-use crate::state::node::NodeId;
+use crate::state::node::{Entry, EntryName, NodeId};
 use crate::state::tree::TRUSTED_TTL;
 
 /// No two files share an inode number, so no node needs a generation.
@@ -42,7 +42,7 @@ macro_rules! answer {
     };
 }
 
-fn send_entry(reply: ReplyEntry, (id, attributes): (NodeId, Attributes)) {
+fn send_entry(reply: ReplyEntry, Entry { id, attributes }: Entry) {
     let (entry, valid_for) = convert::entry(id, &attributes);
     reply.entry_with_ttls(&valid_for, &attributes.valid_for, &entry, GENERATION);
 }
@@ -159,7 +159,8 @@ impl fuser::Filesystem for Dispatcher {
         drops_privileges: bool,
         reply: ReplyAttr,
     ) {
-        let (accessed, modified) = (accessed.map(convert::time), modified.map(convert::time));
+        let accessed = accessed.map(convert::time);
+        let modified = modified.map(convert::time);
         let change = AttributeChange { mode, uid, gid, size, accessed, modified, drops_privileges };
         let call = |it: Filesystem| async move { it.set_attributes(NodeId(node.0), change, handle.is_some()).await };
         self.run(request, Patience::Write, call, answer!(reply, |found| send_attributes(reply, &found)));
@@ -238,9 +239,15 @@ impl fuser::Filesystem for Dispatcher {
         if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
             return reply.error(errno(Error::new(Errno::INVAL, "only the flag RENAME_NOREPLACE is supported")));
         }
-        let (name, new_name) = (convert::name(name), convert::name(new_name));
+        let name = convert::name(name);
+        let new_name = convert::name(new_name);
         self.change(request, reply, |it| async move {
-            it.rename((NodeId(parent.0), &name?), (NodeId(new_parent.0), &new_name?), flags.is_empty()).await
+            it.rename(
+                &EntryName::new(NodeId(parent.0), name?),
+                &EntryName::new(NodeId(new_parent.0), new_name?),
+                flags.is_empty(),
+            )
+            .await
         });
     }
 
@@ -256,24 +263,27 @@ impl fuser::Filesystem for Dispatcher {
         owner: fuser::Owner,
         reply: ReplyCreate,
     ) {
-        let (name, new) = (convert::name(name), NewEntry::new(Kind::File, mode, convert::owner(owner)));
+        let name = convert::name(name);
+        let new = NewEntry::new(Kind::File, mode, convert::owner(owner));
         let must_be_new = flags.cast_unsigned() & rustix::fs::OFlags::EXCL.bits() != 0;
-        let (mode, open_flags) = (convert::open_mode(flags), self.open_flags(convert::open_mode(flags)));
+        let mode = convert::open_mode(flags);
+        let open_flags = self.open_flags(convert::open_mode(flags));
         let call = |it: Filesystem| async move {
-            let (parent, name) = (NodeId(parent.0), name?);
+            let parent = NodeId(parent.0);
+            let name = name?;
             match it.create_and_open(parent, &name, new, mode).await {
                 // Another client has just created the file. The kernel looks it up, and opens it.
                 Err(error) if error.errno == Errno::EXIST && !must_be_new => {
-                    Err(it.refuse_as_stale(&mut it.state.lock(), parent, &name, error))
+                    Err(it.refuse_as_stale(&mut it.state.lock(), EntryName::new(parent, name), error))
                 }
                 created => created,
             }
         };
-        let send = move |reply: ReplyCreate, (id, attributes, handle): (NodeId, Attributes, HandleId)| {
+        let send = move |reply: ReplyCreate, Entry { id, attributes }, handle: HandleId| {
             let (entry, valid_for) = convert::entry(id, &attributes);
             reply.created(&valid_for, &entry, GENERATION, FileHandle(handle.0), open_flags);
         };
-        self.run(request, Patience::Write, call, answer!(reply, |created| send(reply, created)));
+        self.run(request, Patience::Write, call, answer!(reply, |(entry, handle)| send(reply, entry, handle)));
     }
 
     fn open(&self, request: &Request, node: INodeNo, flags: OpenFlags, drops_privileges: bool, reply: ReplyOpen) {
@@ -317,8 +327,10 @@ impl fuser::Filesystem for Dispatcher {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let (filesystem, handle, id, length) =
-            (self.filesystem.clone(), HandleId(handle.0), NodeId(node.0), bytes.len());
+        let filesystem = self.filesystem.clone();
+        let handle = HandleId(handle.0);
+        let id = NodeId(node.0);
+        let length = bytes.len();
         // The kernel appends at the size that it knows, which another client may have changed.
         let appends = convert::open_mode(flags.0).appends && !write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         let write = move |filesystem: &Filesystem, bytes: &[u8]| {
@@ -370,7 +382,8 @@ impl fuser::Filesystem for Dispatcher {
             return reply.error(errno(Error::new(Errno::OPNOTSUPP, "fallocate can only extend a file")));
         }
         self.change(request, reply, |it| async move {
-            let (id, size) = (NodeId(node.0), offset.saturating_add(length));
+            let id = NodeId(node.0);
+            let size = offset.saturating_add(length);
             if mode == 0 && size > it.attributes(id).await?.size {
                 it.set_attributes(id, AttributeChange { size: Some(size), ..AttributeChange::default() }, true).await?;
             }
@@ -429,21 +442,21 @@ impl fuser::Filesystem for Dispatcher {
         let reply = std::sync::Arc::new(parking_lot::Mutex::new(Some(reply)));
         let shared = std::sync::Arc::clone(&reply);
         let call = |it: Filesystem| async move {
-            let add = |next: u64, name: &str, entry: fuser::FileAttr, ttls: (Duration, Duration)| {
+            let add = |next: u64, name: &str, entry: fuser::FileAttr, attributes_ttl: Duration, name_ttl: Duration| {
                 let mut reply = shared.lock();
-                reply
-                    .as_mut()
-                    .is_some_and(|it| !it.add_with_ttls(entry.ino, next, name, &ttls.0, &ttls.1, &entry, GENERATION))
+                reply.as_mut().is_some_and(|it| {
+                    !it.add_with_ttls(entry.ino, next, name, &attributes_ttl, &name_ttl, &entry, GENERATION)
+                })
             };
             let parent = it.state.lock().tree.node(NodeId(node.0))?.parent.0;
             for (next, name, number) in
                 [(1, ".", node.0), (DOT_ENTRIES, "..", parent)].into_iter().skip(offset.min(2) as usize)
             {
-                add(next, name, convert::placeholder(number), Default::default());
+                add(next, name, convert::placeholder(number), Duration::ZERO, Duration::ZERO);
             }
             let add_entry = |next, name: &str, id, attributes: &Attributes| {
                 let (entry, valid_for) = convert::entry(id, attributes);
-                add(next + DOT_ENTRIES, name, entry, (valid_for, attributes.valid_for))
+                add(next + DOT_ENTRIES, name, entry, valid_for, attributes.valid_for)
             };
             it.read_directory(HandleId(handle.0), offset.saturating_sub(DOT_ENTRIES), add_entry).await
         };
@@ -467,7 +480,8 @@ impl fuser::Filesystem for Dispatcher {
     fn statfs(&self, request: &Request, _: INodeNo, reply: ReplyStatfs) {
         let send = |reply: ReplyStatfs, space: crate::report::Space| {
             let [total, free] = [space.total_bytes, space.free_bytes].map(|it| it / u64::from(STATFS_BLOCK_BYTES));
-            let (block, name) = (STATFS_BLOCK_BYTES, common::path::COMPONENT_BYTES_MAX as u32);
+            let block = STATFS_BLOCK_BYTES;
+            let name = common::path::COMPONENT_BYTES_MAX as u32;
             reply.statfs(total, free, free, space.total_entries, space.free_entries, block, name, block);
         };
         self.run(request, Patience::Read, |it| async move { it.space().await }, answer!(reply, |it| send(reply, it)));
@@ -483,8 +497,9 @@ impl fuser::Filesystem for Dispatcher {
         _: u32,
         reply: ReplyEmpty,
     ) {
-        let (name, value, flags) =
-            (convert::name(name), value.to_vec(), XattrFlags::from_bits_retain(flags.cast_unsigned()));
+        let name = convert::name(name);
+        let value = value.to_vec();
+        let flags = XattrFlags::from_bits_retain(flags.cast_unsigned());
         let mode = match (flags.contains(XattrFlags::CREATE), flags.contains(XattrFlags::REPLACE)) {
             (true, _) => XattrMode::Create,
             (_, true) => XattrMode::Replace,

@@ -63,8 +63,10 @@ impl Filesystem {
     async fn open_draft(&self, at: &Location, job: Option<&Job>, size: u64, base: Option<Reader>) -> Result<Draft> {
         let options = || {
             let mut options = DraftOptions::default();
-            (options.size, options.size_min) = (job.map(|_| size), size);
-            (options.base, options.metadata) = (base.clone(), self.upload_metadata(job));
+            options.size = job.map(|_| size);
+            options.size_min = size;
+            options.base = base.clone();
+            options.metadata = self.upload_metadata(job);
             options
         };
         self.call(|| self.client.open_draft(&at.path, options())).await
@@ -72,7 +74,8 @@ impl Filesystem {
 
     /// Returns false if the draft has ended.
     async fn set_target(&self, draft: &Draft, job: &Job) -> Result<bool> {
-        let (target, metadata) = (Some(job.target.clone()), job.metadata.clone());
+        let target = Some(job.target.clone());
+        let metadata = job.metadata.clone();
         let action = Action::SetTarget(wire::SetTarget { upload_id: draft.id().get(), target, metadata });
         match self.send_one(job.time(), action).await? {
             Ok(_) => Ok(true),
@@ -82,7 +85,8 @@ impl Filesystem {
     }
 
     async fn fill_and_finish(&self, draft: &Draft, job: &Job, base: Option<&Reader>) -> Result<UploadReceipt> {
-        let (content, mut chunks) = (&job.content, job.content.sent_chunks(draft));
+        let content = &job.content;
+        let mut chunks = job.content.sent_chunks(draft);
         let mut needed = content.chunks_with(draft.chunk_bytes(), |_| true);
         needed.retain(|index| !chunks.contains_key(index));
         for _ in 0..RESENDS_MAX {
@@ -154,13 +158,14 @@ impl Filesystem {
 
     /// Makes room for a write to the file `id`, because memory and the staging file are full.
     pub(crate) async fn free_staging_space(&self, id: NodeId) -> Result<()> {
-        let mut open: Vec<(u64, NodeId)> = {
+        let smallest_first = {
             let State { handles, tree, .. } = &mut *self.working_state()?;
-            handles.files.values().filter_map(|(id, _)| Some((tree.file(*id).ok()?.content().size, *id))).collect()
+            let open: BTreeSet<NodeId> = handles.files.values().map(|open| open.id).collect();
+            let mut open = Vec::from_iter(open);
+            open.sort_by_key(|id| tree.file(*id).map_or(0, |file| file.content().size));
+            open
         };
-        open.sort_unstable();
-        open.dedup();
-        for (_, other) in open.into_iter().rev() {
+        for other in smallest_first.into_iter().rev() {
             if self.drop_sent_data(other).await == Ok(true) {
                 return Ok(());
             }
@@ -227,16 +232,21 @@ impl Filesystem {
     /// Begins to send one chunk.
     async fn stream_chunk(&self, id: NodeId, draft: &Draft, index: u32) -> Result<()> {
         let slots = Arc::clone(&self.working_state()?.tree.file(id)?.stream.slots);
-        let permits = (slots.acquire_owned().await, self.reserve_chunk(draft).await?);
+        let slot = slots.acquire_owned().await;
+        let memory = self.reserve_chunk(draft).await?;
         let tree = &mut self.working_state()?.tree;
-        let (location, draft, content) = (tree.location(id)?, draft.clone(), tree.file(id)?.content());
-        let (range, sequence) = (content.chunk_range(index, draft.chunk_bytes()), content.sequence);
+        let location = tree.location(id)?;
+        let draft = draft.clone();
+        let content = tree.file(id)?.content();
+        let range = content.chunk_range(index, draft.chunk_bytes());
+        let sequence = content.sequence;
         let view = content.view(range.clone());
         if range.is_empty() {
             return Ok(());
         }
         drop(self.spawn(|filesystem| async move {
-            let _permits = permits;
+            let _slot = slot;
+            let _memory = memory;
             let stored = filesystem.store_chunk(&draft, index, view, &location).await;
             let mut state = filesystem.state.lock();
             let file = state.tree.file(id)?;

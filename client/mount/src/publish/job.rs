@@ -65,7 +65,8 @@ impl Job {
 pub(crate) fn attribute_action(node: &Node, edit: &Edit) -> Action {
     let set = pairs_set_by(edit);
     let remove = edit.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.clone());
-    let (place, number) = (Some(node.address()), node.number);
+    let place = Some(node.address());
+    let number = node.number;
     Action::SetAttributes(wire::SetAttributes { place, number, set: set.collect(), remove: remove.collect() })
 }
 
@@ -130,16 +131,19 @@ impl Filesystem {
 
     /// Further writes through the open handles go to the copy, and the name shows the other client's file.
     fn continue_as_conflict_copy(&self, state: &mut State, id: NodeId, job: &Job, number: u64) -> Result<()> {
-        let (path, copy) = (&job.location.path, &job.target.conflict_path);
+        let path = &job.location.path;
+        let copy = &job.target.conflict_path;
         tracing::warn!(%path, copy, "another client has changed the file; this mount's version is saved as a copy");
         state.counts.conflicts += 1;
         state.tree.disown(id);
         let node = state.tree.node(id)?;
-        let (parent, name) = (node.parent, std::mem::replace(&mut node.place, job.conflict_place()).name);
-        (node.number, node.link) = (number, Link::Detached);
+        let entry = node.entry_name();
+        node.place = job.conflict_place();
+        node.number = number;
+        node.link = Link::Detached;
         let reason = format!("another client has changed the file; this version is saved as {copy}");
         node.file()?.record_conflict(Error::formatted(Errno::STALE, reason));
-        drop(self.notify_kernel(move |kernel| kernel.forget_name(parent, &name)));
+        self.forget_name_in_kernel(entry);
         Ok(())
     }
 }

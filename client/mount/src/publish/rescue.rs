@@ -20,8 +20,8 @@ use crate::data::content::{BLOCK_BYTES, Content, Data};
 use crate::error::Result;
 use crate::filesystem::{Filesystem, run_blocking};
 use crate::report::printable;
-use crate::state::State;
 use crate::state::node::Location;
+use crate::state::{RefusedFile, State};
 
 const STEP_BYTES: u64 = 8 * BLOCK_BYTES;
 /// How long one step of a mount that has failed or is ending waits for the servers.
@@ -36,8 +36,9 @@ impl Filesystem {
         {
             let state = &mut *self.state.lock();
             for id in state.tree.unsaved() {
-                let (Ok(location), Ok(file)) = (state.tree.location(id), state.tree.file(id)) else { continue };
-                state.refused.push((file.content().clone(), location));
+                let Ok(location) = state.tree.location(id) else { continue };
+                let Ok(file) = state.tree.file(id) else { continue };
+                state.refused.push(RefusedFile { content: file.content().clone(), location });
                 state.counts.unsaved_files += 1;
                 file.reset(Default::default());
                 file.take_ready();
@@ -48,7 +49,7 @@ impl Filesystem {
 
     pub(super) fn rescue(&self, state: &mut State, content: Content, location: Location) {
         state.counts.unsaved_files += 1;
-        state.refused.push((content, location));
+        state.refused.push(RefusedFile { content, location });
         drop(self.spawn(|filesystem| async move {
             filesystem.write_copies().await;
             Ok(())
@@ -60,15 +61,16 @@ impl Filesystem {
         // Two callers may meet here. The second must not end the process while the first still writes.
         let _rescuing = self.rescuing.lock().await;
         let refused = std::mem::take(&mut self.state.lock().refused);
-        for (content, at) in refused {
-            match Box::pin(self.write_copy(&content, &at)).await {
+        for file in refused {
+            let at = &file.location;
+            match Box::pin(self.write_copy(&file.content, at)).await {
                 Ok(copy) => {
                     tracing::error!(path = %at.path, copy = %copy.display(), "a file was not published; saved a copy");
                     self.rescued.notify_one();
                 }
                 Err(error) => {
                     tracing::error!(path = %at.path, %error, "a file was not published, and cannot be saved yet");
-                    self.state.lock().refused.push((content, at));
+                    self.state.lock().refused.push(file);
                 }
             }
         }
@@ -146,7 +148,8 @@ impl Filesystem {
     }
 
     async fn copy_range(&self, content: &Content, at: &Location, range: Range<u64>, file: &Arc<File>) -> Result<()> {
-        let (offset, file) = (range.start, Arc::clone(file));
+        let offset = range.start;
+        let file = Arc::clone(file);
         let parts = self.gather(content.view(range), at).await?;
         run_blocking(move || file.write_all_at(&parts.concat(), offset)).await
     }

@@ -104,12 +104,14 @@ impl Filesystem {
     }
 
     fn begin_round(&self) -> Round {
-        let (state, now) = (&mut *self.state.lock(), self.now());
+        let state = &mut *self.state.lock();
+        let now = self.now();
         let is_awaited = std::mem::take(&mut state.queue.is_awaited);
         state.queue.round += 1;
         let mut round =
             Round { number: state.queue.round, log: std::mem::take(&mut state.queue.log), ..Round::default() };
-        let (mut nodes, mut directories) = (std::mem::take(&mut state.queue.nodes), Vec::new());
+        let mut nodes = std::mem::take(&mut state.queue.nodes);
+        let mut directories = Vec::new();
         state.queue.bytes = 0;
         while let Some(id) = nodes.pop_first() {
             match state.tree.file(id).map(|file| file.ready()) {
@@ -164,7 +166,8 @@ impl Filesystem {
             self.refresh_space().await;
         }
         let state = &mut *self.state.lock();
-        (state.queue.bytes_in_flight, state.queue.changes_in_flight) = (0, 0);
+        state.queue.bytes_in_flight = 0;
+        state.queue.changes_in_flight = 0;
         for id in nodes {
             state.tree.mark_changed(id);
             let tick = state.tree.tick();
@@ -209,14 +212,15 @@ impl Filesystem {
         let changes: Vec<_> = files.iter().map(|(file, small)| small.to_change(&file.job)).collect();
         let outcomes = if changes.is_empty() { Ok(Vec::new()) } else { self.send(changes).await };
         let mut outcomes = outcomes.map(Vec::into_iter);
-        let finish = |(file, small): (Queued, _)| {
+        let mut completions = Vec::new();
+        for (file, small) in files {
             let outcome = outcomes.as_mut().map(Iterator::next).map_err(|error| error.clone());
-            async move {
+            completions.push(async move {
                 let published = async { self.finish_small_file(&file.job, small, outcome?).await };
                 self.finish_job(file.id, &file.job, Box::pin(published).await).ok();
-            }
-        };
-        futures::future::join_all(files.into_iter().map(finish)).await;
+            });
+        }
+        futures::future::join_all(completions).await;
     }
 }
 
@@ -244,7 +248,8 @@ fn put_bytes_max(job: &Job) -> usize {
 
 /// Splits `items` into requests, in order.
 fn batches<T>(items: Vec<T>, size_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
-    let (mut batches, mut bytes) = (Vec::<Vec<T>>::new(), 0);
+    let mut batches = Vec::<Vec<T>>::new();
+    let mut bytes = 0;
     for item in items {
         let size = size_of(&item);
         bytes += size;

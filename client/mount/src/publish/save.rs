@@ -26,7 +26,8 @@ impl Filesystem {
         if self.policy(id).queues_changes() {
             self.wait_for_room_in_queue().await?;
             let state = &mut *self.working_state()?;
-            let (room, file) = (room_in_quota(state), state.tree.file(id)?);
+            let room = room_in_quota(state);
+            let file = state.tree.file(id)?;
             // Sent chunks may have no local copy that could be rescued after a refusal.
             let is_streamed = file.stream.draft.is_some() || file.content().draft().is_some();
             let is_safe = !is_streamed && file.state().failure().is_none() && file.refused_write.is_none();
@@ -121,14 +122,12 @@ impl Filesystem {
     pub(crate) fn settle_failure(&self, state: &mut State, id: NodeId) {
         let Ok(location) = state.tree.location(id) else { return };
         let Ok(node) = state.tree.node(id) else { return };
-        let parent = node.parent;
         let abandoned = node.file().ok().and_then(File::settle_failure).filter(|_| node.link != Link::Removed);
         let Some(AbandonedContent { content, failure }) = abandoned else { return };
         node.pending.clear();
         node.is_uncached = false;
+        self.forget_name_in_kernel(node.entry_name());
         state.tree.disown(id);
-        let name = location.place.name.clone();
-        drop(self.notify_kernel(move |kernel| kernel.forget_name(parent, &name)));
         if !failure.is_reported {
             state.unreported = Some(failure.error);
         }

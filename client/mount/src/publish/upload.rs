@@ -26,7 +26,8 @@ pub(super) struct SmallFile {
 
 impl SmallFile {
     pub(super) fn to_change(&self, job: &Job) -> wire::Change {
-        let (target, metadata) = (Some(job.target.clone()), job.metadata.clone());
+        let target = Some(job.target.clone());
+        let metadata = job.metadata.clone();
         let put = wire::Put { target, metadata, content: self.bytes.clone(), digest: self.digest.clone() };
         wire::Change { time_nanos: job.time(), action: Some(Action::Put(put)) }
     }
@@ -63,12 +64,13 @@ impl Filesystem {
         file: SmallFile,
         inline: Option<Outcome>,
     ) -> Result<Published> {
-        let (version, may_conflict) = match inline {
-            Some(Ok(outcome)) => (outcome.version, outcome.is_conflict),
+        let may_conflict = !matches!(&inline, Some(Ok(outcome)) if !outcome.is_conflict);
+        let version = match inline {
+            Some(Ok(outcome)) => outcome.version,
             Some(Err(error)) if error.error_code() != ErrorCode::NotInline && !error.kind().is_passing() => {
                 return Err(self.to_error(&error));
             }
-            _ => (self.retry(|| Box::pin(self.upload_bytes(job, file.bytes.clone()))).await?, true),
+            _ => self.retry(|| Box::pin(self.upload_bytes(job, file.bytes.clone()))).await?,
         };
         self.state.lock().counts.uploaded_bytes += job.content.size;
         let conflict = if may_conflict { self.find_conflict_copy(job).await } else { None };

@@ -41,7 +41,8 @@ pub(crate) fn is_in_snapshot(path: &str) -> bool {
 
 impl From<wire::Node> for Found {
     fn from(node: wire::Node) -> Self {
-        let (entry, inode) = (node.entry.unwrap_or_default(), node.inode.unwrap_or_default());
+        let entry = node.entry.unwrap_or_default();
+        let inode = node.inode.unwrap_or_default();
         let is_file = entry.kind() == EntryKind::File;
         let written = proto::mounts::nanos(entry.modified_wall_millis);
         let mut properties = Properties::from_stored(entry.metadata, written, inode.changed_nanos);
@@ -77,7 +78,8 @@ impl Node {
     fn can_follow(&self, found: &Found) -> bool {
         let is_same_kind = self.kind == found.kind && self.link != Link::Removed;
         let Body::File(file) = &self.body else { return is_same_kind };
-        let (old, new) = (&file.content().base, &found.base);
+        let old = &file.content().base;
+        let new = &found.base;
         let has_grown = new.lineage == old.lineage && new.size >= old.size && file.overwriters == 0;
         let may_change = self.kind == Kind::File && (file.users == 0 || file.lock_number.is_some() || has_grown);
         is_same_kind && (new.digest == old.digest || (may_change && !file.has_unpublished_changes()))

@@ -24,11 +24,23 @@ impl OpenMode {
     }
 }
 
+#[derive(Clone, Copy)]
+pub(crate) struct OpenFile {
+    pub(crate) id: NodeId,
+    pub(crate) mode: OpenMode,
+}
+
+/// An entry of a directory, as it was when its page was loaded.
+pub(crate) struct Child {
+    pub(crate) name: String,
+    pub(crate) id: NodeId,
+}
+
 /// An open directory, with one page of its entries.
 pub(crate) struct Listing {
     pub(crate) directory: NodeId,
     /// Each holds a reference to its node.
-    pub(crate) page: Vec<(String, NodeId)>,
+    pub(crate) page: Vec<Child>,
     /// The number of entries before `page`.
     pub(crate) position: u64,
     /// The name after which the next page begins; `None` after the last page.
@@ -40,7 +52,7 @@ pub(crate) struct Listing {
 #[derive(Default)]
 pub(crate) struct Handles {
     last: u64,
-    pub(crate) files: HashMap<HandleId, (NodeId, OpenMode)>,
+    pub(crate) files: HashMap<HandleId, OpenFile>,
     pub(crate) listings: HashMap<HandleId, Listing>,
 }
 
@@ -50,7 +62,7 @@ impl Handles {
         HandleId(self.last)
     }
 
-    pub(crate) fn file(&self, handle: HandleId) -> Result<(NodeId, OpenMode)> {
+    pub(crate) fn file(&self, handle: HandleId) -> Result<OpenFile> {
         self.files.get(&handle).copied().ok_or(Error::new(Errno::BADF, "the handle is not an open file"))
     }
 

@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::report::Statistics;
 use handles::Handles;
 use lock_table::LockTable;
-use node::{Location, NodeId};
+use node::{EntryName, Location, NodeId};
 use queue::Queue;
 use tree::Tree;
 
@@ -33,9 +33,9 @@ pub(crate) struct State {
     /// By inode number.
     pub(crate) locks: HashMap<u64, LockTable>,
     /// The names for which a call was refused with `ESTALE`, and until when the kernel may not cache them.
-    pub(crate) contended: HashMap<(NodeId, String), Instant>,
+    pub(crate) contended: HashMap<EntryName, Instant>,
     /// The refused content that is not in the recovery directory yet.
-    pub(crate) refused: Vec<(Content, Location)>,
+    pub(crate) refused: Vec<RefusedFile>,
     /// The mount is ending, and could no longer keep a change.
     pub(crate) is_closed: bool,
     /// The files that were last read ahead, oldest first.
@@ -50,4 +50,9 @@ pub(crate) struct State {
     pub(crate) counts: Statistics,
     /// The last time that was given to a change.
     pub(crate) last_nanos: i64,
+}
+
+pub(crate) struct RefusedFile {
+    pub(crate) content: Content,
+    pub(crate) location: Location,
 }

@@ -9,7 +9,7 @@ use proto::mounts::v1 as wire;
 
 use super::file::File;
 use super::policy::Policy;
-use crate::attributes::{Edit, Kind, Properties};
+use crate::attributes::{Attributes, Edit, Kind, Properties};
 use crate::error::{Errno, Error, Result};
 
 /// Identifies a node to the kernel. It equals the inode number, unless an earlier node of the same file still exists.
@@ -19,6 +19,26 @@ pub struct NodeId(pub(crate) u64);
 impl NodeId {
     /// The mounted directory.
     pub const ROOT: Self = Self(1);
+}
+
+/// A name in a directory.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct EntryName {
+    pub parent: NodeId,
+    pub name: String,
+}
+
+impl EntryName {
+    pub fn new(parent: NodeId, name: impl Into<String>) -> Self {
+        Self { parent, name: name.into() }
+    }
+}
+
+/// A node that a call has found or created. The caller owns one reference to it.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry {
+    pub id: NodeId,
+    pub attributes: Attributes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +153,11 @@ impl Node {
             Body::Directory(directory) => Ok(directory),
             Body::File(_) => Err(Error::new(Errno::NOTDIR, "the call needs a directory, but this is a file")),
         }
+    }
+
+    /// The node's last known name.
+    pub(crate) fn entry_name(&self) -> EntryName {
+        EntryName::new(self.parent, &self.place.name)
     }
 
     /// The place by which requests name this node. A directory is found wherever it is.

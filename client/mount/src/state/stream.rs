@@ -33,7 +33,8 @@ impl Default for Stream {
 impl Stream {
     pub(crate) const fn record_write(&mut self, range: Range<u64>) {
         if range.start != self.run.end {
-            (self.run.start, self.sent) = (range.start, range.start);
+            self.run.start = range.start;
+            self.sent = range.start;
         }
         self.run.end = range.end;
     }

@@ -11,7 +11,7 @@ use common::time::Instant;
 use proto::mounts::v1 as wire;
 
 use super::file::File;
-use super::node::{Body, Directory, Link, Location, Node, NodeId};
+use super::node::{Body, Directory, EntryName, Link, Location, Node, NodeId};
 use super::policy::Policy;
 use crate::attributes::{Attributes, Owner};
 use crate::error::{Errno, Error, Result};
@@ -150,7 +150,9 @@ impl Tree {
         }
         self.directory(parent)?.children.insert(name.to_owned(), id);
         let node = self.node(id)?;
-        (node.parent, node.place, node.link) = (parent, place, Link::Linked);
+        node.parent = parent;
+        node.place = place;
+        node.link = Link::Linked;
         Ok(())
     }
 
@@ -158,22 +160,23 @@ impl Tree {
     pub(crate) fn unlink(&mut self, id: NodeId, link: Link) {
         let Ok(node) = self.node(id) else { return };
         if std::mem::replace(&mut node.link, link) == Link::Linked {
-            let (parent, name) = (node.parent, node.place.name.clone());
+            let parent = node.parent;
+            let name = node.place.name.clone();
             self.directory(parent).map(|directory| directory.children.remove(&name)).ok();
         }
     }
 
     /// Detaches the node permanently, so that the next lookup of its name asks the servers.
     pub(crate) fn disown(&mut self, id: NodeId) {
-        let Ok(Node { number, parent, link, changed_at, .. }) = self.node(id).map(|node| &*node) else { return };
-        let (number, parent, link, changed_at) = (*number, *parent, *link, *changed_at);
+        let Some(&Node { number, parent, link, changed_at, .. }) = self.nodes.get(&id) else { return };
         if self.numbers.get(&number) == Some(&id) {
             self.numbers.remove(&number);
         }
         if let Ok(directory) = self.directory(parent) {
             directory.forgotten_at = directory.forgotten_at.max(changed_at);
             if link == Link::Linked {
-                (directory.is_complete, directory.evictions) = (false, directory.evictions + 1);
+                directory.is_complete = false;
+                directory.evictions += 1;
                 self.unlink(id, Link::Detached);
             }
         }
@@ -182,7 +185,8 @@ impl Tree {
     /// Makes the next lookup of the entry ask the servers. Its node continues wherever it is found.
     pub(crate) fn forget_entry(&mut self, parent: NodeId, name: &str) {
         let Ok(directory) = self.directory(parent) else { return };
-        (directory.is_complete, directory.evictions) = (false, directory.evictions + 1);
+        directory.is_complete = false;
+        directory.evictions += 1;
         directory.children.get(name).copied().into_iter().for_each(|id| self.unlink(id, Link::Detached));
     }
 
@@ -220,14 +224,14 @@ impl Tree {
 
     /// Evicts unused nodes until at most `wanted` are left. If that is not enough, returns the names that the kernel
     /// should forget.
-    pub(crate) fn prune(&mut self, wanted: usize) -> Vec<(NodeId, String)> {
+    pub(crate) fn prune(&mut self, wanted: usize) -> Vec<EntryName> {
         let excess = |tree: &Self| tree.len().saturating_sub(wanted);
         let unused = self.nodes.iter().filter(|(_, node)| node.references == 0 && is_leaf(node));
         let unused: Vec<NodeId> = unused.map(|(id, _)| *id).take(excess(self)).collect();
         unused.into_iter().for_each(|id| self.evict_if_unused(id));
         // Forgetting the name of a directory would detach the mounts below it and break `getcwd` in it.
         let is_idle = |node: &&Node| node.link == Link::Linked && matches!(&node.body, Body::File(it) if it.users == 0);
-        self.nodes.values().filter(is_idle).take(excess(self)).map(|it| (it.parent, it.place.name.clone())).collect()
+        self.nodes.values().filter(is_idle).take(excess(self)).map(Node::entry_name).collect()
     }
 }
 
