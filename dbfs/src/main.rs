@@ -170,7 +170,7 @@ async fn run(context: &Context, line: CommandLine, hurry: &Shutdown) -> Result<(
             0 if matches!(line.command, Command::Mount(_)) => "error,dbfs_mount=warn,dbfs::mount=warn,dbfs::logs=warn",
             0 => "error",
             1 => "warn,dbfs_client=info",
-            _ => "info,dbfs_client=debug",
+            _ => "info,dbfs_client=debug,dbfs_mount=debug",
         };
         let started = logs::start(context, filter, None);
         started.map_err(|error| Failure::usage(format!("DBFS_LOG is not a valid filter: {error}")))?;

@@ -34,6 +34,6 @@ pub use filesystem::{Filesystem, KernelCache};
 pub use fuse::Session;
 pub use options::Options;
 pub use report::{Report, Space, Statistics};
-pub use state::handles::{HandleId, OpenMode};
+pub use state::handles::{CreatedFile, HandleId, OpenMode};
 pub use state::lock_table::{Lock, LockKind};
 pub use state::node::{Entry, EntryName, NodeId};

@@ -277,10 +277,9 @@ impl Driver {
                 return self.open_node(id, mode, process);
             }
             let new = NewEntry::new(Kind::File, 0o644, OWNER);
-            let (mount::Entry { id, .. }, handle) =
-                self.run(self.filesystem.create_and_open(place.parent, &place.name, new, mode))?;
-            self.set_name(place, Some(id));
-            Ok(OpenFile { filesystem: self.filesystem.clone(), id, handle, process })
+            let new = self.run(self.filesystem.create_and_open(place.parent, &place.name, new, mode))?;
+            self.set_name(place, Some(new.entry.id));
+            Ok(OpenFile { filesystem: self.filesystem.clone(), id: new.entry.id, handle: new.handle, process })
         })
     }
 

@@ -14,7 +14,7 @@ use crate::filesystem::Filesystem;
 use crate::publish::job::Job;
 use crate::state::State;
 use crate::state::file::{OwnVersion, StoredVersion};
-use crate::state::handles::{HandleId, OpenMode};
+use crate::state::handles::{CreatedFile, OpenMode};
 use crate::state::node::{Entry, EntryName, Link, Location, Node, NodeId};
 
 /// Queued changes must leave this many entries of the owner's limit, because directories and metadata count too.
@@ -35,9 +35,10 @@ impl Filesystem {
         name: &str,
         new: NewEntry,
         mode: OpenMode,
-    ) -> Result<(Entry, HandleId)> {
+    ) -> Result<CreatedFile> {
         let entry = self.create_node(parent, name, &new).await?;
-        Ok((entry, self.add_handle(&mut self.state.lock(), entry.id, OpenMode { truncates: false, ..mode })?))
+        let handle = self.add_handle(&mut self.state.lock(), entry.id, OpenMode { truncates: false, ..mode })?;
+        Ok(CreatedFile { entry, handle })
     }
 
     async fn create_node(&self, parent: NodeId, name: &str, new: &NewEntry) -> Result<Entry> {

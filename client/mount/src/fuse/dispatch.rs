@@ -14,6 +14,7 @@ use rustix::process::Signal;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use super::call::Call;
 use super::caller::has_pending_signal;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
@@ -62,50 +63,60 @@ impl Dispatcher {
         Self { filesystem, runtime: Handle::current(), waiting: Arc::default() }
     }
 
-    /// Runs `call`, and passes its outcome to `reply`.
+    /// Runs `work`, and passes its outcome to `reply`.
     pub(super) fn run<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
         &self,
-        request: &fuser::Request,
+        call: Call,
         patience: Patience,
-        call: impl FnOnce(Filesystem) -> F,
+        work: impl FnOnce(Filesystem) -> F,
         reply: impl FnOnce(Result<T>) + Send + 'static,
     ) {
-        let mut call: BoxFuture<'static, Result<T>> = Box::pin(call(self.filesystem.clone()));
-        match self.poll_once(&mut call) {
-            Poll::Ready(outcome) => reply(outcome),
-            Poll::Pending => self.wait(request, patience, call, Box::new(reply)),
+        let mut work: BoxFuture<'static, Result<T>> = Box::pin(work(self.filesystem.clone()));
+        match self.poll_once(&mut work) {
+            Poll::Ready(outcome) => call.finish(outcome, reply),
+            Poll::Pending => self.wait(call, patience, work, Box::new(reply)),
         }
     }
 
-    pub(super) fn poll_once<T>(&self, call: &mut BoxFuture<'_, T>) -> Poll<T> {
+    /// Like [`Dispatcher::run`], for work that never waits.
+    pub(super) fn run_at_once<T>(
+        &self,
+        call: Call,
+        work: impl FnOnce(&Filesystem) -> Result<T>,
+        reply: impl FnOnce(Result<T>),
+    ) {
+        let _runtime = self.runtime.enter();
+        call.finish(work(&self.filesystem), reply);
+    }
+
+    pub(super) fn poll_once<T>(&self, work: &mut BoxFuture<'_, T>) -> Poll<T> {
         let _runtime = self.runtime.enter();
         self.filesystem.state.lock().counts.calls += 1;
-        call.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+        work.as_mut().poll(&mut Context::from_waker(Waker::noop()))
     }
 
     pub(super) fn wait<T: Send + 'static>(
         &self,
-        request: &fuser::Request,
+        call: Call,
         patience: Patience,
-        call: BoxFuture<'static, Result<T>>,
+        work: BoxFuture<'static, Result<T>>,
         reply: Box<dyn FnOnce(Result<T>) + Send>,
     ) {
-        let id = request.request_id().0;
+        let id = call.request_id;
         let (sender, signal) = oneshot::channel();
         self.waiting.lock().insert(id, sender);
         let filesystem = self.filesystem.clone();
         let waiting = Arc::clone(&self.waiting);
         let begun = self.filesystem.now();
-        let thread = request.pid();
         self.runtime.spawn(async move {
             let limited = async {
                 let timeout = filesystem.options.outage_timeout;
                 match patience {
                     Patience::Read => {
-                        filesystem.clock.timeout(timeout, call).await.unwrap_or_else(|| Err(filesystem.count_timeout()))
+                        filesystem.clock.timeout(timeout, work).await.unwrap_or_else(|| Err(filesystem.count_timeout()))
                     }
-                    Patience::Write | Patience::Close => filesystem.while_progressing(call).await,
-                    Patience::Lock => call.await,
+                    Patience::Write | Patience::Close => filesystem.while_progressing(work).await,
+                    Patience::Lock => work.await,
                 }
             };
             let interrupted = async {
@@ -113,7 +124,7 @@ impl Dispatcher {
                 if patience != Patience::Lock {
                     filesystem.clock.sleep(INTERRUPTIBLE_AFTER.saturating_sub(filesystem.now().since(begun))).await;
                 }
-                while !patience.yields_to_signal(thread) {
+                while !patience.yields_to_signal(call.thread) {
                     filesystem.clock.sleep(SIGNAL_POLL_PERIOD).await;
                 }
             };
@@ -123,7 +134,7 @@ impl Dispatcher {
                 () = interrupted => Err(Error::new(Errno::INTR, "a signal interrupted the call")),
             };
             waiting.lock().remove(&id);
-            reply(outcome);
+            call.finish(outcome, reply);
         });
     }
 

@@ -1,11 +1,15 @@
 //! Connects a [`Filesystem`] to the kernel.
 //!
-//! `requests.rs` translates each request, and `dispatch.rs` runs it.
+//! `requests.rs` translates each request, `dispatch.rs` runs it, `call.rs` logs it, and `replies.rs` answers it.
 
+mod call;
 mod caller;
 mod convert;
 mod dispatch;
+mod listing;
+mod replies;
 mod requests;
+mod write;
 
 use std::io;
 use std::sync::Arc;

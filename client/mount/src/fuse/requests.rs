@@ -1,88 +1,86 @@
-//! Translates each FUSE request into a call of the file system, and its outcome into a reply.
+//! Translates each FUSE request into a call of the file system.
+//!
+//! Invariant: every request about a node begins a [`Call`] and is answered through it, so that the log is complete.
 
+use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::task::Poll;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use fuser::{
-    BsdFileFlags, FileHandle, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig, LockOwner, OpenFlags,
-    RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen,
-    ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
+    BsdFileFlags, FileHandle, FopenFlags, INodeNo, InitFlags, KernelConfig, LockOwner, OpenFlags, RenameFlags,
+    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen, ReplyStatfs,
+    ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
 use rustix::fs::{FallocateFlags, XattrFlags};
 
+use super::call::Call;
 use super::caller::has_descriptor;
 use super::convert::{self, errno};
 use super::dispatch::{Dispatcher, Patience};
-use crate::attributes::{AttributeChange, Attributes, Kind, NewEntry};
+use super::replies;
+use super::write::WriteRequest;
+use crate::attributes::{AttributeChange, Kind, NewEntry};
 use crate::calls::xattrs::XattrMode;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::handles::{HandleId, OpenMode};
 use crate::state::lock_table::{Lock, LockKind};
-use crate::state::node::{Entry, EntryName, NodeId};
-use crate::state::tree::TRUSTED_TTL;
+use crate::state::node::{EntryName, NodeId};
 
-/// No two files share an inode number, so no node needs a generation.
-const GENERATION: Generation = Generation(0);
 const WRITE_BYTES_MAX: u32 = 1 << 20;
 const BACKGROUND_REQUESTS_MAX: u16 = 64;
-const STATFS_BLOCK_BYTES: u32 = 4096;
-/// A listing begins with `.` and `..`.
-const DOT_ENTRIES: u64 = 2;
-/// A closure that sends an outcome through `$reply`.
-macro_rules! answer {
-    ($reply:ident, |$value:pat_param| $send:expr) => {
-        move |outcome| match outcome {
-            Ok($value) => $send,
-            Err(error) => $reply.error(errno(error)),
+
+/// Answers requests with `ENOSYS` as `fuser` would, but logs them. The parentheses list the unused parameters.
+macro_rules! unsupported {
+    ($($operation:ident($($unused:ty),*) -> $reply:ty;)*) => {$(
+        fn $operation(&self, request: &Request, node: INodeNo, $(_: $unused,)* reply: $reply) {
+            let error = Error::new(Errno::NOSYS, "the mount leaves this call to the kernel");
+            let call = self.begin(request, stringify!($operation), node);
+            call.finish(Err(error), |Err(error): Result<Infallible>| reply.error(errno(error)));
         }
-    };
+    )*};
 }
 
-fn send_entry(reply: ReplyEntry, Entry { id, attributes }: Entry) {
-    let (entry, valid_for) = convert::entry(id, &attributes);
-    reply.entry_with_ttls(&valid_for, &attributes.valid_for, &entry, GENERATION);
-}
-
-fn send_xattr(reply: ReplyXattr, room: u32, value: &[u8]) {
-    match room {
-        0 => reply.size(value.len() as u32),
-        _ if value.len() > room as usize => {
-            reply.error(errno(Error::new(Errno::RANGE, "the caller's buffer is too small")))
-        }
-        _ => reply.data(value),
+/// Passes on an attribute's `value` if it fits into the caller's buffer, or if the caller has none.
+fn check_room(value: Vec<u8>, room: u32) -> Result<Vec<u8>> {
+    if room > 0 && value.len() > room as usize {
+        return Err(Error::new(Errno::RANGE, "the caller's buffer is too small"));
     }
+    Ok(value)
 }
 
 impl Dispatcher {
+    fn begin(&self, request: &Request, operation: &'static str, node: INodeNo) -> Call {
+        Call::begin(&self.filesystem, request, operation, node)
+    }
+
     /// Runs a call that changes something and has no result.
-    fn change<F>(&self, request: &Request, reply: ReplyEmpty, call: impl FnOnce(Filesystem) -> F)
+    fn change<F>(&self, call: Call, reply: ReplyEmpty, work: impl FnOnce(Filesystem) -> F)
     where
         F: Future<Output = Result<()>> + Send + 'static,
     {
-        self.run(request, Patience::Write, call, answer!(reply, |()| reply.ok()));
+        self.run(call, Patience::Write, work, replies::empty(reply));
     }
 
-    fn add_entry(&self, request: &Request, parent: INodeNo, name: &OsStr, new: NewEntry, reply: ReplyEntry) {
+    fn add_entry(&self, call: Call, parent: INodeNo, name: &OsStr, new: NewEntry, reply: ReplyEntry) {
         let name = convert::name(name);
-        let call = |it: Filesystem| async move { it.create(NodeId(parent.0), &name?, new).await };
-        self.run(request, Patience::Write, call, answer!(reply, |entry| send_entry(reply, entry)));
+        let work = |it: Filesystem| async move { it.create(NodeId(parent.0), &name?, new).await };
+        self.run(call, Patience::Write, work, replies::entry(reply));
     }
 
-    fn remove(&self, request: &Request, parent: INodeNo, name: &OsStr, is_directory: bool, reply: ReplyEmpty) {
+    fn remove(&self, call: Call, parent: INodeNo, name: &OsStr, is_directory: bool, reply: ReplyEmpty) {
         let name = convert::name(name);
-        self.change(request, reply, |it| async move { it.remove(NodeId(parent.0), &name?, is_directory).await });
+        self.change(call, reply, |it| async move { it.remove(NodeId(parent.0), &name?, is_directory).await });
     }
 
-    fn lock(&self, request: &Request, node: INodeNo, lock: Lock, waits: bool, reply: ReplyEmpty) {
+    fn lock(&self, call: Call, node: INodeNo, lock: Lock, waits: bool, reply: ReplyEmpty) {
         if waits && lock.kind != LockKind::Unlock {
-            let call = |it: Filesystem| async move { it.wait_for_lock(NodeId(node.0), lock).await };
-            return self.run(request, Patience::Lock, call, answer!(reply, |()| reply.ok()));
+            let work = |it: Filesystem| async move { it.wait_for_lock(NodeId(node.0), lock).await };
+            return self.run(call, Patience::Lock, work, replies::empty(reply));
         }
-        self.change(request, reply, |it| async move { it.set_lock(NodeId(node.0), lock).await });
+        self.change(call, reply, |it| async move { it.set_lock(NodeId(node.0), lock).await });
     }
 
     /// FUSE settles this once for the whole mount, so it cannot depend on a directory's policy.
@@ -120,24 +118,24 @@ impl fuser::Filesystem for Dispatcher {
     }
 
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let Ok(name) = convert::name(name) else { return reply.error(errno(Error::ABSENT)) };
-        let policy = self.filesystem.policy(NodeId(parent.0));
-        let call = |it: Filesystem| async move { it.lookup(NodeId(parent.0), &name).await };
-        self.run(request, Patience::Read, call, move |outcome| match outcome {
-            Ok(Some(entry)) => send_entry(reply, entry),
-            Ok(None) if policy.trusts_cache() => reply.entry(&TRUSTED_TTL, &convert::placeholder(0), GENERATION),
-            failed => reply.error(errno(failed.err().unwrap_or(Error::ABSENT))),
-        });
+        let call = self.begin(request, "lookup", parent).with_name(name);
+        let name = convert::name(name).map_err(|error| error.with_errno(Errno::NOENT));
+        let parent = NodeId(parent.0);
+        let work = |it: Filesystem| async move { it.lookup(parent, &name?).await?.ok_or(Error::ABSENT) };
+        self.run(call, Patience::Read, work, replies::lookup(reply, self.filesystem.policy(parent)));
     }
 
-    fn forget(&self, _: &Request, node: INodeNo, count: u64) {
+    fn forget(&self, request: &Request, node: INodeNo, count: u64) {
+        let call = self.begin(request, "forget", node);
         let _runtime = self.runtime.enter();
         self.filesystem.forget(NodeId(node.0), count);
+        call.finish(Ok(()), drop);
     }
 
     fn getattr(&self, request: &Request, node: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        let call = |it: Filesystem| async move { it.attributes(NodeId(node.0)).await };
-        self.run(request, Patience::Read, call, answer!(reply, |found| send_attributes(reply, &found)));
+        let call = self.begin(request, "getattr", node);
+        let work = |it: Filesystem| async move { it.attributes(NodeId(node.0)).await };
+        self.run(call, Patience::Read, work, replies::attributes(reply));
     }
 
     fn setattr(
@@ -159,16 +157,18 @@ impl fuser::Filesystem for Dispatcher {
         drops_privileges: bool,
         reply: ReplyAttr,
     ) {
+        let call = self.begin(request, "setattr", node);
         let accessed = accessed.map(convert::time);
         let modified = modified.map(convert::time);
         let change = AttributeChange { mode, uid, gid, size, accessed, modified, drops_privileges };
-        let call = |it: Filesystem| async move { it.set_attributes(NodeId(node.0), change, handle.is_some()).await };
-        self.run(request, Patience::Write, call, answer!(reply, |found| send_attributes(reply, &found)));
+        let work = |it: Filesystem| async move { it.set_attributes(NodeId(node.0), change, handle.is_some()).await };
+        self.run(call, Patience::Write, work, replies::attributes(reply));
     }
 
     fn readlink(&self, request: &Request, node: INodeNo, reply: ReplyData) {
-        let call = |it: Filesystem| async move { it.read_link(NodeId(node.0)).await };
-        self.run(request, Patience::Read, call, answer!(reply, |target| send_data(reply, &target)));
+        let call = self.begin(request, "readlink", node);
+        let work = |it: Filesystem| async move { it.read_link(NodeId(node.0)).await };
+        self.run(call, Patience::Read, work, replies::data(reply));
     }
 
     fn mknod(
@@ -182,8 +182,9 @@ impl fuser::Filesystem for Dispatcher {
         owner: fuser::Owner,
         reply: ReplyEntry,
     ) {
+        let call = self.begin(request, "mknod", parent).with_name(name);
         let new = NewEntry { device, ..NewEntry::new(convert::kind_of_mode(mode), mode, convert::owner(owner)) };
-        self.add_entry(request, parent, name, new, reply);
+        self.add_entry(call, parent, name, new, reply);
     }
 
     fn mkdir(
@@ -196,7 +197,8 @@ impl fuser::Filesystem for Dispatcher {
         owner: fuser::Owner,
         reply: ReplyEntry,
     ) {
-        self.add_entry(request, parent, name, NewEntry::new(Kind::Directory, mode, convert::owner(owner)), reply);
+        let call = self.begin(request, "mkdir", parent).with_name(name);
+        self.add_entry(call, parent, name, NewEntry::new(Kind::Directory, mode, convert::owner(owner)), reply);
     }
 
     fn symlink(
@@ -208,21 +210,25 @@ impl fuser::Filesystem for Dispatcher {
         owner: fuser::Owner,
         reply: ReplyEntry,
     ) {
+        let call = self.begin(request, "symlink", parent).with_name(name);
         let link = target.as_os_str().as_bytes().to_vec();
         let new = NewEntry { link, ..NewEntry::new(Kind::Symlink, 0o777, convert::owner(owner)) };
-        self.add_entry(request, parent, name, new, reply);
+        self.add_entry(call, parent, name, new, reply);
     }
 
-    fn link(&self, _: &Request, _: INodeNo, _: INodeNo, _: &OsStr, reply: ReplyEntry) {
-        reply.error(errno(Error::new(Errno::PERM, "hard links are not supported")));
+    fn link(&self, request: &Request, node: INodeNo, new_parent: INodeNo, new_name: &OsStr, reply: ReplyEntry) {
+        let call = self.begin(request, "link", node).with_destination(new_parent, new_name);
+        call.finish(Err(Error::new(Errno::PERM, "hard links are not supported")), replies::entry(reply));
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.remove(request, parent, name, false, reply);
+        let call = self.begin(request, "unlink", parent).with_name(name);
+        self.remove(call, parent, name, false, reply);
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.remove(request, parent, name, true, reply);
+        let call = self.begin(request, "rmdir", parent).with_name(name);
+        self.remove(call, parent, name, true, reply);
     }
 
     fn rename(
@@ -236,12 +242,14 @@ impl fuser::Filesystem for Dispatcher {
         _: Option<fuser::Owner>,
         reply: ReplyEmpty,
     ) {
+        let call = self.begin(request, "rename", parent).with_name(name).with_destination(new_parent, new_name);
         if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
-            return reply.error(errno(Error::new(Errno::INVAL, "only the flag RENAME_NOREPLACE is supported")));
+            let error = Error::new(Errno::INVAL, "only the flag RENAME_NOREPLACE is supported");
+            return call.finish(Err(error), replies::empty(reply));
         }
         let name = convert::name(name);
         let new_name = convert::name(new_name);
-        self.change(request, reply, |it| async move {
+        self.change(call, reply, |it| async move {
             it.rename(
                 &EntryName::new(NodeId(parent.0), name?),
                 &EntryName::new(NodeId(new_parent.0), new_name?),
@@ -263,12 +271,13 @@ impl fuser::Filesystem for Dispatcher {
         owner: fuser::Owner,
         reply: ReplyCreate,
     ) {
+        let call = self.begin(request, "create", parent).with_name(name);
         let name = convert::name(name);
         let new = NewEntry::new(Kind::File, mode, convert::owner(owner));
         let must_be_new = flags.cast_unsigned() & rustix::fs::OFlags::EXCL.bits() != 0;
         let mode = convert::open_mode(flags);
-        let open_flags = self.open_flags(convert::open_mode(flags));
-        let call = |it: Filesystem| async move {
+        let open_flags = self.open_flags(mode);
+        let work = |it: Filesystem| async move {
             let parent = NodeId(parent.0);
             let name = name?;
             match it.create_and_open(parent, &name, new, mode).await {
@@ -279,31 +288,28 @@ impl fuser::Filesystem for Dispatcher {
                 created => created,
             }
         };
-        let send = move |reply: ReplyCreate, Entry { id, attributes }, handle: HandleId| {
-            let (entry, valid_for) = convert::entry(id, &attributes);
-            reply.created(&valid_for, &entry, GENERATION, FileHandle(handle.0), open_flags);
-        };
-        self.run(request, Patience::Write, call, answer!(reply, |(entry, handle)| send(reply, entry, handle)));
+        self.run(call, Patience::Write, work, replies::created(reply, open_flags));
     }
 
     fn open(&self, request: &Request, node: INodeNo, flags: OpenFlags, drops_privileges: bool, reply: ReplyOpen) {
+        let call = self.begin(request, "open", node);
         let mode = convert::open_mode(flags.0);
         let id = NodeId(node.0);
         let open_flags = self.open_flags(mode);
-        let call = |it: Filesystem| async move {
+        let work = |it: Filesystem| async move {
             let handle = it.open(id, mode).await?;
             if drops_privileges {
                 it.drop_privileges(id)?;
             }
-            Ok(handle.0)
+            Ok(handle)
         };
-        self.run(request, Patience::Read, call, answer!(reply, |handle| reply.opened(FileHandle(handle), open_flags)));
+        self.run(call, Patience::Read, work, replies::opened(reply, open_flags));
     }
 
     fn read(
         &self,
         request: &Request,
-        _: INodeNo,
+        node: INodeNo,
         handle: FileHandle,
         offset: u64,
         size: u32,
@@ -311,8 +317,9 @@ impl fuser::Filesystem for Dispatcher {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        let call = |it: Filesystem| async move { it.read(HandleId(handle.0), offset, size.into()).await };
-        self.run(request, Patience::Read, call, answer!(reply, |bytes| send_data(reply, &bytes)));
+        let call = self.begin(request, "read", node).with_range(offset, size.into());
+        let work = |it: Filesystem| async move { it.read(HandleId(handle.0), offset, size.into()).await };
+        self.run(call, Patience::Read, work, replies::data(reply));
     }
 
     fn write(
@@ -327,44 +334,10 @@ impl fuser::Filesystem for Dispatcher {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let filesystem = self.filesystem.clone();
-        let handle = HandleId(handle.0);
-        let id = NodeId(node.0);
-        let length = bytes.len();
-        // The kernel appends at the size that it knows, which another client may have changed.
-        let appends = convert::open_mode(flags.0).appends && !write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
-        let write = move |filesystem: &Filesystem, bytes: &[u8]| {
-            if write_flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) {
-                filesystem.drop_privileges(id)?;
-            }
-            if filesystem.write(handle, (!appends).then_some(offset), bytes)? != offset {
-                drop(filesystem.notify_kernel(move |kernel| kernel.forget_content(id)));
-            }
-            Ok(())
-        };
-        let send = answer!(reply, |()| reply.written(length as u32));
-        let mut room: futures::future::BoxFuture<'static, Result<Filesystem>> = Box::pin(async move {
-            // The kernel would drop the refused pages of a mapping.
-            if !write_flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
-                filesystem.check_write(handle, (!appends).then_some(offset), length as u64).await?;
-            }
-            filesystem.wait_for_room(handle).await.map(|()| filesystem)
-        });
-        match self.poll_once(&mut room) {
-            Poll::Ready(room) => {
-                let _runtime = self.runtime.enter();
-                send(room.and_then(|filesystem| write(&filesystem, bytes)));
-            }
-            Poll::Pending => {
-                let bytes = bytes.to_vec();
-                self.wait(
-                    request,
-                    Patience::Write,
-                    Box::pin(async move { write(&room.await?, &bytes) }),
-                    Box::new(send),
-                );
-            }
-        }
+        let call = self.begin(request, "write", node).with_range(offset, bytes.len() as u64);
+        let mode = convert::open_mode(flags.0);
+        let write = WriteRequest { id: NodeId(node.0), handle: HandleId(handle.0), mode, offset, flags: write_flags };
+        self.run_write(call, write, bytes, reply);
     }
 
     fn fallocate(
@@ -377,11 +350,13 @@ impl fuser::Filesystem for Dispatcher {
         mode: i32,
         reply: ReplyEmpty,
     ) {
+        let call = self.begin(request, "fallocate", node).with_range(offset, length);
         // Space cannot be reserved. Without this, `posix_fallocate` would write one byte into every block.
         if mode.cast_unsigned() & !FallocateFlags::KEEP_SIZE.bits() != 0 {
-            return reply.error(errno(Error::new(Errno::OPNOTSUPP, "fallocate can only extend a file")));
+            let error = Error::new(Errno::OPNOTSUPP, "fallocate can only extend a file");
+            return call.finish(Err(error), replies::empty(reply));
         }
-        self.change(request, reply, |it| async move {
+        self.change(call, reply, |it| async move {
             let id = NodeId(node.0);
             let size = offset.saturating_add(length);
             if mode == 0 && size > it.attributes(id).await?.size {
@@ -392,8 +367,9 @@ impl fuser::Filesystem for Dispatcher {
     }
 
     fn flush(&self, request: &Request, node: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
+        let call = self.begin(request, "flush", node);
         let thread = request.pid();
-        let call = |it: Filesystem| async move {
+        let work = |it: Filesystem| async move {
             let number = || it.state.lock().tree.node(NodeId(node.0)).map_or(node.0, |node| node.number);
             let has_others = || {
                 let number = number();
@@ -401,34 +377,33 @@ impl fuser::Filesystem for Dispatcher {
             };
             it.flush(HandleId(handle.0), owner.0, has_others).await
         };
-        self.run(request, Patience::Close, call, answer!(reply, |()| reply.ok()));
+        self.run(call, Patience::Close, work, replies::empty(reply));
     }
 
     fn release(
         &self,
-        _: &Request,
-        _: INodeNo,
+        request: &Request,
+        node: INodeNo,
         handle: FileHandle,
         _: OpenFlags,
         owner: Option<LockOwner>,
         _: bool,
         reply: ReplyEmpty,
     ) {
+        let call = self.begin(request, "release", node);
         let _runtime = self.runtime.enter();
         self.filesystem.release(HandleId(handle.0), owner.map(|owner| owner.0));
-        reply.ok();
+        call.finish(Ok(()), replies::empty(reply));
     }
 
-    fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.change(request, reply, |it| async move { it.fsync(HandleId(handle.0)).await });
+    fn fsync(&self, request: &Request, node: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
+        let call = self.begin(request, "fsync", node);
+        self.change(call, reply, |it| async move { it.fsync(HandleId(handle.0)).await });
     }
 
-    fn opendir(&self, _: &Request, node: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let _runtime = self.runtime.enter();
-        match self.filesystem.open_directory(NodeId(node.0)) {
-            Ok(handle) => reply.opened(FileHandle(handle.0), FopenFlags::empty()),
-            Err(error) => reply.error(errno(error)),
-        }
+    fn opendir(&self, request: &Request, node: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        let call = self.begin(request, "opendir", node);
+        self.run_at_once(call, |it| it.open_directory(NodeId(node.0)), replies::opened(reply, FopenFlags::empty()));
     }
 
     fn readdirplus(
@@ -439,52 +414,25 @@ impl fuser::Filesystem for Dispatcher {
         offset: u64,
         reply: ReplyDirectoryPlus,
     ) {
-        let reply = std::sync::Arc::new(parking_lot::Mutex::new(Some(reply)));
-        let shared = std::sync::Arc::clone(&reply);
-        let call = |it: Filesystem| async move {
-            let add = |next: u64, name: &str, entry: fuser::FileAttr, attributes_ttl: Duration, name_ttl: Duration| {
-                let mut reply = shared.lock();
-                reply.as_mut().is_some_and(|it| {
-                    !it.add_with_ttls(entry.ino, next, name, &attributes_ttl, &name_ttl, &entry, GENERATION)
-                })
-            };
-            let parent = it.state.lock().tree.node(NodeId(node.0))?.parent.0;
-            for (next, name, number) in
-                [(1, ".", node.0), (DOT_ENTRIES, "..", parent)].into_iter().skip(offset.min(2) as usize)
-            {
-                add(next, name, convert::placeholder(number), Duration::ZERO, Duration::ZERO);
-            }
-            let add_entry = |next, name: &str, id, attributes: &Attributes| {
-                let (entry, valid_for) = convert::entry(id, attributes);
-                add(next + DOT_ENTRIES, name, entry, valid_for, attributes.valid_for)
-            };
-            it.read_directory(HandleId(handle.0), offset.saturating_sub(DOT_ENTRIES), add_entry).await
-        };
-        self.run(request, Patience::Read, call, move |outcome| match (reply.lock().take(), outcome) {
-            (Some(reply), Ok(())) => reply.ok(),
-            (Some(reply), Err(error)) => reply.error(errno(error)),
-            (None, _) => {}
-        });
+        let call = self.begin(request, "readdirplus", node);
+        self.run_listing(call, NodeId(node.0), HandleId(handle.0), offset, reply);
     }
 
-    fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
+    fn releasedir(&self, request: &Request, node: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
+        let call = self.begin(request, "releasedir", node);
         let _runtime = self.runtime.enter();
         self.filesystem.release_directory(HandleId(handle.0));
-        reply.ok();
+        call.finish(Ok(()), replies::empty(reply));
     }
 
-    fn fsyncdir(&self, request: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.change(request, reply, |it| async move { it.sync_directory().await });
+    fn fsyncdir(&self, request: &Request, node: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        let call = self.begin(request, "fsyncdir", node);
+        self.change(call, reply, |it| async move { it.sync_directory().await });
     }
 
-    fn statfs(&self, request: &Request, _: INodeNo, reply: ReplyStatfs) {
-        let send = |reply: ReplyStatfs, space: crate::report::Space| {
-            let [total, free] = [space.total_bytes, space.free_bytes].map(|it| it / u64::from(STATFS_BLOCK_BYTES));
-            let block = STATFS_BLOCK_BYTES;
-            let name = common::path::COMPONENT_BYTES_MAX as u32;
-            reply.statfs(total, free, free, space.total_entries, space.free_entries, block, name, block);
-        };
-        self.run(request, Patience::Read, |it| async move { it.space().await }, answer!(reply, |it| send(reply, it)));
+    fn statfs(&self, request: &Request, node: INodeNo, reply: ReplyStatfs) {
+        let call = self.begin(request, "statfs", node);
+        self.run(call, Patience::Read, |it| async move { it.space().await }, replies::space(reply));
     }
 
     fn setxattr(
@@ -497,6 +445,7 @@ impl fuser::Filesystem for Dispatcher {
         _: u32,
         reply: ReplyEmpty,
     ) {
+        let call = self.begin(request, "setxattr", node).with_attribute(name);
         let name = convert::name(name);
         let value = value.to_vec();
         let flags = XattrFlags::from_bits_retain(flags.cast_unsigned());
@@ -505,35 +454,29 @@ impl fuser::Filesystem for Dispatcher {
             (_, true) => XattrMode::Replace,
             _ => XattrMode::Any,
         };
-        self.change(request, reply, |it| async move { it.set_xattr(NodeId(node.0), &name?, Some(&value), mode).await });
+        self.change(call, reply, |it| async move { it.set_xattr(NodeId(node.0), &name?, Some(&value), mode).await });
     }
 
     fn removexattr(&self, request: &Request, node: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let call = self.begin(request, "removexattr", node).with_attribute(name);
         let name = convert::name(name);
-        self.change(
-            request,
-            reply,
-            |it| async move { it.set_xattr(NodeId(node.0), &name?, None, XattrMode::Any).await },
-        );
+        self.change(call, reply, |it| async move { it.set_xattr(NodeId(node.0), &name?, None, XattrMode::Any).await });
     }
 
     fn getxattr(&self, request: &Request, node: INodeNo, name: &OsStr, room: u32, reply: ReplyXattr) {
+        let call = self.begin(request, "getxattr", node).with_attribute(name);
         let name = convert::name(name).map_err(|error| error.with_errno(Errno::NODATA));
-        let call = |it: Filesystem| async move { it.xattr(NodeId(node.0), &name?).await };
-        self.run(request, Patience::Read, call, answer!(reply, |value| send_xattr(reply, room, Vec::as_slice(&value))));
+        let work = |it: Filesystem| async move { check_room(it.xattr(NodeId(node.0), &name?).await?, room) };
+        self.run(call, Patience::Read, work, replies::xattr(reply, room));
     }
 
     fn listxattr(&self, request: &Request, node: INodeNo, room: u32, reply: ReplyXattr) {
-        let call = |it: Filesystem| async move {
-            Ok(it
-                .xattr_names(NodeId(node.0))
-                .await?
-                .into_iter()
-                .map(|name| name + "\0")
-                .collect::<String>()
-                .into_bytes())
+        let call = self.begin(request, "listxattr", node);
+        let work = |it: Filesystem| async move {
+            let names: String = it.xattr_names(NodeId(node.0)).await?.into_iter().map(|name| name + "\0").collect();
+            check_room(names.into_bytes(), room)
         };
-        self.run(request, Patience::Read, call, answer!(reply, |names| send_xattr(reply, room, Vec::as_slice(&names))));
+        self.run(call, Patience::Read, work, replies::xattr(reply, room));
     }
 
     fn getlk(
@@ -548,12 +491,12 @@ impl fuser::Filesystem for Dispatcher {
         pid: u32,
         reply: ReplyLock,
     ) {
+        let call = self.begin(request, "getlk", node);
         let lock = Lock { owner: owner.0, is_flock: false, kind: convert::lock_kind(kind), first, last, pid };
-        let call = |it: Filesystem| async move {
+        let work = |it: Filesystem| async move {
             Ok(it.test_lock(NodeId(node.0), lock).await?.unwrap_or(Lock { kind: LockKind::Unlock, ..lock }))
         };
-        let send = |reply: ReplyLock, it: Lock| reply.locked(it.first, it.last, convert::lock_type(it.kind), it.pid);
-        self.run(request, Patience::Read, call, answer!(reply, |found| send(reply, found)));
+        self.run(call, Patience::Read, work, replies::lock(reply));
     }
 
     fn setlk(
@@ -569,8 +512,9 @@ impl fuser::Filesystem for Dispatcher {
         waits: bool,
         reply: ReplyEmpty,
     ) {
+        let call = self.begin(request, "setlk", node);
         let lock = Lock { owner: owner.0, is_flock: false, kind: convert::lock_kind(kind), first, last, pid };
-        self.lock(request, node, lock, waits, reply);
+        self.lock(call, node, lock, waits, reply);
     }
 
     fn flock(
@@ -584,14 +528,17 @@ impl fuser::Filesystem for Dispatcher {
         waits: bool,
         reply: ReplyEmpty,
     ) {
-        self.lock(request, node, Lock::whole_file(owner.0, true, convert::lock_kind(kind)), waits, reply);
+        let call = self.begin(request, "flock", node);
+        self.lock(call, node, Lock::whole_file(owner.0, true, convert::lock_kind(kind)), waits, reply);
     }
-}
 
-fn send_attributes(reply: ReplyAttr, attributes: &Attributes) {
-    reply.attr(&attributes.valid_for, &convert::attributes(attributes));
-}
-
-fn send_data(reply: ReplyData, bytes: &bytes::Bytes) {
-    reply.data(bytes);
+    unsupported! {
+        statx(Option<FileHandle>, u32, fuser::StatxMask) -> fuser::ReplyStatx;
+        ioctl(FileHandle, fuser::IoctlFlags, u32, &[u8], u32) -> fuser::ReplyIoctl;
+        poll(FileHandle, fuser::PollNotifier, fuser::PollEvents, fuser::PollFlags) -> fuser::ReplyPoll;
+        lseek(FileHandle, i64, i32) -> fuser::ReplyLseek;
+        copy_file_range(FileHandle, u64, INodeNo, FileHandle, u64, u64, fuser::CopyFileRangeFlags) -> ReplyWrite;
+        tmpfile(u32, u32, i32, bool, fuser::Owner) -> ReplyCreate;
+        syncfs() -> ReplyEmpty;
+    }
 }

@@ -2,12 +2,19 @@
 
 use std::collections::HashMap;
 
-use super::node::NodeId;
+use super::node::{Entry, NodeId};
 use crate::error::{Errno, Error, Result};
 
 /// Identifies an open file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct HandleId(pub(crate) u64);
+
+/// A file that a call has created and opened.
+#[derive(Clone, Copy, Debug)]
+pub struct CreatedFile {
+    pub entry: Entry,
+    pub handle: HandleId,
+}
 
 /// The flags of `open`.
 #[derive(Clone, Copy, Debug, Default)]

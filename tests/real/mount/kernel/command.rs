@@ -21,6 +21,7 @@ fn mounts_work_with_the_other_commands() {
     assert!([&one, &other].iter().all(|mount| status.contains(mount.point.0.to_str().unwrap())), "{status}");
     [one, other].into_iter().for_each(|mount| mount.unmount(&installation));
     check_detached_mounts(&installation);
+    check_log_of_calls(&installation);
 }
 
 /// P13: `--preserve` and the mount store the same attributes.
@@ -72,6 +73,35 @@ os.close(file)
 ctypes.memmove(address, b"mapped", 6)'"#;
     run(installation, script);
     until("the mapping to be published", || run(installation, "cat other/mapped") == "mapped\n");
+}
+
+fn check_log_of_calls(installation: &Installation) {
+    let _point = MountPoint::new(installation, "logged");
+    let script = r#"
+        dbfs mount /admin logged --detach --state-dir state -v
+        mkdir logged/quiet
+        dbfs unmount logged
+        dbfs mount /admin logged --detach --state-dir state -vv
+        mkdir logged/d
+        echo text >logged/d/old
+        mv logged/d/old logged/d/new
+        if rmdir logged/d || ln logged/d/new logged/link || mkdir logged/$'a\n"\e\xff'; then exit 1; fi
+        [[ ! -t 0 ]] <logged/d/new
+        dbfs unmount logged"#;
+    run(installation, script);
+    let log = std::fs::read_to_string(installation.scratch().join("state/mount.log")).unwrap();
+    for expected in [
+        r#" mkdir path="/admin/d" result=ok duration="#,
+        r#" write path="/admin/d/old" range=0..5 result=ok duration="#,
+        r#" rename path="/admin/d/old" to="/admin/d/new" result=ok duration="#,
+        r#" rmdir path="/admin/d" result=ENOTEMPTY reason=""#,
+        r#" link path="/admin/d/new" to="/admin/link" result=EPERM reason="hard links are not supported" duration="#,
+        r#" mkdir path="/admin/a\n\"\u{1b}\xFF" result=EILSEQ reason="the name is not UTF-8" duration="#,
+        r#" ioctl path="/admin/d/new" result=ENOSYS reason=""#,
+    ] {
+        assert!(log.contains(expected), "{expected} is not in:\n{log}");
+    }
+    assert!(!log.contains("/admin/quiet"), "{log}");
 }
 
 fn check_detached_mounts(installation: &Installation) {
