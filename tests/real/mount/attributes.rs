@@ -11,11 +11,15 @@ use super::{Mode, SIZES, User, random_bytes};
 use crate::gateway::web::Web;
 use crate::interfaces::s3::elements;
 
-const STRANGER: Owner = Owner { uid: 7, gid: 8 };
+const OTHER_OWNER: Owner = Owner { uid: 7, gid: 8 };
 
 fn restrict(mount: &Driver, path: &str) {
-    let change =
-        AttributeChange { mode: Some(0o600), uid: Some(STRANGER.uid), gid: Some(STRANGER.gid), ..Default::default() };
+    let change = AttributeChange {
+        mode: Some(0o600),
+        uid: Some(OTHER_OWNER.uid),
+        gid: Some(OTHER_OWNER.gid),
+        ..Default::default()
+    };
     mount.set_attributes(path, change).unwrap();
     mount.set_xattr(path, "user.note", Some(b"kept")).unwrap();
 }
@@ -25,7 +29,7 @@ fn restrict(mount: &Driver, path: &str) {
 fn check_access(mount: &Driver, path: &str) -> bool {
     mount.drop_caches();
     let found = mount.stat(path).unwrap();
-    assert_eq!((found.mode, found.owner), (0o600, STRANGER), "{path}");
+    assert_eq!((found.mode, found.owner), (0o600, OTHER_OWNER), "{path}");
     mount.xattr(path, "user.note").is_ok()
 }
 
