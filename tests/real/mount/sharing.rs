@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mount::{Errno, LockKind};
+use mount::{Errno, LockKind, NodeId};
 
-use super::driver::{APPEND, Driver, READ, REPLACE, UPDATE};
+use super::driver::{APPEND, Driver, READ, REPLACE, UPDATE, block_on};
 use super::{Mode, SIZES, User, assert_same, random_bytes};
 
 /// The mounts trust their caches for the whole test, so that only `open` and locks can refresh them.
@@ -111,6 +111,37 @@ fn equal_appends_to_a_recent_version_are_both_stored() {
         [name, copy.unwrap()].iter().for_each(|path| user.assert_stored(path, &content));
     }
     other.unmount();
+}
+
+/// The kernel repeats an `open` only once after `ESTALE`, so a second refusal would reach the program.
+#[test]
+fn repeated_open_succeeds_after_the_cached_file_has_changed_its_name() {
+    let user = User::new("repeated-open");
+    let [one, other] = two_mounts(&user);
+    let lookup = |name| block_on(one.filesystem.lookup(NodeId::ROOT, name)).unwrap().unwrap().id;
+    let open = |id| block_on(one.filesystem.open(id, APPEND)).map(drop).map_err(|error| error.errno);
+    let open_twice = |name, cached| {
+        let first = open(cached);
+        let current = lookup(name);
+        other.write(name, b"changed again").unwrap();
+        [first, open(current)]
+    };
+
+    let late = one.create("conflict", APPEND).unwrap();
+    let cached = lookup("conflict");
+    late.append(b"late").unwrap();
+    other.write("conflict", b"first").unwrap();
+    assert_eq!(late.close(), Err(Errno::STALE));
+    let after_conflict = open_twice("conflict", cached);
+
+    other.write("log", b"old").unwrap();
+    let cached = lookup("log");
+    other.rename("log", "log.1").unwrap();
+    other.write("log", b"new").unwrap();
+    assert_eq!(lookup("log.1"), cached);
+    let after_move = open_twice("log", cached);
+
+    assert_eq!([after_conflict, after_move], [[Err(Errno::STALE), Ok(())]; 2]);
 }
 
 #[test]

@@ -23,12 +23,17 @@ impl Filesystem {
         cause.with_errno(Errno::STALE)
     }
 
-    /// Like [`Filesystem::refuse_as_stale`], for the last known name of a node.
+    /// Like [`Filesystem::refuse_as_stale`], for a node. A call does not say which of the node's names led to it.
     pub(super) fn refuse_node_as_stale(&self, state: &mut State, id: NodeId, cause: Error) -> Error {
-        match state.tree.node(id).map(|node| node.entry_name()) {
-            Ok(entry) => self.refuse_as_stale(state, entry, cause),
-            Err(error) => error,
+        let node = match state.tree.node(id) {
+            Ok(node) => node,
+            Err(error) => return error,
+        };
+        let entry = node.entry_name();
+        if let Some(former) = node.former_name.clone() {
+            self.mark_contended(state, *former);
         }
+        self.refuse_as_stale(state, entry, cause)
     }
 
     pub(super) fn mark_contended(&self, state: &mut State, entry: EntryName) {

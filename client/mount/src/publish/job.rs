@@ -138,6 +138,7 @@ impl Filesystem {
         state.tree.disown(id);
         let node = state.tree.node(id)?;
         let entry = node.entry_name();
+        node.former_name = Some(entry.clone().into());
         node.place = job.conflict_place();
         node.number = number;
         node.link = Link::Detached;

@@ -140,6 +140,8 @@ impl Tree {
             return self.insert(found.into_node(asked.fresh_until), parent, name).map(Some);
         };
         if local != Some(id) {
+            let node = self.node(id)?;
+            node.former_name = Some(node.entry_name().into());
             self.link(id, parent, name)?;
             self.file(id).map(|file| file.is_stale_in_kernel = true).ok();
         }

@@ -60,6 +60,8 @@ pub(crate) struct Node {
     pub(crate) parent: NodeId,
     /// The parent's inode number, and the name.
     pub(crate) place: wire::Place,
+    /// The name that a conflict or another client's move has taken from the node. The kernel may still cache it.
+    pub(crate) former_name: Option<Box<EntryName>>,
     pub(crate) link: Link,
     pub(crate) properties: Properties,
     /// The changes of `properties` that have not been sent.
@@ -132,6 +134,7 @@ impl Node {
             is_in_snapshot: false,
             parent: NodeId::ROOT,
             place: wire::Place::default(),
+            former_name: None,
             link: Link::Detached,
             properties,
             pending: Edit::new(),
