@@ -1,4 +1,4 @@
-//! This build opens the data of every release: `tests/fixtures/` holds one small installation per format version.
+//! This build opens the data of every release: `tests/fixtures/` holds one small installation per release.
 //!
 //! `rolling_upgrade.rs` tests the upgrade of a running installation.
 
@@ -30,35 +30,35 @@ pub(crate) const LENGTHS: [u64; 3] = [0, 100, 70_000];
 const INLINE_LIMIT: (&str, &str) = ("DBFS__SUPERNODE__LIMITS__INLINE_TOTAL_BYTES_MAX", "10000");
 pub(crate) const SMALL_FILES: u64 = 10;
 pub(crate) const SMALL_BYTES: u64 = 980;
-/// The fixtures that have only the files of [`LENGTHS`].
-pub(crate) const MINIMAL: [&str; 2] = ["level-1.tar.gz", "0.1.0.tar.gz"];
-/// A file in the fixtures from feature level 5 on. It holds an access key of a user whose group has read access.
+/// The fixture that has only the files of [`LENGTHS`].
+pub(crate) const MINIMAL: &str = "0.1.0.tar.gz";
+/// A file in the fixtures from 2e651d6 on. It holds an access key of a user whose group has read access.
 const KEY_FILE: &str = "key.env";
-/// A file in the fixtures from feature level 7 on. It holds the URL of a share link.
+/// A file in the fixtures from 2e651d6 on. It holds the URL of a share link.
 const LINK_FILE: &str = "link.txt";
-/// A file in the fixtures from feature level 8 on. It holds an access key that may read the key-value store `table`.
+/// A file in the fixtures from 2e651d6 on. It holds an access key that may read the key-value store `table`.
 const STORE_KEY_FILE: &str = "store.env";
 /// The content of the store `table`, in both of its shards. The key `expiring` has a time to live.
 const STORE_ENTRIES: [(&str, &str); 4] = [("bar", "first"), ("counter", "42"), ("expiring", "later"), ("foo", "last")];
-/// A file that is in a read cache. Fixtures have it from feature level 10 on.
+/// A file that is in a read cache. Fixtures have it from 2e651d6 on.
 pub(crate) const CACHED: &str = "/far/cached";
 pub(crate) const CACHED_BYTES: u64 = 70_000;
-/// An empty file in the fixtures from feature level 16 on. They have [`PUBLIC`], and a key with the id [`CHOSEN_ID`].
+/// An empty file in the fixtures from 0.2.0 on. They have [`PUBLIC`], and a key with the id [`CHOSEN_ID`].
 const PUBLIC_FILE: &str = "has-public-path";
 /// The bucket of [`CACHED`], which everyone may read.
 const PUBLIC: &str = "/far";
 const CHOSEN_ID: &str = "chosen-id";
-/// A file in the fixtures from feature level 17 on. It holds the URL of a link to [`CACHED`] that needs [`PASSWORD`].
+/// A file in the fixtures from 0.2.0 on. It holds the URL of a link to [`CACHED`] that needs [`PASSWORD`].
 const PROTECTED_LINK_FILE: &str = "protected-link.txt";
-/// A file in the fixtures from cluster feature level 7 on. It holds the digest of [`UPDATED`].
+/// A file in the fixtures from 2e651d6 on. It holds the digest of [`UPDATED`].
 pub(crate) const UPDATED_DIGEST_FILE: &str = "updated.b3";
 /// A file whose first chunk was written for an earlier version.
 pub(crate) const UPDATED: &str = "/far/updated";
-/// A file in the fixtures from feature level 18 on. It holds the digest of [`HELD`].
+/// A file in the fixtures from 0.2.0 on. It holds the digest of [`HELD`].
 pub(crate) const HELD_DIGEST_FILE: &str = "held.b3";
 /// A chunked file that only a locked snapshot has. Its bucket has a schedule.
 pub(crate) const HELD: &str = "/frozen@locked/dir/held";
-/// A file in the fixtures from feature level 19 on. It holds the digest of [`CODED`].
+/// A file in the fixtures from 0.2.0 on. It holds the digest of [`CODED`].
 pub(crate) const CODED_DIGEST_FILE: &str = "coded.b3";
 /// A file that is stored only as the fragments of a 2+1 code.
 pub(crate) const CODED: &str = "/coded/file";
@@ -76,17 +76,8 @@ pub(crate) fn fixtures() -> PathBuf {
 
 /// The fixtures of the releases that servers open.
 pub(crate) fn released_fixtures() -> Vec<PathBuf> {
-    fixtures_named(|name| name != PRE_RELEASE && !name.contains("level-"))
-}
-
-/// The fixtures of the feature levels between the releases.
-pub(crate) fn level_fixtures() -> Vec<PathBuf> {
-    fixtures_named(|name| name.contains("level-"))
-}
-
-fn fixtures_named(is_wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
     let all = std::fs::read_dir(fixtures()).unwrap().map(|entry| entry.unwrap().path());
-    let found: Vec<_> = all.filter(|archive| is_wanted(archive.file_name().unwrap().to_str().unwrap())).collect();
+    let found: Vec<_> = all.filter(|archive| !archive.ends_with(PRE_RELEASE)).collect();
     assert!(!found.is_empty());
     found
 }
@@ -115,7 +106,7 @@ fn replace(data: &Path, from: &str, to: &str) {
 
 /// Writes `tests/fixtures/$DBFS_FIXTURE.tar.gz`, with the binary in `DBFS_PREVIOUS` or else with this build.
 #[test]
-#[ignore = "writes the fixture of a new format version"]
+#[ignore = "writes the fixture of a new release"]
 fn write_the_data_of_this_release() {
     let name = std::env::var("DBFS_FIXTURE").expect("DBFS_FIXTURE names the fixture");
     let archive = fixtures().join(format!("{name}.tar.gz"));
@@ -304,6 +295,10 @@ fn check_protected_link(installation: &Installation, target: &str) {
     assert!(installation.run(["grant", "list", UPDATED]).ok().out.contains("ann"));
 }
 
+fn has_cache(data: &Path) -> bool {
+    (1..=3).any(|number| data.join(format!("alpha-{number}/data/cache")).exists())
+}
+
 fn check_cache(installation: &Installation) {
     let locate = home_arguments(installation, "alpha-1", &["locate", "--json", CACHED]);
     until("the file to be cached", || installation.try_run(&locate).filter(|ran| ran.json()["cached"] == true));
@@ -340,23 +335,37 @@ fn check_store(installation: &Installation, access_key: &str) {
     assert!(get("deleted").err.contains("E_KV_KEY_NOT_FOUND"));
 }
 
+/// [`read_fixture`] skips the check of any content that a fixture lacks.
+#[test]
+fn fixture_of_the_latest_release_has_the_content_for_every_check() {
+    let scratch = tempfile::tempdir().unwrap();
+    let data = scratch.path().join("data");
+    unpack(&fixtures().join(concat!(env!("CARGO_PKG_VERSION"), ".tar.gz")), &data);
+    for name in [
+        KEY_FILE,
+        LINK_FILE,
+        STORE_KEY_FILE,
+        PUBLIC_FILE,
+        PROTECTED_LINK_FILE,
+        UPDATED_DIGEST_FILE,
+        HELD_DIGEST_FILE,
+        CODED_DIGEST_FILE,
+        tier_fixture::OBJECTS,
+        history_fixture::IDS_FILE,
+        "beta-1",
+    ] {
+        assert!(data.join(name).exists(), "{name}");
+    }
+    assert!(has_cache(&data));
+}
+
 #[test]
 fn data_of_every_release_is_read() {
-    read_fixtures(&released_fixtures());
-}
-
-#[test]
-#[ignore = "soak"]
-fn data_of_every_feature_level_is_read() {
-    read_fixtures(&level_fixtures());
-}
-
-fn read_fixtures(archives: &[PathBuf]) {
     // Read the fixtures in parallel, because these tests start last and the machine would otherwise be idle. Each
     // thread still respects the process limit.
     std::thread::scope(|scope| {
-        for archive in archives {
-            scope.spawn(move || read_fixture(archive));
+        for archive in released_fixtures() {
+            scope.spawn(move || read_fixture(&archive));
         }
     });
 }
@@ -366,7 +375,7 @@ fn read_fixture(archive: &Path) {
     let data = installation.data();
     let place = data.to_str().unwrap();
     unpack(archive, &data);
-    let has_cache = (1..=3).any(|number| data.join(format!("alpha-{number}/data/cache")).exists());
+    let has_cache = has_cache(&data);
     move_to_own_ports(&data);
     let mut up = installation.command();
     up.args(["up", "--detach", "--data", place]).envs(KEEP_CACHE);
@@ -385,7 +394,7 @@ fn read_fixture(archive: &Path) {
     for length in LENGTHS {
         check(&format!("/admin/kept/{length}"), length, length);
     }
-    if MINIMAL.iter().any(|name| archive.ends_with(name)) {
+    if archive.ends_with(MINIMAL) {
         // A gateway is added to an installation that predates gateways.
         let url = installation.gateway_url(0);
         until("the gateway", || installation.status().filter(|status| status["gateways"][0]["url"] == url));
@@ -425,7 +434,7 @@ fn read_fixture(archive: &Path) {
     history_fixture::check(&installation);
     check_updated(&installation);
     check_snapshots(&installation);
-    if !MINIMAL.iter().any(|name| archive.ends_with(name)) {
+    if !archive.ends_with(MINIMAL) {
         for number in 0..SMALL_FILES {
             check(&format!("/admin/small/{number}"), SMALL_BYTES, number);
         }

@@ -65,7 +65,7 @@ fn files_without_names_go_to_lost_and_found() {
 #[test]
 #[ignore = "soak"]
 fn damaged_page_of_the_only_tables_causes_no_silent_loss() {
-    let stopped = StoppedInstallation::from_fixture("level-5.tar.gz");
+    let stopped = StoppedInstallation::from_fixture("7d5f1f6.tar.gz");
     let (all, _) = stopped.salvage(0);
     stopped.remove(&["log.db"]);
     stopped.remove(&["supernode-2"]);

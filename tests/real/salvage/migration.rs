@@ -4,6 +4,7 @@ use dbfs_tests::{Installation, Ran, Shape, until};
 use serde_json::{Value, json};
 
 use super::stopped::{Files, StoppedInstallation, expected_file, files_in, pre_release_files};
+use crate::tier::fixture::MOVED;
 use crate::upgrade::PASSWORD;
 
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
@@ -91,17 +92,22 @@ fn pre_release_data_is_migrated_despite_a_crash() {
 
 #[test]
 fn groups_grants_and_restrictions_are_carried_over() {
-    let (source, target) = (StoppedInstallation::from_fixture("level-7.tar.gz"), Installation::start(SHAPE));
+    let (source, target) = (StoppedInstallation::from_fixture("2e651d6.tar.gz"), Installation::start(SHAPE));
     until("the supernodes to support restrictions", || target.try_run(["share", "list"]));
     target.run(["bucket", "create", "ann"]).ok();
-    assert_eq!(salvage(&target, &source, &[]).code, 6, "the bucket has another owner");
+    assert_eq!(salvage(&target, &source, &["--no-tiers"]).code, 6, "the bucket has another owner");
     target.run(["bucket", "delete", "--yes", "ann"]).ok();
     for _ in 0..2 {
-        assert!(salvage(&target, &source, &[]).ok().err.contains("access keys"));
+        // The fixture's S3 server no longer exists, so its moved file is reported as not salvaged.
+        let ran = salvage(&target, &source, &["--no-tiers"]);
+        assert!(ran.code == 9 && ran.err.contains("access keys"), "{ran:?}");
+        assert!(ran.out.matches("not salvaged: ").count() == 1 && ran.out.contains(MOVED), "{ran:?}");
     }
-    assert_eq!(download(&target), source.salvage(0).0);
+    let (mut expected, _) = source.salvage(9);
+    expected.retain(|path, _| path.starts_with("admin/"));
+    assert_eq!(download(&target), expected);
     let buckets = fields(target.run(["bucket", "list", "--json"]), &["name", "max_file_bytes", "allowed_extensions"]);
-    assert_eq!(buckets[2], json!(["reader", 1024, ["pdf"]]));
+    assert!(buckets.as_array().unwrap().contains(&json!(["reader", 1024, ["pdf"]])), "{buckets}");
     run_as(&target, "reader", &["stat", "/admin/kept/100"]).ok();
     assert_eq!(run_as(&target, "reader", &["stat", "/admin/small/0"]).code, 3);
 }

@@ -7,39 +7,24 @@ mod locks;
 mod migration;
 mod stopped;
 
-use std::path::PathBuf;
-
 use dbfs_tests::{Installation, Shape, until, write_generated};
 
 use crate::history_fixture;
 use crate::tier::fixture::{MOVED, OBJECTS};
 use crate::upgrade::{
     CACHED, CACHED_BYTES, CODED, CODED_DIGEST_FILE, HELD, HELD_DIGEST_FILE, LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES,
-    UPDATED, UPDATED_DIGEST_FILE, level_fixtures, released_fixtures,
+    UPDATED, UPDATED_DIGEST_FILE, released_fixtures,
 };
 use stopped::{Files, StoppedInstallation, expected_file, files_in, pre_release_files};
 
 #[test]
 fn every_released_format_is_salvaged() {
-    salvage_fixtures(&released_fixtures());
-}
-
-#[test]
-#[ignore = "soak"]
-fn every_feature_level_is_salvaged() {
-    salvage_fixtures(&level_fixtures());
-}
-
-fn salvage_fixtures(archives: &[PathBuf]) {
-    for archive in archives {
+    for archive in released_fixtures() {
         let name = archive.file_name().unwrap().to_str().unwrap();
         let stopped = StoppedInstallation::from_fixture(name);
         let digest = |length, seed| write_generated(&stopped.path("source"), length, seed);
         let mut expected = Files::from(LENGTHS.map(|length| (format!("admin/kept/{length}"), digest(length, length))));
-        if name == "level-1.tar.gz" {
-            expected.insert("admin/kept/300000".to_owned(), digest(300_000, 300_000));
-        }
-        if !MINIMAL.contains(&name) {
+        if name != MINIMAL {
             expected
                 .extend((0..SMALL_FILES).map(|number| (format!("admin/small/{number}"), digest(SMALL_BYTES, number))));
         }
