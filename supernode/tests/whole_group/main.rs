@@ -11,6 +11,7 @@ mod groups;
 mod hostile;
 mod old_clients;
 mod public;
+mod replay;
 mod requests;
 mod stores;
 mod support;

@@ -27,7 +27,7 @@ struct Run {
     repeats: bool,
 }
 
-const RUNS: [Run; 11] = [
+const RUNS: [Run; 12] = [
     // The runs `upgrade` and `torture` have the tests that this run skips, except for the one that writes a fixture.
     Run::once(
         "long",
@@ -39,6 +39,7 @@ const RUNS: [Run; 11] = [
     Run::repeated("fuzz", "--lib --bins", "fuzz::", &[("DBFS_FUZZ_SECONDS", "10")]),
     Run::repeated("properties", "--lib", "", &[]),
     Run::repeated("interfaces", "--test real", "interfaces_agree", &[]),
+    Run::repeated("logs", "--test whole_group", "replay::random_log", &[]),
     Run::repeated("linearizability", "--test whole_group", "histories_under_partitions", &[]),
     Run::repeated(
         "kv",
