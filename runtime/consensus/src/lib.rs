@@ -64,6 +64,7 @@ pub use member::restore::{Restored, restore_member};
 pub use membership::order_validation::MemberOrder;
 pub use proto::names::v1::VotePolicy;
 pub use settings::{Limits, Settings, Timings};
+pub use sqlite::open_in_memory;
 pub use state::{level_of_tables, set_level_of_tables};
 pub use status::{Condition, GroupStatus, Member, MemberRecord, Reachability, Role};
 pub use timeline::Timeline;

@@ -59,6 +59,15 @@ pub(crate) fn open_reader(path: &Path, cipher: &Cipher) -> io::Result<Connection
     open(path, cipher, flags, |connection| connection.pragma_update(None, "query_only", "ON"))
 }
 
+/// Opens an empty database in memory, for the tests of a state machine. It caches and plans statements as a member's
+/// database does.
+///
+/// # Errors
+/// SQLite is too old, or out of memory.
+pub fn open_in_memory() -> io::Result<Connection> {
+    open(Path::new(":memory:"), &Cipher::NONE, OpenFlags::default(), |_| Ok(()))
+}
+
 fn open(
     path: &Path,
     cipher: &Cipher,

@@ -23,7 +23,7 @@ pub(super) struct Log {
 
 impl Log {
     pub(super) fn new() -> Self {
-        let mut connection = Connection::open_in_memory().unwrap();
+        let mut connection = consensus::open_in_memory().unwrap();
         let transaction = connection.transaction().unwrap();
         schema::create_latest(&transaction).unwrap();
         schema::check(&transaction).unwrap();
