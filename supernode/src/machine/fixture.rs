@@ -42,7 +42,7 @@ impl TestGroup {
     }
 
     pub(crate) fn at_level(level: FeatureLevel) -> Self {
-        let tables = Connection::open_in_memory().unwrap();
+        let tables = consensus::open_in_memory().unwrap();
         schema::create_at(&tables, level).unwrap();
         let mut bench = Self { tables, now: 1_000, keys: 0 };
         bench.run(Command::CreateUser(user_command("root", true, true, None))).unwrap();
@@ -326,16 +326,18 @@ impl TestGroup {
     }
 
     pub(crate) fn count(&self, table: &str) -> i64 {
-        self.tables.query_row(&format!("SELECT count(*) FROM {table}"), [], |row| row.get(0)).unwrap()
+        self.number(&format!("SELECT count(*) FROM {table}"))
+    }
+
+    fn number(&self, query: &str) -> i64 {
+        self.tables.prepare_cached(query).unwrap().query_row([], |row| row.get(0)).unwrap()
     }
 
     /// Checks that every stored total equals the sum of its rows.
     pub(crate) fn check_accounts(&self) {
         self.create_object_views();
-        let wrong: i64 = self
-            .tables
-            .query_row(
-                "SELECT (SELECT count(*) FROM users u WHERE
+        let wrong = self.number(
+            "SELECT (SELECT count(*) FROM users u WHERE
                    used_bytes != (SELECT coalesce(sum(size_bytes), 0) FROM versions v JOIN buckets b USING (bucket_id)
                                   WHERE b.owner = u.user_id AND version_id NOT IN retained)
                 OR reserved_bytes != (SELECT coalesce(sum(reserved_bytes), 0) FROM uploads
@@ -361,17 +363,11 @@ impl TestGroup {
                 - (SELECT coalesce(max(value), 0) FROM counters WHERE name = 'inline_bytes')
                 + (SELECT count(*) FROM clusters c WHERE releases_made - releases_recorded
                    != (SELECT count(*) FROM outbox o WHERE o.cluster = c.cluster))",
-                [],
-                |row| row.get(0),
-            )
-            .unwrap();
+        );
         assert_eq!(wrong, 0, "the usage accounting is inconsistent");
         self.check_directories();
         let named = self.count("versions WHERE trash_id = 0 AND version_id NOT IN unnamed");
-        let below: i64 = self
-            .tables
-            .query_row("SELECT sum(files_below) FROM directories WHERE parent_id IN (0, 1)", [], |row| row.get(0))
-            .unwrap();
+        let below = self.number("SELECT sum(files_below) FROM directories WHERE parent_id IN (0, 1)");
         assert_eq!(below, named, "files below buckets and below directories in the trash");
         self.check_rows();
         if level_of_tables(&self.tables).unwrap() >= levels::TRASH_RULES {
@@ -422,15 +418,18 @@ impl TestGroup {
             if view == "unnamed" && level_of_tables(&self.tables).unwrap() >= levels::SNAPSHOTS {
                 query += " UNION ALL SELECT version_id FROM held_versions";
             }
-            let statement = format!("DROP VIEW IF EXISTS {view}; CREATE TEMP VIEW {view} ({column}) AS {query}");
-            self.tables.execute_batch(&statement).unwrap();
+            // A change of the schema invalidates every prepared statement, so a view that is up to date stays.
+            let definition = format!("VIEW {view} ({column}) AS {query}");
+            if self.count(&format!("sqlite_temp_schema WHERE sql = 'CREATE {definition}'")) == 0 {
+                self.tables.execute_batch(&format!("DROP VIEW IF EXISTS {view}; CREATE TEMP {definition}")).unwrap();
+            }
         }
     }
 
     /// Checks the stored totals of every directory by counting the rows below it.
     fn check_directories(&self) {
         let rows = |statement: &str| -> Vec<(u64, u64, String, [u64; 4])> {
-            let mut statement = self.tables.prepare(statement).unwrap();
+            let mut statement = self.tables.prepare_cached(statement).unwrap();
             let rows = statement.query_map([], |row| {
                 let figures = [3, 4, 5, 6].map(|at| row.get::<_, i64>(at).unwrap() as u64);
                 Ok((row.get::<_, i64>(0)? as u64, row.get::<_, i64>(1)? as u64, row.get(2)?, figures))
@@ -473,10 +472,8 @@ impl TestGroup {
 
     /// Checks that no row refers to a missing one.
     fn check_rows(&self) {
-        let dangling: i64 = self
-            .tables
-            .query_row(
-                "SELECT (SELECT count(*) FROM files LEFT JOIN versions USING (version_id) WHERE size_bytes IS NULL)
+        let dangling = self.number(
+            "SELECT (SELECT count(*) FROM files LEFT JOIN versions USING (version_id) WHERE size_bytes IS NULL)
                       + (SELECT count(*) FROM versions v WHERE trash_id = 0 AND version_id NOT IN unnamed
                          AND NOT EXISTS (SELECT 1 FROM files f WHERE f.version_id = v.version_id))
                       + (SELECT count(*) FROM unnamed WHERE id NOT IN (SELECT version_id FROM versions WHERE trash_id = 0))
@@ -484,10 +481,7 @@ impl TestGroup {
                       + (SELECT count(*) FROM retained WHERE id NOT IN blobs)
                       + (SELECT count(*) FROM files f JOIN directories d
                          ON d.parent_id = f.directory_id AND d.name = f.name)",
-                [],
-                |row| row.get(0),
-            )
-            .unwrap();
+        );
         assert_eq!(dangling, 0, "rows contradict each other");
     }
 }
