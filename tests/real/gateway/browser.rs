@@ -11,7 +11,9 @@ use crate::settings::SMALL_SEGMENTS;
 #[test]
 fn console_works_in_a_browser() {
     let console = Path::new(env!("CARGO_MANIFEST_DIR")).join("../gateway/console");
-    let (Some(node), Some(chromium)) = (find_program("node"), find_program("chromium")) else {
+    // The full browser also renders its own interface for every page, which takes more CPU time than most tests.
+    let chromium = find_program("chromium-headless-shell").or_else(|| find_program("chromium"));
+    let (Some(node), Some(chromium)) = (find_program("node"), chromium) else {
         return skip("the browser tests need `node` and `chromium` on PATH");
     };
     if !console.join("node_modules/playwright-core").exists() {
