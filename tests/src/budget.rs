@@ -11,7 +11,7 @@ use std::thread::ThreadId;
 use parking_lot::{Condvar, Mutex};
 
 /// Servers are idle during most of a test, so many of them can share a core.
-const PROCESSES_PER_CORE: u32 = 12;
+const PROCESSES_PER_CORE: u32 = 18;
 /// The environment variable that overrides the limit.
 const VARIABLE: &str = "DBFS_TEST_PROCESSES";
 

@@ -33,6 +33,7 @@ mod seed;
 pub mod simulated_disk;
 mod skip;
 mod statements;
+mod threads;
 mod wait;
 
 pub use allocations::allocated;
