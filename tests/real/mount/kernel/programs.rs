@@ -70,7 +70,8 @@ fn run_pjdfstest(flags: &[&str]) {
     let Some(installation) = start("pjdfstest") else { return };
     std::fs::write(installation.scratch().join("pjdfstest.toml"), CONFIGURATION).unwrap();
     installation.run(["bucket", "set", "admin", "--quota", "500MiB"]).ok();
-    let mount = Mounted::new(&installation, "mnt", &[flags, &["--allow-other"]].concat());
+    // The quota must refuse the huge files of the suite even if its answer is slow, which a long timeout allows.
+    let mount = Mounted::new(&installation, "mnt", &[flags, &["--allow-other", "--outage-timeout", "600s"]].concat());
     let script = r#"NO_COLOR=1 pjdfstest --configuration-file pjdfstest.toml --path "$PWD/mnt""#;
     let ran = Ran::from(shell(&installation, script).output().unwrap());
     let with_result = |result| ran.out.lines().filter_map(move |line| line.strip_suffix(result)).map(str::trim);
