@@ -27,6 +27,9 @@ const POLLS: Schedule =
 /// The kernel reports the end of a `flock` lock only after `close` has returned. A request that does not wait still
 /// waits this long for another mount, whose release may be in progress.
 const FLOCK_GRACE: Duration = Duration::from_millis(100);
+/// Two mounts that hold a shared lock refuse each other's conversion to an exclusive one. If commits are slow, their
+/// programs then release and retry in step. Each mount tries a random number of times, so that one outlasts the other.
+const CONVERSION_TRIES_MAX: u64 = 4;
 const RANGES_PER_FILE_MAX: usize = 10_000;
 
 /// Why a lock was not granted.
@@ -158,7 +161,7 @@ impl Filesystem {
         if before.len() >= RANGES_PER_FILE_MAX {
             return Err(Error::new(Errno::NOLCK, "the file has too many locked ranges"));
         }
-        let (upgrade, is_validated) = {
+        let (upgrade, is_conversion, is_validated) = {
             let state = &mut *self.working_state()?;
             let table = state.locks.entry(number).or_default();
             let node = state.tree.node(id)?;
@@ -167,7 +170,7 @@ impl Filesystem {
             }
             let lock = wire::SetLock { place: Some(node.place.clone()), number, mode: request.mode().into() };
             let upgrade = (request.mode() > table.granted).then_some(Action::SetLock(lock));
-            (upgrade, table.validated.contains(&id))
+            (upgrade, table.granted == LockMode::Shared, table.validated.contains(&id))
         };
         if let Some(action) = upgrade {
             let attempt = || async {
@@ -178,8 +181,12 @@ impl Filesystem {
                     Err(error) => Err(self.to_error(&error)),
                 }
             };
-            if !self.retry(attempt).await? {
-                return Ok(Some(Holder::OtherMount));
+            let mut retries = if is_conversion { self.random.below(CONVERSION_TRIES_MAX) } else { 0 };
+            while !self.retry(attempt).await? {
+                if retries == 0 {
+                    return Ok(Some(Holder::OtherMount));
+                }
+                retries -= 1;
             }
             self.state.lock().locks.entry(number).or_default().granted = request.mode();
         }
