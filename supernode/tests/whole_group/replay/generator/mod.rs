@@ -54,7 +54,8 @@ const KINDS: &[(usize, Kind)] = &[
 ];
 
 /// Each log draws about half of its commands from one theme, so that it reaches states that take several steps.
-const THEMES: [&[Kind]; 6] = [
+const THEMES: [&[Kind]; 7] = [
+    &[phase::expired_lease, phase::expired_lease, phase::expired_lease, mounts::change],
     &[files::restore, files::restore, files::delete_tree, files::purge, uploads::put],
     &[mounts::change, mounts::change, mounts::register],
     &[objects::change, objects::change, uploads::publish, files::rename],

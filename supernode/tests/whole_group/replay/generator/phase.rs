@@ -28,15 +28,21 @@ pub fn commands(draw: &Draw, percent: u64) -> [Body; 4] {
         remove: 31,
         ..Default::default()
     };
-    let lease = change_mounts::Change::Register(RegisterRequest {
-        mount_id: MOUNT_ID,
-        step: if draw.chance(percent) { Step::Begin } else { Step::End }.into(),
-        mount: Some(MountDescription { path: "/ada".to_owned(), exclusive: true, ..Default::default() }),
-    });
     [
         access(Change::UpdateBucket(limits)),
         access(Change::Grant(grant)),
         Body::SetQuota(log::SetQuota { caller, user_id: 2, quota_bytes: draw.maybe(percent / 2, || 1) }),
-        Body::ChangeMounts(log::ChangeMounts { caller, lease_millis: draw.span_millis(), change: Some(lease) }),
+        lease(draw, if draw.chance(percent) { Step::Begin } else { Step::End }, draw.span_millis()),
     ]
+}
+
+/// Takes a lease that has already expired. The next change in the bucket must end it.
+pub fn expired_lease(draw: &Draw) -> Body {
+    lease(draw, Step::Begin, 0)
+}
+
+fn lease(draw: &Draw, step: Step, lease_millis: u64) -> Body {
+    let mount = Some(MountDescription { path: "/ada".to_owned(), exclusive: true, ..Default::default() });
+    let change = change_mounts::Change::Register(RegisterRequest { mount_id: MOUNT_ID, step: step.into(), mount });
+    Body::ChangeMounts(log::ChangeMounts { caller: draw.login(1), lease_millis, change: Some(change) })
 }
