@@ -49,7 +49,7 @@ impl Protocol {
             | Message::Tombstoned(..) => self.receive_at_leader(state, message),
             // At the nodes.
             Message::Bytes(chunk) => {
-                for disk in &mut state.disks {
+                for disk in state.disks.iter_mut() {
                     let replica = disk.entry(chunk).or_insert(Replica::Writing);
                     *replica = match replica.next(ReplicaEvent::Store) {
                         Ok(stored) => stored,

@@ -49,6 +49,7 @@
 // model, so indexing should panic.
 #![allow(clippy::indexing_slicing)]
 
+mod shared;
 mod state;
 
 mod cluster;

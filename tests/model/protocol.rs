@@ -13,6 +13,7 @@ use crate::arrivals::report_to_user;
 use crate::properties;
 use crate::repair::QuiescenceCache;
 use crate::rules::Broken;
+use crate::shared::Shared;
 use crate::state::{
     CLIENT_KEY, ChunkId, Client, ClusterLog, Key, Leader, Message, NamesLog, Number, Outcome, Proposal, PublishReply,
     ReportedOutcome, SessionRow, SessionStorage, State, UploadRow,
@@ -81,11 +82,11 @@ impl Model for Protocol {
     fn init_states(&self) -> Vec<State> {
         let mut state = State {
             names: NamesLog::default(),
-            cluster: ClusterLog::default(),
-            disks: vec![BTreeMap::new(); self.nodes],
+            cluster: Shared::default(),
+            disks: Shared::new(vec![BTreeMap::new(); self.nodes]),
             leader: Leader::default(),
             clients: vec![],
-            net: [Message::OpenUpload(CLIENT_KEY)].into(),
+            net: Shared::new([Message::OpenUpload(CLIENT_KEY)].into()),
         };
         if self.writes == UploadKind::Update {
             publish_base(&mut state);
@@ -139,7 +140,7 @@ fn publish_base(state: &mut State) {
     let (upload, version) = (Upload::Sealed, Some(Version::Published));
     state.cluster.uploads.insert(0, UploadRow { upload, version, manifest: [Some(chunk), None], numbered_by: None });
     state.cluster.chunks.insert(chunk, Chunk::Live);
-    for disk in &mut state.disks {
+    for disk in state.disks.iter_mut() {
         disk.insert(chunk, Replica::Stored);
     }
     let published = Message::Published(0, PublishReply::Ended(Outcome::Published));

@@ -12,6 +12,7 @@ use common::lifecycle::{Chunk, Session, Upload, Version};
 use stateright::Model;
 
 use crate::protocol::Protocol;
+use crate::shared::Shared;
 use crate::state::{ChunkId, Leader, Number, State};
 
 /// An upper bound on the steps of a correct run. A longer run is treated as never becoming quiescent.
@@ -24,7 +25,7 @@ pub(crate) struct QuiescenceCache(Mutex<HashMap<State, bool>>);
 impl Protocol {
     /// Whether the installation becomes quiescent when it runs from `state` without further faults.
     pub(crate) fn settles(&self, state: &State) -> bool {
-        let mut durable = State { leader: Leader::default(), clients: vec![], net: [].into(), ..state.clone() };
+        let mut durable = State { leader: Leader::default(), clients: vec![], net: Shared::default(), ..state.clone() };
         durable.names.change_leader();
         durable.names.crashes = 0;
         let mut known = self.settled.0.lock().expect("no property check panics while holding the lock");

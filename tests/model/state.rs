@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::lifecycle::{Chunk, Replica, Session, Upload, Version};
 
+use crate::shared::Shared;
+
 /// The idempotency key of a client. It also identifies the client in this model.
 pub(crate) type Key = u8;
 
@@ -46,12 +48,12 @@ pub(crate) type Manifest = [Option<ChunkId>; 2];
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct State {
     pub(crate) names: NamesLog,
-    pub(crate) cluster: ClusterLog,
-    pub(crate) disks: Vec<Disk>,
+    pub(crate) cluster: Shared<ClusterLog>,
+    pub(crate) disks: Shared<Vec<Disk>>,
     pub(crate) leader: Leader,
     pub(crate) clients: Vec<Client>,
     /// Every message ever sent. Messages are never removed: each may arrive at any later time, again, or never.
-    pub(crate) net: BTreeSet<Message>,
+    pub(crate) net: Shared<BTreeSet<Message>>,
 }
 
 /// The state machine of the supernodes' Raft group.
@@ -117,10 +119,10 @@ pub(crate) struct Leader {
     pub(crate) epoch: u8,
     /// Decisions made from an earlier state of the log and not yet committed. A crash clears them, because a proposal
     /// of an earlier epoch is never committed.
-    pub(crate) proposals: BTreeSet<Proposal>,
+    pub(crate) proposals: Shared<BTreeSet<Proposal>>,
     /// Small files to which this leader assigned an upload number. They enter the log only when they are recorded or
     /// sealed.
-    pub(crate) opened: BTreeSet<Number>,
+    pub(crate) opened: Shared<BTreeSet<Number>>,
 }
 
 /// An entry that the leader proposes on its own initiative. `Seal` entries and most `Open` entries are not of this
