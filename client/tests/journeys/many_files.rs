@@ -20,7 +20,8 @@ struct LineCounter(Arc<AtomicUsize>);
 
 impl Write for LineCounter {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        let lines = bytes.iter().filter(|byte| **byte == b'\n').count();
+        // Unlike a loop in this crate, the search of the standard library is optimised.
+        let lines = String::from_utf8_lossy(bytes).matches('\n').count();
         self.0.fetch_add(lines, Ordering::Relaxed);
         Ok(bytes.len())
     }

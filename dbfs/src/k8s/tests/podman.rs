@@ -90,16 +90,16 @@ impl Podman {
         self.run(&["build", "--isolation=chroot", "--layers=false", "--tag", IMAGE, context.path().to_str().unwrap()]);
     }
 
-    /// Builds an image from scratch that contains this binary and its shared libraries.
+    /// Builds an image from scratch that contains the shared libraries of this binary. The containers mount the binary
+    /// itself, because importing a debug build takes longer than starting them.
     fn build_image(&self) {
         let program = dbfs_binary();
         let needed = Command::new("ldd").arg(&program).output().unwrap();
         let needed = String::from_utf8(needed.stdout).unwrap();
         let libraries = needed.split_whitespace().filter(|word| word.starts_with('/'));
-        let name = "--transform=s,^.*/dbfs$,usr/bin/dbfs,";
         let archive = self.disk.path().join("image.tar");
         let mut packing = Command::new("tar");
-        packing.args(["--dereference", name, "-cf"]).arg(&archive).arg(&program).args(libraries);
+        packing.args(["--dereference", "-cf"]).arg(&archive).args(libraries);
         let packed = packing.stderr(Stdio::null()).status().unwrap();
         assert!(packed.success());
         let archive = archive.display().to_string();
@@ -163,12 +163,17 @@ impl Podman {
     /// Starts `pod`.
     fn play(&self, pod: &Pod) {
         let mut spec = pod.spec.clone();
+        let mounts_binary = std::env::var_os("DBFS_STATIC").is_none();
         for kind in ["initContainers", "containers"] {
             for container in spec[kind].as_array_mut().unwrap() {
                 container["image"] = json!(IMAGE);
                 // A test machine's disk may be nearly full.
                 let room = json!({ "name": "DBFS__SUPERNODE__PLACEMENT__HIGH_WATER_PERCENT", "value": "100" });
                 container["env"].as_array_mut().unwrap().push(room);
+                if mounts_binary {
+                    let binary = json!({ "name": "binary", "mountPath": "/usr/bin/dbfs", "readOnly": true });
+                    container["volumeMounts"].as_array_mut().unwrap().push(binary);
+                }
                 let container = container.as_object_mut().unwrap();
                 // Remove the probes and ports, because podman would run a shell for the probes and publish the ports.
                 container.retain(|key, _| !key.ends_with("Probe") && key != "ports");
@@ -177,7 +182,8 @@ impl Podman {
         let volumes = list(&spec["volumes"])
             .iter()
             .map(|volume| json!({ "name": volume["name"], "hostPath": { "path": self.volume(pod, volume) } }));
-        spec["volumes"] = volumes.collect();
+        let binary = json!({ "name": "binary", "hostPath": { "path": dbfs_binary(), "type": "File" } });
+        spec["volumes"] = volumes.chain(mounts_binary.then_some(binary)).collect();
         let names = self.pods.iter().filter(|other| other.set != "gateway").map(|other| {
             let service = text(&find_object(&self.documents, "StatefulSet", &other.set)["spec"]["serviceName"]);
             let short = format!("{}.{service}", other.name);

@@ -3,6 +3,7 @@
 #![allow(missing_docs, unreachable_pub, clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 #![allow(clippy::disallowed_methods, reason = "tests wait by the machine's clock")]
 
+mod ageing;
 mod damage;
 mod encryption;
 mod group;

@@ -1,6 +1,6 @@
-//! Tests administrators' orders: moving votes and leadership, and replacing all members many times over.
+//! Tests administrators' orders: moving votes and leadership.
 
-use crate::support::{Node, cluster, leader, propose_somewhere, running, set, times};
+use crate::support::{Node, cluster, leader};
 use common::ids::NodeId;
 use dbfs_consensus::{GroupStatus, MemberOrder, VotePolicy};
 use dbfs_tests::eventually;
@@ -17,11 +17,11 @@ async fn retry_order(nodes: &[Node], node: NodeId, order: MemberOrder, dry_run: 
     .await
 }
 
-fn voters(status: &GroupStatus) -> Vec<NodeId> {
+pub(crate) fn voters(status: &GroupStatus) -> Vec<NodeId> {
     status.members.iter().filter(|member| member.voter).map(|member| member.node_id).collect()
 }
 
-fn id(node: &Node) -> NodeId {
+pub(crate) fn id(node: &Node) -> NodeId {
     node.group().status().node_id
 }
 
@@ -71,32 +71,4 @@ async fn votes_and_leadership_move_by_order() {
     let now = nodes[at].group().status();
     assert_eq!(now.member(learner).unwrap().vote_policy, VotePolicy::Excluded);
     assert!(!now.member(learner).unwrap().voter);
-}
-
-/// Simulates decades of operation: the original members and the next 30 are all replaced.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn group_survives_repeated_replacement_of_all_members() {
-    const REPLACEMENTS: u64 = 34;
-    let (installation, mut nodes) = cluster(3, |_| {}).await;
-    for number in 1..=REPLACEMENTS {
-        let mut new = Node::new(&installation, &format!("new-{number}")).await;
-        new.settings.join = nodes.iter().map(|node| node.address.clone()).collect();
-        new.start().await;
-        nodes.push(new);
-        let old = id(&nodes[0]);
-        let retire = MemberOrder::Retire { accept_loss: false, revoke: number % 2 == 0 };
-        let plan = order(&nodes, old, retire).await;
-        assert!(plan.contains("votes in place of"), "{plan}");
-        eventually("the old member is gone", async || {
-            let now = nodes[1].group().status();
-            now.member(old).is_none() && voters(&now).len() == 3
-        })
-        .await;
-        nodes.remove(0).stop().await;
-        assert_eq!(propose_somewhere(&running(&nodes), set("k")).await.times, number);
-    }
-    for node in &nodes {
-        assert_eq!(times(node.group(), "k").await, REPLACEMENTS);
-        assert_eq!(node.group().status().members.len(), 3);
-    }
 }
