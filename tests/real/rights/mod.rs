@@ -9,7 +9,10 @@ mod sharing;
 mod stores;
 mod table;
 
+use std::time::Duration;
+
 use common::error::Kind;
+use common::time::Clock;
 use common::tls::Role;
 use dbfs_tests::{Installation, Shape, eventually};
 use proto::error::RpcError;
@@ -97,9 +100,8 @@ async fn access_of_every_caller_matches_the_rights_table() {
     // A certificate of another installation fails the handshake, so that no method is reached.
     let foreign = Caller::of_another_installation(&installation);
     for (address, role) in [(&world.supernode, Role::Supernode), (&world.node, Role::Chunkserver("alpha".to_owned()))] {
-        let port = foreign.channel(address, &role);
         for method in methods.keys() {
-            let status = calls::call(&world, &foreign, port.clone(), method).await.unwrap_err();
+            let status = call_rejected(&world, &foreign, address, &role, method).await;
             assert_ne!(status.code(), Code::Unimplemented, "{method}");
             assert_eq!(RpcError::from(status).code, "E_TRANSPORT", "{method}");
         }
@@ -107,4 +109,17 @@ async fn access_of_every_caller_matches_the_rights_table() {
     for operation in world.operations() {
         assert!(calls::transfer(&world, &foreign, operation).await.is_err(), "{operation:?}");
     }
+}
+
+/// The error of a call whose handshake the server rejects. A bare channel has no deadline, and a call that races with
+/// the rejection may never end, so such a call is repeated on a new channel.
+async fn call_rejected(world: &World, caller: &Caller, address: &str, role: &Role, method: &str) -> tonic::Status {
+    let clock = Clock::real();
+    for _ in 0..5 {
+        let call = Box::pin(calls::call(world, caller, caller.channel(address, role), method));
+        if let Some(outcome) = clock.timeout(Duration::from_secs(20), call).await {
+            return outcome.unwrap_err();
+        }
+    }
+    panic!("{method} neither fails nor succeeds");
 }
