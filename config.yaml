@@ -126,6 +126,8 @@ supernode:
     new_identity_wait: 10m
     # The lease and the locks of a mount may be taken over if it is silent for this long.
     mount_lease: 30s
+    # The patches of a file are folded into chunks once it has not changed for this long.
+    fold_after: 5m
     # How often expired trash and idle sessions are cleaned up.
     tidy_period: 5s
   # Scheduled backups of all metadata. The leader writes them, so configure all supernodes alike.
@@ -180,6 +182,9 @@ supernode:
     # Total size of inline files. Above 90 % of it, the oldest move to the clusters; at the limit, new files go there
     # directly.
     inline_total_bytes_max: 4 GiB
+    # Space for the appends and small writes that are not folded into chunks yet. Above half of it, all of them are
+    # folded; at the limit, or with 0, such writes rewrite whole chunks.
+    patch_total_bytes_max: 512 MiB
     # Size of the audit log; at least 64 KiB. Four categories get a quarter each: permission changes; data changes;
     # logins and reads; denials. The oldest records are deleted first.
     audit_bytes_max: 256 MiB

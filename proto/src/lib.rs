@@ -43,6 +43,8 @@ pub mod ticket;
 
 pub mod bulk;
 
+pub mod chunk_size;
+
 pub mod control;
 
 pub mod account;
@@ -93,6 +95,16 @@ pub mod mounts {
     pub const UNSAVED_PATHS_MAX: usize = 10;
     /// The size limit of a `ChangeFilesRequest`.
     pub const REQUEST_BYTES_MAX: usize = 512 << 10;
+    /// The largest write that is appended atomically.
+    pub const APPEND_BYTES_MAX: usize = 128 << 10;
+    /// The limit on the content of one [`v1::Patch`].
+    pub const PATCH_BYTES_MAX: usize = 384 << 10;
+    /// The most ranges in one [`v1::Patch`].
+    pub const PATCH_RANGES_MAX: usize = 1024;
+    /// The limit on the content of one window of patches.
+    pub const WINDOW_BYTES_MAX: u32 = 1 << 20;
+    /// The most names that a file can have.
+    pub const LINKS_MAX: u32 = 1024;
 
     /// A wall-clock time in the unit of an `Inode`. Times after 2262 are clamped.
     pub fn nanos(wall_millis: u64) -> i64 {

@@ -13,9 +13,13 @@ pub const MODIFIED_NANOS: &str = "dbfs.modified-nanos";
 /// `true` if the source file's owner may execute it; absent otherwise.
 pub const EXECUTABLE: &str = "dbfs.executable";
 
-/// The number of parts of a version whose digest is [`crate::objects::digest_of_parts`]. The supernodes add this key to
-/// entries, and ignore it in uploads.
+/// The number of parts of a version whose digest is [`crate::objects::digest_of_parts`], or 1 while its digest is
+/// that of a patch. The supernodes add this key to entries, and ignore it in uploads.
 pub const PARTS: &str = "dbfs.parts";
+
+/// The patch digest of a version, in hexadecimal. The client library adds this key to its entries, and the supernodes
+/// ignore it in uploads.
+pub const PATCH_DIGEST: &str = "dbfs.patch-digest";
 
 /// Present if the content of a version is lost (P14). The value is the cause: `retired`, `missing` or `damaged`. The
 /// supernodes add this key to entries, and ignore it in uploads.
@@ -97,7 +101,7 @@ pub const fn with_executable(mode: u32, is_executable: bool) -> u32 {
 /// The metadata to store with a copy of an entry: all of `shown`, except what the supernodes derive.
 pub fn for_copy(shown: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
     let mut stored: BTreeMap<String, String> =
-        shown.into_iter().filter(|(key, _)| key != PARTS && key != LOST).collect();
+        shown.into_iter().filter(|(key, _)| key != PARTS && key != LOST && key != PATCH_DIGEST).collect();
     let of_s3 = stored.get(S3_MODIFIED).and_then(|text| parse_seconds(text));
     if stored.get(MODIFIED_NANOS).and_then(|text| text.parse::<i64>().ok()) == of_s3 {
         stored.remove(MODIFIED_NANOS);

@@ -14,7 +14,9 @@ use crate::context::Context;
 use crate::model::levels;
 use crate::status::background::{census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
-use crate::{audit, backups, clusters, losses, mounts, objects, replication, search, snapshots, stores, tiers, trash};
+use crate::{
+    audit, backups, clusters, folds, losses, mounts, objects, replication, search, snapshots, stores, tiers, trash,
+};
 
 /// Starts every loop with its name, period, additional trigger and step function.
 pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
@@ -39,6 +41,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(tidy, "audit_trim"), |it| run_as_leader(it, audit::background::trim));
     loops.start(every(tidy, "mount_expiry"), |it| run_as_leader(it, mounts::background::forget));
     loops.start(every(tidy, "store_expiry"), |it| run_as_leader(it, stores::dropped::background::expire));
+    loops.start(every(tidy, "patch_trim"), |it| run_as_leader(it, folds::background::trim));
     let plan_copies = every(second, "plan_copies").or_on_notify(&context.copies.plan_due);
     loops.start(plan_copies, |it| run_as_leader(it, replication::background::plan));
     let loss_check = every(second, "loss_check").or_on_notify(&context.losses.check_due);

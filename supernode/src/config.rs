@@ -153,6 +153,8 @@ common::settings! {
         pub new_identity_wait: Span = Span::seconds(600),
         /// The lease and the locks of a mount may be taken over if it is silent for this long.
         pub mount_lease: Span = Span::seconds(30),
+        /// The patches of a file are folded into chunks once it has not changed for this long.
+        pub fold_after: Span = Span::seconds(300),
         /// How often the leader expires trash and sessions.
         pub tidy_period: Span = Span::seconds(5),
     }
@@ -209,6 +211,9 @@ common::settings! {
         /// Total size of inline files. Above 90 % of this limit the oldest files move to clusters. At the limit, new
         /// files go to clusters directly.
         pub inline_total_bytes_max: ByteCount = ByteCount::mib(4 << 10),
+        /// Space for the appends and small writes that are not folded into chunks yet. Above half of this limit all of
+        /// them are folded. At the limit, or with 0, such writes rewrite whole chunks.
+        pub patch_total_bytes_max: ByteCount = ByteCount::mib(512),
         /// Size of the audit log. The oldest records are deleted first.
         pub audit_bytes_max: ByteCount = ByteCount::mib(256),
         /// Largest chunk size of new uploads. It must be the same on all supernodes: an upload fails if the size

@@ -42,6 +42,7 @@ mod backups;
 mod buckets;
 mod clusters;
 mod erasure;
+mod folds;
 mod losses;
 mod mounts;
 mod objects;

@@ -72,6 +72,9 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
     metrics.files.set([], census.total.files as f64);
     metrics.file_bytes.set([], census.total.bytes as f64);
     metrics.inline_bytes.set([], census.inline_bytes as f64);
+    metrics.patch_bytes.set([], census.patches.bytes as f64);
+    metrics.patched_files.set([], census.patches.files as f64);
+    metrics.failing_folds.set([], census.patches.failing_files as f64);
     metrics.uploads_open.set([], census.uploads_open as f64);
     metrics.mounts.set([], census.mounts as f64);
     metrics.leases.set([], census.leases as f64);

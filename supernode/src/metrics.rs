@@ -81,6 +81,12 @@ server::metrics! {
         file_bytes: ReadGauge = "dbfs_file_bytes",
         /// Bytes of small files stored inline on the supernodes, including the trash.
         inline_bytes: ReadGauge = "dbfs_inline_bytes",
+        /// Space that appends and small writes take on each supernode.
+        patch_bytes: ReadGauge = "dbfs_patch_bytes",
+        /// Files whose patches wait to be folded into chunks.
+        patched_files: ReadGauge = "dbfs_patched_files",
+        /// Files whose latest fold has failed.
+        failing_folds: ReadGauge = "dbfs_failing_folds",
         /// Uploads that are open.
         uploads_open: ReadGauge = "dbfs_uploads_open",
         /// Mounts that have renewed their registration within `mount_lease`.

@@ -151,6 +151,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         keyring: Keyring::default(),
         reports: ClusterReports::new(clock.clone()),
         cluster_orders: ClusterOrders::default(),
+        fold_waits: Default::default(),
         conflicts: GroupConflicts::new(clock.clone()),
         encryption: EncryptionReports::default(),
         gateways: GatewayRegistry::default(),

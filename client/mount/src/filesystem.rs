@@ -119,7 +119,7 @@ impl Filesystem {
 
     /// Identifies this mount as the writer of `target`.
     pub(crate) fn describe_write(&self, target: Option<wire::Target>) -> wire::MountWrite {
-        wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target }
+        wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target, ..Default::default() }
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -173,8 +173,13 @@ impl Filesystem {
     }
 
     pub(crate) async fn ask(&self, place: &wire::Place, with_content: bool) -> Result<wire::LookupReply> {
-        let request =
-            || wire::LookupRequest { place: Some(place.clone()), with_content, locks_except_mount: 0, write: None };
+        let request = || wire::LookupRequest {
+            place: Some(place.clone()),
+            with_content,
+            locks_except_mount: 0,
+            write: None,
+            ..Default::default()
+        };
         self.call(|| self.client.mounts().lookup(request())).await
     }
 
@@ -182,7 +187,12 @@ impl Filesystem {
     pub(crate) fn send(&self, changes: Vec<wire::Change>) -> BoxFuture<'_, Result<Vec<Outcome>>> {
         Box::pin(async move {
             let count = changes.len();
-            let request = wire::ChangeFilesRequest { mount_id: self.id, exclusive: self.options.exclusive, changes };
+            let request = wire::ChangeFilesRequest {
+                mount_id: self.id,
+                exclusive: self.options.exclusive,
+                changes,
+                ..Default::default()
+            };
             let key = self.call(|| Box::pin(self.client.upload_key())).await?;
             let attempt = || async {
                 match self.client.mounts().change(key, request.clone()).await {

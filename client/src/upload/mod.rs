@@ -10,7 +10,6 @@
 //! never be published.
 
 mod checkpoint;
-mod chunk_size;
 mod chunked;
 mod condition;
 mod details;
@@ -40,9 +39,9 @@ use std::sync::{Arc, OnceLock};
 
 use common::path::RemotePath;
 use futures::future::BoxFuture;
-use proto::ASKED_CHUNK_BYTES_MIN;
 use proto::bulk::receipt::Receipt;
 use proto::error::ErrorCode;
+use proto::{ASKED_CHUNK_BYTES_MIN, chunk_size};
 
 pub use checkpoint::{Checkpoint, ResumeState};
 pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, RESUMABLE_CHUNKS_MAX, StoredChunk};
@@ -155,7 +154,7 @@ fn describe_input(
     }
     let chunk_bytes = resumed.map(|resumed| resumed.chunk_bytes).or_else(|| {
         let size = expected.size?;
-        let of_base = base.and_then(|base| chunk_size::of_base(size, base));
+        let of_base = base.and_then(|base| chunk_size::of_base(size, base.chunk_bytes, base.digests.len()));
         of_base.or_else(|| router.chunk_bytes_min().map(|min| chunk_size::for_new_file(size, min)))
     });
     let chunk_bytes_max = chunk_bytes.map(|bytes| bytes.max(ASKED_CHUNK_BYTES_MIN));

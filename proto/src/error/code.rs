@@ -272,6 +272,7 @@ error_codes! {
     TooMany = "E_TOO_MANY",
     TooManyChunks = "E_TOO_MANY_CHUNKS",
     TooManyEntries = "E_TOO_MANY_ENTRIES",
+    TooManyLinks = "E_TOO_MANY_LINKS",
     TooManyUploads = "E_TOO_MANY_UPLOADS",
     TooSlow = "E_TOO_SLOW",
     Transport = "E_TRANSPORT",

@@ -212,6 +212,23 @@ pub struct Origin {
     /// update has kept were inferred.
     #[prost(bool, tag = "10")]
     pub maybe_partial: bool,
+    /// Set if a fold has stored the version. Since feature level 20.
+    #[prost(message, optional, tag = "11")]
+    pub fold: ::core::option::Option<FoldOrigin>,
+}
+/// The patched content that a fold has stored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FoldOrigin {
+    #[prost(uint64, tag = "1")]
+    pub chain_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    /// As in dbfs.names.v1.Entry. Empty if unknown.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub patch_digest: ::prost::bytes::Bytes,
+    /// When the content was written, which may be long before the fold. 0 if unknown.
+    #[prost(uint64, tag = "4")]
+    pub modified_wall_millis: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterRequest {

@@ -27,6 +27,10 @@ pub struct Inode {
     /// that only appends has the lineage of its base. 0 stands for the version's own id.
     #[prost(uint64, tag = "4")]
     pub lineage: u64,
+    /// Only for files. Versions with the same generation differ only by writes, so changes to them can be merged. A
+    /// truncation or an upload begins a new generation. 0 stands for the lineage. Since feature level 20.
+    #[prost(uint64, tag = "5")]
+    pub generation: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Node {
@@ -35,6 +39,9 @@ pub struct Node {
     pub entry: ::core::option::Option<super::super::names::v1::Entry>,
     #[prost(message, optional, tag = "2")]
     pub inode: ::core::option::Option<Inode>,
+    /// Only with `in_place`: the number of further names that the file has.
+    #[prost(uint32, tag = "3")]
+    pub other_names: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Pair {
@@ -64,6 +71,15 @@ pub struct LookupRequest {
     /// If set, the reply has only `limits`, and the call fails as this write to `place` would.
     #[prost(message, optional, tag = "4")]
     pub write: ::core::option::Option<MountWrite>,
+    /// Without this flag, the reply has no `content` for a version with patches.
+    #[prost(bool, tag = "5")]
+    pub in_place: bool,
+    /// With `in_place`. If not 0, finds the file with this number, whose last known name is `place`.
+    #[prost(uint64, tag = "6")]
+    pub number: u64,
+    /// With `in_place`. If not empty, replaces `place`.
+    #[prost(string, tag = "7")]
+    pub path: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LookupReply {
@@ -73,11 +89,15 @@ pub struct LookupReply {
     /// As from Names.Resolve with `takes_content`, `takes_gone` and `part_offset` 0.
     #[prost(message, optional, tag = "2")]
     pub content: ::core::option::Option<super::super::names::v1::ResolveReply>,
-    /// The strongest unexpired lock of another mount on the file. A lease above the file counts as an exclusive lock.
+    /// The strongest unexpired lock of another mount on the file. A lease above the file counts as an exclusive lock,
+    /// or with `in_place` as a shared one.
     #[prost(enumeration = "LockMode", tag = "3")]
     pub lock: i32,
     #[prost(message, optional, tag = "4")]
     pub limits: ::core::option::Option<SizeLimits>,
+    /// The name of `node`, if the request has `number` or `path`.
+    #[prost(message, optional, tag = "5")]
+    pub place: ::core::option::Option<Place>,
 }
 /// The sizes above which a version would be refused. Absent: no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -88,6 +108,9 @@ pub struct SizeLimits {
     /// With E_FILE_TOO_LARGE.
     #[prost(uint64, optional, tag = "2")]
     pub file_bytes: ::core::option::Option<u64>,
+    /// The bucket has object lock, so only a patch can supersede a version.
+    #[prost(bool, tag = "3")]
+    pub keeps_versions: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadDirectoryRequest {
@@ -96,6 +119,8 @@ pub struct ReadDirectoryRequest {
     /// Begins after this name.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub in_place: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadDirectoryReply {
@@ -135,6 +160,8 @@ pub struct ChangeFilesRequest {
     pub exclusive: bool,
     #[prost(message, repeated, tag = "3")]
     pub changes: ::prost::alloc::vec::Vec<Change>,
+    #[prost(bool, tag = "4")]
+    pub in_place: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeFilesReply {
@@ -147,7 +174,7 @@ pub struct Change {
     /// `changed_nanos` of a new or changed entry.
     #[prost(int64, tag = "1")]
     pub time_nanos: i64,
-    #[prost(oneof = "change::Action", tags = "10, 11, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "change::Action", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18")]
     pub action: ::core::option::Option<change::Action>,
 }
 /// Nested message and enum types in `Change`.
@@ -168,6 +195,11 @@ pub mod change {
         SetTarget(super::SetTarget),
         #[prost(message, tag = "16")]
         SetLock(super::SetLock),
+        /// Since feature level 20.
+        #[prost(message, tag = "17")]
+        Patch(super::Patch),
+        #[prost(message, tag = "18")]
+        Link(super::Link),
     }
 }
 /// Where and on which conditions a mount publishes a version. Missing directories are not created.
@@ -181,7 +213,8 @@ pub struct Target {
     /// The name must be unused, or the version is refused with E_EXISTS.
     #[prost(bool, tag = "3")]
     pub if_absent: bool,
-    /// If not empty, the file at `place` must have the number of `inode`, and this digest. Otherwise there is a conflict.
+    /// If not empty, the file at `place` must have the number of `inode`, and this as its digest or its patch digest.
+    /// Otherwise there is a conflict.
     #[prost(bytes = "bytes", tag = "4")]
     pub if_digest: ::prost::bytes::Bytes,
     /// There is also a conflict if the mount has no lock on the file.
@@ -196,6 +229,9 @@ pub struct Target {
     /// If absent, the new metadata replaces the old.
     #[prost(message, optional, tag = "8")]
     pub seen: ::core::option::Option<SeenMetadata>,
+    /// Needs feature level 20.
+    #[prost(enumeration = "Growth", tag = "9")]
+    pub growth: i32,
 }
 /// What becomes of a version that is replaced or deleted. By default it goes to the trash or the history.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -220,6 +256,8 @@ pub struct MountWrite {
     pub exclusive: bool,
     #[prost(message, optional, tag = "3")]
     pub target: ::core::option::Option<Target>,
+    #[prost(bool, tag = "4")]
+    pub in_place: bool,
 }
 /// Stores an inline file. Content that cannot be stored inline is refused with E_NOT_INLINE; empty content never is.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -233,6 +271,49 @@ pub struct Put {
     /// BLAKE3 of the content, 32 bytes.
     #[prost(bytes = "bytes", tag = "4")]
     pub digest: ::prost::bytes::Bytes,
+}
+/// Changes parts of the existing file that has the number of `target.inode`. The supernodes hold the new bytes until a
+/// cluster folds them into chunks. They set the lineage and the generation, and never make a conflict copy.
+///
+/// E_NOT_INLINE means that the supernodes cannot hold the bytes, E_ABSENT that the file is gone, and E_VERSION that
+/// another writer may have changed the same bytes.
+///
+/// A patch that changes nothing and has GROWTH_APPENDED makes no version. It only ends the interim state of the current
+/// one, if that has `target.if_digest`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Patch {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<Target>,
+    #[prost(message, repeated, tag = "2")]
+    pub metadata: ::prost::alloc::vec::Vec<Pair>,
+    /// If not empty, these bytes are added at the current end of the file. The remaining fields and `target.if_digest` are
+    /// then ignored.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub appended: ::prost::bytes::Bytes,
+    /// The version that the writer has changed, whose digest is `target.if_digest`. If only patches of other bytes have
+    /// followed it, and nobody has truncated the file, the changes are merged.
+    #[prost(uint64, tag = "4")]
+    pub base_version: u64,
+    /// The file is cut to this size before the ranges are written.
+    #[prost(uint64, optional, tag = "5")]
+    pub truncated_to: ::core::option::Option<u64>,
+    /// Ascending, disjoint and within `size`.
+    #[prost(message, repeated, tag = "6")]
+    pub ranges: ::prost::alloc::vec::Vec<super::super::names::v1::PatchRange>,
+    /// A shorter file is extended to this size with zeros.
+    #[prost(uint64, tag = "7")]
+    pub size: u64,
+}
+/// As link(2), within one bucket. `to` must be unused.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Link {
+    #[prost(message, optional, tag = "1")]
+    pub from: ::core::option::Option<Place>,
+    /// As in SetAttributes.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    #[prost(message, optional, tag = "3")]
+    pub to: ::core::option::Option<Place>,
 }
 /// The name must be unused.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -292,7 +373,8 @@ pub struct SetTarget {
     pub metadata: ::prost::alloc::vec::Vec<Pair>,
 }
 /// Sets the mount's lock on a file. Refused with E_LEASED if another mount has a conflicting lock, or a lease above the
-/// file. Locks exclude only other locks. Releasing ignores `place`, and always succeeds.
+/// file. Locks exclude only other locks. Releasing ignores `place`, and always succeeds. With `in_place`, a lease admits
+/// shared locks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLock {
     #[prost(message, optional, tag = "1")]
@@ -308,12 +390,38 @@ pub struct Outcome {
     /// If set, the change had no effect.
     #[prost(message, optional, tag = "1")]
     pub refusal: ::core::option::Option<super::super::names::v1::Refusal>,
-    /// The version that Put created.
+    /// The version that Put, Patch or Link created.
     #[prost(uint64, tag = "2")]
     pub version: u64,
     /// Put published its version as a conflict copy.
     #[prost(bool, tag = "3")]
     pub is_conflict: bool,
+    /// Only for Patch.
+    #[prost(message, optional, tag = "4")]
+    pub patched: ::core::option::Option<Patched>,
+    /// Set if the change has followed its file to this name.
+    #[prost(message, optional, tag = "5")]
+    pub moved_to: ::core::option::Option<Place>,
+    /// Only with `in_place`. After Link: as in Node. After Remove or Rename: the names that the removed or replaced file
+    /// still has.
+    #[prost(uint32, tag = "6")]
+    pub other_names: u32,
+    /// After a shared SetLock: another mount has a lease above the file, and may change it despite the lock.
+    #[prost(bool, tag = "7")]
+    pub is_below_lease: bool,
+}
+/// The version that a patch has created.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Patched {
+    #[prost(uint64, tag = "1")]
+    pub size: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "3")]
+    pub inode: ::core::option::Option<Inode>,
+    /// The replaced version did not have `target.if_digest`, so the new one also has the changes of other writers.
+    #[prost(bool, tag = "4")]
+    pub is_merged: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterRequest {
@@ -456,6 +564,38 @@ impl LockMode {
             "LOCK_MODE_NONE" => Some(Self::None),
             "LOCK_MODE_SHARED" => Some(Self::Shared),
             "LOCK_MODE_EXCLUSIVE" => Some(Self::Exclusive),
+            _ => None,
+        }
+    }
+}
+/// Whether a version only adds bytes to the end of the one that it replaces. If both have grown, the new one may
+/// supersede the old one, which then enters neither the trash nor the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Growth {
+    None = 0,
+    Appended = 1,
+    /// No program has asked to store this version: the file is still open, or more data follows.
+    Interim = 2,
+}
+impl Growth {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "GROWTH_NONE",
+            Self::Appended => "GROWTH_APPENDED",
+            Self::Interim => "GROWTH_INTERIM",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "GROWTH_NONE" => Some(Self::None),
+            "GROWTH_APPENDED" => Some(Self::Appended),
+            "GROWTH_INTERIM" => Some(Self::Interim),
             _ => None,
         }
     }

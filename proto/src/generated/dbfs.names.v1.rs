@@ -405,7 +405,8 @@ pub struct Entry {
     pub version: u64,
     #[prost(uint64, tag = "4")]
     pub size: u64,
-    /// BLAKE3 of the content, 32 bytes. If the metadata has the key `dbfs.parts`, it is a digest of the parts' digests.
+    /// BLAKE3 of the content, 32 bytes. If the metadata has the key `dbfs.parts`, it is a digest of the parts' digests, or
+    /// the patch digest.
     #[prost(bytes = "bytes", tag = "5")]
     pub digest: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "6")]
@@ -425,6 +426,10 @@ pub struct Entry {
     /// Set if the request asked for `details`.
     #[prost(message, optional, tag = "10")]
     pub details: ::core::option::Option<EntryDetails>,
+    /// Only for content that a patch has produced. Identifies that content, and is its `digest` until a fold has computed
+    /// the BLAKE3 digest. Unlike `digest`, it never changes.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub patch_digest: ::prost::bytes::Bytes,
 }
 /// What a file manager shows in addition to an entry. Needs feature level 17 (`HelloReply.feature_level`).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -465,6 +470,10 @@ pub struct ResolveRequest {
     /// version is refused with E_CLIENT_VERSION.
     #[prost(uint64, optional, tag = "6")]
     pub part_offset: ::core::option::Option<u64>,
+    /// The caller supports `patches` in the reply, with up to this many bytes of content. If 0, the reply for a version
+    /// with patches waits until they are folded.
+    #[prost(uint32, tag = "7")]
+    pub patch_bytes_max: u32,
     /// The caller supports `gone` in the reply. If false, such content is refused with E_CONTENT_LOST.
     #[prost(bool, tag = "100")]
     pub takes_gone: bool,
@@ -486,9 +495,39 @@ pub struct ResolveReply {
     /// Set if the version consists of several parts. The clusters, the ticket and the content are then those of this part.
     #[prost(message, optional, tag = "6")]
     pub part: ::core::option::Option<ResolvedPart>,
+    /// Set if the version has patches. `part` is then the stored content below them.
+    #[prost(message, optional, tag = "7")]
+    pub patches: ::core::option::Option<PatchWindow>,
+    /// As in dbfs.mounts.v1.Inode. A version with the same lineage and at least this size begins with these bytes.
+    #[prost(uint64, tag = "8")]
+    pub lineage: u64,
     /// The content is lost, and no cluster has any chunk of it.
     #[prost(bool, tag = "100")]
     pub gone: bool,
+}
+/// The bytes of a version from `start`, which is the requested offset, to `end`. A byte is that of the range that covers
+/// it, or else that of the reply's part at the same position in the file, or else zero. A fold changes the part and the
+/// ranges of a version, so only those of one reply belong together.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PatchWindow {
+    #[prost(uint64, tag = "1")]
+    pub start: u64,
+    #[prost(uint64, tag = "2")]
+    pub end: u64,
+    /// Ascending, disjoint and within the window.
+    #[prost(message, repeated, tag = "3")]
+    pub ranges: ::prost::alloc::vec::Vec<PatchRange>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PatchRange {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// Never 0.
+    #[prost(uint64, tag = "2")]
+    pub length: u64,
+    /// `length` bytes, or empty for zeros.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub content: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResolvedPart {
@@ -800,6 +839,23 @@ pub struct StatusReply {
     /// Only for administrators, from feature level 18.
     #[prost(message, optional, tag = "180")]
     pub snapshots: ::core::option::Option<SnapshotStatus>,
+    /// Only for administrators, from feature level 20.
+    #[prost(message, optional, tag = "200")]
+    pub patches: ::core::option::Option<PatchStatus>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PatchStatus {
+    /// The files with patches that are not folded.
+    #[prost(uint64, tag = "1")]
+    pub files: u64,
+    /// The space that patches take on each supernode, and its limit.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes_max: u64,
+    /// The files whose latest fold has failed.
+    #[prost(uint64, tag = "4")]
+    pub failing_files: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotStatus {

@@ -16,7 +16,7 @@ pub struct Command {
     pub buckets_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -141,6 +141,11 @@ pub mod command {
         ChangeSnapshot(super::ChangeSnapshot),
         #[prost(message, tag = "181")]
         MaintainSnapshots(super::MaintainSnapshots),
+        /// Since feature level 20.
+        #[prost(message, tag = "200")]
+        LeaseFolds(super::LeaseFolds),
+        #[prost(message, tag = "201")]
+        TrimPatches(super::TrimPatches),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -259,6 +264,9 @@ pub struct MetadataList {
     /// Only for versions. Absent: derived from the version's id and time. Since feature level 15.
     #[prost(message, optional, tag = "5")]
     pub inode: ::core::option::Option<super::super::mounts::v1::Inode>,
+    /// Only for versions. Since feature level 20.
+    #[prost(enumeration = "super::super::mounts::v1::Growth", tag = "6")]
+    pub growth: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUser {
@@ -1444,6 +1452,36 @@ pub struct ChangeFiles {
     /// The size limit of one inline file.
     #[prost(uint64, tag = "8")]
     pub inline_file_bytes_max: u64,
+    /// The limit on all patches together. Since feature level 20.
+    #[prost(uint64, tag = "9")]
+    pub patch_bytes_max: u64,
+}
+/// Aborts the failed folds of a cluster, and opens uploads for new ones.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeaseFolds {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// As in PollFoldsRequest.
+    #[prost(uint64, repeated, tag = "2")]
+    pub running: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "3")]
+    pub begun: ::prost::alloc::vec::Vec<PatchPosition>,
+}
+/// The content of a file after one of its patches.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PatchPosition {
+    #[prost(uint64, tag = "1")]
+    pub chain_id: u64,
+    /// 0: the latest patch, unless its version is in the trash.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+}
+/// Deletes folded patches that no version needs.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrimPatches {
+    /// The patches take too much space, so they are not kept for the readers of superseded versions.
+    #[prost(bool, tag = "1")]
+    pub is_urgent: bool,
 }
 /// Changes the registry of mounts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -69,6 +69,9 @@ pub struct Attributes {
     /// The number of other versions whose content makes up this one; 0 if it has its own content.
     #[prost(uint32, tag = "12")]
     pub extents: u32,
+    /// As in dbfs.names.v1.Entry. Since feature level 20.
+    #[prost(bytes = "bytes", tag = "13")]
+    pub patch_digest: ::prost::bytes::Bytes,
 }
 /// Makes an upload write an S3 object or a part. It travels in the upload's metadata: see `proto::objects`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -401,6 +404,9 @@ pub struct GetObjectRequest {
     /// As in OpenUploadRequest.
     #[prost(bytes = "bytes", tag = "6")]
     pub request_id: ::prost::bytes::Bytes,
+    /// As in ResolveRequest.
+    #[prost(uint32, tag = "7")]
+    pub patch_bytes_max: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetObjectReply {

@@ -176,6 +176,9 @@ pub struct HeartbeatReply {
     /// Absent below feature level 10.
     #[prost(message, optional, tag = "14")]
     pub tiers: ::core::option::Option<super::super::tier::v1::Definitions>,
+    /// The supernodes hold patches: call PollFolds.
+    #[prost(bool, tag = "15")]
+    pub has_patches: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginMovesRequest {
@@ -397,6 +400,63 @@ pub struct ClusterCopy {
     /// A client waits for this copy.
     #[prost(bool, tag = "8")]
     pub urgent: bool,
+    /// If not 0, the caller's id of a version in the same bucket that probably has many of the same chunks.
+    #[prost(uint64, tag = "9")]
+    pub similar_version: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PollFoldsRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    /// The upload ids of the running folds. The cluster's other folds have failed, and are aborted.
+    #[prost(uint64, repeated, tag = "3")]
+    pub running: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, optional, tag = "45")]
+    pub affiliation: ::core::option::Option<Affiliation>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PollFoldsReply {
+    /// All current folds. The caller stops any fold that is not listed.
+    #[prost(message, repeated, tag = "1")]
+    pub folds: ::prost::alloc::vec::Vec<Fold>,
+}
+/// An open upload, which the caller fills from ReadFold and seals as a client would.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Fold {
+    #[prost(uint64, tag = "1")]
+    pub upload_id: u64,
+    /// Never 0.
+    #[prost(uint64, tag = "2")]
+    pub size: u64,
+    /// The replication factor of its chunks.
+    #[prost(uint32, tag = "3")]
+    pub copies: u32,
+    /// If not 0, the caller's id of the version below the patches. Its unchanged chunks can be kept.
+    #[prost(uint64, tag = "4")]
+    pub base_version: u64,
+    /// The configured range of chunk sizes.
+    #[prost(uint64, tag = "5")]
+    pub chunk_bytes_min: u64,
+    #[prost(uint64, tag = "6")]
+    pub chunk_bytes_max: u64,
+    /// The file's last known path, as a hint for salvage.
+    #[prost(string, tag = "7")]
+    pub path: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadFoldRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "3")]
+    pub upload_id: u64,
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+    #[prost(message, optional, tag = "45")]
+    pub affiliation: ::core::option::Option<Affiliation>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PollCopiesReply {
@@ -416,6 +476,8 @@ crate::control::unary_service! {
     publish "/dbfs.registry.v1.Registry/Publish" (crate::registry::v1::PublishRequest) -> crate::registry::v1::PublishReply, is_idempotent: true;
     begin_moves "/dbfs.registry.v1.Registry/BeginMoves" (crate::registry::v1::BeginMovesRequest) -> crate::registry::v1::BeginMovesReply, is_idempotent: true;
     poll_copies "/dbfs.registry.v1.Registry/PollCopies" (crate::registry::v1::PollCopiesRequest) -> crate::registry::v1::PollCopiesReply, is_idempotent: true;
+    poll_folds "/dbfs.registry.v1.Registry/PollFolds" (crate::registry::v1::PollFoldsRequest) -> crate::registry::v1::PollFoldsReply, is_idempotent: true;
+    read_fold "/dbfs.registry.v1.Registry/ReadFold" (crate::registry::v1::ReadFoldRequest) -> crate::names::v1::ResolveReply, is_idempotent: true;
     get_tier_rules "/dbfs.registry.v1.Registry/GetTierRules" (crate::registry::v1::TierRulesRequest) -> crate::registry::v1::TierRulesReply, is_idempotent: true;
     get_ticket_rules "/dbfs.registry.v1.Registry/GetTicketRules" (crate::registry::v1::TicketRulesRequest) -> crate::registry::v1::TicketRules, is_idempotent: true;
 }

@@ -56,8 +56,8 @@ use crate::status::api::gateways;
 use crate::trash::api::{empty_trash, list_trash, restore_trash};
 use crate::uploads::api::{abort_upload, batch_open_upload, begin_moves, get_upload, open_upload, publish, put_files};
 use crate::{
-    access, audit, backups, buckets, mounts, objects, replication, search, snapshots, sso, status, stores, tiers,
-    uploads,
+    access, audit, backups, buckets, folds, mounts, objects, replication, search, snapshots, sso, status, stores,
+    tiers, uploads,
 };
 
 #[derive(Clone, Debug)]
@@ -207,6 +207,9 @@ calls! { Registry for RegistryService {
     begin_moves(registry::BeginMovesRequest) -> registry::BeginMovesReply = "BeginMoves" begin_moves in clusters;
     poll_copies(registry::PollCopiesRequest) -> registry::PollCopiesReply
             = "PollCopies" poll_copies in clusters, needs REPLICATION;
+    poll_folds(registry::PollFoldsRequest) -> registry::PollFoldsReply
+            = "PollFolds" folds::api::poll in clusters, needs PATCHES;
+    read_fold(registry::ReadFoldRequest) -> wire::ResolveReply = "ReadFold" folds::api::read in clusters, needs PATCHES;
     get_tier_rules(registry::TierRulesRequest) -> registry::TierRulesReply
             = "GetTierRules" tiers::api::rules in clusters;
     get_ticket_rules(registry::TicketRulesRequest) -> registry::TicketRules

@@ -89,6 +89,7 @@ pub(crate) fn entry(entry: Entry) -> wire::Entry {
         shown.version = file.version.get();
         shown.size = file.size_bytes;
         shown.digest = file.digest.bytes().to_vec().into();
+        shown.patch_digest = file.attributes.map(|attributes| attributes.patch_digest).unwrap_or_default();
         shown.clusters = file.cluster.into_iter().chain(file.other_clusters).collect();
     }
     shown

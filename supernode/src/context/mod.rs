@@ -6,6 +6,7 @@ pub(crate) mod backup_status;
 pub(crate) mod batch;
 pub(crate) mod call;
 pub(crate) mod clusters;
+pub(crate) mod content_reply;
 pub(crate) mod convert;
 mod downgrade;
 pub(crate) mod encryption_rule;
@@ -41,6 +42,7 @@ use crate::context::memory::cluster_orders::ClusterOrders;
 use crate::context::memory::cluster_reports::ClusterReports;
 use crate::context::memory::copy_progress::CopyProgress;
 use crate::context::memory::encryption_reports::EncryptionReports;
+use crate::context::memory::fold_waits::FoldWaits;
 use crate::context::memory::gateway_registry::GatewayRegistry;
 use crate::context::memory::group_conflicts::GroupConflicts;
 use crate::context::memory::key_limits::KeyLimits;
@@ -71,6 +73,7 @@ pub(crate) struct Context {
     pub(crate) reports: ClusterReports,
     pub(crate) cluster_orders: ClusterOrders,
     pub(crate) copies: CopyProgress,
+    pub(crate) fold_waits: FoldWaits,
     pub(crate) conflicts: GroupConflicts,
     pub(crate) encryption: EncryptionReports,
     pub(crate) gateways: GatewayRegistry,
@@ -163,6 +166,15 @@ impl Context {
     pub(crate) fn inline_file_bytes_max(&self) -> ByteCount {
         let keeps = self.group.level() >= levels::INLINE_FILES && self.group.copies() >= 2;
         if keeps { self.config.limits.inline_file_bytes_max } else { ByteCount::new(0) }
+    }
+
+    /// The limit on all patches together; 0 below their feature level, or if inline storage is turned off.
+    pub(crate) fn patch_bytes_max(&self) -> u64 {
+        let limits = &self.config.limits;
+        let is_available = self.group.level() >= levels::SAFEGUARDS
+            && limits.inline_file_bytes_max.get() > 0
+            && limits.inline_total_bytes_max.get() > 0;
+        if is_available { limits.patch_total_bytes_max.get() } else { 0 }
     }
 
     /// The total size of inline files above which the oldest files move to clusters, to make room for new files.

@@ -47,6 +47,7 @@ pub(crate) fn prepare_for_new_version(
         versioned: settings.versioning() == VersioningState::Enabled,
         parts: 0,
         extents: 0,
+        patch_digest: Default::default(),
         ..asked
     })
 }

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | OpenUpload, RecordUploads | -> session open |
 //! | PutFile | -> session.published, version.published, version.trashed |
-//! | BeginMoves, LeaseCopies | -> session open, session.aborted |
+//! | BeginMoves, LeaseCopies, LeaseFolds | -> session open, session.aborted |
 //! | AbortUpload, AbandonedUploads, ExpireSessions | session.aborted |
 //! | Publish | session.published, session.refused, version.published, version.trashed |
 //! | Rename, Delete, WriteOff | version.trashed |
@@ -45,7 +45,7 @@ use crate::uploads::apply::{
     abandoned_uploads, abort_upload, begin_moves, expire_sessions, forget, open_upload, opening, publish, put_file,
     save_progress,
 };
-use crate::{backups, buckets, losses, mounts, objects, snapshots, sso, stores, tiers};
+use crate::{backups, buckets, folds, losses, mounts, objects, snapshots, sso, stores, tiers};
 
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
@@ -111,6 +111,8 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
             Reply::Done(log::Done {})
         }
         Command::PlanCopies(command) => Reply::Done(plan_copies::apply(at, &command)?),
+        Command::LeaseFolds(command) => Reply::Done(folds::apply::lease(at, &command)?),
+        Command::TrimPatches(command) => Reply::Worked(folds::apply::trim(at, command)?),
         Command::LeaseCopies(command) => Reply::Done(lease_copies::apply(at, &command)?),
         Command::Publish(command) => Reply::Outcomes(publish::apply(at, &command)?),
         Command::AbandonedUploads(command) => Reply::Recorded(abandoned_uploads::apply(at, command)?),

@@ -3,13 +3,14 @@
 use consensus::FeatureLevel;
 use proto::buckets::v1::BucketConfig;
 use proto::mounts::v1 as mounts;
+use proto::mounts::v1::change::Action as FileAction;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
-use proto::objects::v1::Change as ObjectChange;
 use proto::objects::v1::change::Action;
+use proto::objects::v1::{Attributes, Change as ObjectChange, CopyObject, Write};
 use proto::tier::v1 as tier;
 
 use crate::core::user_name::is_identity;
@@ -19,10 +20,8 @@ use crate::model::levels;
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(crate) fn level_of(command: &Command) -> FeatureLevel {
     match command {
-        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.seen_metadata().is_some()) => {
-            levels::SAFEGUARDS
-        }
-        Command::ChangeFiles(it) if it.request.iter().flat_map(|it| &it.changes).any(has_seen_metadata) => {
+        _ if uploads(command).flat_map(|upload| &upload.write).any(write_needs_safeguards) => levels::SAFEGUARDS,
+        Command::ChangeFiles(it) if it.patch_bytes_max > 0 || it.request.iter().any(changes_need_safeguards) => {
             levels::SAFEGUARDS
         }
         Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
@@ -69,7 +68,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
             levels::BACKUP_KEYS
         }
         Command::ForgetStores(_) => levels::KV_STORES,
-        Command::ExpireStores(_) => levels::SAFEGUARDS,
+        Command::ExpireStores(_) | Command::LeaseFolds(_) | Command::TrimPatches(_) => levels::SAFEGUARDS,
         Command::SaveProgress(_) => levels::UPLOAD_PROGRESS,
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => levels::REPLICATION,
         Command::AppendAudit(_) | Command::TrimAudit(_) => levels::AUDIT_LOG,
@@ -113,14 +112,30 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
     }
 }
 
-fn has_seen_metadata(change: &mounts::Change) -> bool {
-    match &change.action {
-        Some(
-            mounts::change::Action::Put(mounts::Put { target: Some(target), .. })
-            | mounts::change::Action::SetTarget(mounts::SetTarget { target: Some(target), .. }),
-        ) => target.seen.is_some(),
+fn write_needs_safeguards(write: &Write) -> bool {
+    write.seen_metadata().is_some()
+        || write.attributes.iter().any(has_patch_digest)
+        || write.mount.iter().any(|mount| mount.in_place || mount.target.iter().any(target_needs_safeguards))
+}
+
+fn changes_need_safeguards(request: &mounts::ChangeFilesRequest) -> bool {
+    let needs_level = |action: &FileAction| match action {
+        FileAction::Put(mounts::Put { target, .. }) | FileAction::SetTarget(mounts::SetTarget { target, .. }) => {
+            target.iter().any(target_needs_safeguards)
+        }
+        FileAction::Patch(_) | FileAction::Link(_) => true,
         _ => false,
-    }
+    };
+    request.in_place || request.changes.iter().filter_map(|change| change.action.as_ref()).any(needs_level)
+}
+
+fn target_needs_safeguards(target: &mounts::Target) -> bool {
+    target.seen.is_some() || target.growth != 0 || target.inode.is_some_and(|inode| inode.generation != 0)
+}
+
+/// The supernodes ignore the field in a request, but it still reaches the log.
+fn has_patch_digest(attributes: &Attributes) -> bool {
+    !attributes.patch_digest.is_empty()
 }
 
 fn level_of_access(change: &Change) -> FeatureLevel {
@@ -151,7 +166,17 @@ fn level_of_access(change: &Change) -> FeatureLevel {
 pub(crate) fn level_of_changes(changes: &[ObjectChange]) -> FeatureLevel {
     let is_public =
         |it: &Action| matches!(it, Action::SetPolicy(_) | Action::SetPublicAcl(_) | Action::SetPublicAccessBlock(_));
-    if changes.iter().filter_map(|change| change.action.as_ref()).any(is_public) {
+    let has_digest = |it: &Action| match it {
+        Action::CreateMultipart(description)
+        | Action::CopyObject(CopyObject { description: Some(description), .. }) => {
+            description.attributes.iter().any(has_patch_digest)
+        }
+        _ => false,
+    };
+    let mut actions = changes.iter().filter_map(|change| change.action.as_ref());
+    if actions.clone().any(has_digest) {
+        levels::SAFEGUARDS
+    } else if actions.any(is_public) {
         levels::PUBLIC_READ
     } else {
         levels::OBJECTS

@@ -100,6 +100,8 @@ pub(crate) fn describe(
         | Command::BeginMoves(_)
         | Command::PlanCopies(_)
         | Command::LeaseCopies(_)
+        | Command::LeaseFolds(_)
+        | Command::TrimPatches(_)
         | Command::ExpireTrash(_)
         | Command::ReleasesRecorded(_)
         | Command::RegisterCluster(_)

@@ -418,6 +418,9 @@ impl TestGroup {
             if view == "unnamed" && level_of_tables(&self.tables).unwrap() >= levels::SNAPSHOTS {
                 query += " UNION ALL SELECT version_id FROM held_versions";
             }
+            if view == "blobs" && level_of_tables(&self.tables).unwrap() >= levels::SAFEGUARDS {
+                query += " UNION ALL SELECT version_id FROM patch_bases";
+            }
             // A change of the schema invalidates every prepared statement, so a view that is up to date stays.
             let definition = format!("VIEW {view} ({column}) AS {query}");
             if self.count(&format!("sqlite_temp_schema WHERE sql = 'CREATE {definition}'")) == 0 {

@@ -29,8 +29,8 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         // A `Publish` without items only reports which outcomes the cluster has recorded. The sessions of those uploads
         // can then be deleted.
         Command::Publish(log::Publish { items, .. }) if items.is_empty() => SpaceUse::Frees,
-        // Moving an inline file to a cluster adds a few rows, and then frees the rows that hold its content.
-        Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,
+        // Moving an inline file or patches to a cluster adds a few rows, and then frees the rows of that content.
+        Command::Publish(_) | Command::BeginMoves(_) | Command::LeaseFolds(_) => SpaceUse::Concludes,
         Command::RecordLosses(_) | Command::MaintainSnapshots(_) => SpaceUse::Concludes,
         Command::ChangeSnapshot(command) => match command.request.as_ref().and_then(|it| it.action.as_ref()) {
             Some(SnapshotAction::Delete(_) | SnapshotAction::Lock(_)) => SpaceUse::Frees,
@@ -53,6 +53,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::ExpireStores(_)
         | Command::Recovery(_)
         | Command::TrimAudit(_)
+        | Command::TrimPatches(_)
         | Command::Delete(_)
         | Command::WriteOff(_)
         | Command::ExpireTrash(_)

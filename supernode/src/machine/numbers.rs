@@ -117,6 +117,10 @@ impl LargestNumber {
         }
     }
 
+    fn visit_folds(&mut self, log::LeaseFolds { cluster_id: _, running: _, begun }: &log::LeaseFolds) {
+        begun.iter().for_each(|position| self.observe(None, &[position.chain_id, position.sequence]));
+    }
+
     fn visit_body(&mut self, body: &Command) {
         match body {
             Command::CreateUser(_)
@@ -186,6 +190,7 @@ impl LargestNumber {
             // `change_replication.rs` checks the limit, and `location.rs` checks the ids of damaged files.
             Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.observe(*caller, &[]),
             Command::PlanCopies(log::PlanCopies { conditions: _, scan_limit: _ })
+            | Command::TrimPatches(log::TrimPatches { is_urgent: _ })
             | Command::LeaseCopies(log::LeaseCopies { cluster_id: _, running: _ })
             | Command::CloseUploads(log::CloseUploads {})
             | Command::AppendAudit(log::AppendAudit { records: _ })
@@ -208,6 +213,7 @@ impl LargestNumber {
             Command::Recovery(log::Recovery { cluster_id: _, step }) => {
                 self.observe(None, crate::backups::apply::numbers(step))
             }
+            Command::LeaseFolds(command) => self.visit_folds(command),
             Command::RecordLosses(command) => self.visit_losses(command),
             Command::WriteOff(command) => self.visit_write_off(command),
             Command::ReleasesRecorded(log::ReleasesRecorded { cluster_id: _, sequence }) => {

@@ -20,6 +20,8 @@ pub(crate) const KEYS_REFUSED_BEFORE: Counter = Counter("keys_refused_before");
 pub(crate) const TRASH: Counter = Counter("trash");
 /// Total bytes of content in the table `contents`.
 pub(crate) const INLINE_BYTES: Counter = Counter("inline_bytes");
+/// The space that patches take. The triggers of `patches.sql` maintain it.
+pub(crate) const PATCH_BYTES: Counter = Counter("patch_bytes");
 /// The version id up to which every inline file has begun its move to a cluster.
 pub(crate) const MOVED_UP_TO: Counter = Counter("moved_up_to");
 /// Assigns the numbers by which the tables refer to clusters.

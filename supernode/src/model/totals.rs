@@ -2,7 +2,7 @@
 
 use common::path::RemotePath;
 use consensus::level_of_tables;
-use proto::names::v1::SnapshotStatus;
+use proto::names::v1::{PatchStatus, SnapshotStatus};
 use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row;
@@ -15,6 +15,7 @@ use crate::model::audit::audit_log;
 use crate::model::error::ApplyError;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::{below, subtree_totals};
+use crate::model::patches::chain;
 use crate::model::uploads::session::open_count;
 use crate::model::versions::version;
 use crate::model::{counter, levels};
@@ -58,6 +59,7 @@ pub(crate) struct UsageStats {
     pub(crate) largest: Vec<User>,
     pub(crate) access: Option<AccessTotals>,
     pub(crate) snapshots: Option<SnapshotStatus>,
+    pub(crate) patches: PatchStatus,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -99,6 +101,7 @@ pub(crate) fn usage_stats(connection: &Connection) -> rusqlite::Result<UsageStat
         users_near_quota: row::one(connection, near_quota, [])?,
         largest: user::largest(connection, LARGEST_USERS)?,
         access: access_totals(connection)?,
+        patches: chain::status(connection)?.unwrap_or_default(),
         ..UsageStats::default()
     })
 }

@@ -68,7 +68,7 @@ impl Mounts {
                 reply.into_inner().node.map(drop).ok_or_else(|| hidden.into())
             }
             "ReadDirectory" => {
-                let request = mounts::ReadDirectoryRequest { directory, after: String::new() };
+                let request = mounts::ReadDirectoryRequest { directory, after: String::new(), ..Default::default() };
                 client.read_directory(caller.request(request)).await.map(drop)
             }
             "GetSpace" => client.get_space(caller.request(mounts::GetSpaceRequest { directory })).await.map(drop),
@@ -132,7 +132,7 @@ impl Mounts {
 }
 
 fn lookup(place: Option<Place>, with_content: bool) -> mounts::LookupRequest {
-    mounts::LookupRequest { place, with_content, locks_except_mount: 0, write: None }
+    mounts::LookupRequest { place, with_content, locks_except_mount: 0, write: None, ..Default::default() }
 }
 
 fn register(mount_id: u64, step: Step, path: &str) -> mounts::RegisterRequest {

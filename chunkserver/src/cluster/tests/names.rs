@@ -213,6 +213,17 @@ impl Registry for FakeNames {
         Ok(Response::new(wire::PollCopiesReply::default()))
     }
 
+    async fn poll_folds(&self, _: Request<wire::PollFoldsRequest>) -> Result<Response<wire::PollFoldsReply>, Status> {
+        Ok(Response::new(wire::PollFoldsReply::default()))
+    }
+
+    async fn read_fold(
+        &self,
+        _: Request<wire::ReadFoldRequest>,
+    ) -> Result<Response<proto::names::v1::ResolveReply>, Status> {
+        Err(Status::not_found("there is no such fold"))
+    }
+
     async fn heartbeat(
         &self,
         request: Request<wire::HeartbeatRequest>,

@@ -459,6 +459,7 @@ codes! {
     TooManyEntries, Full, "The owner of the bucket has reached the limit of files and directories per user. Items in the trash count towards the limit. \
         For a sorted listing: the directory is too large to sort.", "delete files and run `dbfs trash empty`, or raise \
         supernode.limits.entries_per_user_max";
+    TooManyLinks, Full, "The file has reached the limit of 1,024 hard links.", "copy the file instead";
     TooManyUploads, Unavailable, "You have reached the limit of open uploads per user. Abandoned uploads end \
         within a day.", "wait until some of them end";
     TooSlow, Unavailable, "The node aborted the transfer because bytes arrived too slowly. The client tries \

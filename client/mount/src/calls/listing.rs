@@ -141,7 +141,11 @@ impl Filesystem {
                 if node.link == Link::Removed || node.directory()?.is_complete {
                     return take_page(&mut state, directory, after, None);
                 }
-                let request = wire::ReadDirectoryRequest { directory: node.number, after: after.to_owned() };
+                let request = wire::ReadDirectoryRequest {
+                    directory: node.number,
+                    after: after.to_owned(),
+                    ..Default::default()
+                };
                 (request, state.tree.begin_request(self.now()))
             };
             let reply = self.call(|| self.client.mounts().read_directory(request.clone())).await?;

@@ -59,6 +59,7 @@ impl Filesystem {
             with_content: false,
             locks_except_mount: self.id,
             write: None,
+            ..Default::default()
         };
         let kind = match self.call(|| self.client.mounts().lookup(lookup())).await?.lock() {
             LockMode::Exclusive => LockKind::Write,

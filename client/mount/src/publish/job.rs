@@ -40,8 +40,13 @@ impl Job {
     /// A publication without conditions.
     pub(crate) fn new(node: &Node, location: Location, content: Content) -> Self {
         let lineage = if content.only_appends() { content.base.lineage } else { 0 };
-        let inode =
-            wire::Inode { number: node.number, changed_nanos: node.properties.changed, modified_nanos: 0, lineage };
+        let inode = wire::Inode {
+            number: node.number,
+            changed_nanos: node.properties.changed,
+            modified_nanos: 0,
+            lineage,
+            ..Default::default()
+        };
         let target =
             wire::Target { place: Some(location.place.clone()), inode: Some(inode), ..wire::Target::default() };
         Self { location, content, metadata: node.properties.to_pairs(), target, keeps_earlier_version: false }

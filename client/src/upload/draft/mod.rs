@@ -15,7 +15,7 @@ use common::path::RemotePath;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use proto::error::{ErrorCode, RpcError};
-use proto::{ASKED_CHUNK_BYTES_MIN, CHUNKS_PER_VERSION_MAX};
+use proto::{ASKED_CHUNK_BYTES_MIN, CHUNKS_PER_VERSION_MAX, chunk_size};
 use tokio::runtime::Handle;
 
 pub use finish::DraftOutcome;
@@ -24,7 +24,7 @@ use super::frames::Frames;
 use super::plan_cache::PlanCache;
 use super::send::{AckedChunk, ChunkSender};
 use super::session::{self, OpenOutcome, OpenedUpload, UploadHints, UploadOutcome};
-use super::{UploadKey, UploadOptions, UploadReceipt, chunk_size, failed_upload, plans, read_back};
+use super::{UploadKey, UploadOptions, UploadReceipt, failed_upload, plans, read_back};
 use crate::client::Client;
 use crate::download::{BaseVersion, Extent, Reader};
 use crate::error::Error;
@@ -101,8 +101,9 @@ impl Client {
                 Some(reader) => BaseVersion::of_reader(reader).await,
                 None => None,
             };
-            let of_base =
-                base.as_ref().and_then(|base| chunk_size::of_base(size.unwrap_or(size_min.max(base.size())), base));
+            let of_base = base.as_ref().and_then(|base| {
+                chunk_size::of_base(size.unwrap_or(size_min.max(base.size())), base.chunk_bytes, base.digests.len())
+            });
             let chunk_bytes = of_base.or_else(|| match size {
                 Some(size) => self.0.chunk_bytes_min().map(|min| chunk_size::for_new_file(size, min)),
                 None => chunk_size::for_growing_file(size_min),

@@ -258,6 +258,7 @@ impl Names for Supernode {
                 entry: Some(entry),
                 content: None,
                 gone: false,
+                ..Default::default()
             })
         };
         self.answer_as_member("resolve", request, resolve).await

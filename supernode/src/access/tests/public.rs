@@ -65,11 +65,11 @@ fn only_current_versions_below_the_path_are_public() {
     let path = "/ada/pub/f".parse().unwrap();
     for caller in [ANYONE, group.as_caller("bob").with_public(true)] {
         for id in [trashed, earlier, secret, namesake].map(VersionId::new) {
-            assert!(resolve(&group.tables, caller, &path, Some(id), None).is_err());
-            assert!(resolve_moved(&group.tables, caller, &path, id, false, None).is_err());
+            assert!(resolve(&group.tables, caller, &path, Some(id), Default::default()).is_err());
+            assert!(resolve_moved(&group.tables, caller, &path, id, false, Default::default()).is_err());
         }
         // A download that began before the file was replaced proves that with its ticket.
-        assert!(resolve_moved(&group.tables, caller, &path, VersionId::new(earlier), true, None).is_ok());
+        assert!(resolve_moved(&group.tables, caller, &path, VersionId::new(earlier), true, Default::default()).is_ok());
         let listed = |versions| {
             let request =
                 objects::ListObjectsRequest { bucket: "ada".into(), versions, limit: 9, ..Default::default() };

@@ -68,9 +68,9 @@ fn a_version_id_does_not_reach_outside_a_grant() {
     let path = "/ada/shared/report".parse().unwrap();
     for (user, allowed) in [("ada", true), ("bob", false)] {
         let caller = group.as_caller(user);
-        assert!(resolve(&group.tables, caller, &path, None, None).is_ok());
-        assert_eq!(resolve(&group.tables, caller, &path, Some(draft), None).is_ok(), allowed);
-        assert_eq!(resolve_moved(&group.tables, caller, &path, secret, false, None).is_ok(), allowed);
+        assert!(resolve(&group.tables, caller, &path, None, Default::default()).is_ok());
+        assert_eq!(resolve(&group.tables, caller, &path, Some(draft), Default::default()).is_ok(), allowed);
+        assert_eq!(resolve_moved(&group.tables, caller, &path, secret, false, Default::default()).is_ok(), allowed);
     }
 }
 

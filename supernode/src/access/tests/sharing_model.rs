@@ -201,7 +201,7 @@ impl Run {
         let (path, case) = (at.parse().unwrap(), format!("{} at {at}", actor.login));
         let reads = model.may(actor, at, Rights::READ) && model.entries.contains_key(at);
         assert_eq!(
-            resolve::resolve(tables, caller, &path, None, None).is_ok(),
+            resolve::resolve(tables, caller, &path, None, Default::default()).is_ok(),
             reads && model.is_file(at),
             "read: {case}"
         );

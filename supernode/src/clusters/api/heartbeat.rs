@@ -25,6 +25,7 @@ use crate::core::refusal::Refusal;
 use crate::model::buckets::tier_table;
 use crate::model::clusters::cluster::{self, Cluster};
 use crate::model::clusters::overview::Overview;
+use crate::model::counter::PATCH_BYTES;
 use crate::model::error::ApplyError;
 use crate::model::uploads::session;
 use crate::stores::api::heartbeat;
@@ -226,6 +227,7 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         dropped_stores: Vec::new(),
         tiers: unrecorded.tiers,
         names_group_id: affiliation::own_group(&call.context).bytes().to_vec().into(),
+        has_patches: call.context.read_local(|tables| Ok(PATCH_BYTES.get(tables)? > 0)).await?,
         moves_wait: call.context.has_moves_for(id).await?,
     })
 }

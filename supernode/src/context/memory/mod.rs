@@ -7,6 +7,7 @@ pub(crate) mod cluster_orders;
 pub(crate) mod cluster_reports;
 pub(crate) mod copy_progress;
 pub(crate) mod encryption_reports;
+pub(crate) mod fold_waits;
 pub(crate) mod gateway_registry;
 pub(crate) mod group_conflicts;
 pub(crate) mod key_limits;

@@ -1,12 +1,13 @@
 //! Resolves several paths with one linearizable read.
 
 use proto::error::RpcError;
+use proto::mounts::WINDOW_BYTES_MAX;
 use proto::names::v1 as wire;
 
 use super::resolve;
-use crate::context::batch;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
+use crate::context::{batch, content_reply};
 
 pub(crate) async fn handle(
     call: Call,
@@ -15,11 +16,21 @@ pub(crate) async fn handle(
     let session = LoginSession::authenticate(&call).await?;
     batch::check_count(&request.items)?;
     let mut outcomes = Vec::new();
-    let items = request.items.into_iter().map(|item| resolve::Lookup::new(&call, session, item)).collect();
-    for (item, found) in call.read(session.query_each(items, resolve::find)).await? {
+    let share = WINDOW_BYTES_MAX / request.items.len() as u32;
+    let items = request.items.into_iter().map(|item| {
+        resolve::Lookup::new(
+            &call,
+            session,
+            wire::ResolveRequest { patch_bytes_max: item.patch_bytes_max.min(share), ..item },
+        )
+    });
+    let all = call.read(session.query_each(items.collect(), resolve::find)).await?;
+    let reads = all.iter().filter_map(|(item, found)| Some((&item.attempt, &found.as_ref().ok()?.content)));
+    content_reply::require_folded(&call, reads)?;
+    for (item, found) in all {
         let reply = found
             .map_err(|refusal| call.trail.refuse(refusal))
-            .and_then(|found| resolve::reply(&call, session, found, item.request.takes_content));
+            .and_then(|found| resolve::reply(&call, session, found, item.attempt.request.takes_content));
         let (reply, refusal) = batch::split_outcome(reply)?;
         outcomes.push(wire::ResolveOutcome { reply, refusal });
     }

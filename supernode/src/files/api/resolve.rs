@@ -10,24 +10,27 @@ use proto::ticket::{self, Purpose};
 use rusqlite::Connection;
 
 use crate::context::call::Call;
+use crate::context::content_reply::{self, Attempt};
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
-use crate::model::versions::resolve::{ContentLocation, Resolved, resolve, resolve_moved};
+use crate::model::versions::locate::{ContentLocation, Reading};
+use crate::model::versions::resolve::{Resolved, resolve, resolve_moved};
 
 pub(crate) async fn handle(call: Call, request: wire::ResolveRequest) -> Result<wire::ResolveReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    let takes_content = request.takes_content;
     let lookup = Lookup::new(&call, session, request);
-    let found = call.read(move |tables| find(tables, session.caller(tables)?, &lookup)).await?;
-    reply(&call, session, found, takes_content)
+    let (found, lookup) =
+        call.read(move |tables| Ok((find(tables, session.caller(tables)?, &lookup)?, lookup))).await?;
+    content_reply::require_folded(&call, std::iter::once((&lookup.attempt, &found.content)))?;
+    reply(&call, session, found, lookup.attempt.request.takes_content)
 }
 
 pub(crate) struct Lookup {
-    pub(crate) request: wire::ResolveRequest,
+    pub(crate) attempt: Attempt<wire::ResolveRequest>,
     /// Whether an earlier ticket proves that the user has resolved the requested version at this path.
     is_proven: bool,
 }
@@ -45,7 +48,7 @@ impl Lookup {
                     request.version.is_some() && read.path_digest == path_digest(&request.path, request.version);
                 ticket.principal().user == session.user_id() && (is_of_file || is_of_part)
             });
-        Self { request, is_proven }
+        Self { attempt: Attempt::new(call, request), is_proven }
     }
 }
 
@@ -59,21 +62,22 @@ fn path_digest(path: &str, whole: Option<u64>) -> Vec<u8> {
 pub(super) fn find(
     tables: &Connection,
     caller: Caller,
-    Lookup { request, is_proven }: &Lookup,
+    Lookup { attempt, is_proven }: &Lookup,
 ) -> Result<Resolved, ApplyError> {
+    let request = &attempt.request;
+    let reading =
+        Reading { offset: request.part_offset, patch_bytes_max: request.patch_bytes_max, awaited: attempt.awaited };
     let wanted = request.version.map(convert::check_number).transpose()?.map(VersionId::new);
     let path = convert::parse_path(&request.path)?;
     let mut found = match wanted {
-        Some(id) if request.may_have_moved => {
-            resolve_moved(tables, caller, &path, id, *is_proven, request.part_offset)?
-        }
-        wanted => resolve(tables, caller, &path, wanted, request.part_offset)?,
+        Some(id) if request.may_have_moved => resolve_moved(tables, caller, &path, id, *is_proven, reading)?,
+        wanted => resolve(tables, caller, &path, wanted, reading)?,
     };
-    if found.is_gone && !request.takes_gone {
+    if found.content.is_gone && !request.takes_gone {
         return Err(Refusal::content_lost(path.as_str()).into());
     }
     // One download gets one audit record, not one for each of its parts.
-    found.audited &= !(*is_proven && found.part.is_some());
+    found.audited &= !(*is_proven && found.content.part.is_some());
     Ok(found)
 }
 
@@ -88,22 +92,18 @@ pub(crate) fn reply(
         let detail = format!("version={}", found.version);
         call.trail.record(Record { path: found.entry.path.clone(), detail, ..Record::default() });
     }
-    let part = found.part.map(|part| wire::ResolvedPart {
-        version: part.blob.get(),
-        offset: part.offset,
-        size: part.size_bytes,
-        digest: part.digest.bytes().to_vec().into(),
-    });
-    let sources = match found.holder {
-        ContentLocation::Clusters(sources) => sources,
+    let sources = match &found.content.holder {
+        ContentLocation::Clusters(sources) => sources.as_slice(),
+        ContentLocation::Unfolded(_) => return Err(unexpected_reply()),
+        // The ticket is valid at no cluster, and only lets the reader ask for further windows after a rename.
+        ContentLocation::Names(_) if found.content.patches.is_some() => &[],
         // Even a client that does not accept inline content can read an empty file: it needs only the entry.
         ContentLocation::Names(content) if takes_content || content.is_empty() => {
             let entry = Some(session.show(found.entry));
             return Ok(wire::ResolveReply {
                 entry,
-                content: Some(content.into()),
-                part,
-                ..wire::ResolveReply::default()
+                lineage: found.lineage,
+                ..content_reply::to_wire(context, found.content)
             });
         }
         ContentLocation::Names(_) => {
@@ -114,7 +114,7 @@ pub(crate) fn reply(
         }
     };
     let lifetime = context.ticket_lifetime(context.config.timings.read_ticket_lifetime, found.delegated);
-    let (version, size, digest) = match (found.part, &found.entry.file) {
+    let (version, size, digest) = match (found.content.part, &found.entry.file) {
         (Some(part), _) => (part.blob, part.size_bytes, part.digest),
         (None, Some(file)) => (found.version, file.size_bytes, file.digest),
         (None, None) => return Err(unexpected_reply()),
@@ -123,17 +123,15 @@ pub(crate) fn reply(
         digest: digest.bytes().to_vec().into(),
         size,
         bucket: convert::bucket_of(&found.entry.path),
-        path_digest: path_digest(&found.entry.path, found.part.map(|_| found.version.get())).into(),
-        ..convert::read_ticket(version.get(), &sources)
+        path_digest: path_digest(&found.entry.path, found.content.part.map(|_| found.version.get())).into(),
+        ..convert::read_ticket(version.get(), sources)
     });
     let ticket = context.keyring.sign(context.now(), lifetime.get(), session.principal, purpose)?;
     Ok(wire::ResolveReply {
-        clusters: sources.iter().map(|source| convert::cluster(&source.cluster, &context.reports)).collect(),
         entry: Some(session.show(found.entry)),
         ticket: ticket.into(),
         ticket_expires_in_millis: lifetime.as_millis(),
-        content: None,
-        part,
-        gone: found.is_gone,
+        lineage: found.lineage,
+        ..content_reply::to_wire(context, found.content)
     })
 }

@@ -237,7 +237,7 @@ fn hidden_buckets_cannot_be_listed_searched_or_inferred() {
         assert_eq!(hidden, Refusal::no_path(&path(text)));
         let version = Some(VersionId::new(1));
         for wanted in [None, version] {
-            assert_eq!(hidden, refusal(resolve(&bench.tables, ada, &path(text), wanted, None)));
+            assert_eq!(hidden, refusal(resolve(&bench.tables, ada, &path(text), wanted, Default::default())));
         }
         assert_eq!(hidden, refusal(below(&bench.tables, ada, &path(text))));
         let at = path(text);
@@ -251,7 +251,7 @@ fn hidden_buckets_cannot_be_listed_searched_or_inferred() {
     // A caller who may see the file is told that the file exists but the requested version does not.
     let secret = path("/bob/secret");
     let (bob, none) = (bench.as_caller("bob"), VersionId::new(1 << 40));
-    let refused = refusal(resolve(&bench.tables, bob, &secret, Some(none), None));
+    let refused = refusal(resolve(&bench.tables, bob, &secret, Some(none), Default::default()));
     assert_eq!(refused, Refusal::no_version(&secret, none));
     assert_eq!(refusal(stat(&bench.tables, ada, &path("/none"))), Refusal::no_path(&path("/none")));
 }
@@ -362,7 +362,8 @@ fn a_version_is_found_at_its_path_until_it_is_released() {
     let other = bench.put("ada", "/ada/y");
     let foreign = bench.put("bob", "/bob/x");
     let ask = |bench: &TestGroup, text: &str, version: Option<VersionId>| {
-        resolve(&bench.tables, bench.as_caller("ada"), &path(text), version, None).map(|found| found.version)
+        resolve(&bench.tables, bench.as_caller("ada"), &path(text), version, Default::default())
+            .map(|found| found.version)
     };
     assert_eq!(ask(&bench, "/ada/x", None).unwrap(), new);
     assert_eq!(ask(&bench, "/ada/x", Some(new)).unwrap(), new);
@@ -391,7 +392,7 @@ fn a_moved_version_is_found_in_its_bucket_until_it_is_released() {
             &path(text),
             version,
             false,
-            None,
+            Default::default(),
         )
         .map(|found| found.version)
     };

@@ -12,6 +12,7 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use service::row::TableRow;
 
+use crate::core::next_step::ClusterPolicy;
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
 use crate::model::clusters::backlog::{self, Task, TaskKind};
@@ -45,7 +46,16 @@ pub(crate) fn hold_for_copies(
     session: &UploadSession,
     upload: HeldUpload,
 ) -> Result<bool, ApplyError> {
-    let policy = policy::of(at.tables, upload.bucket)?;
+    hold_under_policy(at, session, upload, policy::of(at.tables, upload.bucket)?)
+}
+
+/// Like [`hold_for_copies`], with `policy` in place of the bucket's.
+pub(crate) fn hold_under_policy(
+    at: ApplyContext<'_>,
+    session: &UploadSession,
+    upload: HeldUpload,
+    policy: ClusterPolicy,
+) -> Result<bool, ApplyError> {
     let earlier = held::find(at.tables, session.id)?;
     // Compare the bucket ids, because the bucket may have been deleted and recreated since the upload was first held.
     let is_held = earlier.is_some_and(|row| row.bucket == upload.bucket && row.digest == upload.digest);

@@ -14,13 +14,14 @@ use service::row::{self, Encoded, FromRow, next, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::model::access::rules;
+use crate::model::access::{rules, user};
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::schema::ROOT;
 use crate::model::snapshots::saved::Saved;
 use crate::model::snapshots::snapshot::View;
+use crate::model::versions::version::Version;
 use crate::model::versions::{extents, loss};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,19 +120,32 @@ impl Entry {
             inode: None,
         };
         let (owner, modified_wall_millis) = (next(row, &mut at)?, next(row, &mut at)?);
-        let log::MetadataList { entries: mut metadata, attributes, inode, .. } =
+        let log::MetadataList { entries: metadata, attributes, inode, .. } =
             saved.map_or_else(|| next(row, &mut at).map(|Encoded(stored)| stored), Ok)?;
         (file.attributes, file.inode) = (attributes.map(Box::new), inode.map(Box::new));
+        Ok(Self::of_file(path, owner, modified_wall_millis, metadata, file))
+    }
+
+    /// Adds the derived entries to `metadata`.
+    fn of_file(
+        path: String,
+        owner: String,
+        modified_wall_millis: u64,
+        mut metadata: Vec<log::Metadata>,
+        file: File,
+    ) -> Self {
         let value_of = |key: &str| metadata.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str());
         if let Some(nanos) =
             value_of(S3_MODIFIED).filter(|_| value_of(MODIFIED_NANOS).is_none()).and_then(parse_seconds)
         {
             metadata.push(log::Metadata { key: MODIFIED_NANOS.to_owned(), value: nanos.to_string() });
         }
-        if file.extent_count() > 1 {
+        if file.attributes.as_ref().is_some_and(|attributes| attributes.patch_digest.as_ref() == file.digest.bytes()) {
+            metadata.push(log::Metadata { key: PARTS.to_owned(), value: 1.to_string() });
+        } else if file.extent_count() > 1 {
             metadata.push(log::Metadata { key: PARTS.to_owned(), value: file.extent_count().to_string() });
         }
-        Ok(Self { kind: Kind::File, path, owner, modified_wall_millis, metadata, file: Some(file), details: None })
+        Self { kind: Kind::File, path, owner, modified_wall_millis, metadata, file: Some(file), details: None }
     }
 
     /// Approximate size of the entry on the wire, in bytes.
@@ -168,6 +182,22 @@ pub(crate) fn of_version(
         .optional()?;
     add_clusters(connection, entry.as_mut_slice())?;
     Ok(entry)
+}
+
+/// The entry of a superseded version, which has no row.
+pub(crate) fn of_superseded(connection: &Connection, path: String, row: &Version) -> rusqlite::Result<Entry> {
+    let log::MetadataList { entries, attributes, inode, .. } = row.metadata.0.clone();
+    let file = File {
+        version: row.id,
+        size_bytes: row.size_bytes,
+        digest: row.digest,
+        cluster: None,
+        other_clusters: Vec::new(),
+        attributes: attributes.map(Box::new),
+        inode: inode.map(Box::new),
+    };
+    let owner = user::by_id(connection, row.user)?.map(|user| user.name).unwrap_or_default();
+    Ok(Entry::of_file(path, owner, row.modified_wall_millis, entries, file))
 }
 
 /// Fills in the cluster names of files that are stored in several clusters or consist of extents. A file that consists

@@ -110,7 +110,7 @@ pub(crate) fn revive(
     }
     let lineage = counter::next_upload_id(at.tables)?.get();
     let number = replaced.map_or(derive(lineage), |row| of_version(row).number);
-    let inode = Inode { number, changed_nanos: nanos(wall_millis), modified_nanos: 0, lineage };
+    let inode = Inode { number, changed_nanos: nanos(wall_millis), modified_nanos: 0, lineage, ..Default::default() };
     set(at.tables, &version::referenced(at.tables, id)?, inode)
 }
 
@@ -131,7 +131,13 @@ pub(crate) fn of_directory(tables: &Connection, id: DirectoryId) -> rusqlite::Re
     let query = "SELECT number, modified_nanos, changed_nanos FROM directory_inodes WHERE directory_id = ?1";
     let stored: Option<(Option<u64>, i64, i64)> = row::first(tables, query, [sql(id)])?;
     if let Some((number, modified_nanos, changed_nanos)) = stored {
-        return Ok(Inode { number: number.unwrap_or(derived), changed_nanos, modified_nanos, lineage: 0 });
+        return Ok(Inode {
+            number: number.unwrap_or(derived),
+            changed_nanos,
+            modified_nanos,
+            lineage: 0,
+            ..Default::default()
+        });
     }
     let query = "SELECT created_wall_millis, metadata FROM directories WHERE directory_id = ?1";
     let (created, metadata): (u64, Encoded<log::MetadataList>) =

@@ -142,7 +142,12 @@ impl View {
         if self.is_live() {
             return Ok(None);
         }
-        Ok(saved::of_version(tables, id, self.id)?.and_then(|saved| saved.attributes.0.metadata))
+        let mut metadata = saved::of_version(tables, id, self.id)?.and_then(|saved| saved.attributes.0.metadata);
+        // A fold may since have replaced the parts below the version's patches with one blob.
+        if let Some(attributes) = metadata.as_mut().and_then(|it| it.attributes.as_mut()).filter(|it| it.extents > 1) {
+            attributes.extents = version::referenced(tables, id)?.extent_count();
+        }
+        Ok(metadata)
     }
 
     /// The row of a version that this view shows.

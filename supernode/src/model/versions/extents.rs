@@ -1,4 +1,4 @@
-//! Versions that consist of the content of other versions: server-side copies and multipart uploads.
+//! Versions that consist of the content of other versions: server-side copies, multipart uploads and patches.
 //!
 //! An extent refers to the whole content of a *blob*, an ordinary version. Clusters, replication and tiers therefore
 //! see only ordinary versions.
@@ -15,6 +15,8 @@ use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::levels;
+use crate::model::patches::base;
+use crate::model::patches::member::{self, Member};
 use crate::model::snapshots::held;
 use crate::model::trash::trash_item;
 use crate::model::versions::version::{self, Version};
@@ -67,17 +69,41 @@ pub(crate) fn at(tables: &Connection, version: VersionId, offset: u64) -> rusqli
 
 /// Makes the new version `copy` share the content of `source`. Returns the row to insert for `copy`.
 pub(crate) fn share(tables: &Connection, source: &Version, mut copy: Version) -> rusqlite::Result<Version> {
-    let shared = match source.extent_count() {
-        0 => vec![Extent { version: copy.id, number: 1, blob: source.id, start_bytes: 0 }],
-        _ => all(tables, source.id)?,
+    let base = match member::of_version(tables, source)? {
+        Some(member) => {
+            let base = Member { version: copy.id, is_released: false, ..member }.add(tables)?;
+            Some(version::referenced(tables, base.version)?)
+        }
+        None => None,
     };
-    if source.extent_count() == 0 {
-        held::review(tables, source.id)?;
+    let stored = base.as_ref().unwrap_or(source);
+    let shared = match stored.extent_count() {
+        0 => vec![Extent { version: copy.id, number: 1, blob: stored.id, start_bytes: 0 }],
+        _ => all(tables, stored.id)?,
+    };
+    if stored.extent_count() == 0 {
+        held::review(tables, stored.id)?;
     }
     shared.into_iter().try_for_each(|extent| Extent { version: copy.id, ..extent }.insert(tables))?;
+    let of_source = source.attributes();
     let attributes = copy.metadata.0.attributes.get_or_insert_default();
-    (attributes.parts, attributes.extents) = (source.attributes().parts, source.extent_count().max(1));
+    attributes.parts = of_source.parts;
+    attributes.patch_digest = of_source.patch_digest;
+    attributes.extents = stored.extent_count().max(1);
     Ok(Version { state: State::Published, cluster: ClusterNumber::NONE, trash_id: 0, ..copy })
+}
+
+/// Replaces the extents of `version` with the whole of `blob`.
+pub(in crate::model) fn replace(tables: &Connection, version: VersionId, blob: VersionId) -> rusqlite::Result<()> {
+    release(tables, version)?;
+    Extent { version, number: 1, blob, start_bytes: 0 }.insert(tables)?;
+    let row = version::referenced(tables, version)?;
+    if row.extent_count() == 1 {
+        return Ok(());
+    }
+    let mut metadata = row.metadata.0.clone();
+    metadata.attributes.get_or_insert_default().extents = 1;
+    version::set_metadata(tables, &row, metadata)
 }
 
 /// Deletes one extent, and returns its blob.
@@ -93,8 +119,10 @@ pub(crate) fn take_all(tables: &Connection, version: VersionId) -> rusqlite::Res
     Ok(extents)
 }
 
+/// Whether an extent or a chain of patches refers to `blob`.
 pub(crate) fn is_shared(tables: &Connection, blob: VersionId) -> rusqlite::Result<bool> {
-    TABLES.one(tables, "SELECT EXISTS (SELECT 1 FROM extents WHERE blob_id = ?1)", [sql(blob)])
+    Ok(TABLES.one(tables, "SELECT EXISTS (SELECT 1 FROM extents WHERE blob_id = ?1)", [sql(blob)])?
+        || base::of_version(tables, blob)?.is_some())
 }
 
 /// Keeps `blob`, which must be in the trashed state, for the extents that refer to it.
@@ -106,13 +134,16 @@ pub(crate) fn retain(tables: &Connection, blob: &Version) -> rusqlite::Result<()
 
 /// Deletes the extents of a released version. Retained blobs that lose their last extent become due for release.
 pub(crate) fn release(tables: &Connection, version: VersionId) -> rusqlite::Result<()> {
-    for Extent { blob, .. } in take_all(tables, version)? {
-        let statement = "DELETE FROM retained_versions WHERE version_id = ?1 RETURNING version_id";
-        if !is_shared(tables, blob)? && row::first::<VersionId>(tables, statement, [sql(blob)])?.is_some() {
-            let row = version::referenced(tables, blob)?;
-            bucket::charge(tables, row.bucket, amount(row.size_bytes)?, 0)?;
-            trash_item::schedule_release(tables, row.bucket, blob)?;
-        }
+    take_all(tables, version)?.into_iter().try_for_each(|extent| review_retained(tables, extent.blob))
+}
+
+/// Makes `blob` due for release, if it is retained and nothing refers to it.
+pub(in crate::model) fn review_retained(tables: &Connection, blob: VersionId) -> rusqlite::Result<()> {
+    let statement = "DELETE FROM retained_versions WHERE version_id = ?1 RETURNING version_id";
+    if !is_shared(tables, blob)? && row::first::<VersionId>(tables, statement, [sql(blob)])?.is_some() {
+        let row = version::referenced(tables, blob)?;
+        bucket::charge(tables, row.bucket, amount(row.size_bytes)?, 0)?;
+        trash_item::schedule_release(tables, row.bucket, blob)?;
     }
     Ok(())
 }

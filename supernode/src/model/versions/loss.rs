@@ -121,7 +121,8 @@ pub(crate) fn open_totals(tables: &Connection) -> rusqlite::Result<(u64, u64)> {
     let query = "SELECT l.version_id, l.size_bytes, l.cause < ?1
                      AND (v.trash_id != 0 OR EXISTS (SELECT 1 FROM retained_versions WHERE version_id = l.version_id))
                      AND NOT EXISTS (SELECT 1 FROM extents e LEFT JOIN versions r ON r.version_id = e.version_id
-                                     WHERE e.blob_id = l.version_id AND coalesce(r.trash_id, 0) = 0)
+                                     WHERE e.blob_id = l.version_id AND coalesce(r.trash_id, 0) = 0
+                                     AND NOT EXISTS (SELECT 1 FROM retained_versions WHERE version_id = e.version_id))
                  FROM losses l CROSS JOIN versions v USING (version_id) WHERE l.version_id > 0
                  ORDER BY l.version_id LIMIT ?2";
     let (mut blobs, mut bytes) = totals(tables)?;

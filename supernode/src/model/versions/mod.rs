@@ -2,6 +2,7 @@
 
 pub(crate) mod content;
 pub(crate) mod extents;
+pub(crate) mod locate;
 pub(crate) mod loss;
 pub(crate) mod loss_check;
 pub(crate) mod multipart;

@@ -9,6 +9,7 @@ use crate::model::access::user::{self, UsageDelta};
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::{backlog, location};
+use crate::model::patches::trim;
 use crate::model::snapshots::held;
 use crate::model::uploads::moves;
 use crate::model::versions::version::referenced;
@@ -32,6 +33,7 @@ pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Resul
     row::execute(connection, "DELETE FROM versions WHERE version_id = ?1", [sql(id)])?;
     if version.extent_count() > 0 {
         extents::release(connection, id)?;
+        trim::release(connection, &version)?;
     } else if version.cluster == ClusterNumber::NONE {
         content::remove(connection, id)?;
     }

@@ -1,8 +1,7 @@
 //! Resolves a path to a version: the current one, or an earlier one that is in the history or the trash.
 
-use common::ids::{Digest, VersionId};
+use common::ids::VersionId;
 use common::path::RemotePath;
-use proto::error::ErrorCode;
 use proto::objects::path_of_key;
 use proto::rights::Rights;
 use rusqlite::Connection;
@@ -12,18 +11,16 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::rules::{self, Permit};
 use crate::model::buckets::bucket;
-use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::clusters::location;
-use crate::model::clusters::overview::{Source, sources};
 use crate::model::error::ApplyError;
-use crate::model::names::entry::{Entry, of_version};
-use crate::model::names::history;
+use crate::model::names::entry::{self, Entry};
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::{self, PathLookup};
+use crate::model::names::{history, inode};
+use crate::model::patches::{base, member, superseded};
 use crate::model::trash::trash_item;
-use crate::model::versions::loss::{self, Cause};
+use crate::model::versions::locate::{ContentLocation, Located, Reading};
+use crate::model::versions::loss;
 use crate::model::versions::version::{self, Version};
-use crate::model::versions::{content, extents};
 
 /// A version that the caller may read.
 #[derive(Clone, Debug)]
@@ -31,46 +28,42 @@ pub(crate) struct Resolved {
     /// The entry for this version at the path.
     pub(crate) entry: Entry,
     pub(crate) version: VersionId,
-    /// For a multipart version, the requested part. `holder` is then the location of that part.
-    pub(crate) part: Option<Part>,
-    pub(crate) holder: ContentLocation,
-    /// Whether no cluster has any chunk of the content or part.
-    pub(crate) is_gone: bool,
+    pub(crate) lineage: u64,
+    pub(crate) content: Located,
     /// Whether the caller reads through a grant or an access key.
     pub(crate) delegated: bool,
     /// Whether the bucket records reads in the audit log.
     pub(crate) audited: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Part {
-    pub(crate) blob: VersionId,
-    pub(crate) offset: u64,
-    pub(crate) size_bytes: u64,
-    pub(crate) digest: Digest,
-}
-
-/// Where the content of a version is stored.
-#[derive(Clone, Debug)]
-pub(crate) enum ContentLocation {
-    /// In these clusters, best first.
-    Clusters(Vec<Source>),
-    /// Inline in the names group. The field is the content itself.
-    Names(Vec<u8>),
-}
-
-/// Resolves `path` to its current version, or to the version `wanted`. See [`locate`] for `part_offset`.
+/// Resolves `path` to its current version, or to the version `wanted`.
 /// Errors: `NotFound`: the path does not exist, or the caller may not see it. `Conflict`: the path is a directory.
 pub(crate) fn resolve(
     connection: &Connection,
     caller: Caller,
     path: &RemotePath,
     wanted: Option<VersionId>,
-    part_offset: Option<u64>,
+    reading: Reading,
 ) -> Result<Resolved, ApplyError> {
     let permit = rules::authorize(connection, caller, path, Rights::READ)?;
-    let row = find_version(connection, caller, &permit, path, wanted.map(VersionId::get))?;
-    locate(connection, &permit, path, &row, part_offset)
+    let row = find_readable(connection, caller, &permit, path, wanted.map(VersionId::get))?;
+    locate(connection, caller, &permit, path, &row, reading)
+}
+
+/// Like [`find_version`], but also finds a version that a patch has superseded, and that has no row.
+pub(crate) fn find_readable(
+    connection: &Connection,
+    caller: Caller,
+    permit: &Permit,
+    path: &RemotePath,
+    wanted: Option<u64>,
+) -> Result<Version, ApplyError> {
+    match (find_version(connection, caller, permit, path, wanted), wanted) {
+        (Err(ApplyError::Refused(why)), Some(id)) => {
+            Ok(superseded::find(connection, permit, path, VersionId::new(id.min(NUMBER_MAX)), false)?.ok_or(why)?)
+        }
+        (found, _) => found,
+    }
 }
 
 /// Finds the current version at `path`, or the version `wanted`. Read access to `path` must already be checked.
@@ -107,47 +100,54 @@ pub(crate) fn resolve_moved(
     path: &RemotePath,
     id: VersionId,
     is_proven: bool,
-    part_offset: Option<u64>,
+    reading: Reading,
 ) -> Result<Resolved, ApplyError> {
     let permit = rules::authorize(connection, caller, path, Rights::READ)?;
     let top = RemotePath::root().join(&permit.bucket.name).map_err(service::row::unreadable)?;
     if !permit.bucket.view.is_live()
         || (!is_proven && !rules::rights(connection, caller.with_public(false), &top)?.contains(Rights::READ))
     {
-        return resolve(connection, caller, path, Some(id), part_offset);
+        return resolve(connection, caller, path, Some(id), reading);
     }
-    let row = version::by_id(connection, id)?.filter(|row| row.bucket == permit.bucket.id);
-    locate(connection, &permit, path, &row.ok_or_else(|| Refusal::no_path(path))?, part_offset)
+    let row = match version::by_id(connection, id)? {
+        Some(row) => Some(row).filter(|row| row.bucket == permit.bucket.id),
+        None => superseded::find(connection, &permit, path, id, true)?,
+    };
+    locate(connection, caller, &permit, path, &row.ok_or_else(|| Refusal::no_path(path))?, reading)
 }
 
-/// Finds the content of `row`. For a multipart version, finds the part at `part_offset`. Clients that cannot read
-/// multipart versions send no `part_offset`.
+/// Finds the content of `row`. A call that has waited for a fold may get the version of that fold instead, which was
+/// current during the call (P2). Otherwise it would never catch up with a busy file.
 pub(crate) fn locate(
     connection: &Connection,
+    caller: Caller,
     permit: &Permit,
     path: &RemotePath,
     row: &Version,
-    part_offset: Option<u64>,
+    reading: Reading,
 ) -> Result<Resolved, ApplyError> {
-    if row.extent_count() > 1 && part_offset.is_none() {
-        let message = "this file was uploaded in parts, which this client version cannot read";
-        return Err(Refusal::invalid(ErrorCode::ClientVersion, message).hint("upgrade the client").into());
+    let mut content = Located::of_version(connection, caller, row, reading)?;
+    if let Some(position) = content.unfolded() {
+        let base = base::below(connection, position)?;
+        loss::require_content(connection, base.version, path.as_str())?;
+        if let Some(awaited) = reading.awaited.filter(|it| it.chain == position.chain && *it <= position)
+            && let Some(earlier) = member::at(connection, awaited.max(base.position()))?
+        {
+            if earlier.sequence == base.sequence {
+                let folded = superseded::to_version(connection, earlier, Some(row))?;
+                let entry = entry::of_superseded(connection, path.to_string(), &folded)?;
+                return Ok(Resolved { entry, ..locate(connection, caller, permit, path, &folded, reading)? });
+            }
+            content.holder = ContentLocation::Unfolded(awaited);
+        }
     }
-    let offset = part_offset.unwrap_or(0).min(row.size_bytes.saturating_sub(1));
-    let extent = (row.extent_count() > 0).then(|| extents::at(connection, row.id, offset)).transpose()?;
-    let shared = extent.map(|extent| version::referenced(connection, extent.blob)).transpose()?;
-    let Version { id: blob, cluster, size_bytes, digest, .. } = *shared.as_ref().unwrap_or(row);
-    let part =
-        extent.filter(|_| row.extent_count() > 1).map(|it| Part { blob, offset: it.start_bytes, size_bytes, digest });
-    let holder = match cluster {
-        ClusterNumber::NONE => ContentLocation::Names(content::read_checked(connection, blob, size_bytes)?),
-        first => ContentLocation::Clusters(sources(connection, location::of(connection, blob, first)?)?),
+    let entry = match entry::of_version(connection, permit.bucket.view, path.to_string(), row.id)? {
+        Some(entry) => entry,
+        None => entry::of_superseded(connection, path.to_string(), row)?,
     };
-    let entry = of_version(connection, permit.bucket.view, path.as_str().to_owned(), row.id)?
-        .ok_or_else(|| Refusal::no_path(path))?;
     let audited = bucket::details(connection, permit.bucket.id)?.is_some_and(|details| details.audit_reads);
-    let is_gone = matches!(loss::of_blob(connection, blob)?, Some(Cause::Retired | Cause::Missing));
-    Ok(Resolved { entry, version: row.id, part, holder, is_gone, delegated: permit.delegated, audited })
+    let lineage = inode::of_version(row).lineage;
+    Ok(Resolved { entry, version: row.id, lineage, content, delegated: permit.delegated, audited })
 }
 
 /// Whether `wanted` is an earlier version of the key at `path`.

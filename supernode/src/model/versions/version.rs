@@ -24,7 +24,7 @@ service::row! {
         /// [`ClusterNumber::NONE`] if the content is stored inline, or consists of extents.
         pub(crate) cluster: ClusterNumber,
         pub(crate) size_bytes: u64,
-        /// BLAKE3 of its content.
+        /// BLAKE3 of its content, the digest of its parts, or its patch digest until a fold replaces that.
         pub(crate) digest: Digest,
         pub(crate) modified_wall_millis: u64,
         /// In order of key.
@@ -56,6 +56,12 @@ impl Version {
     /// 0 if the version has its own content.
     pub(crate) fn extent_count(&self) -> u32 {
         self.metadata.0.attributes.as_ref().map_or(0, |attributes| attributes.extents)
+    }
+
+    /// Whether `digest` identifies the content, now or before its fold.
+    pub(crate) fn has_digest(&self, digest: &[u8]) -> bool {
+        let of_patch = self.metadata.0.attributes.as_ref().map(|attributes| attributes.patch_digest.as_ref());
+        self.digest.bytes() == digest || (!digest.is_empty() && of_patch == Some(digest))
     }
 
     /// The version's contribution to the totals of the bucket's owner.
@@ -107,4 +113,8 @@ pub(in crate::model) fn set_metadata(
 
 pub(crate) fn set_cluster(connection: &Connection, id: VersionId, cluster: ClusterNumber) -> rusqlite::Result<()> {
     row::execute(connection, "UPDATE versions SET cluster = ?2 WHERE version_id = ?1", (sql(id), sql(cluster)))
+}
+
+pub(in crate::model) fn set_digest(connection: &Connection, id: VersionId, digest: Digest) -> rusqlite::Result<()> {
+    row::execute(connection, "UPDATE versions SET digest = ?2 WHERE version_id = ?1", (sql(id), sql(digest)))
 }

@@ -49,7 +49,7 @@ impl Authorized<'_> {
         // The answer must not reveal the content of a file that the caller may not see (P9).
         Ok((self.permit.sees_entry || row.user == self.user)
             && inode::of_version(&row).number == number
-            && ((accepts_equal_content && row.digest == digest) || row.digest.bytes() == target.if_digest.as_ref()))
+            && ((accepts_equal_content && row.digest == digest) || row.has_digest(&target.if_digest)))
     }
 
     /// Whether another mount may have unpublished changes on top of `row`. Opening a file commits nothing, so every
@@ -62,7 +62,7 @@ impl Authorized<'_> {
     }
 
     /// Whether the calling mount has a lock on the file `number`, or a lease above it.
-    fn holds_lock(&self, number: u64) -> rusqlite::Result<bool> {
+    pub(crate) fn holds_lock(&self, number: u64) -> rusqlite::Result<bool> {
         let at = self.at;
         Ok(lock::of_file(at.tables, self.bucket.id, number)?.iter().any(|lock| Some(lock.mount) == at.mount.id)
             || lease::above(at.tables, self.path.as_str())?.is_some_and(|mount| Some(mount.id) == at.mount.id))

@@ -13,7 +13,7 @@ use crate::model::fields::parse_path;
 use crate::model::names::slot::Slot;
 use crate::model::names::{history, real_key};
 use crate::model::versions::extents;
-use crate::model::versions::resolve::find_version;
+use crate::model::versions::resolve::find_readable;
 use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::new_version::Admitted;
@@ -29,7 +29,7 @@ pub(crate) fn find_replaced(
     if !target.has_stable_keys()? || permit.is_public {
         return Ok(None);
     }
-    let found = find_version(target.at.tables, target.caller, permit, &parse_path(&slot.path())?, Some(version));
+    let found = find_readable(target.at.tables, target.caller, permit, &parse_path(&slot.path())?, Some(version));
     Ok(split_refusal(found)?.ok())
 }
 

@@ -32,8 +32,10 @@ pub(crate) mod writer;
 pub(crate) mod assemble;
 mod by_mount;
 pub(crate) mod copy;
+pub(crate) mod growth;
 mod inherit;
 pub(crate) mod new_version;
+pub(crate) mod patch;
 mod room;
 
 pub(crate) mod delete;

@@ -43,6 +43,7 @@ pub(crate) async fn handle(call: Call, request: wire::ChangeFilesRequest) -> Res
         copies: u32::try_from(context.group.copies()).unwrap_or(u32::MAX),
         inline_bytes_max: context.config.limits.inline_total_bytes_max.get(),
         inline_file_bytes_max: context.inline_file_bytes_max().get(),
+        patch_bytes_max: context.patch_bytes_max(),
     };
     let Reply::FilesChanged(reply) = session.propose(&call, Command::ChangeFiles(command)).await? else {
         return Err(unexpected_reply());

@@ -8,7 +8,7 @@ use proto::mounts::v1::{ChangeFilesReply, Outcome, Put};
 use proto::names_log::v1 as log;
 
 use super::request::{Applied, Request, parse_metadata};
-use super::{attributes, names, upload};
+use super::{attributes, names, patch, upload};
 use crate::core::refusal::Refusal;
 use crate::model::access::review_shares::{self, Cause};
 use crate::model::apply_context::{ApplyContext, MountContext};
@@ -56,13 +56,16 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<
 fn run(request: Request<'_>, action: Option<&Action>) -> (&'static str, Result<Applied, ApplyError>) {
     match action {
         Some(Action::Put(it)) => ("upload", put(request, it)),
+        Some(Action::Patch(it)) => ("upload", patch::apply(request, it)),
         Some(Action::MakeDirectory(it)) => ("mkdir", names::make_directory(request, it)),
         Some(Action::Rename(it)) => ("move", names::rename(request, it)),
         Some(Action::Remove(it)) => ("delete", names::remove(request, it)),
         Some(Action::SetAttributes(it)) => ("attributes", attributes::set(request, it)),
         Some(Action::SetTarget(it)) => ("upload", upload::set_target(request, it)),
         Some(Action::SetLock(it)) => ("lock", attributes::set_lock(request, it)),
-        None => ("", Err(Refusal::invalid(ErrorCode::Invalid, "the change has no action").into())),
+        Some(Action::Link(_)) | None => {
+            ("", Err(Refusal::invalid(ErrorCode::Invalid, "the change has no action").into()))
+        }
     }
 }
 
@@ -93,5 +96,5 @@ fn put(request: Request<'_>, put: &Put) -> Result<Applied, ApplyError> {
     let id = counter::next_upload_id(at.tables)?.version();
     plan.store(id, ClusterNumber::NONE, size_bytes)?;
     content::insert(at.tables, id, &put.content)?;
-    Ok(Applied { outcome: Outcome { refusal: None, version: id.get(), is_conflict }, ..applied })
+    Ok(Applied { outcome: Outcome { version: id.get(), is_conflict, ..Outcome::default() }, ..applied })
 }

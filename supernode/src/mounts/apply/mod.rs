@@ -5,5 +5,6 @@ pub(crate) mod change_files;
 pub(crate) mod change_mounts;
 mod lock_path;
 mod names;
+mod patch;
 mod request;
 pub(crate) mod upload;

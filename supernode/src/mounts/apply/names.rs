@@ -28,7 +28,8 @@ pub(super) fn make_directory(request: Request<'_>, new: &MakeDirectory) -> Resul
     }
     let modified_nanos = inode::time_in(&entries).unwrap_or(time_nanos);
     let id = target.admit_entry()?.make_directory(&target, entries)?;
-    let inode = Inode { number: new.number, changed_nanos: time_nanos, modified_nanos, lineage: 0 };
+    let inode =
+        Inode { number: new.number, changed_nanos: time_nanos, modified_nanos, lineage: 0, ..Default::default() };
     inode::store_directory(at.tables, id, inode)?;
     Ok(Applied::audited(&target.path, "", ""))
 }

@@ -25,7 +25,11 @@ use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::walk::Budget;
 use crate::model::schema::ROOT;
 use crate::model::snapshots::snapshot::View;
+use crate::model::versions::locate::Reading;
 use crate::model::versions::resolve::{Resolved, resolve};
+
+/// The patches that a lookup returns. Many programs open a file only to write it, or to read its end.
+const FIRST_WINDOW_BYTES: u32 = 16 << 10;
 
 /// `parent` is the directory that holds `entry`. If `name` is empty, it is the entry itself.
 fn node(
@@ -53,7 +57,7 @@ fn node(
         }
     };
     let entry = proto::names::v1::Entry { clusters: Vec::new(), ..convert::entry(entry) };
-    Ok(Node { entry: Some(entry), inode: Some(inode) })
+    Ok(Node { entry: Some(entry), inode: Some(inode), ..Default::default() })
 }
 
 /// Returns the reply without its `content`, and the content if it was asked for.
@@ -71,13 +75,19 @@ pub(crate) fn lookup(
         entry => entry?,
     };
     let wants_content = request.with_content && entry.file.is_some();
-    let content = wants_content.then(|| resolve(tables, caller, &path, None, Some(0))).transpose()?;
+    let patch_bytes_max = if request.in_place { FIRST_WINDOW_BYTES } else { 0 };
+    let reading = Reading { offset: Some(0), patch_bytes_max, awaited: None };
+    let content = wants_content.then(|| resolve(tables, caller, &path, None, reading)).transpose()?;
+    let content = content.filter(|found| found.content.unfolded().is_none());
     let node = node(tables, caller, (directory.view, directory.id, &place.name), entry)?;
     let lock = match request.locks_except_mount {
         0 => LockMode::None,
         own => strongest_lock(tables, &path, node.inode.unwrap_or_default().number, own, now)?,
     };
-    Ok((wire::LookupReply { node: Some(node), content: None, lock: lock.into(), limits: None }, content))
+    Ok((
+        wire::LookupReply { node: Some(node), content: None, lock: lock.into(), limits: None, ..Default::default() },
+        content,
+    ))
 }
 
 fn strongest_lock(

@@ -61,7 +61,13 @@ impl TestGroup {
     }
 
     fn look_up(&self, user: &str, place: Option<Place>, own: u64) -> Result<wire::LookupReply, ApplyError> {
-        let request = wire::LookupRequest { place, with_content: false, locks_except_mount: own, write: None };
+        let request = wire::LookupRequest {
+            place,
+            with_content: false,
+            locks_except_mount: own,
+            write: None,
+            ..Default::default()
+        };
         nodes::lookup(&self.tables, self.as_caller(user), &request, self.time()).map(|(reply, _)| reply)
     }
 
@@ -92,13 +98,14 @@ impl TestGroup {
         let changes = actions.into_iter().map(|it| wire::Change { time_nanos: TIME_NANOS, action: Some(it) }).collect();
         log::ChangeFiles {
             caller: Some(self.caller(user)),
-            request: Some(wire::ChangeFilesRequest { mount_id, exclusive, changes }),
+            request: Some(wire::ChangeFilesRequest { mount_id, exclusive, changes, ..Default::default() }),
             wall_millis: self.now,
             trash_keep_millis: KEEP_MILLIS,
             source: None,
             copies: 2,
             inline_bytes_max: 1 << 30,
             inline_file_bytes_max: 1000,
+            patch_bytes_max: 0,
         }
     }
 

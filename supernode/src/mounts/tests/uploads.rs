@@ -11,7 +11,10 @@ use crate::replication::tests::World;
 use crate::uploads::read;
 
 fn write((_, mount_id, exclusive): Writer<'_>, target: Option<Target>) -> Option<Write> {
-    Some(Write { mount: Some(wire::MountWrite { mount_id, exclusive, target }), ..Write::default() })
+    Some(Write {
+        mount: Some(wire::MountWrite { mount_id, exclusive, target, ..Default::default() }),
+        ..Write::default()
+    })
 }
 
 fn opening(group: &mut TestGroup, writer: Writer<'_>, path: &str, target: Option<Target>) -> log::OpenUpload {

@@ -1,12 +1,14 @@
 //! Returns one version of a key, or the settings of a bucket.
 
 use proto::error::RpcError;
+use proto::mounts::WINDOW_BYTES_MAX;
 use proto::objects::v1 as wire;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::to_wire;
 use crate::context::call::Call;
+use crate::context::content_reply::{self, Attempt};
 use crate::context::encryption_status::all_servers_encrypt;
 use crate::context::login_session::LoginSession;
 use crate::context::{batch, convert};
@@ -20,6 +22,7 @@ use crate::model::error::ApplyError;
 use crate::model::names::history::{self, SelectedVersion};
 use crate::model::names::real_key;
 use crate::model::names::slot::Slot;
+use crate::model::versions::locate::Reading;
 use crate::model::versions::resolve::{Resolved, find_version, locate};
 use crate::objects::read::Object;
 
@@ -28,7 +31,11 @@ type Found = (Object, Option<Resolved>, wire::BucketSettings);
 
 pub(crate) async fn object(call: Call, request: wire::GetObjectRequest) -> Result<wire::GetObjectReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    reply(&call, session, call.read(move |tables| find(tables, session.caller(tables)?, &request)).await?)
+    let attempt = Attempt::new(&call, request);
+    let (found, attempt) =
+        call.read(move |tables| Ok((find(tables, session.caller(tables)?, &attempt)?, attempt))).await?;
+    content_reply::require_folded(&call, found.1.iter().map(|resolved| (&attempt, &resolved.content)))?;
+    reply(&call, session, found)
 }
 
 pub(crate) async fn batch(
@@ -38,8 +45,15 @@ pub(crate) async fn batch(
     let session = LoginSession::authenticate(&call).await?;
     batch::check_count(&request.items)?;
     let mut outcomes = Vec::new();
-    for (item, found) in call.read(session.query_each(request.items, find)).await? {
-        let call = call.of_item(&item.request_id);
+    let share = WINDOW_BYTES_MAX / request.items.len() as u32;
+    let items = request.items.into_iter().map(|item| {
+        Attempt::new(&call, wire::GetObjectRequest { patch_bytes_max: item.patch_bytes_max.min(share), ..item })
+    });
+    let all = call.read(session.query_each(items.collect(), find)).await?;
+    let reads = all.iter().filter_map(|(item, found)| Some((item, &found.as_ref().ok()?.1.as_ref()?.content)));
+    content_reply::require_folded(&call, reads)?;
+    for (item, found) in all {
+        let call = call.of_item(&item.request.request_id);
         let found = found.map_err(|refusal| call.trail.refuse(refusal));
         let (reply, refusal) = batch::split_outcome(found.and_then(|found| reply(&call, session, found)))?;
         outcomes.push(wire::GetObjectOutcome { reply, refusal });
@@ -47,8 +61,10 @@ pub(crate) async fn batch(
     Ok(wire::BatchGetObjectReply { outcomes })
 }
 
-fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -> Result<Found, ApplyError> {
-    let &wire::GetObjectRequest { ref bucket, ref key, version, read_offset, ref path, request_id: _ } = request;
+fn find(tables: &Connection, caller: Caller, attempt: &Attempt<wire::GetObjectRequest>) -> Result<Found, ApplyError> {
+    let wire::GetObjectRequest { ref bucket, ref key, version, read_offset, ref path, patch_bytes_max, request_id: _ } =
+        attempt.request;
+    let reading = Reading { offset: read_offset, patch_bytes_max, awaited: attempt.awaited };
     if !path.is_empty() {
         let path = convert::parse_path(path)?;
         let permit = rules::authorize(tables, caller, &path, Rights::READ)?;
@@ -56,7 +72,7 @@ fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -
         let key = real_key::of_version(tables, &permit.bucket, &path, &row)?;
         let latest = Slot::of_key(tables, &permit.bucket, &key)?.current == Some(row.id);
         let object = Object { latest, ..Object::current(tables, permit.bucket.view, key, path.to_string(), row.id)? };
-        let content = read_offset.map(|_| locate(tables, &permit, &path, &row, read_offset)).transpose()?;
+        let content = read_offset.map(|_| locate(tables, caller, &permit, &path, &row, reading)).transpose()?;
         return with_settings(tables, &permit, object, content);
     }
     let (path, key) = (by_key::key_path(bucket, key)?, key.clone());
@@ -72,7 +88,7 @@ fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -
         }
     };
     let content = match (selected.into_version(), read_offset) {
-        (Some(row), Some(_)) => Some(locate(tables, &permit, &path, &row, read_offset)?),
+        (Some(row), Some(_)) => Some(locate(tables, caller, &permit, &path, &row, reading)?),
         _ => None,
     };
     with_settings(tables, &permit, object, content)
@@ -81,9 +97,14 @@ fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -
 fn with_settings(
     tables: &Connection,
     permit: &Permit,
-    object: Object,
+    mut object: Object,
     content: Option<Resolved>,
 ) -> Result<Found, ApplyError> {
+    // After a wait for a fold, the content may be that of an earlier version.
+    if let Some(resolved) = content.as_ref().filter(|resolved| resolved.version != object.version) {
+        object.version = resolved.version;
+        object.entry = resolved.entry.clone();
+    }
     if permit.is_public {
         return Ok((object.without_tags_and_locks(), content, wire::BucketSettings::default()));
     }
@@ -92,7 +113,7 @@ fn with_settings(
 
 fn reply(call: &Call, session: LoginSession, found: Found) -> Result<wire::GetObjectReply, RpcError> {
     let (object, content, settings) = found;
-    if let Some(found) = content.as_ref().filter(|found| found.is_gone) {
+    if let Some(found) = content.as_ref().filter(|found| found.content.is_gone) {
         return Err(Refusal::content_lost(&found.entry.path).into());
     }
     let content = content.map(|found| resolve::reply(call, session, found, true)).transpose()?;

@@ -13,7 +13,7 @@ use crate::model::fields::parse_path;
 use crate::model::names::history::SelectedVersion;
 use crate::model::names::slot::Slot;
 use crate::model::versions::loss;
-use crate::model::versions::resolve::find_version;
+use crate::model::versions::resolve::find_readable;
 use crate::model::write::author::Address;
 use crate::model::write::copy::{find_replaced, target_key};
 
@@ -51,7 +51,7 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
             Refusal::invalid(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets")).into()
         );
     }
-    let source = find_version(at.tables, caller, &of_source, &from, copy.from_version)?;
+    let source = find_readable(at.tables, caller, &of_source, &from, copy.from_version)?;
     loss::require_content(at.tables, source.id, from.as_str())?;
     let candidate = target.offer(request.new_version(source.size_bytes))?;
     let admitted = match target_key(&target, &of_source.bucket, &from, &source)? {

@@ -37,8 +37,8 @@ impl Object {
         path: String,
         id: VersionId,
     ) -> rusqlite::Result<Self> {
-        let mut entry = entry::of_version(tables, view, path, id)?.ok_or_else(|| unreadable("a version has no row"))?;
-        let attributes = entry.file.as_mut().and_then(|file| file.attributes.take()).unwrap_or_default();
+        let entry = entry::of_version(tables, view, path, id)?.ok_or_else(|| unreadable("a version has no row"))?;
+        let attributes = entry.file.as_ref().and_then(|file| file.attributes.clone()).unwrap_or_default();
         Ok(Self { key, version: id, entry, attributes: *attributes, latest: true, since: None })
     }
 

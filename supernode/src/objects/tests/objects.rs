@@ -11,7 +11,8 @@ use proto::rights::Rights;
 
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
 use crate::model::buckets::{bucket, settings};
-use crate::model::versions::resolve::{ContentLocation, resolve};
+use crate::model::versions::locate::{ContentLocation, Reading};
+use crate::model::versions::resolve::resolve;
 use crate::objects::core::expiry::Policy;
 use crate::objects::read::expired::Scan;
 use crate::objects::read::{Object, list};
@@ -59,9 +60,14 @@ impl TestGroup {
     }
 
     pub(crate) fn read(&self, path: &str, version: Option<u64>) -> Option<Vec<u8>> {
-        let found =
-            resolve(&self.tables, self.as_caller("ada"), &path.parse().unwrap(), version.map(VersionId::new), None);
-        if let ContentLocation::Names(content) = found.ok()?.holder { Some(content) } else { None }
+        let found = resolve(
+            &self.tables,
+            self.as_caller("ada"),
+            &path.parse().unwrap(),
+            version.map(VersionId::new),
+            Default::default(),
+        );
+        if let ContentLocation::Names(content) = found.ok()?.content.holder { Some(content) } else { None }
     }
 
     fn versions(&self, user: &str) -> Vec<Object> {
@@ -110,8 +116,9 @@ fn shared_content_is_released_only_with_its_last_copy() {
     group.change_object("ada", copy("/ada/one", "/ada/two")).unwrap();
     assert_eq!(group.user("ada").used_bytes, 300);
     for (path, used, releases) in [("/ada/source", 200, 0), ("/ada/one", 100, 0), ("/ada/two", 0, 1)] {
-        let readable = resolve(&group.tables, group.as_caller("ada"), &path.parse().unwrap(), None, None).unwrap();
-        assert!(matches!(readable.holder, ContentLocation::Clusters(sources) if sources.len() == 1));
+        let readable =
+            resolve(&group.tables, group.as_caller("ada"), &path.parse().unwrap(), None, Default::default()).unwrap();
+        assert!(matches!(readable.content.holder, ContentLocation::Clusters(sources) if sources.len() == 1));
         assert_eq!(group.delete("ada", path, false), "ok");
         group.empty_trash_fully();
         assert_eq!((group.user("ada").used_bytes, group.count("outbox")), (used, releases), "{path}");
@@ -140,10 +147,18 @@ fn completing_keeps_the_chosen_parts_and_releases_the_others() {
     group.empty_trash_fully();
     assert_eq!((group.user("ada").used_bytes, group.count("outbox")), (PART_BYTES_MIN + 7, 2));
 
-    let part_at = |offset| resolve(&group.tables, group.as_caller("ada"), &"/ada/big".parse().unwrap(), None, offset);
+    let part_at = |offset| {
+        resolve(
+            &group.tables,
+            group.as_caller("ada"),
+            &"/ada/big".parse().unwrap(),
+            None,
+            Reading { offset, ..Reading::default() },
+        )
+    };
     assert!(part_at(None).is_err(), "a client that cannot read parts must not get the first one");
     for (offset, blob) in [(0, first), (PART_BYTES_MIN - 1, first), (PART_BYTES_MIN, last), (u64::MAX, last)] {
-        assert_eq!(part_at(Some(offset)).unwrap().part.unwrap().blob.get(), blob);
+        assert_eq!(part_at(Some(offset)).unwrap().content.part.unwrap().blob.get(), blob);
     }
     assert_eq!(group.delete("ada", "/ada/big", false), "ok");
     group.empty_trash_fully();

@@ -27,6 +27,7 @@ use crate::model::clusters::overview::Overview;
 use crate::model::clusters::{cluster_link, location};
 use crate::model::error::ApplyError;
 use crate::model::names::subtree_totals;
+use crate::model::patches::chain;
 use crate::model::totals::{AccessTotals, Total, UPLOADS_COUNTED_MAX, access_totals, installation};
 use crate::model::uploads::session::open_count;
 use crate::replication;
@@ -51,6 +52,8 @@ struct StatusRows {
     snapshots: Option<wire::SnapshotStatus>,
     /// Only for administrators.
     erasure: Option<Policies>,
+    /// Only for administrators.
+    patches: Option<wire::PatchStatus>,
 }
 
 pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
@@ -91,6 +94,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         dropped_stores: if facts.uploads_open.is_some() { dropped_stores } else { 0 },
         losses: if facts.uploads_open.is_some() { crate::losses::status::read(context).await? } else { None },
         snapshots: facts.snapshots,
+        patches: facts.patches.map(|status| wire::PatchStatus { bytes_max: context.patch_bytes_max(), ..status }),
         names: Some(group_status(context)),
         clusters,
         files: facts.total.files,
@@ -157,6 +161,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64
             tiers: tier_status::Rows::read(tables)?,
             snapshots: crate::snapshots::read::status(tables, wall_millis)?,
             erasure: Some(Policies::read(tables)?),
+            patches: chain::status(tables)?,
         });
     }
     let (mut total, mut buckets_with_one_copy) = (Total::default(), 0);
@@ -178,6 +183,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64
         tiers: tier_status::Rows::default(),
         snapshots: None,
         erasure: None,
+        patches: None,
     })
 }
 

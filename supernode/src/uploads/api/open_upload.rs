@@ -184,8 +184,9 @@ pub(super) fn build_open_command(
         if_present: condition.if_present,
     });
     let write = request.metadata.remove(WRITE_KEY).map(|text| build_write(context, &text)).transpose()?;
-    // A client that preserves the metadata of a lost file sends this key back.
+    // A client that preserves the metadata of a lost or patched file sends these keys back.
     request.metadata.remove(proto::metadata::LOST);
+    request.metadata.remove(proto::metadata::PATCH_DIGEST);
     let metadata = Metadata::new(request.metadata)?.into_log();
     let mut upload = log::OpenUpload {
         command_digest: Vec::new().into(),

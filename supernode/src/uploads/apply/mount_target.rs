@@ -20,6 +20,8 @@ use crate::model::mounts::place;
 use crate::model::names::inode;
 use crate::model::uploads::session::UploadSession;
 use crate::model::write::author::{Address, Author, Authorized};
+use crate::model::write::editor::Disposal;
+use crate::model::write::growth::Derivation;
 use crate::model::write::new_version::{Credit, NewVersion};
 use crate::uploads::apply::plan::Plan;
 
@@ -64,13 +66,14 @@ pub(crate) fn plan<'a>(
         size_bytes: new.size_bytes,
         condition: Condition { if_absent: target.if_absent || is_conflict, ..Condition::default() },
         credit: new.session.map_or(Credit::Nothing, Credit::Reserved),
-        disposal: chosen.disposal(target.replaced.filter(|_| !is_conflict))?,
+        disposal: if is_conflict { Disposal::default() } else { chosen.disposal_for(target, Derivation::Whole)? },
     };
     let admitted = chosen.offer(version)?.admit_at_path()?;
     let mut metadata = match is_conflict {
         true => admitted.metadata_of_conflict(&new.entries, target)?,
         false => admitted.metadata_of_mount(new.entries, target, new.digest)?,
     };
+    metadata.0.set_growth(target.growth());
     metadata.0.inode = target.inode.filter(|inode| inode.number > ROOT_NUMBER && !is_conflict).map(|inode| {
         let changed_nanos = if inode.changed_nanos == 0 { new.changed_nanos } else { inode.changed_nanos };
         Inode { changed_nanos, modified_nanos: 0, ..inode }

@@ -11,6 +11,7 @@ use crate::model::error::{ApplyError, split_refusal};
 use crate::model::mounts::registration;
 use crate::model::uploads::session::UploadSession;
 use crate::model::write::author::{Address, Author, Authorized};
+use crate::model::write::growth::Derivation;
 use crate::model::write::writer::Timing;
 use crate::uploads::apply::mount_target::{self, NewFile};
 use crate::uploads::apply::plan::Plan;
@@ -29,8 +30,8 @@ pub(super) fn admit(opened: &Authorized<'_>, write: &MountWrite, quota: Quota) -
     if !quota.is_limited() {
         return Ok(quota);
     }
-    let disposal = target.disposal(write.target.as_ref().and_then(|target| target.replaced))?;
-    Ok(target.quota_without(quota, &target.lookup()?.target(), disposal)?)
+    let disposal = write.target.as_ref().map(|asked| target.disposal_for(asked, Derivation::Whole)).transpose()?;
+    Ok(target.quota_without(quota, &target.lookup()?.target(), disposal.unwrap_or_default())?)
 }
 
 /// The sizes up to which `write` could be published at `place`. Reveals no more than the ticket of an upload (P9).
@@ -46,7 +47,11 @@ pub(crate) fn size_limits(
     restrictions.check_name(&target.path)?;
     // Reservations do not count, because they may end before the file is closed.
     let quota = admit(&target, write, target.quota(u64::MAX)?)?;
-    Ok(SizeLimits { quota_bytes: quota.size_max(), file_bytes: restrictions.max_file_bytes })
+    Ok(SizeLimits {
+        quota_bytes: quota.size_max(),
+        file_bytes: restrictions.max_file_bytes,
+        keeps_versions: target.settings.object_lock.is_some(),
+    })
 }
 
 /// Decides whether and where the upload of `session` may be published. Writes nothing.

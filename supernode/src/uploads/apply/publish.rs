@@ -27,6 +27,7 @@ use crate::model::clusters::replicate::{self, Progress};
 use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::{cluster, parse_path};
+use crate::model::patches::fold;
 use crate::model::uploads::lost;
 use crate::model::uploads::session::{self, End, UploadSession};
 use crate::model::versions::version;
@@ -193,6 +194,9 @@ fn publish_open(
         return Err(Refusal::stale_generation(&cluster.name, cluster.generation, session.generation).into());
     }
     if session.is_move() {
+        if let Some(fold) = fold::by_upload(at.tables, session.id)? {
+            return fold.finish(at, session, item);
+        }
         let is_copy = replicate::finish_copy(at, session, item)?;
         return if is_copy { Ok(Progress::Published) } else { finish_move::apply(at, session, item) };
     }

@@ -8,7 +8,8 @@ use proto::names_log::v1::reply::Body as Reply;
 
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
 use crate::model::clusters::cluster;
-use crate::model::versions::resolve::{ContentLocation, resolve};
+use crate::model::versions::locate::ContentLocation;
+use crate::model::versions::resolve::resolve;
 use crate::model::versions::version;
 
 const LEASE_MILLIS: u64 = 500;
@@ -35,9 +36,11 @@ fn finish(bench: &mut TestGroup, begun: &log::Move, content: &[u8]) -> String {
 
 /// Returns the version at `path` and, if its content has moved to a cluster, the version id used there.
 fn find(bench: &TestGroup, path: &str) -> (VersionId, Option<u64>) {
-    let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, None).unwrap();
-    match found.holder {
+    let found =
+        resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, Default::default()).unwrap();
+    match found.content.holder {
         ContentLocation::Clusters(sources) => (found.version, Some(sources[0].stored_as.get())),
+        ContentLocation::Unfolded(_) => panic!("the file has patches"),
         ContentLocation::Names(_) => (found.version, None),
     }
 }

@@ -9,14 +9,17 @@ use proto::names_log::v1::reply::Body as Reply;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
 use crate::model::counter;
 use crate::model::uploads::session;
-use crate::model::versions::resolve::{ContentLocation, resolve};
+use crate::model::versions::locate::ContentLocation;
+use crate::model::versions::resolve::resolve;
 use crate::model::versions::{content, version};
 
 fn read(bench: &TestGroup, path: &str) -> Option<Vec<u8>> {
-    let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, None).ok()?;
-    match found.holder {
+    let found =
+        resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, Default::default()).ok()?;
+    match found.content.holder {
         ContentLocation::Names(content) => Some(content),
         ContentLocation::Clusters(_) => None,
+        ContentLocation::Unfolded(_) => panic!("the file has patches"),
     }
 }
 

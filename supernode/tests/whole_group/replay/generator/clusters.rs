@@ -112,6 +112,7 @@ fn stored_version(draw: &Draw) -> StoredVersion {
         metadata: metadata.encode_to_vec().into(),
         maybe_partial: draw.chance(8),
         path,
+        ..Default::default()
     };
     StoredVersion {
         id,

@@ -33,7 +33,7 @@ impl Mount {
 
     pub fn write(&self, draw: &Draw) -> wire::MountWrite {
         let exclusive = self.description.exclusive || draw.fault();
-        wire::MountWrite { mount_id: self.id, exclusive, target: target(draw) }
+        wire::MountWrite { mount_id: self.id, exclusive, target: target(draw), ..Default::default() }
     }
 }
 
@@ -134,6 +134,7 @@ fn target(draw: &Draw) -> Option<wire::Target> {
             changed_nanos: draw.one_of([0, 7]),
             modified_nanos: 0,
             lineage: draw.below(2),
+            ..Default::default()
         }),
         if_absent: draw.chance(15),
         if_digest: draw.maybe(30, || draw.digest()).unwrap_or_default(),
@@ -141,6 +142,7 @@ fn target(draw: &Draw) -> Option<wire::Target> {
         conflict_path: draw.maybe(70, || draw.path_near(path)).unwrap_or_default(),
         replaced: disposal(draw, path),
         seen: seen(draw),
+        ..Default::default()
     })
 }
 
@@ -201,12 +203,13 @@ pub fn change(draw: &Draw) -> Body {
     let changes = draw.batch(|| wire::Change { time_nanos: nanos(draw.wall_millis()) + 1, action: Some(action(draw)) });
     Body::ChangeFiles(log::ChangeFiles {
         caller: mount.caller,
-        request: Some(wire::ChangeFilesRequest { mount_id: mount.id, exclusive, changes }),
+        request: Some(wire::ChangeFilesRequest { mount_id: mount.id, exclusive, changes, ..Default::default() }),
         wall_millis: draw.wall_millis(),
         trash_keep_millis: draw.span_millis(),
         source: draw.source(),
         copies: draw.unless_fault(3, 1),
         inline_bytes_max: draw.unless_fault(1 << 20, 50),
         inline_file_bytes_max: draw.unless_fault(1000, 5),
+        ..Default::default()
     })
 }

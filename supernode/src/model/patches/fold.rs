@@ -1,0 +1,141 @@
+//! Folds: uploads without a user that store the content at one position of a chain as a new base.
+//!
+//! Invariant (P1, P2): one command switches the members to the new base, once as many clusters store it as their bucket
+//! asks for. The command changes no path and no content, so a fold never undoes a write.
+
+use common::error::Kind;
+use common::ids::{Digest, UploadId, VersionId};
+use common::lifecycle::Version as State;
+use proto::error::ErrorCode;
+use proto::names_log::v1 as log;
+use rusqlite::Connection;
+use service::row::{self, Encoded, TableRow, sql};
+
+use super::base::{self, Base};
+use super::chain::{self, Position, TABLES};
+use super::layers::Layers;
+use super::member::{self, Member};
+use super::ranges::Span;
+use super::trim;
+use crate::core::next_step::ClusterPolicy;
+use crate::core::refusal::Refusal;
+use crate::model::access::user;
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket;
+use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::clusters::held::HeldUpload;
+use crate::model::clusters::policy;
+use crate::model::clusters::replicate::{self, Progress};
+use crate::model::counter;
+use crate::model::error::ApplyError;
+use crate::model::uploads::session::UploadSession;
+use crate::model::versions::version::{self, Version};
+use crate::model::versions::{content, extents};
+
+service::row! {
+    /// A chain has at most one fold at a time.
+    #[derive(Clone, Copy, Debug)]
+    pub(crate) struct Fold in folds {
+        pub(crate) upload: UploadId = upload_id,
+        pub(crate) cluster: ClusterNumber,
+        pub(crate) chain: u64 = chain_id,
+        pub(crate) sequence: u64,
+        pub(crate) size_bytes: u64,
+    }
+}
+
+pub(crate) fn by_upload(tables: &Connection, upload: UploadId) -> rusqlite::Result<Option<Fold>> {
+    TABLES.first(tables, "SELECT * FROM folds WHERE upload_id = ?1", [sql(upload)])
+}
+
+pub(crate) fn of_chain(tables: &Connection, chain: u64) -> rusqlite::Result<Option<Fold>> {
+    row::first(tables, "SELECT * FROM folds WHERE chain_id = ?1", [sql(chain)])
+}
+
+pub(crate) fn of_cluster(tables: &Connection, cluster: ClusterNumber) -> rusqlite::Result<Vec<Fold>> {
+    row::all(tables, "SELECT * FROM folds WHERE cluster = ?1 ORDER BY upload_id", [sql(cluster)])
+}
+
+/// The version below the patches that `upload` is folding.
+pub(crate) fn base_of_upload(tables: &Connection, upload: UploadId) -> rusqlite::Result<Option<VersionId>> {
+    by_upload(tables, upload)?.map(|fold| Ok(base::below(tables, fold.position())?.version)).transpose()
+}
+
+impl Fold {
+    pub(crate) const fn position(self) -> Position {
+        Position { chain: self.chain, sequence: self.sequence }
+    }
+
+    pub(crate) fn remove(self, tables: &Connection) -> rusqlite::Result<()> {
+        row::execute(tables, "DELETE FROM folds WHERE upload_id = ?1", [sql(self.upload)])
+    }
+
+    /// Publishes the upload of the fold.
+    pub(crate) fn finish(
+        self,
+        at: ApplyContext<'_>,
+        session: &UploadSession,
+        item: &log::PublishItem,
+    ) -> Result<Progress, ApplyError> {
+        let digest = Digest::try_from(item.digest.as_ref()).ok().filter(|_| item.size == self.size_bytes);
+        let wrong = || Refusal::new(Kind::Invalid, ErrorCode::Digest, "the folded content differs from the file");
+        let blob = Version {
+            id: self.upload.version(),
+            cluster: self.cluster,
+            size_bytes: self.size_bytes,
+            digest: digest.ok_or_else(wrong)?,
+            ..Layers::at(at.tables, self.position())?.base
+        };
+        // Content that is already in several clusters must not depend on a single one because of a fold.
+        let configured = policy::of(at.tables, blob.bucket)?;
+        let waiting = ClusterPolicy { sync: true, ..configured };
+        let policy = if policy::is_attainable(at.tables, waiting)? { waiting } else { configured };
+        let upload = HeldUpload { id: blob.id, bucket: blob.bucket, size_bytes: blob.size_bytes, digest: blob.digest };
+        if replicate::hold_under_policy(at, session, upload, policy)? {
+            return Ok(Progress::Held);
+        }
+        self.remove(at.tables)?;
+        add_base(at, self.position(), blob)?;
+        replicate::record_copies(at, self.upload, self.upload.version())
+    }
+}
+
+/// Folds `member` into an inline blob, if it is small. Returns whether it did.
+pub(crate) fn finish_inline(at: ApplyContext<'_>, member: Member) -> rusqlite::Result<bool> {
+    let layers = Layers::at(at.tables, member.position())?;
+    let Some(bytes) = layers.read_small(at.tables, member.size_bytes)? else { return Ok(false) };
+    let id = counter::next_upload_id(at.tables)?.version();
+    let digest = Digest::new(*blake3::hash(&bytes).as_bytes());
+    content::insert(at.tables, id, &bytes)?;
+    let blob = Version { id, cluster: ClusterNumber::NONE, size_bytes: member.size_bytes, digest, ..layers.base };
+    add_base(at, member.position(), blob)?;
+    Ok(true)
+}
+
+/// Stores `blob` as the base at `position`, and moves the later members onto it.
+pub(crate) fn add_base(at: ApplyContext<'_>, position: Position, blob: Version) -> rusqlite::Result<()> {
+    let tables = at.tables;
+    let blob = Version { state: State::Trashed, metadata: Encoded::default(), trash_id: 0, ..blob };
+    blob.insert(tables)?;
+    user::adjust_usage(tables, bucket::owner(tables, blob.bucket)?, blob.totals()?)?;
+    extents::retain(tables, &blob)?;
+
+    let earlier = base::below(tables, position)?;
+    let end = earlier.end(tables)?;
+    let folded = Base { chain: position.chain, sequence: position.sequence, version: blob.id, due: None };
+    folded.insert(tables)?;
+    for member in member::live(tables, position.chain, position.sequence..end, u32::MAX)? {
+        extents::replace(tables, member.version, blob.id)?;
+        if member.sequence == position.sequence {
+            version::set_digest(tables, member.version, blob.digest)?;
+        }
+    }
+    let mut chain = chain::referenced(tables, position.chain)?;
+    if end > chain.head && chain.pending_bytes > 0 {
+        let pending = Span { chain: chain.id, after: position.sequence, last: chain.head };
+        chain.set_pending(pending.bytes(tables)?, at.now);
+    }
+    chain.failures = 0;
+    chain.store(tables)?;
+    trim::schedule(tables, earlier, folded, at.now)
+}

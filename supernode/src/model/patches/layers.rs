@@ -1,0 +1,57 @@
+//! The content at a position of a chain: its base, and the patches on top.
+
+use common::path::RemotePath;
+use proto::rights::Rights;
+use rusqlite::Connection;
+use service::row::unreadable;
+
+use super::base;
+use super::chain::{self, Position};
+use super::ranges::Span;
+use crate::core::edit::overlay;
+use crate::core::permission::Caller;
+use crate::model::access::rules;
+use crate::model::versions::content;
+use crate::model::versions::version::{self, Version};
+
+/// Content of up to this size on an inline base is read and hashed whole, and needs no cluster.
+pub(crate) const SMALL_BYTES_MAX: u64 = 16 << 10;
+
+pub(crate) struct Layers {
+    pub(crate) base: Version,
+    pub(crate) patches: Span,
+}
+
+impl Layers {
+    /// `position` must be that of a member or a fold.
+    pub(crate) fn at(tables: &Connection, position: Position) -> rusqlite::Result<Self> {
+        let base = base::below(tables, position)?;
+        let patches = Span { chain: position.chain, after: base.sequence, last: position.sequence };
+        Ok(Self { base: version::referenced(tables, base.version)?, patches })
+    }
+
+    /// The content, cut or extended to `size_bytes`, if that is small and the base is inline.
+    pub(crate) fn read_small(&self, tables: &Connection, size_bytes: u64) -> rusqlite::Result<Option<Vec<u8>>> {
+        let stored = match size_bytes {
+            0 => Some(Vec::new()),
+            1..=SMALL_BYTES_MAX => content::find(tables, self.base.id)?,
+            _ => None,
+        };
+        let Some(mut bytes) = stored else { return Ok(None) };
+        bytes.resize(size_bytes as usize, 0);
+        overlay(&mut bytes, &self.patches.window(tables, 0..size_bytes, u64::MAX)?.ranges);
+        Ok(Some(bytes))
+    }
+
+    /// Whether a reader of the content may also read the base, which may have bytes that were overwritten before the
+    /// file reached that reader (P9).
+    pub(crate) fn may_reveal_base(&self, tables: &Connection, reader: Caller) -> rusqlite::Result<bool> {
+        let chain = chain::referenced(tables, self.patches.chain)?;
+        let mut path: RemotePath = chain.path.parse().map_err(unreadable)?;
+        if self.patches.after < chain.path_since {
+            path = RemotePath::root().join(path.bucket().unwrap_or_default()).map_err(unreadable)?;
+        }
+        Ok(rules::rights(tables, reader.with_public(false), &path)?.contains(Rights::READ)
+            || self.patches.written(tables, 0..self.base.size_bytes)?.is_empty())
+    }
+}
