@@ -17,6 +17,8 @@ pub(crate) const PASSING: Errno = Errno::TIMEDOUT;
 pub struct Error {
     pub errno: Errno,
     reason: Cow<'static, str>,
+    /// The request that failed may have taken effect.
+    pub(crate) is_in_doubt: bool,
 }
 
 impl Error {
@@ -30,16 +32,25 @@ impl Error {
         Self::new(Errno::STALE, "the file was changed, moved or deleted since its lookup");
 
     pub(crate) const fn new(errno: Errno, reason: &'static str) -> Self {
-        Self { errno, reason: Cow::Borrowed(reason) }
+        Self { errno, reason: Cow::Borrowed(reason), is_in_doubt: false }
     }
 
     pub(crate) const fn formatted(errno: Errno, reason: String) -> Self {
-        Self { errno, reason: Cow::Owned(reason) }
+        Self { errno, reason: Cow::Owned(reason), is_in_doubt: false }
     }
 
     /// The same reason under another number.
     pub(crate) fn with_errno(self, errno: Errno) -> Self {
         Self { errno, ..self }
+    }
+
+    pub(crate) fn in_doubt(self) -> Self {
+        Self { is_in_doubt: true, ..self }
+    }
+
+    /// Whether another client has changed or removed the version on which the request relied.
+    pub(crate) const fn is_outdated(&self) -> bool {
+        matches!(self.errno, Errno::STALE | Errno::NOENT) && !self.is_in_doubt
     }
 
     pub fn reason(&self) -> &str {
@@ -62,7 +73,7 @@ fn errno_of(error: &client::Error) -> Errno {
     match error.error_code() {
         ErrorCode::Absent => Errno::NOENT,
         // The kernel answers `ESTALE` by looking the path up again.
-        ErrorCode::NotFound | ErrorCode::BucketNotFound => Errno::STALE,
+        ErrorCode::NotFound | ErrorCode::BucketNotFound | ErrorCode::Version => Errno::STALE,
         ErrorCode::Exists => Errno::EXIST,
         ErrorCode::NotEmpty => Errno::NOTEMPTY,
         ErrorCode::NotADirectory => Errno::NOTDIR,

@@ -23,7 +23,7 @@ use crate::data::staging::Staging;
 use crate::error::{Errno, Error, PASSING, Result};
 use crate::options::Options;
 use crate::state::State;
-use crate::state::node::{EntryName, NodeId};
+use crate::state::node::{EntryName, Location, NodeId};
 use crate::state::policy::Policy;
 
 const RETRIES: Schedule =
@@ -117,9 +117,14 @@ impl Filesystem {
         self.state.lock().tree.policy(id)
     }
 
+    /// Whether the supernodes support hard links, and find files by their numbers.
+    pub(crate) fn in_place(&self) -> bool {
+        self.client.mounts().merges_metadata()
+    }
+
     /// Identifies this mount as the writer of `target`.
     pub(crate) fn describe_write(&self, target: Option<wire::Target>) -> wire::MountWrite {
-        wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target, ..Default::default() }
+        wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target, in_place: self.in_place() }
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -172,14 +177,19 @@ impl Filesystem {
         error
     }
 
+    /// Asks for the entry at `place`. With a `number` other than 0, asks for that file, wherever it is now.
+    pub(crate) fn lookup_request(&self, place: &wire::Place, number: u64) -> wire::LookupRequest {
+        wire::LookupRequest { place: Some(place.clone()), number, in_place: self.in_place(), ..Default::default() }
+    }
+
     pub(crate) async fn ask(&self, place: &wire::Place, with_content: bool) -> Result<wire::LookupReply> {
-        let request = || wire::LookupRequest {
-            place: Some(place.clone()),
-            with_content,
-            locks_except_mount: 0,
-            write: None,
-            ..Default::default()
-        };
+        let request = || wire::LookupRequest { with_content, ..self.lookup_request(place, 0) };
+        self.call(|| self.client.mounts().lookup(request())).await
+    }
+
+    /// Like [`Filesystem::ask`], but follows a file that has moved.
+    pub(crate) async fn ask_for_file(&self, at: &Location, with_content: bool) -> Result<wire::LookupReply> {
+        let request = || wire::LookupRequest { with_content, ..self.lookup_request(&at.place, at.number) };
         self.call(|| self.client.mounts().lookup(request())).await
     }
 
@@ -191,7 +201,7 @@ impl Filesystem {
                 mount_id: self.id,
                 exclusive: self.options.exclusive,
                 changes,
-                ..Default::default()
+                in_place: self.in_place(),
             };
             let key = self.call(|| Box::pin(self.client.upload_key())).await?;
             let attempt = || async {

@@ -28,6 +28,7 @@ mod fuse;
 mod fuzz;
 
 pub use attributes::{AttributeChange, Attributes, Kind, NewEntry, Owner, Time};
+pub use calls::write::Allocation;
 pub use calls::xattrs::XattrMode;
 pub use error::{Errno, Error};
 pub use filesystem::{Filesystem, KernelCache};

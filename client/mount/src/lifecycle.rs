@@ -99,8 +99,15 @@ impl Filesystem {
     }
 
     async fn run(self, renewal_period: Duration) {
-        let loops =
-            async { tokio::join!(self.renew(renewal_period), self.prune(), self.repeat_rescues(), self.send_rounds()) };
+        let loops = async {
+            tokio::join!(
+                self.renew(renewal_period),
+                self.prune(),
+                self.repeat_rescues(),
+                self.send_rounds(),
+                self.store_growing_files()
+            )
+        };
         self.shutdown.guard(Box::pin(loops)).await;
     }
 

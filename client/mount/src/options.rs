@@ -33,6 +33,8 @@ pub struct Options {
     pub cache_ttl: Duration,
     /// How long a call waits for the servers without progress before it fails with `EIO`.
     pub outage_timeout: Duration,
+    /// How often an open file that only grows is stored. Zero: never.
+    pub flush_interval: Duration,
     /// The limit on unpublished data in memory.
     pub memory_bytes_max: ByteCount,
     /// The limit on unpublished data in `staging_directory`.
@@ -55,6 +57,7 @@ impl Options {
             owner: Owner { uid: rustix::process::geteuid().as_raw(), gid: rustix::process::getegid().as_raw() },
             cache_ttl: Duration::from_secs(1),
             outage_timeout: Duration::from_secs(60),
+            flush_interval: Duration::from_secs(5),
             memory_bytes_max: ByteCount::mib(256),
             staging_bytes_max: ByteCount::mib(8 << 10),
         }

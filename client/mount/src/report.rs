@@ -28,6 +28,13 @@ pub struct Statistics {
     pub written_bytes: u64,
     /// The content that was sent to the servers.
     pub uploaded_bytes: u64,
+    pub patches: u64,
+    /// Patches that the supernodes could not hold.
+    pub refused_patches: u64,
+    /// Stores of files that were still growing.
+    pub interim_stores: u64,
+    /// Stores that were combined with the changes of other clients.
+    pub merges: u64,
     pub conflicts: u64,
     pub unsaved_files: u64,
     /// Unpublished data in memory.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use common::units::{ByteCount, Span};
+use common::units::{ByteCount, ParseSpanError, Span};
 
 /// Mounts a directory of DBFS as a local directory
 ///
@@ -35,6 +35,9 @@ pub(crate) struct Args {
     /// How long a call waits for the servers before it fails with EIO
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_timeout)]
     pub(super) outage_timeout: Span,
+    /// How often an open file that only grows is stored; 0 turns this off
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_interval)]
+    pub(super) flush_interval: Span,
     /// The limit on unsent data in memory
     #[arg(long, value_name = "SIZE", default_value = "256MiB")]
     pub(super) memory: ByteCount,
@@ -58,4 +61,8 @@ fn parse_timeout(text: &str) -> Result<Span, String> {
         Ok(span) if span.get().is_zero() => Err("must be above zero".to_owned()),
         parsed => parsed.map_err(|error| error.to_string()),
     }
+}
+
+fn parse_interval(text: &str) -> Result<Span, ParseSpanError> {
+    if text == "0" { Ok(Span::millis(0)) } else { text.parse() }
 }

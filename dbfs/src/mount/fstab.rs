@@ -7,9 +7,10 @@ use std::ffi::OsString;
 use std::path::Path;
 
 const SWITCHES: [&str; 3] = ["exclusive", "read-only", "allow-other"];
-const WITH_VALUE: [&str; 11] = [
+const WITH_VALUE: [&str; 12] = [
     "cache-ttl",
     "outage-timeout",
+    "flush-interval",
     "memory",
     "staging-size",
     "state-dir",

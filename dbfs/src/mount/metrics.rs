@@ -16,6 +16,14 @@ server::metrics! {
         written_bytes: ReadCounter = "dbfs_mount_written_bytes_total",
         /// Bytes of content that were sent to the servers.
         uploaded_bytes: ReadCounter = "dbfs_mount_uploaded_bytes_total",
+        /// Patches that were stored.
+        patches: ReadCounter = "dbfs_mount_patches_total",
+        /// Patches that the supernodes could not hold, and that were uploaded as chunks instead.
+        refused_patches: ReadCounter = "dbfs_mount_refused_patches_total",
+        /// Stores of open files that were still growing.
+        interim_stores: ReadCounter = "dbfs_mount_interim_stores_total",
+        /// Stores that were combined with the changes of other clients.
+        merges: ReadCounter = "dbfs_mount_merges_total",
         /// Files that were stored as conflict copies.
         conflicts: ReadCounter = "dbfs_mount_conflicts_total",
         /// Files that could not be stored, and went to the recovery directory.
@@ -43,6 +51,10 @@ pub(super) fn register(registry: &prometheus::Registry, filesystem: Filesystem) 
         metrics.read_bytes.set([], now.read_bytes as f64);
         metrics.written_bytes.set([], now.written_bytes as f64);
         metrics.uploaded_bytes.set([], now.uploaded_bytes as f64);
+        metrics.patches.set([], now.patches as f64);
+        metrics.refused_patches.set([], now.refused_patches as f64);
+        metrics.interim_stores.set([], now.interim_stores as f64);
+        metrics.merges.set([], now.merges as f64);
         metrics.conflicts.set([], now.conflicts as f64);
         metrics.unsaved_files.set([], now.unsaved_files as f64);
         metrics.memory_bytes.set([], now.memory_bytes as f64);

@@ -84,6 +84,7 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
         allow_other: args.allow_other,
         cache_ttl: args.cache_ttl.get(),
         outage_timeout: args.outage_timeout.get(),
+        flush_interval: args.flush_interval.get(),
         memory_bytes_max: args.memory,
         staging_bytes_max: args.staging_size,
         ..defaults

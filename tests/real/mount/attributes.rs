@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use mount::{AttributeChange, Errno, Owner};
 
-use super::driver::{APPEND, Driver, REPLACE};
+use super::driver::{Driver, REPLACE, UPDATE};
 use super::sharing::two_mounts;
 use super::{Mode, SIZES, User, random_bytes};
 use crate::gateway::web::Web;
@@ -53,8 +53,8 @@ fn close_keeps_the_attributes_that_another_mount_has_set() {
     }
 
     user.upload("d/f", b"secret");
-    let late = one.open("d/f", APPEND).unwrap();
-    late.append(b"late").unwrap();
+    let late = one.open("d/f", UPDATE).unwrap();
+    late.write_at(0, b"late").unwrap();
     restrict(&other, "d/f");
     other.write("d/f", b"first").unwrap();
     assert_eq!(late.close(), Err(Errno::STALE));

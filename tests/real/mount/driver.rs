@@ -70,6 +70,8 @@ impl Driver {
         (options.exclusive, options.owner) = (mode == Mode::Exclusive, OWNER);
         // On a busy machine, a write must still wait for the answer about its limits.
         options.outage_timeout *= 3;
+        // A test decides when its files are stored.
+        options.flush_interval = std::time::Duration::ZERO;
         configure(&mut options);
         let filesystem = block_on(Filesystem::attach(client.clone(), options))?;
         Ok(Self { filesystem, names: Mutex::default(), unnamed: Mutex::default(), is_closed: false, state })
@@ -358,7 +360,12 @@ impl OpenFile {
         self.write(Some(offset), bytes)
     }
 
-    pub(super) fn append(&self, bytes: &[u8]) -> Result<()> {
+    pub(crate) fn punch_hole(&self, offset: usize, length: usize) -> Result<()> {
+        let mode = mount::Allocation { zeroes: true, extends: false };
+        run(&self.filesystem, self.filesystem.allocate(self.handle, offset as u64..(offset + length) as u64, mode))
+    }
+
+    pub(crate) fn append(&self, bytes: &[u8]) -> Result<()> {
         self.write(None, bytes)
     }
 

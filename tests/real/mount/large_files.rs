@@ -3,29 +3,39 @@
 use common::units::ByteCount;
 
 use super::driver::{APPEND, REPLACE, UPDATE};
+use super::merges::truncate;
 use super::{User, assert_same, random_bytes};
 use crate::settings::CHUNK;
 
 const MIB: usize = 1 << 20;
 
 #[test]
-fn small_change_uploads_one_chunk() {
+fn small_change_is_one_patch_and_a_larger_one_uploads_its_chunks() {
     User::in_each_mode("patch", |user, mode| {
         let mut content = random_bytes(2 * CHUNK as usize + 100, 1);
         user.upload("f", &content);
         let mount = user.mount(mode);
         let (file, offset) = (mount.open("f", UPDATE).unwrap(), CHUNK as usize + 5);
+        content[offset..][..MIB].fill(7);
+        file.write_at(offset, &content[offset..][..MIB]).and(file.fsync()).unwrap();
+        assert_eq!(mount.filesystem.statistics().uploaded_bytes, CHUNK);
+
+        file.punch_hole(9, MIB).unwrap();
+        content[9..][..MIB].fill(0);
+        for size in [content.len() - 200, content.len()] {
+            truncate(&file, size);
+            content.resize(size, 0);
+        }
         file.write_at(offset, b"new").unwrap();
         content[offset..][..3].copy_from_slice(b"new");
         file.fsync().unwrap();
-        assert_eq!(mount.filesystem.statistics().uploaded_bytes, CHUNK);
-
         let log = mount.open("f", APPEND).unwrap();
         log.append(b"end").unwrap();
         content.extend(b"end");
         log.close().unwrap();
         mount.sync().unwrap();
-        assert_eq!(mount.filesystem.statistics().uploaded_bytes, CHUNK + 103);
+        let sent = mount.filesystem.statistics();
+        assert_eq!((sent.patches, sent.uploaded_bytes), (2, CHUNK + 6));
         user.assert_stored("f", &content);
     });
 }
@@ -36,8 +46,8 @@ fn file_may_exceed_memory_and_staging_space() {
         let limits = (ByteCount::mib(2), ByteCount::mib(4));
         let mount = user.mount_with(mode, |it| (it.memory_bytes_max, it.staging_bytes_max) = limits);
         let (file, mut content) = (mount.create("f", REPLACE).unwrap(), random_bytes(18 * MIB + 7, 1));
-        for part in content.chunks(MIB) {
-            file.append(part).unwrap();
+        for (index, part) in content.chunks(MIB).enumerate() {
+            file.write_at(index * MIB, part).unwrap();
             let statistics = mount.filesystem.statistics();
             // A write is admitted while memory is within its limit.
             assert!(statistics.memory_bytes <= 4 << 20 && statistics.staging_bytes <= 4 << 20, "{statistics:?}");
@@ -51,5 +61,22 @@ fn file_may_exceed_memory_and_staging_space() {
         file.close().unwrap();
         mount.unmount();
         user.assert_stored("f", &content);
+    });
+}
+
+#[test]
+fn sparse_file_sends_only_its_data() {
+    User::in_each_mode("sparse", |user, mode| {
+        let mount = user.mount(mode);
+        let data = random_bytes(300_000, 1);
+        let offsets = [1, 9 * MIB, 30 * MIB];
+        let file = mount.create("image", REPLACE).unwrap();
+        offsets.into_iter().for_each(|offset| file.write_at(offset, &data).unwrap());
+        truncate(&file, 40 * MIB);
+        file.close().and(mount.sync()).unwrap();
+        assert_eq!(mount.filesystem.statistics().uploaded_bytes, 900_000);
+        let mut content = vec![0; 40 * MIB];
+        offsets.into_iter().for_each(|offset| content[offset..][..data.len()].copy_from_slice(&data));
+        user.assert_stored("image", &content);
     });
 }

@@ -5,10 +5,13 @@ pub(crate) mod driver;
 pub(crate) mod kernel;
 
 mod accepted_writes;
+mod appends;
 mod attributes;
+mod growth;
 mod history;
 mod large_files;
 mod leases;
+mod merges;
 mod model;
 mod names;
 mod refusals;

@@ -6,7 +6,7 @@ use common::units::ByteCount;
 use dbfs_tests::until;
 use mount::{AttributeChange, Errno};
 
-use super::driver::{APPEND, Driver, REPLACE, block_on};
+use super::driver::{Driver, REPLACE, UPDATE, block_on};
 use super::{Mode, SIZES, User, random_bytes};
 
 #[test]
@@ -72,8 +72,8 @@ fn unforeseen_refusal_rescues_whole_files() {
         let name = files.len().to_string();
         let content = random_bytes(stored + appended, 1);
         user.upload(&name, &content[..stored]);
-        let file = mount.open(&name, APPEND).unwrap();
-        file.append(&content[stored..]).unwrap();
+        let file = mount.open(&name, UPDATE).unwrap();
+        file.write_at(stored, &content[stored..]).unwrap();
         files.push(file);
         expected.push((name, content));
     }

@@ -105,10 +105,9 @@ fn equal_appends_to_a_recent_version_are_both_stored() {
         one.write(&name, &content).unwrap();
         let files = [&one, &other].map(|mount| mount.open(&name, APPEND).unwrap());
         files.iter().for_each(|file| file.append(b"line").unwrap());
-        assert_eq!(files.map(|file| file.close()), [Ok(()), Err(Errno::STALE)]);
-        content.extend(b"line");
-        let copy = user.paths().into_iter().find(|it| it.starts_with(&format!("{size}.conflict-other-")));
-        [name, copy.unwrap()].iter().for_each(|path| user.assert_stored(path, &content));
+        assert_eq!(files.map(|file| file.close()), [Ok(()); 2]);
+        content.extend(b"lineline");
+        user.assert_stored(&name, &content);
     }
     other.unmount();
 }
@@ -127,9 +126,9 @@ fn repeated_open_succeeds_after_the_cached_file_has_changed_its_name() {
         [first, open(current)]
     };
 
-    let late = one.create("conflict", APPEND).unwrap();
+    let late = one.create("conflict", UPDATE).unwrap();
     let cached = lookup("conflict");
-    late.append(b"late").unwrap();
+    late.write_at(0, b"late").unwrap();
     other.write("conflict", b"first").unwrap();
     assert_eq!(late.close(), Err(Errno::STALE));
     let after_conflict = open_twice("conflict", cached);

@@ -82,10 +82,11 @@ impl Filesystem {
         if state.tree.node(parent)?.link == Link::Removed {
             return Err(Error::new(Errno::NOENT, "the directory has been removed"));
         }
-        let location = Location { place: state.tree.place(parent, name)?, path: state.tree.path(parent, name)? };
+        let number = CHOSEN_NUMBER_MIN + self.random.below(CHOSEN_NUMBER_MIN);
+        let location =
+            Location { number, place: state.tree.place(parent, name)?, path: state.tree.path(parent, name)? };
         let above = state.tree.attributes(parent, self.now())?;
         let properties = Properties::of_new(new, &above, self.options.owner, self.next_time(state));
-        let number = CHOSEN_NUMBER_MIN + self.random.below(CHOSEN_NUMBER_MIN);
         let mut node = Node::new(number, new.kind, properties, self.now() + self.options.cache_ttl);
         match node.file() {
             Ok(file) => {
@@ -106,9 +107,10 @@ impl Filesystem {
             _ => error,
         })?;
         let file = node.file()?;
-        file.record_published(&published.base, job.content.sequence);
+        file.record_published(&job.content, &published.progress);
         let since = (job.content.size > 0).then(|| self.now());
-        file.stored = StoredVersion::Own(OwnVersion { id: published.base.version, since });
+        file.stored =
+            StoredVersion::Own(OwnVersion { id: published.progress.base.version, since, ..OwnVersion::default() });
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use proto::mounts::v1 as wire;
 
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
+use crate::publish::job::discard;
 use crate::publish::save::room_in_quota;
 use crate::state::State;
 use crate::state::file::RefusedWrite;
@@ -24,9 +25,17 @@ const WAITS_PER_OUTAGE: u32 = 20;
 impl Filesystem {
     /// Fails if the file could not be stored after a write of `length` bytes at `offset`, or with `None` at the end.
     pub async fn check_write(&self, handle: HandleId, offset: Option<u64>, length: u64) -> Result<()> {
-        let (id, size) = {
+        let open = self.writable_state()?.handles.file(handle)?;
+        let id = open.id;
+        let unfinished_until = self.working_state()?.tree.file(id)?.growth.unfinished_until;
+        match offset {
+            Some(_) => self.store_records(id).await?,
+            // The rest of a record shares the fate of its beginning.
+            None if unfinished_until.is_some_and(|until| self.now() < until) => return Ok(()),
+            None => self.prepare_append(open).await?,
+        }
+        let size = {
             let state = &mut *self.writable_state()?;
-            let id = state.handles.file(handle)?.id;
             let file = state.tree.file(id)?;
             let before = file.content().size;
             // Programs overlook a short write. The next one must fail too, unless the refused bytes fit by now.
@@ -35,10 +44,14 @@ impl Filesystem {
             if self.admit_locally(state, id, size, size - before)? {
                 return Ok(());
             }
-            (id, size)
+            size
         };
         let outage = self.options.outage_timeout;
-        let answer = self.clock.timeout(outage / WAITS_PER_OUTAGE, Box::pin(self.ask_for_limits(id))).await;
+        let ask = async {
+            self.drain().await?;
+            self.ask_for_limits(self.expected_target(id)?).await
+        };
+        let answer = self.clock.timeout(outage / WAITS_PER_OUTAGE, Box::pin(ask)).await;
         let until = self.now() + if answer.is_some() { ANSWER_LIFETIME } else { outage / 2 };
         let limits = match answer {
             Some(Ok(limits)) => check_size(size, &limits).map(|()| limits),
@@ -82,18 +95,21 @@ impl Filesystem {
         Ok(fits)
     }
 
-    async fn ask_for_limits(&self, id: NodeId) -> Result<wire::SizeLimits> {
-        self.drain().await?;
-        let request = {
-            let mut state = self.working_state()?;
-            let node = state.tree.node(id)?;
-            let place = Some(node.place.clone());
-            let discarded = node.file()?.discardable_version(self.now());
-            let replaced = discarded.map(|own| wire::Disposal { discard_version: own.id, is_open: false });
-            let target = Some(wire::Target { place: place.clone(), replaced, ..Default::default() });
-            let write = Some(self.describe_write(target));
-            wire::LookupRequest { place, write, ..Default::default() }
-        };
+    /// The fields of the file's next target that its limits depend on.
+    pub(crate) fn expected_target(&self, id: NodeId) -> Result<wire::Target> {
+        let mut state = self.working_state()?;
+        let node = state.tree.node(id)?;
+        let place = Some(node.place.clone());
+        let inode = Some(wire::Inode { number: node.number, ..Default::default() });
+        let file = node.file()?;
+        let replaced = file.superseded_version(file.content(), self.now()).map(|own| discard(own.id));
+        Ok(wire::Target { place, inode, replaced, ..Default::default() })
+    }
+
+    pub(crate) async fn ask_for_limits(&self, target: wire::Target) -> Result<wire::SizeLimits> {
+        let place = target.place.clone();
+        let request =
+            wire::LookupRequest { place, write: Some(self.describe_write(Some(target))), ..Default::default() };
         Ok(self.call(|| self.client.mounts().lookup(request.clone())).await?.limits.unwrap_or_default())
     }
 }

@@ -5,6 +5,7 @@
 mod lookup;
 mod stale;
 
+mod append;
 mod create;
 mod limits;
 mod listing;
@@ -15,5 +16,5 @@ mod read;
 mod remove;
 mod rename;
 mod set_attributes;
-mod write;
+pub(crate) mod write;
 pub(crate) mod xattrs;

@@ -1,10 +1,11 @@
 //! `open`, `close` and `fsync`: the points at which a shared mount meets the other clients.
 //!
-//! Invariant: content is published only at a `close`, an `fsync`, an unlock or a rename over another file, never in
-//! the background. A killed mount therefore leaves no half-written version.
+//! Invariant: a change of existing bytes is never published in the background, so a killed mount leaves no such change
+//! half-written. For files that only grow, see `publish/interim.rs`.
 
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
+use crate::publish::save::Occasion;
 use crate::state::State;
 use crate::state::handles::{HandleId, OpenFile, OpenMode};
 use crate::state::lock_table::{Lock, LockKind};
@@ -38,6 +39,9 @@ impl Filesystem {
                 if mode.writes || mode.truncates { self.state_to_change(id)? } else { self.working_state()? };
             state.tree.node(id)?.is_uncached
         };
+        if mode.truncates {
+            self.store_records(id).await?;
+        }
         // A writer asks for the content too. An inline file then stays complete, whatever becomes of its version.
         let checked = match self.revalidate(id, !mode.truncates).await {
             Err(error) if error.errno != Errno::STALE && !mode.reads => self.revalidate(id, false).await,
@@ -181,7 +185,9 @@ impl Filesystem {
             state.tree.file(id)?.allow_retry();
             id
         };
-        self.save(id).await
+        self.save(id).await?;
+        // After a merge, the program reads the changes of the other clients too.
+        self.refresh_kernel(id).await
     }
 
     /// The last descriptor and the last mapping of `handle` are gone. Publishes what was written through a mapping, and
@@ -207,7 +213,8 @@ impl Filesystem {
         if unlock.is_some() || (publishes && !is_queued) {
             drop(self.spawn(|filesystem| async move {
                 let _in_use = in_use;
-                let published = if publishes { filesystem.save_unreported(id).await } else { Ok(()) };
+                let published =
+                    if publishes { filesystem.save_unreported(id, Occasion::Requested).await } else { Ok(()) };
                 published.and(filesystem.commit_and_unlock(id, false, unlock).await)
             }));
         }

@@ -21,6 +21,7 @@ impl Filesystem {
     ) -> Result<Attributes> {
         let mut truncation = None;
         if let Some(size) = change.size {
+            self.store_records(id).await?;
             if !is_through_handle {
                 self.revalidate(id, false).await?;
             }

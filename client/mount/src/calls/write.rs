@@ -1,5 +1,6 @@
 //! Writes and truncates files. The data is staged, and no request is made unless room is needed.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,17 @@ const FILE_BYTES_MAX: u64 = CHUNKS_PER_VERSION_MAX as u64 * CHUNK_BYTES_MAX;
 const TOO_LARGE: Error = Error::new(Errno::FBIG, "the file would exceed the largest size that DBFS can store");
 /// How often a write looks for room while all memory belongs to publications.
 const ROOM_POLL_PERIOD: Duration = Duration::from_millis(20);
+/// How long a publication waits for the rest of a record that the kernel may have split.
+const RECORD_WAIT: Duration = Duration::from_millis(250);
+
+/// The mode of `fallocate`.
+#[derive(Clone, Copy, Debug)]
+pub struct Allocation {
+    /// The range becomes a hole.
+    pub zeroes: bool,
+    /// The file grows to the end of the range.
+    pub extends: bool,
+}
 
 impl Filesystem {
     /// Waits until the file can take another write. Call this before [`Filesystem::write`].
@@ -45,6 +57,18 @@ impl Filesystem {
 
     /// Writes `bytes` at `offset`, or with `None` at the end. Returns the offset.
     pub fn write(&self, handle: HandleId, offset: Option<u64>, bytes: &[u8]) -> Result<u64> {
+        self.write_part(handle, offset, bytes, false)
+    }
+
+    /// Like [`Filesystem::write`]. `may_continue`: the next append may be the rest of the same system call.
+    pub(crate) fn write_part(
+        &self,
+        handle: HandleId,
+        offset: Option<u64>,
+        bytes: &[u8],
+        may_continue: bool,
+    ) -> Result<u64> {
+        let is_record = offset.is_none() && self.in_place();
         let state = &mut *self.writable_state()?;
         let id = state.handles.file(handle)?.id;
         let time = self.next_time(state);
@@ -54,10 +78,36 @@ impl Filesystem {
         if offset.saturating_add(bytes.len() as u64) > FILE_BYTES_MAX {
             return Err(TOO_LARGE);
         }
-        file.write(offset, bytes, &self.staging);
+        match is_record {
+            _ if bytes.is_empty() => return Ok(offset),
+            true => file.append(bytes, &self.staging),
+            false => file.write(offset, bytes, &self.staging),
+        }
+        file.growth.unfinished_until = (is_record && may_continue).then(|| self.now() + RECORD_WAIT);
         node.properties.touch(time);
         state.counts.written_bytes += bytes.len() as u64;
         Ok(offset)
+    }
+
+    /// `fallocate`. No space is reserved.
+    pub async fn allocate(&self, handle: HandleId, range: Range<u64>, mode: Allocation) -> Result<()> {
+        let id = self.writable_state()?.handles.file(handle)?.id;
+        if mode.zeroes || mode.extends {
+            self.store_records(id).await?;
+        }
+        let state = &mut *self.state_to_change(id)?;
+        let size = state.tree.file(id)?.content().size;
+        if mode.extends && range.end > size {
+            self.truncate(state, id, range.end)?;
+        }
+        let zeroed = range.start..range.end.min(size);
+        if mode.zeroes && !zeroed.is_empty() {
+            let time = self.next_time(state);
+            let node = state.tree.node(id)?;
+            node.properties.touch(time);
+            node.file()?.zero(zeroed);
+        }
+        Ok(())
     }
 
     /// Clears the set-user-id and set-group-id bits of a file that is being changed.
@@ -108,7 +158,7 @@ impl Filesystem {
                 let bytes = block.to_bytes().slice(extent.skip as usize..).slice(..extent.length as usize);
                 let spilled = Data::Disk(Arc::new(filesystem.staging.spill(&bytes)?));
                 if let Ok(file) = filesystem.state.lock().tree.file(id) {
-                    file.relocate(extent.range(), extent.sequence, spilled);
+                    file.relocate(&extent, spilled);
                 }
             }
             Ok(has_data)

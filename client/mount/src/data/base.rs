@@ -3,16 +3,21 @@
 use bytes::Bytes;
 use client::download::Reader;
 use parking_lot::Mutex;
+use proto::mounts::v1::Inode;
+use proto::names::v1::Entry;
 use tokio::sync::OwnedSemaphorePermit;
 
 #[derive(Default)]
 pub(crate) struct Base {
     pub(crate) version: u64,
-    /// Identifies the content. A version's id may change while its content does not, for example in a move.
+    /// Identifies the content. A version's id may change while its content does not, for example in a move. For
+    /// a patched version this is the patch digest, which a fold does not change.
     pub(crate) digest: Bytes,
     pub(crate) size: u64,
     /// See `Inode.lineage`.
     pub(crate) lineage: u64,
+    /// See `Inode.generation`.
+    pub(crate) generation: u64,
     sources: Mutex<Sources>,
     /// Held while the reader is opened, so that concurrent reads share it.
     pub(crate) opening: tokio::sync::Mutex<()>,
@@ -26,9 +31,26 @@ struct Sources {
     reader: Option<Reader>,
 }
 
+/// The value of [`Base::digest`] for `entry`.
+pub(crate) fn lasting_digest(entry: &Entry) -> &[u8] {
+    if entry.patch_digest.is_empty() { &entry.digest } else { &entry.patch_digest }
+}
+
 impl Base {
-    pub(crate) fn new(version: u64, digest: Bytes, size: u64, lineage: u64) -> Self {
-        Self { version, digest, size, lineage: if lineage == 0 { version } else { lineage }, ..Self::default() }
+    pub(crate) fn new(version: u64, digest: Bytes, size: u64, inode: Inode) -> Self {
+        let lineage = if inode.lineage == 0 { version } else { inode.lineage };
+        let generation = if inode.generation == 0 { lineage } else { inode.generation };
+        Self { version, digest, size, lineage, generation, ..Self::default() }
+    }
+
+    pub(crate) fn of_entry(entry: &Entry, inode: Inode) -> Self {
+        // The copy frees the buffer of the reply.
+        Self::new(entry.version, Bytes::copy_from_slice(lasting_digest(entry)), entry.size, inode)
+    }
+
+    /// Whether a version with this lineage and size begins with the bytes of this one.
+    pub(crate) const fn is_prefix_of(&self, lineage: u64, size: u64) -> bool {
+        lineage == self.lineage && size >= self.size
     }
 
     pub(crate) fn bytes(&self) -> Option<Bytes> {

@@ -4,6 +4,8 @@
 //! Growth therefore adds an extent of zeros. Shared data is never modified, so a clone is a snapshot that can be
 //! published while the program continues to write.
 
+mod rebase;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use client::upload::{Draft, DraftChunk};
 use rangemap::RangeMap;
 
 use super::base::Base;
+use super::changes::Changes;
 use super::staging::{DiskBlock, MemoryBlock, Staging};
 
 /// Blocks do not cross multiples of this size, so that they can be sent as frames without a copy.
@@ -71,7 +74,7 @@ impl Extent {
 #[derive(Clone, PartialEq)]
 struct Source {
     data: Data,
-    /// The offset in the file of the first byte of `data`.
+    /// The offset in the file of the first byte of `data`. It wraps around if appends have moved to a shorter file.
     origin: u64,
     sequence: u64,
 }
@@ -81,7 +84,7 @@ impl Source {
         Extent {
             start: range.start,
             data: self.data.clone(),
-            skip: range.start - self.origin,
+            skip: range.start.wrapping_sub(self.origin),
             length: range.end - range.start,
             sequence: self.sequence,
         }
@@ -90,8 +93,8 @@ impl Source {
     /// Appends `bytes` to the data of `range` if that is cheap. Returns whether it did.
     fn try_append(&mut self, range: &Range<u64>, bytes: &[u8], staging: &Arc<Staging>) -> bool {
         let Data::Memory(block) = &mut self.data else { return false };
-        let start = (range.start - self.origin) as usize;
-        let end = (range.end - self.origin) as usize;
+        let start = range.start.wrapping_sub(self.origin) as usize;
+        let end = range.end.wrapping_sub(self.origin) as usize;
         match Arc::get_mut(block).filter(|own| own.as_slice().len() == end) {
             Some(own) => own.extend(bytes),
             None if range.end - range.start <= COPIED_BYTES_MAX => {
@@ -128,6 +131,16 @@ impl SentChunk {
     }
 }
 
+/// How much of a snapshot the servers have.
+pub(crate) struct Progress {
+    /// The version that has the stored changes.
+    pub(crate) base: Arc<Base>,
+    /// The changes from this offset in the snapshot on are not stored.
+    pub(crate) rest: Option<u64>,
+    /// Whether `base` also has changes of other clients.
+    pub(crate) is_merged: bool,
+}
+
 #[derive(Clone, Default)]
 pub(crate) struct Content {
     pub(crate) base: Arc<Base>,
@@ -139,6 +152,7 @@ pub(crate) struct Content {
     /// The last change that was the truncation of an `open`.
     truncated: u64,
     extents: RangeMap<u64, Source>,
+    changes: Changes,
     /// The chunks of the latest upload, by index. Some may have been overwritten since.
     sent: BTreeMap<u32, SentChunk>,
 }
@@ -164,17 +178,53 @@ impl Content {
         *self = Self { size: base.size, base: Arc::new(base), sequence, published: sequence, ..Self::default() };
     }
 
-    /// Continues with `base`, which is the content as it was after the change `sequence`.
-    pub(crate) fn rebase(&mut self, base: &Arc<Base>, sequence: u64) {
-        self.extents = std::mem::take(&mut self.extents).into_iter().filter(|(_, it)| it.sequence > sequence).collect();
-        self.sent.retain(|_, sent| sent.sequence > sequence);
-        self.base = Arc::clone(base);
-        self.published = sequence;
+    /// A copy to publish. Later changes can be told from those in the copy.
+    pub(crate) fn snapshot(&mut self) -> Self {
+        self.changes.snapshot = self.sequence;
+        self.clone()
+    }
+
+    /// The first `size` bytes.
+    pub(crate) fn prefix(&self, size: u64) -> Self {
+        let mut prefix = Self { size, ..self.clone() };
+        prefix.extents.remove(size..u64::MAX);
+        prefix
     }
 
     /// Whether the base is a prefix of the content.
-    pub(crate) fn only_appends(&self) -> bool {
-        self.extents.first_range_value().map_or(self.size, |(range, _)| range.start) >= self.base.size
+    pub(crate) fn extends_base(&self) -> bool {
+        self.changes.start().is_none_or(|start| start >= self.base.size)
+    }
+
+    /// Whether there are changes, and all are records: writes that belong at the end of the file, wherever that is.
+    pub(crate) const fn has_only_records(&self) -> bool {
+        self.is_dirty() && self.changes.placed <= self.published
+    }
+
+    /// Whether an unpublished truncation has made the file shorter.
+    pub(crate) fn is_cut(&self) -> bool {
+        self.changes.is_cut()
+    }
+
+    /// The ranges that programs have changed, ascending.
+    pub(crate) fn changed_ranges(&self) -> impl Iterator<Item = Range<u64>> {
+        self.changes.below(self.size)
+    }
+
+    /// The data of [`Content::changed_ranges`].
+    pub(crate) fn changed_extents(&self) -> impl Iterator<Item = Extent> {
+        self.changed_ranges().flat_map(|range| self.view(range).extents)
+    }
+
+    /// The end of the whole records among the first `bytes_max` bytes after the base. A longer record is cut.
+    pub(crate) fn end_of_records(&self, bytes_max: u64) -> u64 {
+        let end = self.base.size + bytes_max;
+        if end >= self.size { self.size } else { self.changes.last_boundary(self.base.size..end).unwrap_or(end) }
+    }
+
+    /// Whether some bytes exist only in an upload, and are lost if that is refused.
+    pub(crate) fn relies_on_draft(&self) -> bool {
+        self.extents().any(|extent| matches!(extent.data, Data::Sent(_)))
     }
 
     pub(crate) fn uses_base(&self) -> bool {
@@ -196,8 +246,11 @@ impl Content {
 
     pub(crate) fn truncate(&mut self, size: u64) {
         self.sequence += 1;
+        self.changes.placed = self.sequence;
         self.extents.remove(size..u64::MAX);
-        if size > self.size {
+        if size < self.size {
+            self.changes.cut(size);
+        } else if size > self.size {
             let last = self.extents.last_range_value();
             let zeros = last.filter(|(range, source)| source.data == Data::Zeros && range.end == self.size);
             self.insert(zeros.map_or(self.size, |(range, _)| range.start)..size, Data::Zeros, self.sequence);
@@ -205,11 +258,34 @@ impl Content {
         self.size = size;
     }
 
-    pub(crate) fn write(&mut self, mut offset: u64, mut bytes: &[u8], staging: &Arc<Staging>) {
+    /// Overwrites a range within the file with zeros.
+    pub(crate) fn zero(&mut self, range: Range<u64>) {
+        self.sequence += 1;
+        self.changes.placed = self.sequence;
+        self.changes.insert(range.clone());
+        self.insert(range, Data::Zeros, self.sequence);
+    }
+
+    pub(crate) fn write(&mut self, offset: u64, bytes: &[u8], staging: &Arc<Staging>) {
         if offset > self.size {
             self.truncate(offset);
         }
+        self.stage(offset, bytes, staging);
+        self.changes.placed = self.sequence;
+    }
+
+    /// Adds a record, or with `continues` the rest of the last one.
+    pub(crate) fn append(&mut self, bytes: &[u8], continues: bool, staging: &Arc<Staging>) {
+        if !continues {
+            self.changes.add_record(self.size..self.size + bytes.len() as u64);
+        }
+        self.stage(self.size, bytes, staging);
+        self.changes.appended = self.sequence;
+    }
+
+    fn stage(&mut self, mut offset: u64, mut bytes: &[u8], staging: &Arc<Staging>) {
         self.sequence += 1;
+        self.changes.insert(offset..offset + bytes.len() as u64);
         while !bytes.is_empty() {
             let (piece, rest) = bytes.split_at(bytes.len().min((BLOCK_BYTES - offset % BLOCK_BYTES) as usize));
             self.write_within_block(offset, piece, staging);
@@ -250,11 +326,11 @@ impl Content {
         is_appended
     }
 
-    /// Records that `range`, as it was after the change `sequence`, is now held by `data`. Does nothing if the range
-    /// has changed since.
-    pub(crate) fn relocate(&mut self, range: Range<u64>, sequence: u64, data: Data) {
-        if self.is_unchanged(&range, sequence) {
-            self.insert(range, data, sequence);
+    /// Records that `data` now holds the bytes of `extent`. Does nothing if they have changed or moved since.
+    pub(crate) fn relocate(&mut self, extent: &Extent, data: Data) {
+        let current = self.extents_within(extent.range()).next();
+        if current.is_some_and(|it| it.range() == extent.range() && it.data == extent.data && it.skip == extent.skip) {
+            self.insert(extent.range(), data, extent.sequence);
         }
     }
 
@@ -324,7 +400,7 @@ impl Content {
         let has_copy = |sent: &&SentChunk| self.extents_within(sent.range()).any(|extent| extent.is_staged());
         let copied: Vec<SentChunk> = self.unchanged_chunks(draft).filter(has_copy).cloned().collect();
         for sent in &copied {
-            self.relocate(sent.range(), sent.sequence, Data::Sent(sent.chunk.clone()));
+            self.insert(sent.range(), Data::Sent(sent.chunk.clone()), sent.sequence);
         }
         !copied.is_empty()
     }
@@ -337,100 +413,4 @@ impl Content {
 }
 
 #[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use proptest::prelude::{Strategy, prop, prop_oneof, proptest};
-
-    use super::*;
-
-    #[derive(Clone, Debug)]
-    enum Step {
-        Write(u64, usize),
-        Truncate(u64),
-        Spill,
-        Snapshot,
-        Publish,
-    }
-
-    /// Offsets near the start, and near the end of the first block.
-    fn offset() -> impl Strategy<Value = u64> {
-        prop_oneof![4 => 0..40_u64, 1 => BLOCK_BYTES - 20..BLOCK_BYTES + 20]
-    }
-
-    fn step() -> impl Strategy<Value = Step> {
-        prop_oneof![
-            4 => (offset(), 1..30_usize).prop_map(|(offset, length)| Step::Write(offset, length)),
-            1 => offset().prop_map(Step::Truncate),
-            3 => prop::sample::select(vec![Step::Spill, Step::Snapshot, Step::Publish]),
-        ]
-    }
-
-    fn read(content: &Content, base: &[u8]) -> Vec<u8> {
-        let part = |Extent { data, skip, length, .. }| match data {
-            Data::Zeros => vec![0; length as usize],
-            Data::Memory(block) => block.as_slice()[skip as usize..][..length as usize].to_vec(),
-            Data::Disk(block) => block.read(skip, length).unwrap().to_vec(),
-            Data::Base => base[skip as usize..][..length as usize].to_vec(),
-            Data::Sent(_) => unreachable!("the test sends nothing"),
-        };
-        content.view(0..u64::MAX).extents.into_iter().map(part).collect::<Vec<_>>().concat()
-    }
-
-    #[test]
-    fn small_appends_need_one_extent_per_block() {
-        let staging = Staging::new("unused".into(), u64::MAX, 0);
-        let mut content = Content::default();
-        while content.size <= BLOCK_BYTES {
-            content.write(content.size, &[1; 5000], &staging);
-        }
-        let ranges: Vec<_> = content.extents().map(|extent| extent.range()).collect();
-        assert_eq!(ranges, [0..BLOCK_BYTES, BLOCK_BYTES..content.size]);
-        assert!(content.view(7..7).extents.is_empty());
-    }
-
-    proptest! {
-        #[test]
-        fn content_and_snapshots_equal_a_plain_file(steps in prop::collection::vec(step(), 1..25)) {
-            let directory = tempfile::tempdir().unwrap();
-            let staging = Staging::new(directory.path().join("staging"), u64::MAX, u64::MAX);
-            let mut content = Content::default();
-            let mut model = Vec::new();
-            let mut base = Vec::new();
-            let mut snapshot: Option<(Content, Vec<u8>)> = None;
-            for (number, step) in steps.into_iter().enumerate() {
-                match step {
-                    Step::Write(offset, length) => {
-                        let bytes = vec![number as u8 + 1; length];
-                        let at = offset as usize;
-                        content.write(offset, &bytes, &staging);
-                        model.append(&mut vec![0; (at + length).saturating_sub(model.len())]);
-                        model[at..at + length].copy_from_slice(&bytes);
-                    }
-                    Step::Truncate(size) => {
-                        content.truncate(size);
-                        model.truncate(size as usize);
-                        model.append(&mut vec![0; size as usize - model.len()]);
-                    }
-                    Step::Spill => {
-                        for extent in content.clone().extents() {
-                            let Data::Memory(block) = &extent.data else { continue };
-                            let spilled = staging.spill(&block.as_slice()[extent.skip as usize..][..extent.length as usize]);
-                            content.relocate(extent.range(), extent.sequence, Data::Disk(spilled.unwrap().into()));
-                        }
-                    }
-                    Step::Snapshot => snapshot = Some((content.clone(), model.clone())),
-                    Step::Publish => {
-                        let Some((taken, expected)) = snapshot.take() else { continue };
-                        assert!(read(&taken, &base) == expected);
-                        assert!(!taken.only_appends() || expected.starts_with(&base));
-                        content.rebase(&Arc::new(Base::new(1, Bytes::new(), taken.size, 0)), taken.sequence);
-                        base = expected;
-                    }
-                }
-                assert!(read(&content, &base) == model);
-            }
-            drop((content, snapshot));
-            assert_eq!((staging.memory_bytes(), staging.disk_bytes()), (0, 0));
-        }
-    }
-}
+mod tests;

@@ -1,7 +1,7 @@
 //! Collects the bytes of a [`View`] from memory, the staging file and the servers.
 //!
-//! Invariant (P3): a base is read only from a version with the base's digest. If there is none any more, the read
-//! fails with `ESTALE`.
+//! Invariant (P3): a base is read only from a version that has the base's digest, or that has grown from it. If there
+//! is none any more, the read fails with `ESTALE`.
 
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use client::download::Reader;
 use common::ids::VersionId;
 
-use super::base::Base;
+use super::base::{Base, lasting_digest};
 use super::content::{BLOCK_BYTES, Data, Extent, View};
 use crate::error::{Errno, Error, PASSING, Result};
 use crate::filesystem::{Filesystem, run_blocking};
@@ -83,7 +83,13 @@ impl Filesystem {
         self.retry(read).await
     }
 
-    async fn read_base(&self, base: &Arc<Base>, at: &Location, range: Range<u64>, reads_ahead: bool) -> Result<Bytes> {
+    pub(crate) async fn read_base(
+        &self,
+        base: &Arc<Base>,
+        at: &Location,
+        range: Range<u64>,
+        reads_ahead: bool,
+    ) -> Result<Bytes> {
         // The file may be being read ahead.
         drop(base.opening.lock().await);
         if let Some(bytes) = base.bytes() {
@@ -114,7 +120,7 @@ impl Filesystem {
         }
         let reader = match self.call(|| self.client.open_reader(&at.path, Some(VersionId::new(base.version)))).await {
             Err(Error { errno: Errno::STALE | Errno::ISDIR, .. }) => self
-                .reader_of(base, self.ask(&at.place, true).await?.content)
+                .reader_of(base, self.ask_for_file(at, true).await?.content)
                 .ok_or(Error::new(Errno::STALE, "the version that was opened no longer exists"))?,
             reader => reader?,
         };
@@ -122,10 +128,12 @@ impl Filesystem {
         Ok(reader)
     }
 
-    /// A reader for `content`, if that is the content of `base`.
+    /// A reader for `content`, if that begins with the content of `base`.
     pub(crate) fn reader_of(&self, base: &Base, content: Option<proto::names::v1::ResolveReply>) -> Option<Reader> {
-        let content = content.filter(|it| it.entry.as_ref().is_some_and(|entry| entry.digest == base.digest))?;
-        self.client.mounts().reader(content).ok()
+        let content = content?;
+        let entry = content.entry.as_ref()?;
+        let has_base = lasting_digest(entry) == base.digest || base.is_prefix_of(content.lineage, entry.size);
+        has_base.then(|| self.client.mounts().reader(content).ok())?
     }
 }
 

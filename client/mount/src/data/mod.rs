@@ -1,6 +1,7 @@
 //! The content of a file: a stored version, and the changes that are staged on top of it.
 
 pub(crate) mod base;
+pub(crate) mod changes;
 pub(crate) mod content;
 pub(crate) mod staging;
 

@@ -54,13 +54,15 @@ impl Patience {
 pub(super) struct Dispatcher {
     pub(super) filesystem: Filesystem,
     pub(super) runtime: Handle,
+    /// Whether the kernel can map a file through a handle that bypasses its cache (Linux 6.6).
+    pub(super) maps_direct_handles: bool,
     /// The calls that have become tasks, by request id. Dropping the sender interrupts the call.
     waiting: Arc<Mutex<HashMap<u64, oneshot::Sender<()>>>>,
 }
 
 impl Dispatcher {
     pub(super) fn new(filesystem: Filesystem) -> Self {
-        Self { filesystem, runtime: Handle::current(), waiting: Arc::default() }
+        Self { filesystem, runtime: Handle::current(), maps_direct_handles: false, waiting: Arc::default() }
     }
 
     /// Runs `work`, and passes its outcome to `reply`.

@@ -22,6 +22,7 @@ use super::dispatch::{Dispatcher, Patience};
 use super::replies;
 use super::write::WriteRequest;
 use crate::attributes::{AttributeChange, Kind, NewEntry};
+use crate::calls::write::Allocation;
 use crate::calls::xattrs::XattrMode;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
@@ -91,8 +92,10 @@ impl Dispatcher {
     /// The kernel keeps a file's pages until the mount says that they are out of date. Where it also handles the locks,
     /// the `close` of a reader needs no request.
     fn open_flags(&self, mode: OpenMode) -> FopenFlags {
-        let skips_flush = self.kernel_handles_locks() && !mode.writes && !mode.truncates;
-        FopenFlags::FOPEN_KEEP_CACHE | if skips_flush { FopenFlags::FOPEN_NOFLUSH } else { FopenFlags::empty() }
+        let mut flags = FopenFlags::FOPEN_KEEP_CACHE;
+        flags.set(FopenFlags::FOPEN_NOFLUSH, self.kernel_handles_locks() && !mode.writes && !mode.truncates);
+        flags.set(FopenFlags::FOPEN_DIRECT_IO, self.is_direct(mode));
+        flags
     }
 }
 
@@ -103,8 +106,11 @@ impl fuser::Filesystem for Dispatcher {
             required |= InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS;
         }
         // Without `KILLPRIV_V2`, the kernel asks for `security.capability` before every write.
-        let optional =
-            InitFlags::FUSE_PARALLEL_DIROPS | InitFlags::FUSE_CACHE_SYMLINKS | InitFlags::FUSE_HANDLE_KILLPRIV_V2;
+        let optional = InitFlags::FUSE_PARALLEL_DIROPS
+            | InitFlags::FUSE_CACHE_SYMLINKS
+            | InitFlags::FUSE_HANDLE_KILLPRIV_V2
+            | InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
+        self.maps_direct_handles = config.capabilities().contains(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
         let lacks = |missing| std::io::Error::other(format!("the kernel's FUSE lacks {missing:?}"));
         config.add_capabilities(required | optional & config.capabilities()).map_err(lacks)?;
         config.set_max_write(WRITE_BYTES_MAX).ok();
@@ -344,26 +350,23 @@ impl fuser::Filesystem for Dispatcher {
         &self,
         request: &Request,
         node: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         offset: u64,
         length: u64,
         mode: i32,
         reply: ReplyEmpty,
     ) {
         let call = self.begin(request, "fallocate", node).with_range(offset, length);
-        // Space cannot be reserved. Without this, `posix_fallocate` would write one byte into every block.
-        if mode.cast_unsigned() & !FallocateFlags::KEEP_SIZE.bits() != 0 {
-            let error = Error::new(Errno::OPNOTSUPP, "fallocate can only extend a file");
+        let flags = FallocateFlags::from_bits_retain(mode.cast_unsigned());
+        let zeroing = FallocateFlags::PUNCH_HOLE | FallocateFlags::ZERO_RANGE;
+        if !(zeroing | FallocateFlags::KEEP_SIZE).contains(flags) {
+            let error = Error::new(Errno::OPNOTSUPP, "fallocate can only extend a file and zero a range");
             return call.finish(Err(error), replies::empty(reply));
         }
-        self.change(call, reply, |it| async move {
-            let id = NodeId(node.0);
-            let size = offset.saturating_add(length);
-            if mode == 0 && size > it.attributes(id).await?.size {
-                it.set_attributes(id, AttributeChange { size: Some(size), ..AttributeChange::default() }, true).await?;
-            }
-            Ok(())
-        });
+        let mode =
+            Allocation { zeroes: flags.intersects(zeroing), extends: !flags.contains(FallocateFlags::KEEP_SIZE) };
+        let range = offset..offset.saturating_add(length);
+        self.change(call, reply, |it| async move { it.allocate(HandleId(handle.0), range, mode).await });
     }
 
     fn flush(&self, request: &Request, node: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {

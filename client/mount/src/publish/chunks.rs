@@ -19,6 +19,7 @@ use proto::mounts::v1::change::Action;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::job::Job;
+use super::plan::FAST_GROWTH_BYTES;
 use crate::data::content::{BLOCK_BYTES, Content, Extent, View};
 use crate::error::{Errno, Error, PASSING, Result};
 use crate::filesystem::Filesystem;
@@ -39,13 +40,32 @@ fn has_room(draft: &Draft, size: u64) -> bool {
     !draft.is_over() && size.div_ceil(draft.chunk_bytes()) <= CHUNKS_PER_VERSION_MAX.into()
 }
 
+/// Whether the job stores a part of a long write. It then gets the chunk size that the whole write would get.
+fn is_long_stream(job: &Job) -> bool {
+    let follows_interim = job.stored.own().is_some_and(|own| own.is_interim);
+    (job.is_interim && job.content.size - job.content.base_bytes() > FAST_GROWTH_BYTES)
+        || (follows_interim && job.content.size > STREAM_AFTER_BYTES)
+}
+
+fn draft_options(content: &Content, base: Option<Reader>) -> DraftOptions {
+    let mut options = DraftOptions::default();
+    options.size_min = content.size;
+    options.base = base;
+    options
+}
+
 impl Filesystem {
     pub(super) async fn upload_chunks(&self, job: &Job) -> Result<UploadReceipt> {
         self.retry(|| async {
             let base = self.kept_base(&job.content, &job.location).await?;
             let draft = match job.content.draft().filter(|draft| has_room(draft, job.content.size)) {
                 Some(draft) if self.set_target(draft, job).await? => draft.clone(),
-                _ => self.open_draft(&job.location, Some(job), job.content.size, base.clone()).await?,
+                _ => {
+                    let mut options = draft_options(&job.content, base.clone());
+                    options.size = (!is_long_stream(job)).then_some(job.content.size);
+                    options.metadata = self.upload_metadata(Some(job.target.clone()), &job.metadata);
+                    self.call(|| self.client.open_draft(&job.location.path, options.clone())).await?
+                }
             };
             self.fill_and_finish(&draft, job, base.as_ref()).await
         })
@@ -58,18 +78,6 @@ impl Filesystem {
             return self.open_base(&content.base, at).await.map(Some);
         }
         Ok(None)
-    }
-
-    async fn open_draft(&self, at: &Location, job: Option<&Job>, size: u64, base: Option<Reader>) -> Result<Draft> {
-        let options = || {
-            let mut options = DraftOptions::default();
-            options.size = job.map(|_| size);
-            options.size_min = size;
-            options.base = base.clone();
-            options.metadata = self.upload_metadata(job);
-            options
-        };
-        self.call(|| self.client.open_draft(&at.path, options())).await
     }
 
     /// Returns false if the draft has ended.
@@ -100,7 +108,7 @@ impl Filesystem {
             let finish = || async {
                 match draft.finish(content.size, &chunks, base).await {
                     Err(error @ client::Error::UploadFailed { .. }) => Ok(Err(self.to_error(&error))),
-                    outcome => outcome.map(Ok).map_err(|error| self.to_error(&error)),
+                    outcome => outcome.map(Ok).map_err(|error| self.to_error(&error).in_doubt()),
                 }
             };
             match self.retry(finish).await?? {
@@ -185,6 +193,11 @@ impl Filesystem {
 
     /// Drops the staged data that the file's draft has too. Returns whether there was any.
     async fn drop_sent_data(&self, id: NodeId) -> Result<bool> {
+        // Records cannot rely on a draft, which ends if another client appends first.
+        if self.has_unplaced_records(id)? {
+            self.store_records(id).await?;
+            return self.working_state()?.tree.file(id)?.state().failure().map_or(Ok(true), |it| Err(it.error.clone()));
+        }
         let Some(draft) = self.working_state()?.tree.file(id)?.stream.draft.clone() else { return Ok(false) };
         let hold = || async {
             match draft.hold().await {
@@ -216,15 +229,29 @@ impl Filesystem {
 
     /// The draft that receives the chunks of the open file.
     async fn stream_draft(&self, id: NodeId) -> Result<Draft> {
-        let (content, location) = {
+        let follows_interim = {
             let tree = &mut self.working_state()?.tree;
             let file = tree.file(id)?;
             if let Some(draft) = file.stream.draft.clone().filter(|draft| has_room(draft, file.content().size)) {
                 return Ok(draft);
             }
-            (file.content().clone(), tree.location(id)?)
+            file.has_interim_version()
         };
-        let draft = self.open_draft(&location, None, content.size, self.kept_base(&content, &location).await?).await?;
+        // The draft needs the chunk size and the cluster of the interim version, and its share of the quota.
+        let mut target = None;
+        if follows_interim {
+            self.drain().await?;
+            drop(self.take_turn(Some(id)).await);
+            target = Some(self.expected_target(id)?);
+        }
+        let (content, location) = {
+            let tree = &mut self.working_state()?.tree;
+            (tree.file(id)?.content().clone(), tree.location(id)?)
+        };
+        // If the base is gone, the publication may still find a newer one.
+        let mut options = draft_options(&content, self.kept_base(&content, &location).await.unwrap_or_default());
+        options.metadata = self.upload_metadata(target, &[]);
+        let draft = self.call(|| self.client.open_draft(&location.path, options.clone())).await?;
         self.working_state()?.tree.file(id)?.stream.draft = Some(draft.clone());
         Ok(draft)
     }

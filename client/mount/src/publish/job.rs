@@ -1,7 +1,7 @@
 //! One publication of a file: its description, and its effect on the node.
 //!
-//! Invariant: in a shared directory, a version replaces only the content on which it is based. Otherwise the
-//! supernodes publish it as a conflict copy, in the same commit, so that neither writer's data is lost.
+//! Invariant: in a shared directory, a version replaces only the content on which it is based. Changes that cannot be
+//! merged with those of another client become a conflict copy, so that neither writer's data is lost.
 
 use std::sync::Arc;
 
@@ -12,44 +12,75 @@ use proto::mounts::v1::change::Action;
 
 use crate::attributes::{Edit, pairs_set_by};
 use crate::data::base::Base;
-use crate::data::content::Content;
+use crate::data::content::{Content, Progress};
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
-use crate::state::file::{OwnVersion, StoredVersion};
+use crate::state::file::{File, OwnVersion, Snapshot, StoredVersion};
 use crate::state::node::{Link, Location, Node, NodeId};
 
+#[derive(Clone)]
 pub(crate) struct Job {
     pub(crate) location: Location,
     pub(crate) content: Content,
     pub(crate) metadata: Vec<wire::Pair>,
     pub(crate) target: wire::Target,
-    /// Whether a stored version goes to the trash or the history.
-    keeps_earlier_version: bool,
+    /// See [`Snapshot::is_interim`].
+    pub(super) is_interim: bool,
+    /// The version that the job replaces.
+    pub(super) stored: StoredVersion,
+    /// Whether the supernodes support patches, growth and generations.
+    pub(super) in_place: bool,
 }
 
 pub(crate) struct Published {
-    pub(crate) base: Arc<Base>,
+    pub(crate) progress: Progress,
     /// The whole content, if it is small.
-    pub(crate) bytes: Option<Bytes>,
+    pub(super) bytes: Option<Bytes>,
     /// The inode number of the conflict copy, if the version became one.
-    pub(crate) conflict: Option<u64>,
+    pub(super) conflict: Option<u64>,
+    /// Why a part of the content was not stored.
+    pub(super) failure: Option<Error>,
+}
+
+impl From<Progress> for Published {
+    fn from(progress: Progress) -> Self {
+        Self { progress, bytes: None, conflict: None, failure: None }
+    }
 }
 
 impl Job {
     /// A publication without conditions.
     pub(crate) fn new(node: &Node, location: Location, content: Content) -> Self {
-        let lineage = if content.only_appends() { content.base.lineage } else { 0 };
-        let inode = wire::Inode {
-            number: node.number,
-            changed_nanos: node.properties.changed,
-            modified_nanos: 0,
-            lineage,
-            ..Default::default()
-        };
+        let inode = wire::Inode { number: node.number, changed_nanos: node.properties.changed, ..Default::default() };
         let target =
             wire::Target { place: Some(location.place.clone()), inode: Some(inode), ..wire::Target::default() };
-        Self { location, content, metadata: node.properties.to_pairs(), target, keeps_earlier_version: false }
+        let metadata = node.properties.to_pairs();
+        Self { location, content, metadata, target, is_interim: false, stored: StoredVersion::Absent, in_place: false }
+    }
+
+    /// Whether other clients may change the file too.
+    pub(super) fn is_shared(&self) -> bool {
+        !self.target.conflict_path.is_empty()
+    }
+
+    /// Sets the fields of the target that depend on the content's base.
+    pub(super) fn describe_base(&mut self) {
+        let base = &self.content.base;
+        if self.is_shared() {
+            self.target.if_digest = base.digest.clone();
+        }
+        let extends = self.content.extends_base();
+        let inode = self.target.inode.get_or_insert_default();
+        inode.lineage = if extends { base.lineage } else { 0 };
+        if self.in_place {
+            inode.generation = if extends || !self.content.is_cut() { base.generation } else { 0 };
+            self.target.set_growth(match extends && (base.size > 0 || self.content.has_only_records()) {
+                _ if self.is_interim && (extends || !self.content.uses_base()) => wire::Growth::Interim,
+                true => wire::Growth::Appended,
+                false => wire::Growth::None,
+            });
+        }
     }
 
     pub(crate) fn time(&self) -> i64 {
@@ -61,9 +92,16 @@ impl Job {
         wire::Place { directory: self.location.place.directory, name }
     }
 
-    pub(crate) fn to_base(&self, version: u64, digest: Bytes) -> Arc<Base> {
-        Arc::new(Base::new(version, digest, self.content.size, self.target.inode.map_or(0, |inode| inode.lineage)))
+    /// The outcome of a request that has stored the whole content.
+    pub(super) fn to_published(&self, version: u64, digest: Bytes, conflict: Option<u64>) -> Published {
+        let inode = self.target.inode.filter(|_| conflict.is_none());
+        let base = Arc::new(Base::new(version, digest, self.content.size, inode.unwrap_or_default()));
+        Published { conflict, ..Progress { base, rest: None, is_merged: false }.into() }
     }
+}
+
+pub(crate) const fn discard(version: u64) -> wire::Disposal {
+    wire::Disposal { discard_version: version, is_open: false }
 }
 
 /// The change that applies `edit` to the stored metadata of `node`.
@@ -78,24 +116,24 @@ pub(crate) fn attribute_action(node: &Node, edit: &Edit) -> Action {
 impl Filesystem {
     /// Begins the publication of the file's ready content, if it has any.
     pub(crate) fn take_job(&self, state: &mut State, id: NodeId) -> Result<Option<Job>> {
-        let Some(content) = state.tree.file(id)?.take_ready() else { return Ok(None) };
+        let Some(Snapshot { content, is_interim, .. }) = state.tree.file(id)?.take_ready() else { return Ok(None) };
         let location = state.tree.location(id)?;
         let policy = state.tree.policy(id);
         let node = state.tree.node(id)?;
         node.pending.clear();
-        let mut job = Job::new(node, location, content);
+        let stored = node.file()?.stored;
+        let mut job = Job { is_interim, stored, in_place: self.in_place(), ..Job::new(node, location, content) };
         if !policy.trusts_cache() {
             let name = conflict_name(&node.place.name, &self.options.host, self.random.number() as u32);
             let path = job.location.path.parent().and_then(|parent| parent.join(&name).ok());
             job.target.conflict_path = path.map_or_else(|| format!("/{name}"), |path| path.to_string());
-            job.target.if_digest = job.content.base.digest.clone();
             job.target.seen = self.client.mounts().merges_metadata().then(|| node.properties.to_seen());
-            job.target.if_locked = state.locks.get(&node.number).is_some_and(|it| it.granted != wire::LockMode::None);
+            job.target.if_locked = !job.content.has_only_records()
+                && state.locks.get(&node.number).is_some_and(|it| it.granted != wire::LockMode::None);
         }
         let file = node.file()?;
-        let discarded = file.discardable_version(self.now());
-        job.target.replaced = discarded.map(|own| wire::Disposal { discard_version: own.id, is_open: false });
-        job.keeps_earlier_version = file.stored.exists() && discarded.is_none();
+        job.target.replaced = file.superseded_version(&job.content, self.now()).map(|own| discard(own.id));
+        job.describe_base();
         if !file.stored.exists() {
             file.stored = StoredVersion::Kept;
         }
@@ -107,10 +145,12 @@ impl Filesystem {
         let state = &mut *self.state.lock();
         let number = state.tree.node(id)?.number;
         let file = state.tree.file(id)?;
-        let Published { base, bytes, conflict } = match outcome {
+        let Published { progress, bytes, conflict, failure } = match outcome {
             Ok(published) => published,
             Err(error) => {
-                file.record_refusal(error);
+                if !job.is_interim {
+                    file.record_refusal(error);
+                }
                 self.settle_failure(state, id);
                 return Ok(());
             }
@@ -118,12 +158,23 @@ impl Filesystem {
         let permit = Arc::clone(&self.base_memory).try_acquire_many_owned(bytes.as_ref().map_or(0, Bytes::len) as u32);
         if let Some((bytes, permit)) = bytes.zip(permit.ok()).filter(|_| file.users > 0) {
             // The copy frees the staged blocks.
-            base.keep_bytes(Bytes::copy_from_slice(&bytes), permit);
+            progress.base.keep_bytes(Bytes::copy_from_slice(&bytes), permit);
         }
-        file.record_published(&base, job.content.sequence);
-        let since = file.stored.own().and_then(|own| own.since).filter(|_| !job.keeps_earlier_version);
-        file.stored = StoredVersion::Own(OwnVersion { id: base.version, since: since.or(Some(self.now())) });
-        file.is_temporary &= !job.keeps_earlier_version;
+        file.record_published(&job.content, &progress);
+        self.record_own_version(file, job, &progress);
+        if let Some(error) = failure {
+            if error.is_in_doubt && job.content.has_only_records() {
+                file.record_diversion(error.clone());
+            }
+            if progress.rest.is_some() && !job.is_interim {
+                file.record_refusal(error);
+            }
+        }
+        state.counts.interim_stores += u64::from(job.is_interim);
+        if progress.is_merged {
+            state.counts.merges += 1;
+            drop(self.notify_kernel(move |kernel| kernel.forget_content(id)));
+        }
         if let Some(table) = state.locks.get_mut(&number) {
             table.validated.retain(|other| *other == id);
         }
@@ -132,6 +183,22 @@ impl Filesystem {
         // Later content may have been refused meanwhile.
         self.settle_failure(state, id);
         Ok(())
+    }
+
+    fn record_own_version(&self, file: &mut File, job: &Job, progress: &Progress) {
+        let keeps_earlier_version = job.stored.exists() && job.target.replaced.is_none();
+        let discarded = file.stored.own().filter(|_| !keeps_earlier_version);
+        let has_grown = job.target.growth() != wire::Growth::None && job.content.extends_base();
+        let was_worth_keeping = keeps_earlier_version || discarded.is_some_and(|own| own.has_earlier_bytes);
+        let own = OwnVersion {
+            id: progress.base.version,
+            since: discarded.and_then(|own| own.since).or(Some(self.now())),
+            is_interim: job.is_interim,
+            has_earlier_bytes: has_grown && (was_worth_keeping || progress.is_merged),
+        };
+        // After a failure, the base may be the version of another client.
+        file.stored = if progress.rest.is_none() { StoredVersion::Own(own) } else { StoredVersion::Kept };
+        file.is_temporary &= !keeps_earlier_version;
     }
 
     /// Further writes through the open handles go to the copy, and the name shows the other client's file.
@@ -148,7 +215,7 @@ impl Filesystem {
         node.number = number;
         node.link = Link::Detached;
         let reason = format!("another client has changed the file; this version is saved as {copy}");
-        node.file()?.record_conflict(Error::formatted(Errno::STALE, reason));
+        node.file()?.record_diversion(Error::formatted(Errno::STALE, reason));
         self.forget_name_in_kernel(entry);
         Ok(())
     }

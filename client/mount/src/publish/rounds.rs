@@ -33,6 +33,8 @@ const EARLY_BYTES: u64 = 16 << 20;
 const CHANGES_MAX: usize = 8192;
 const BATCHES_IN_FLIGHT_MAX: usize = 2;
 const UPLOADS_IN_FLIGHT_MAX: usize = 64;
+/// A round asks for the free space unless that is this many times the size of its files.
+const AMPLE_SPACE_FACTOR: u64 = 8;
 /// The room that a request keeps for the framing of its changes.
 const FRAMING_BYTES: usize = 1024;
 
@@ -145,7 +147,7 @@ impl Filesystem {
     /// Returns why the mount cannot continue.
     async fn send_round(&self, round: Round) -> Result<(), String> {
         let Round { number, log, files, attributes, nodes } = round;
-        let has_sent = !log.is_empty() || !files.is_empty();
+        let adds_entries = !log.is_empty() || files.iter().any(|file| !file.job.stored.exists());
         let fail = |refusal| Err(format!("a queued change was refused: {}", common::error::chain(&refusal)));
         self.send_in_order(log, fail).await?;
         let (inline, uploaded): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| self.fits_inline(&file.job));
@@ -162,7 +164,7 @@ impl Filesystem {
             Ok(())
         };
         self.send_in_order(attributes, report).await?;
-        if has_sent {
+        if adds_entries || !self.charge_ample_space() {
             self.refresh_space().await;
         }
         let state = &mut *self.state.lock();
@@ -182,6 +184,16 @@ impl Filesystem {
         Ok(())
     }
 
+    /// Subtracts the round's files from the known space, if so much is free that the estimate does no harm.
+    fn charge_ample_space(&self) -> bool {
+        let state = &mut *self.state.lock();
+        let is_ample = state.space.free_bytes / AMPLE_SPACE_FACTOR > state.queue.bytes_in_flight;
+        if is_ample {
+            state.space.free_bytes -= state.queue.bytes_in_flight;
+        }
+        is_ample
+    }
+
     async fn send_in_order(
         &self,
         changes: Vec<wire::Change>,
@@ -198,7 +210,7 @@ impl Filesystem {
 
     async fn send_upload(&self, file: Queued) {
         let _turn = self.take_turn(Some(file.id)).await;
-        self.finish_job(file.id, &file.job, self.publish(&file.job).await).ok();
+        self.finish_job(file.id, &file.job, self.store(&file.job).await).ok();
     }
 
     async fn send_inline(&self, batch: Vec<Queued>) {

@@ -4,6 +4,7 @@
 //! never see an error from `close`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::OwnedMutexGuard;
 
@@ -14,6 +15,18 @@ use crate::state::State;
 use crate::state::file::{AbandonedContent, File};
 use crate::state::node::{Link, NodeId};
 use crate::state::stream::CHUNKS_IN_FLIGHT_MAX;
+
+/// How often a publication looks for the rest of a record that the kernel has split.
+const RECORD_POLL_PERIOD: Duration = Duration::from_millis(1);
+
+/// Why a file is published.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// A program has asked for it, and learns of a refusal.
+    Requested,
+    /// The file is still growing.
+    Interim,
+}
 
 /// The bytes that are free once the queue is sent.
 pub(crate) const fn room_in_quota(state: &State) -> u64 {
@@ -31,7 +44,8 @@ impl Filesystem {
             // Sent chunks may have no local copy that could be rescued after a refusal.
             let is_streamed = file.stream.draft.is_some() || file.content().draft().is_some();
             let is_safe = !is_streamed && file.state().failure().is_none() && file.refused_write.is_none();
-            if !file.has_unpublished_changes() || (is_safe && file.content().size <= room) {
+            let may_queue = !file.has_unpublished_changes() || (is_safe && file.content().size <= room);
+            if may_queue && !file.has_interim_version() {
                 self.submit(state, id);
                 return Ok(());
             }
@@ -42,12 +56,13 @@ impl Filesystem {
     /// Publishes the file's content and attributes, and waits for the outcome.
     pub(crate) async fn save(&self, id: NodeId) -> Result<()> {
         let _in_use = self.begin_use(&mut self.state.lock(), id);
-        self.save_unreported(id).await?;
-        self.working_state()?.tree.file(id)?.report_failure()
+        self.save_unreported(id, Occasion::Requested).await?;
+        self.working_state()?.tree.file(id)?.report_failure()?;
+        Box::pin(self.confirm_interim(id)).await
     }
 
     /// Like [`Filesystem::save`], but leaves a refusal in the file's state.
-    pub(crate) async fn save_unreported(&self, id: NodeId) -> Result<()> {
+    pub(crate) async fn save_unreported(&self, id: NodeId, occasion: Occasion) -> Result<()> {
         // The files of a round compete for the quota. Those whose `close` has succeeded must get it first.
         let may_displace = {
             let state = &mut *self.working_state()?;
@@ -57,15 +72,22 @@ impl Filesystem {
             self.drain().await?;
         }
         let slots = Arc::clone(&self.working_state()?.tree.file(id)?.stream.slots);
-        let streamed = slots.acquire_many(CHUNKS_IN_FLIGHT_MAX).await;
-        let in_use = {
-            let state = &mut *self.working_state()?;
-            self.submit(state, id);
-            let is_queued = state.tree.policy(id).queues_changes();
-            let node = state.tree.node(id)?;
-            (!is_queued && (node.needs_saving() || node.changes_in_flight > 0)).then(|| self.begin_use(state, id))
+        let in_use = loop {
+            {
+                let _streamed = slots.acquire_many(CHUNKS_IN_FLIGHT_MAX).await;
+                let state = &mut *self.working_state()?;
+                let policy = state.tree.policy(id);
+                let is_unfinished = state.tree.file(id)?.growth.unfinished_until.is_some_and(|it| self.now() < it);
+                // No other client can append between the parts of a record below a lease.
+                if !is_unfinished || (policy.trusts_cache() && occasion == Occasion::Requested) {
+                    self.submit_for(state, id, occasion);
+                    let node = state.tree.node(id)?;
+                    let is_sent_now = !policy.queues_changes() && (node.needs_saving() || node.changes_in_flight > 0);
+                    break is_sent_now.then(|| self.begin_use(state, id));
+                }
+            }
+            self.clock.sleep(RECORD_POLL_PERIOD).await;
         };
-        drop(streamed);
         let Some(in_use) = in_use else { return self.drain().await };
         self.spawn(|filesystem| async move {
             let _in_use = in_use;
@@ -76,11 +98,18 @@ impl Filesystem {
 
     /// Takes a snapshot of a file for the next publication.
     pub(crate) fn submit(&self, state: &mut State, id: NodeId) {
+        self.submit_for(state, id, Occasion::Requested);
+    }
+
+    fn submit_for(&self, state: &mut State, id: NodeId, occasion: Occasion) {
         let Some(node) = state.tree.node(id).ok().filter(|node| node.needs_saving()) else { return };
         let Ok(file) = node.file() else { return };
         let ready_bytes = |file: &File| file.ready().map_or(0, |ready| ready.content.size);
         let before = ready_bytes(file);
-        file.submit(self.now());
+        match occasion {
+            Occasion::Requested => file.submit(self.now()),
+            Occasion::Interim => file.submit_interim(self.now()),
+        }
         let growth = ready_bytes(file).saturating_sub(before);
         if state.tree.policy(id).queues_changes() {
             state.queue.bytes += growth;
@@ -100,7 +129,7 @@ impl Filesystem {
         let _change = self.begin_change(&mut self.state.lock(), id);
         let job = self.take_job(&mut *self.working_state()?, id)?;
         if let Some(job) = job {
-            return self.finish_job(id, &job, self.publish(&job).await);
+            return self.finish_job(id, &job, self.store(&job).await);
         }
         let (time, action) = {
             let mut state = self.working_state()?;

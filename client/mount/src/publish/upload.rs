@@ -34,16 +34,20 @@ impl SmallFile {
 }
 
 impl Filesystem {
-    /// Publishes the content of `job`. Returns only with a definite outcome.
+    /// Publishes the content of `job` as a whole new version.
     pub(crate) fn publish<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
         Box::pin(async move {
             if job.content.size > BATCHED_FILE_BYTES_MAX {
                 let receipt = self.upload_chunks(job).await?;
-                let base = job.to_base(receipt.version.get(), receipt.digest.bytes().to_vec().into());
-                return Ok(Published { conflict: self.find_conflict_copy(job).await, base, bytes: None });
+                let conflict = self.find_conflict_copy(job).await;
+                return Ok(job.to_published(receipt.version.get(), receipt.digest.bytes().to_vec().into(), conflict));
             }
             let file = self.read_small_file(job).await?;
-            let outcome = if self.fits_inline(job) { self.send(vec![file.to_change(job)]).await?.pop() } else { None };
+            let outcome = if self.fits_inline(job) {
+                self.send(vec![file.to_change(job)]).await.map_err(Error::in_doubt)?.pop()
+            } else {
+                None
+            };
             self.finish_small_file(job, file, outcome).await
         })
     }
@@ -74,12 +78,15 @@ impl Filesystem {
         };
         self.state.lock().counts.uploaded_bytes += job.content.size;
         let conflict = if may_conflict { self.find_conflict_copy(job).await } else { None };
-        Ok(Published { base: job.to_base(version, file.digest), bytes: Some(file.bytes), conflict })
+        Ok(Published { bytes: Some(file.bytes), ..job.to_published(version, file.digest, conflict) })
     }
 
     /// Returns the new version.
     async fn upload_bytes(&self, job: &Job, bytes: Bytes) -> Result<u64> {
-        let options = UploadOptions { metadata: self.upload_metadata(Some(job)), ..UploadOptions::default() };
+        let options = UploadOptions {
+            metadata: self.upload_metadata(Some(job.target.clone()), &job.metadata),
+            ..UploadOptions::default()
+        };
         let upload = match self.client.upload(Source::bytes(bytes), &job.location.path, options).await {
             Ok(receipt) => return Ok(receipt.version.get()),
             Err(client::Error::OutcomeUnknown { upload: Some(upload), .. }) => upload,
@@ -91,7 +98,7 @@ impl Filesystem {
                 Err(error) if error.kind().is_passing() && !error.is_upload_over() => {
                     Err(Error::from(&error).with_errno(PASSING))
                 }
-                Err(error) if error.is_denied() => Err(Error::from(&error).with_errno(Errno::ACCESS)),
+                Err(error) if error.is_denied() => Err(Error::from(&error).with_errno(Errno::ACCESS).in_doubt()),
                 _ => Ok(false),
             }
         };
@@ -102,11 +109,14 @@ impl Filesystem {
         }
     }
 
-    /// The metadata with which an upload is opened. Without a job, the target is supplied later.
-    pub(super) fn upload_metadata(&self, job: Option<&Job>) -> BTreeMap<String, String> {
-        let target = job.map(|job| job.target.clone());
+    /// The metadata with which an upload is opened. `SetTarget` can replace both arguments later.
+    pub(super) fn upload_metadata(
+        &self,
+        target: Option<wire::Target>,
+        pairs: &[wire::Pair],
+    ) -> BTreeMap<String, String> {
         let mount = self.describe_write(target);
-        let pairs = job.iter().flat_map(|job| &job.metadata).map(|pair| (pair.key.clone(), pair.value.clone()));
+        let pairs = pairs.iter().map(|pair| (pair.key.clone(), pair.value.clone()));
         pairs.chain([Write { mount: Some(mount), ..Write::default() }.to_metadata()]).collect()
     }
 

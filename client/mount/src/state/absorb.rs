@@ -44,6 +44,7 @@ impl From<wire::Node> for Found {
         let entry = node.entry.unwrap_or_default();
         let inode = node.inode.unwrap_or_default();
         let is_file = entry.kind() == EntryKind::File;
+        let base = Base::of_entry(&entry, inode);
         let written = proto::mounts::nanos(entry.modified_wall_millis);
         let mut properties = Properties::from_stored(entry.metadata, written, inode.changed_nanos);
         if !is_file {
@@ -55,8 +56,7 @@ impl From<wire::Node> for Found {
             kind: if is_file { properties.kind_of_file(entry.size) } else { Kind::Directory },
             is_in_snapshot: is_in_snapshot(&entry.path),
             properties,
-            // The copy frees the buffer of the reply.
-            base: Base::new(entry.version, entry.digest.to_vec().into(), entry.size, inode.lineage),
+            base,
         }
     }
 }
@@ -80,9 +80,13 @@ impl Node {
         let Body::File(file) = &self.body else { return is_same_kind };
         let old = &file.content().base;
         let new = &found.base;
-        let has_grown = new.lineage == old.lineage && new.size >= old.size && file.overwriters == 0;
+        let has_grown = old.is_prefix_of(new.lineage, new.size) && file.overwriters == 0;
         let may_change = self.kind == Kind::File && (file.users == 0 || file.lock_number.is_some() || has_grown);
-        is_same_kind && (new.digest == old.digest || (may_change && !file.has_unpublished_changes()))
+        // Records belong at the end of any version.
+        is_same_kind
+            && (new.digest == old.digest
+                || file.content().has_only_records()
+                || (may_change && !file.has_unpublished_changes()))
     }
 
     /// Takes over the content and the attributes of `found`, except where this mount has changed them.
@@ -177,7 +181,7 @@ mod tests {
 
     /// A version of the file with the inode number 9.
     fn version(id: u8, size: u64, lineage: u64) -> Option<Found> {
-        let base = Base::new(id.into(), vec![id].into(), size, lineage);
+        let base = Base::new(id.into(), vec![id].into(), size, wire::Inode { lineage, ..Default::default() });
         let properties = Properties::default();
         Some(Found { name: String::new(), number: 9, kind: Kind::File, is_in_snapshot: false, properties, base })
     }

@@ -12,10 +12,11 @@ use common::time::Instant;
 use proto::mounts::v1::Disposal;
 use tokio::sync::Mutex;
 
+use super::growth::Growth;
 use super::stream::Stream;
 use super::write_state::{Failure, WriteState};
 use crate::data::base::Base;
-use crate::data::content::{Content, Data};
+use crate::data::content::{Content, Data, Extent, Progress};
 use crate::data::staging::Staging;
 use crate::error::{Error, Result};
 
@@ -30,6 +31,8 @@ pub(crate) struct File {
     ready: Option<Snapshot>,
     /// Whether the file has ever been submitted. Its stored version may then be newer than the base.
     was_submitted: bool,
+    /// Why accepted bytes went elsewhere than to the file. Later publications do not repair that.
+    unreported: Option<Error>,
     pub(crate) refused_write: Option<RefusedWrite>,
     pub(crate) stored: StoredVersion,
     /// Created by this mount, and has no earlier version that was worth keeping.
@@ -43,14 +46,17 @@ pub(crate) struct File {
     /// The kernel's size or pages may belong to an earlier version, or it may know the file under an earlier name.
     pub(crate) is_stale_in_kernel: bool,
     pub(crate) stream: Stream,
+    pub(crate) growth: Growth,
     /// Orders the requests that depend on the file's name and version.
     pub(crate) turn: Arc<Mutex<()>>,
 }
 
-/// The content at a `close` or an `fsync`.
+/// The content to publish.
 pub(crate) struct Snapshot {
     pub(crate) content: Content,
     pub(crate) taken_at: Instant,
+    /// No program has asked for it, so the file stays `Dirty`, and nobody learns of a refusal.
+    pub(crate) is_interim: bool,
 }
 
 /// Refused content that has left its file.
@@ -94,11 +100,20 @@ impl StoredVersion {
 }
 
 /// A stored version that this mount has written.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct OwnVersion {
     pub(crate) id: u64,
     /// When the mount last kept a version of the file. `None` for the empty version of a new file.
     pub(crate) since: Option<Instant>,
+    pub(crate) is_interim: bool,
+    /// It has grown from a version that was worth keeping, and may be the only copy of those bytes.
+    pub(crate) has_earlier_bytes: bool,
+}
+
+impl OwnVersion {
+    fn is_recent(self, now: Instant) -> bool {
+        self.since.is_none_or(|since| now.since(since) < DISCARD_PERIOD)
+    }
 }
 
 impl File {
@@ -124,12 +139,28 @@ impl File {
     }
 
     pub(crate) fn write(&mut self, offset: u64, bytes: &[u8], staging: &Arc<Staging>) {
+        self.growth.is_edited |= offset < self.content.size;
         self.content.write(offset, bytes, staging);
         self.stream.record_write(offset..offset + bytes.len() as u64);
         self.state.mark_dirty();
     }
 
+    pub(crate) fn append(&mut self, bytes: &[u8], staging: &Arc<Staging>) {
+        let offset = self.content.size;
+        self.content.append(bytes, self.growth.unfinished_until.is_some(), staging);
+        self.stream.record_write(offset..self.content.size);
+        self.state.mark_dirty();
+    }
+
+    /// See [`Content::zero`].
+    pub(crate) fn zero(&mut self, range: Range<u64>) {
+        self.growth.is_edited = true;
+        self.content.zero(range);
+        self.state.mark_dirty();
+    }
+
     pub(crate) fn truncate(&mut self, size: u64) {
+        self.growth.is_edited = size > 0;
         self.content.truncate(size);
         self.stream.record_write(size..size);
         self.state.mark_dirty();
@@ -146,6 +177,11 @@ impl File {
         let differs = base.digest != self.content.base.digest;
         if differs && self.content.is_only_truncated() {
             self.content.base = base.into();
+        } else if differs && self.content.has_only_records() {
+            let base = Arc::new(base);
+            self.content.move_to(&base);
+            self.ready.iter_mut().for_each(|ready| ready.content.move_to(&base));
+            self.stream.restart();
         } else if !self.has_unpublished_changes() && (differs || base.version != self.content.base.version) {
             self.reset(base);
         }
@@ -159,59 +195,95 @@ impl File {
     /// Takes a snapshot of the content for publication, unless that has been done.
     pub(crate) fn submit(&mut self, now: Instant) {
         let WriteState::Dirty { .. } = self.state else { return };
+        self.growth.is_edited = false;
+        self.growth.due = None;
         self.was_submitted = true;
         // The first part of a new content must not pass for the whole file.
         if let Some(refused) = self.cut_short_by() {
             self.state = WriteState::Failed(refused.error.clone().into());
         } else {
             self.state = WriteState::Submitted;
-            self.ready = Some(Snapshot { content: self.content.clone(), taken_at: now });
+            self.ready = Some(Snapshot { content: self.content.snapshot(), taken_at: now, is_interim: false });
         }
         // The snapshot's publication seals the draft.
         self.stream.restart();
     }
 
+    /// Whether the file has only grown since its last snapshot, or since it was emptied.
+    pub(crate) fn is_growing(&self) -> bool {
+        matches!(self.state, WriteState::Dirty { .. })
+            && !self.growth.is_edited
+            && self.content.size > 0
+            && self.cut_short_by().is_none()
+    }
+
+    /// Takes an interim snapshot of a growing file.
+    pub(crate) fn submit_interim(&mut self, now: Instant) {
+        if self.is_growing() && self.ready.is_none() && !self.content.relies_on_draft() {
+            self.was_submitted = true;
+            self.ready = Some(Snapshot { content: self.content.snapshot(), taken_at: now, is_interim: true });
+            self.stream.restart();
+        }
+    }
+
+    /// Whether the stored version is an interim one, or soon will be.
+    pub(crate) fn has_interim_version(&self) -> bool {
+        self.growth.is_storing || self.stored.own().is_some_and(|own| own.is_interim)
+    }
+
     /// Prepares an `fsync`, which asks for the content as it is. After a reported refusal, there may be room now.
     pub(crate) fn allow_retry(&mut self) {
         self.refused_write = None;
+        // The kernel sends no `fsync` during a `write`.
+        self.growth.unfinished_until = None;
         if let WriteState::Failed(Failure { is_reported: true, .. }) = self.state {
             self.state.mark_dirty();
         }
     }
 
     /// Takes the snapshot, to publish it or to drop it.
-    pub(crate) fn take_ready(&mut self) -> Option<Content> {
-        self.ready.take().map(|snapshot| snapshot.content)
+    pub(crate) const fn take_ready(&mut self) -> Option<Snapshot> {
+        self.ready.take()
     }
 
-    /// Records that the servers have `base`, which is the content as it was after the change `sequence`.
-    pub(crate) fn record_published(&mut self, base: &Arc<Base>, sequence: u64) {
+    /// Records how much of `snapshot` the servers have.
+    pub(crate) fn record_published(&mut self, snapshot: &Content, progress: &Progress) {
         // Content that was dropped meanwhile stays dropped.
         if self.has_unpublished_changes() {
-            self.content.rebase(base, sequence);
+            self.content.advance(snapshot, progress);
         }
         if let Some(ready) = &mut self.ready {
-            ready.content.rebase(base, sequence);
+            ready.content.advance(snapshot, progress);
+        }
+        self.ready.take_if(|ready| !ready.content.is_dirty());
+        if let WriteState::Dirty { earlier } = &mut self.state {
+            earlier.take_if(|_| progress.rest.is_none());
         }
         if !self.content.is_dirty() {
             self.state.mark_clean();
+        }
+        if progress.is_merged {
+            self.is_stale_in_kernel = true;
+            self.is_temporary = false;
+            self.stream.restart();
         }
     }
 
     /// Records that a publication was refused. If a later snapshot waits, its outcome decides instead.
     pub(crate) fn record_refusal(&mut self, error: Error) {
-        self.state.set_failure(self.ready.is_none().then(|| error.into()));
+        self.state.set_failure(self.ready.as_ref().is_none_or(|ready| ready.is_interim).then(|| error.into()));
     }
 
-    /// Records that the version just published has become a conflict copy.
-    pub(crate) fn record_conflict(&mut self, error: Error) {
-        self.state.set_failure(Some(error.into()));
+    /// Records that changes have gone to a conflict copy or to the recovery directory.
+    pub(crate) fn record_diversion(&mut self, error: Error) {
+        self.unreported = Some(error);
         self.stored = StoredVersion::Kept;
     }
 
-    /// See [`WriteState::report`].
+    /// See [`WriteState::report`]. A diversion is reported once.
     pub(crate) fn report_failure(&mut self) -> Result<()> {
-        self.state.report()
+        self.state.report()?;
+        self.unreported.take().map_or(Ok(()), Err)
     }
 
     /// Ends a failure once no program and no snapshot can repair it. Returns the content, if that is unpublished.
@@ -219,6 +291,7 @@ impl File {
         if self.users > 0 || self.ready.is_some() {
             return None;
         }
+        self.unreported = None;
         let failure = self.state.failure()?.clone();
         if let WriteState::Diverted(_) = self.state {
             self.state = WriteState::Clean;
@@ -231,8 +304,8 @@ impl File {
     }
 
     /// See [`Content::relocate`].
-    pub(crate) fn relocate(&mut self, range: Range<u64>, sequence: u64, data: Data) {
-        self.content.relocate(range, sequence, data);
+    pub(crate) fn relocate(&mut self, extent: &Extent, data: Data) {
+        self.content.relocate(extent, data);
     }
 
     /// See [`Content::record_sent`].
@@ -254,7 +327,15 @@ impl File {
 
     /// The stored version, if it is so recent that it need not go to the trash when it is replaced.
     pub(crate) fn discardable_version(&self, now: Instant) -> Option<OwnVersion> {
-        self.stored.own().filter(|own| own.since.is_none_or(|since| now.since(since) < DISCARD_PERIOD))
+        self.stored.own().filter(|own| own.is_recent(now) && !own.has_earlier_bytes)
+    }
+
+    /// The stored version, if `content` may replace it without a trace.
+    pub(crate) fn superseded_version(&self, content: &Content, now: Instant) -> Option<OwnVersion> {
+        let own = self.stored.own()?;
+        let is_transient = own.is_recent(now) || (own.is_interim && !content.is_cut());
+        let keeps_bytes = content.extends_base() && content.base.version == own.id;
+        (is_transient && (keeps_bytes || !own.has_earlier_bytes)).then_some(own)
     }
 
     /// What becomes of the stored version when the file loses its name. `is_replaced`: another file takes the name.
@@ -288,11 +369,12 @@ mod tests {
     fn begin_publication(file: &mut File) -> Content {
         file.submit(NOW);
         assert_eq!(file.state, WriteState::Submitted);
-        file.take_ready().unwrap()
+        file.take_ready().unwrap().content
     }
 
     fn finish_publication(file: &mut File, sent: &Content) {
-        file.record_published(&Arc::new(Base::new(1, bytes::Bytes::new(), sent.size, 0)), sent.sequence);
+        let base = Arc::new(Base::new(1, bytes::Bytes::new(), sent.size, Default::default()));
+        file.record_published(sent, &Progress { base, rest: None, is_merged: false });
     }
 
     #[test]
@@ -305,6 +387,17 @@ mod tests {
         let second = begin_publication(&mut file);
         finish_publication(&mut file, &second);
         assert_eq!(file.state, WriteState::Clean);
+    }
+
+    #[test]
+    fn close_during_an_interim_store_does_not_rely_on_it_or_repeat_it() {
+        let mut file = dirty_file();
+        file.submit_interim(NOW);
+        let interim = file.take_ready().unwrap().content;
+        file.submit(NOW);
+        assert!(file.ready.is_some());
+        finish_publication(&mut file, &interim);
+        assert!(file.ready.is_none() && file.state == WriteState::Clean);
     }
 
     #[test]
@@ -331,8 +424,8 @@ mod tests {
         append(&mut file);
         file.submit(NOW);
         finish_publication(&mut file, &first);
-        file.record_conflict(CONFLICT);
-        let second = file.take_ready().unwrap();
+        file.record_diversion(CONFLICT);
+        let second = file.take_ready().unwrap().content;
         finish_publication(&mut file, &second);
         assert_eq!([file.report_failure(), file.report_failure()], [Err(CONFLICT), Ok(())]);
     }
@@ -353,9 +446,9 @@ mod tests {
     fn only_recent_versions_of_this_mount_skip_the_trash() {
         let at = |seconds| Instant::default() + Duration::from_secs(seconds);
         let mut file = File::default();
-        file.reset(Base::new(7, bytes::Bytes::new(), 100, 0));
+        file.reset(Base::new(7, bytes::Bytes::new(), 100, Default::default()));
         assert_eq!(file.disposal(true, at(0)).discard_version, 0);
-        file.stored = StoredVersion::Own(OwnVersion { id: 7, since: Some(at(0)) });
+        file.stored = StoredVersion::Own(OwnVersion { id: 7, since: Some(at(0)), ..OwnVersion::default() });
         assert_eq!([59, 60].map(|now| file.disposal(true, at(now)).discard_version), [7, 0]);
         assert_eq!(file.disposal(false, at(1)).discard_version, 0, "the deletion of an edited file can be undone");
         file.is_temporary = true;

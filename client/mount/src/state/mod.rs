@@ -1,6 +1,7 @@
 //! Everything that a mount remembers. One mutex guards it, and is never held across an await.
 
 pub(crate) mod file;
+pub(crate) mod growth;
 pub(crate) mod handles;
 pub(crate) mod lock_table;
 pub(crate) mod node;

@@ -120,6 +120,7 @@ pub(crate) struct Allowance {
 /// Where the servers find a file.
 #[derive(Clone)]
 pub(crate) struct Location {
+    pub(crate) number: u64,
     pub(crate) place: wire::Place,
     /// Out of date if another client has moved a directory above the file.
     pub(crate) path: RemotePath,

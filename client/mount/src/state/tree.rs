@@ -121,9 +121,9 @@ impl Tree {
     }
 
     pub(crate) fn location(&self, id: NodeId) -> Result<Location> {
-        let Node { parent, place, .. } = self.nodes.get(&id).ok_or(UNKNOWN_NODE)?;
+        let Node { number, parent, place, .. } = self.nodes.get(&id).ok_or(UNKNOWN_NODE)?;
         let path = self.path(*parent, &place.name).or_else(|_| self.path(NodeId::ROOT, &place.name))?;
-        Ok(Location { place: place.clone(), path })
+        Ok(Location { number: *number, place: place.clone(), path })
     }
 
     /// Adds `node` as the entry `name` of `parent`.

@@ -2,18 +2,20 @@
 //!
 //! ```text
 //! Clean --write--> Dirty --close, fsync--> Submitted --published--> Clean
-//!                    ^                       |    `----conflict---> Diverted --reported--> Clean
+//!                    ^                       |
 //!                    |                    refused
 //!                    |                       v
 //!                    `-----write, fsync--- Failed --last close--> Abandoned
 //! ```
 //!
 //! A program may write while an earlier snapshot is being published, so a write leads from every state to `Dirty`.
+//! An interim snapshot leaves the file `Dirty` until it is published.
+//!
 //! Invariant (P15): a failure is kept until a new snapshot supersedes it, or until a caller takes it.
 
 use crate::error::{Error, Result};
 
-/// A publication that was refused, or that became a conflict copy.
+/// A publication that was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) error: Error,
@@ -43,7 +45,7 @@ pub(crate) enum WriteState {
     /// The changes have not reached the file, and are still staged. `fsync` submits them again, and the last `close`
     /// abandons them.
     Failed(Failure),
-    /// Nothing is unpublished, but the changes went elsewhere, usually to a conflict copy. The next `close` or `fsync`
+    /// Nothing is unpublished, because the refused changes have left the file. The next `close` or `fsync`
     /// reports that, and makes the file `Clean`.
     Diverted(Failure),
     /// Refused content has left for the recovery directory. The node must not be opened again: its name gets a new one.

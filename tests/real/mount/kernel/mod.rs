@@ -6,6 +6,7 @@
 mod command;
 mod containers;
 mod faults;
+mod in_place;
 mod pauses;
 mod programs;
 mod snapshots;

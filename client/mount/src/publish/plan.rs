@@ -1,0 +1,125 @@
+//! Chooses the next request of a publication.
+//!
+//! A change of existing bytes is one request, so that it is atomic. Growth may take several, each of which leaves a
+//! prefix of the content. So may a change that keeps losing the race against smaller ones.
+
+use std::ops::Range;
+
+use proto::mounts::{PATCH_BYTES_MAX, PATCH_RANGES_MAX};
+
+use super::job::Job;
+use crate::data::content::{Content, Data};
+
+/// Up to this much growth is sent as patches.
+pub(super) const FAST_GROWTH_BYTES: u64 = 2 << 20;
+/// A content with this many zeros is sparse. An upload would have to send them.
+const SPARSE_ZERO_BYTES: u64 = 16 << 20;
+/// Up to this much data of a sparse content is sent as patches. The supernodes hold little more for one file.
+const SPARSE_DATA_BYTES: u64 = 12 << 20;
+/// The limit on an upload of records that competes with other clients. A longer one would lose more often.
+const CONTENDED_UPLOAD_BYTES: u64 = 8 << 20;
+
+/// The requests that a publication can use, as far as it knows.
+#[derive(Clone, Copy)]
+pub(super) struct Conditions {
+    /// The supernodes take patches without data.
+    pub(super) takes_zeros: bool,
+    /// They also take patches with data.
+    pub(super) takes_data: bool,
+    /// Uploads lose against other clients, or would each leave a locked version.
+    pub(super) avoids_uploads: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Piece {
+    pub(super) range: Range<u64>,
+    pub(super) is_zeros: bool,
+}
+
+/// One request, which stores the changes below `end`.
+pub(super) struct Step {
+    pub(super) end: u64,
+    /// `None` for an upload.
+    pub(super) patch: Option<Vec<Piece>>,
+}
+
+pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
+    let content = &job.content;
+    let upload = |end| Step { end, patch: None };
+    if content.relies_on_draft() {
+        return upload(content.size);
+    }
+    let data = || content.changed_extents().filter(|extent| extent.data != Data::Zeros);
+    let data_bytes: u64 = data().map(|extent| extent.length).sum();
+    let is_sparse = content.size - content.base_bytes() >= data_bytes + SPARSE_ZERO_BYTES;
+    let can_patch = if data_bytes == 0 { conditions.takes_zeros } else { conditions.takes_data };
+    let grows = content.extends_base() && !content.is_cut();
+    let is_log = content.has_only_records() || job.is_interim;
+    let is_little = (is_log && data_bytes <= FAST_GROWTH_BYTES) || (is_sparse && data_bytes <= SPARSE_DATA_BYTES);
+    if can_patch && content.base.version != 0 {
+        let step = first_patch(content);
+        let is_whole = step.end == content.size && (content.uses_base() || is_log || is_sparse);
+        if is_whole || (grows && is_little) || (conditions.avoids_uploads && !content.is_cut()) {
+            return step;
+        }
+    }
+    if content.has_only_records() && conditions.avoids_uploads {
+        return upload(content.end_of_records(CONTENDED_UPLOAD_BYTES));
+    }
+    // A patch needs a stored file.
+    if can_patch && grows && is_sparse && is_little && !job.stored.exists() {
+        return upload(0);
+    }
+    let data_end = data().last().map_or(0, |extent| extent.range().end);
+    let ends_in_hole = grows && data_end > 0 && content.size - data_end >= SPARSE_ZERO_BYTES;
+    upload(if ends_in_hole && conditions.takes_zeros { data_end } else { content.size })
+}
+
+/// The first changes that fit into one patch.
+fn first_patch(content: &Content) -> Step {
+    let mut room = PATCH_BYTES_MAX as u64;
+    if content.has_only_records() {
+        let end = content.end_of_records(room);
+        return Step { end, patch: Some(vec![Piece { range: content.base.size..end, is_zeros: false }]) };
+    }
+    let mut pieces = Vec::<Piece>::new();
+    for extent in content.changed_extents() {
+        let is_zeros = extent.data == Data::Zeros;
+        if room == 0 || pieces.len() == PATCH_RANGES_MAX {
+            return Step { end: extent.start, patch: Some(pieces) };
+        }
+        let length = if is_zeros { extent.length } else { extent.length.min(room) };
+        let end = extent.start + length;
+        match pieces.last_mut() {
+            Some(last) if last.range.end == extent.start && last.is_zeros == is_zeros => last.range.end = end,
+            _ => pieces.push(Piece { range: extent.start..end, is_zeros }),
+        }
+        if length < extent.length {
+            return Step { end, patch: Some(pieces) };
+        }
+        room -= if is_zeros { 0 } else { length };
+    }
+    Step { end: content.size, patch: Some(pieces) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::staging::Staging;
+
+    #[test]
+    fn patch_omits_gaps_and_stays_within_its_limits() {
+        let staging = Staging::new("unused".into(), u64::MAX, 0);
+        let mut content = Content::default();
+        content.write(100, &vec![1; PATCH_BYTES_MAX + 1], &staging);
+        content.zero(10..20);
+        let end = 100 + PATCH_BYTES_MAX as u64;
+        let step = first_patch(&content);
+        let pieces = vec![Piece { range: 10..20, is_zeros: true }, Piece { range: 100..end, is_zeros: false }];
+        assert_eq!((step.end, step.patch), (end, Some(pieces)));
+
+        let mut content = Content::default();
+        (0..2000).for_each(|index| content.write(2 * index, b"x", &staging));
+        assert_eq!(first_patch(&content).end, 2 * PATCH_RANGES_MAX as u64);
+    }
+}

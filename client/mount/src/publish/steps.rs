@@ -1,0 +1,212 @@
+//! Carries a publication through its requests, and past the changes of other clients.
+//!
+//! Invariant (P4): a record is sent again only after a definite refusal. If the outcome of its request stays unknown,
+//! it goes to the recovery directory instead.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::retry::Schedule;
+use futures::future::BoxFuture;
+
+use super::job::{Job, Published, discard};
+use super::merge::Comparison;
+use super::plan::{Conditions, Step, next_step};
+use crate::data::base::Base;
+use crate::data::content::Progress;
+use crate::error::{Errno, Error, Result};
+use crate::filesystem::Filesystem;
+use crate::state::file::StoredVersion;
+
+/// The pauses after lost races.
+const RACES: Schedule =
+    Schedule { first: Duration::from_millis(5), longest: Duration::from_millis(200), tries_max: u32::MAX };
+/// After this many lost races, a large change of existing bytes is sent as several patches.
+const ATOMIC_RACES_MAX: u32 = 4;
+/// The same for records. The first loss may only mean that the base was old.
+const RECORD_RACES_MAX: u32 = 2;
+/// How often a comparison is repeated because the current version has disappeared.
+const COMPARISONS_MAX: u32 = 5;
+
+const POSTPONED: Error = Error::new(Errno::AGAIN, "the changes wait until the file is closed");
+
+struct Publication<'a> {
+    filesystem: &'a Filesystem,
+    /// The changes that are not stored yet, on the latest known version.
+    job: Job,
+    conditions: Conditions,
+    lost_races: u32,
+    is_merged: bool,
+    /// The end of the last step that was stored.
+    stored_end: Option<u64>,
+}
+
+impl Filesystem {
+    /// Publishes the changes of `job`. Fails only if none of them has left the mount.
+    pub(super) fn store<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
+        if !job.in_place {
+            return self.publish(job);
+        }
+        Box::pin(async move {
+            let conditions = self.first_conditions();
+            let mut publication = Publication {
+                filesystem: self,
+                job: job.clone(),
+                conditions,
+                lost_races: 0,
+                is_merged: false,
+                stored_end: None,
+            };
+            let mut published = match publication.run().await {
+                Ok(published) => published,
+                Err(error) => publication.to_partial_outcome(job, error)?,
+            };
+            published.progress.is_merged |= publication.is_merged;
+            Ok(published)
+        })
+    }
+
+    fn first_conditions(&self) -> Conditions {
+        Conditions { takes_zeros: true, takes_data: self.client.mounts().inline_bytes_max() > 0, avoids_uploads: false }
+    }
+}
+
+impl Publication<'_> {
+    async fn run(&mut self) -> Result<Published> {
+        // A refusal would end the draft. A merge beforehand keeps its chunks.
+        if self.job.is_shared() && self.job.content.draft().is_some() && !self.job.content.is_cut() {
+            match self.compare().await? {
+                Comparison::Unchanged => {}
+                Comparison::Compatible(current) => self.move_to(&current)?,
+                Comparison::Conflicting => return self.store_or_copy().await,
+            }
+        }
+        let mut pauses = RACES.start();
+        loop {
+            let step = next_step(&self.job, self.conditions);
+            match self.send(&step).await {
+                Ok(Some(published)) if step.end == self.job.content.size => return Ok(published),
+                Ok(Some(published)) => self.advance(step.end, published.progress),
+                Ok(None) => {}
+                Err(error) if error.is_outdated() && self.job.is_shared() => {
+                    let pause = pauses.next(&self.filesystem.random, Duration::ZERO).unwrap_or(RACES.longest);
+                    self.filesystem.clock.sleep(pause).await;
+                    let Comparison::Compatible(current) = self.compare().await? else { break };
+                    self.move_to(&current)?;
+                    self.count_lost_race();
+                }
+                Err(error) if error.is_outdated() && step.patch.is_some() => break,
+                Err(error) => return Err(self.rescue_if_in_doubt(step.end, error)),
+            }
+        }
+        self.store_or_copy().await
+    }
+
+    /// Returns `None` if the step must be planned again.
+    async fn send(&mut self, step: &Step) -> Result<Option<Published>> {
+        if let Some(pieces) = &step.patch {
+            let published = Box::pin(self.filesystem.send_patch(&self.job, pieces, step.end)).await?;
+            if published.is_none() {
+                self.conditions.takes_data = false;
+                self.conditions.takes_zeros &= pieces.iter().any(|piece| !piece.is_zeros);
+            }
+            return Ok(published);
+        }
+        // The first version after a truncation is needed as the base of patches.
+        if self.job.is_interim && !self.job.content.is_cut() && self.filesystem.keeps_versions(&self.job.target).await?
+        {
+            return if std::mem::replace(&mut self.conditions.avoids_uploads, true) {
+                Err(POSTPONED)
+            } else {
+                Ok(None)
+            };
+        }
+        let mut job = self.job.clone();
+        if step.end < job.content.size {
+            job.content = job.content.prefix(step.end);
+            job.is_interim = true;
+            job.describe_base();
+        }
+        if !job.content.is_cut() && !job.content.relies_on_draft() {
+            job.target.conflict_path.clear();
+        }
+        self.filesystem.publish(&job).await.map(Some)
+    }
+
+    /// Publishes the rest as one version, which becomes a conflict copy unless its base is current.
+    async fn store_or_copy(&mut self) -> Result<Published> {
+        let outcome = match self.filesystem.publish(&self.job).await {
+            // The file was deleted permanently, but records do not need its bytes.
+            Err(error) if error.is_outdated() && self.job.content.has_only_records() && self.job.is_shared() => {
+                // No version has this digest.
+                let empty = Base::new(0, vec![0; blake3::OUT_LEN].into(), 0, Default::default());
+                self.move_to(&empty.into())?;
+                self.filesystem.publish(&self.job).await
+            }
+            outcome => outcome,
+        };
+        outcome.map_err(|error| self.rescue_if_in_doubt(self.job.content.size, error))
+    }
+
+    async fn compare(&self) -> Result<Comparison> {
+        for _ in 0..COMPARISONS_MAX {
+            match Box::pin(self.filesystem.compare_with_current(&self.job)).await {
+                Err(error) if error.is_outdated() => {}
+                outcome => return outcome,
+            }
+        }
+        Ok(Comparison::Conflicting)
+    }
+
+    fn move_to(&mut self, current: &Arc<Base>) -> Result<()> {
+        let content = &mut self.job.content;
+        // The program may yet reach the other client's bytes, and that must be a conflict.
+        if self.job.is_interim && !content.has_only_records() && current.size > content.size {
+            return Err(POSTPONED);
+        }
+        content.move_to(current);
+        self.is_merged = true;
+        self.job.describe_base();
+        Ok(())
+    }
+
+    /// The winner may have made room for patches.
+    fn count_lost_race(&mut self) {
+        self.lost_races += 1;
+        let races_max = if self.job.content.has_only_records() { RECORD_RACES_MAX } else { ATOMIC_RACES_MAX };
+        self.conditions =
+            Conditions { avoids_uploads: self.lost_races >= races_max, ..self.filesystem.first_conditions() };
+    }
+
+    /// Drops the changes below `end`.
+    fn advance(&mut self, end: u64, progress: Progress) {
+        let snapshot = self.job.content.clone();
+        self.is_merged |= progress.is_merged;
+        self.stored_end = Some(end);
+        self.job.stored = StoredVersion::Kept;
+        self.job.target.replaced = Some(discard(progress.base.version));
+        self.job.content.advance(&snapshot, &Progress { rest: (end < snapshot.size).then_some(end), ..progress });
+        self.job.describe_base();
+    }
+
+    fn rescue_if_in_doubt(&mut self, end: u64, error: Error) -> Error {
+        let content = &self.job.content;
+        if error.is_in_doubt && content.has_only_records() {
+            self.filesystem.rescue(&mut self.filesystem.state.lock(), content.prefix(end), self.job.location.clone());
+            self.advance(end, Progress { base: Arc::clone(&content.base), rest: None, is_merged: true });
+        }
+        error
+    }
+
+    /// The outcome for `original`, after `error` has ended its publication.
+    fn to_partial_outcome(&self, original: &Job, error: Error) -> Result<Published> {
+        let Some(mut end) = self.stored_end else { return Err(error) };
+        let content = &self.job.content;
+        if original.content.has_only_records() {
+            end = original.content.size - (content.size - content.base.size);
+        }
+        let progress =
+            Progress { base: Arc::clone(&content.base), rest: content.is_dirty().then_some(end), is_merged: false };
+        Ok(Published { failure: Some(error), ..progress.into() })
+    }
+}
