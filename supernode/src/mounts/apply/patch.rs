@@ -44,6 +44,7 @@ pub(super) fn apply(request: Request<'_>, asked: &wire::Patch) -> Result<Applied
     let may_merge = || match asked.truncated_to {
         _ if !asked.appended.is_empty() => Ok(true),
         Some(_) => Ok(false),
+        None if asked.base_version == 0 => Ok(false),
         None => patch.merges_with(tables, asked.base_version, &target.if_digest),
     };
     if (is_merged && !may_merge()?) || (target.if_locked && !file.holds_lock(number)?) {
