@@ -23,6 +23,8 @@ use crate::cluster::store::{manifest, origin, version};
 use crate::cluster::{Cluster, Leadership};
 
 pub(super) const VERSIONS_MAX: usize = 100;
+/// How many versions with a manifest, and how many without, are tried as the base of a file that was renamed.
+const GUESSED_BASES_MAX: usize = 32;
 
 /// Records the descriptions in `request`, and returns the next queries for its node.
 pub(super) fn exchange(leadership: &Leadership, request: &InventoryRequest) -> Vec<RecordQuery> {
@@ -138,10 +140,15 @@ fn plan(
     };
     let is_whole = found.as_ref().is_some_and(|found| digest.is_some() || !found.may_be_partial());
     // The file may be an update, which has kept chunks of earlier versions at its path.
-    if !is_whole && !path.is_empty() {
+    if !is_whole {
         let earlier = leadership.strays.lock().before(id, &path);
         let update = Update { id, path: &path, size: wanted.size, digest, base, own: &own, earlier: &earlier };
-        found = update.assemble(tables)?.or(found);
+        if !path.is_empty() {
+            found = update.assemble(tables)?.or(found);
+        }
+        if found.is_none() && digest.is_some() {
+            found = update.guess_base(tables, leadership)?;
+        }
     }
     Ok(found.map(|found| {
         let maybe_partial = digest.is_none() && !is_whole;
@@ -189,6 +196,27 @@ impl Update<'_> {
             }
         }
         Ok(from_strays)
+    }
+
+    /// Tries the earlier versions of the most similar sizes, each with the later chunks at its own path. The base has
+    /// another path if the file was renamed, and the supernodes forget a base soon after a fold. The digest proves a
+    /// guess.
+    fn guess_base(&self, tables: &Connection, leadership: &Leadership) -> rusqlite::Result<Option<Assembly>> {
+        let mut bases = version::nearest_in_size(tables, self.id, self.size, GUESSED_BASES_MAX)?;
+        bases.extend(leadership.strays.lock().nearest_in_size(self.id, self.size, GUESSED_BASES_MAX));
+        for base in bases {
+            let (path, kept) = match version::find(tables, base)? {
+                Some(_) => (origin::path_of(tables, base)?, pieces_of(tables, base)?),
+                None => leadership.strays.lock().of(base),
+            };
+            let later = leadership.strays.lock().before(self.id, &path);
+            let assemble = |sources: &[&[Piece]]| strays::assemble_named(sources, self.size, self.digest?);
+            let found = assemble(&[self.own, self.earlier, &later, &kept]).or_else(|| assemble(&[self.own, &kept]));
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
     }
 
     fn assemble_with(&self, kept: &[Piece]) -> Option<Assembly> {

@@ -189,6 +189,13 @@ impl Strays {
         self.versions.range(after..).filter(move |(id, _)| **id != after).map(move |(id, stray)| (*id, size(stray)))
     }
 
+    /// The `count` versions below `before` whose sizes are nearest to `size`.
+    pub(crate) fn nearest_in_size(&self, before: VersionId, size: u64, count: usize) -> Vec<VersionId> {
+        let mut earlier = Vec::from_iter(self.after(VersionId::new(0)).take_while(|(id, _)| *id < before));
+        earlier.sort_by_key(|(_, other)| other.abs_diff(size));
+        earlier.into_iter().take(count).map(|(id, _)| id).collect()
+    }
+
     /// The path hint of `version`, and its readable chunks.
     pub(crate) fn of(&self, version: VersionId) -> (String, Vec<Piece>) {
         self.versions
@@ -199,6 +206,9 @@ impl Strays {
 
     /// The newest chunk at each index among the earlier versions with `path_hint`. An update may have kept them.
     pub(crate) fn before(&self, version: VersionId, path_hint: &str) -> Vec<Piece> {
+        if path_hint.is_empty() {
+            return Vec::new();
+        }
         let earlier = self.versions.range(..version).map(|(_, stray)| stray).filter(|it| it.path_hint == path_hint);
         let newest: BTreeMap<u32, Piece> = earlier.flat_map(StrayVersion::readable).map(|it| (it.index, it)).collect();
         newest.into_values().collect()

@@ -4,11 +4,13 @@
 //! ([`common::lifecycle::Version::next_in_cluster`]). If the two logs contradict each other, the contradiction is
 //! counted, but no state changes and nothing is freed.
 
+use std::collections::BTreeSet;
+
 use common::ids::{ClusterUploadSeq, Digest, VersionId};
 use common::lifecycle::{ClusterMove, IllegalMove, Upload, Version, VersionEvent};
 use common::time::{ClusterTime, WallTime};
 use rusqlite::{Connection, params};
-use service::row::{self, sql};
+use service::row::{self, FromRow, sql};
 
 use super::chunk::Layout;
 use super::upload;
@@ -65,6 +67,25 @@ pub(crate) fn find(tables: &Connection, version: VersionId) -> rusqlite::Result<
 pub(super) fn holds_chunks(tables: &Connection, version: VersionId) -> rusqlite::Result<bool> {
     let state = row::first(tables, "SELECT state FROM versions WHERE version = ?1", [sql(version)])?;
     Ok(state.is_some_and(Version::holds_chunks))
+}
+
+/// The `count` versions below `before` that have a full chunk, and whose sizes are nearest to `size`. Scans the table.
+pub(crate) fn nearest_in_size(
+    tables: &Connection,
+    before: VersionId,
+    size: u64,
+    count: usize,
+) -> rusqlite::Result<Vec<VersionId>> {
+    let query = "SELECT version, size FROM versions WHERE version < ?1 AND size >= chunk_bytes AND state IN (1, 2, 4)";
+    let mut nearest = BTreeSet::new();
+    for found in tables.prepare_cached(query)?.query_map([sql(before)], <(VersionId, u64)>::from_row)? {
+        let (version, other) = found?;
+        nearest.insert((other.abs_diff(size), version));
+        if nearest.len() > count {
+            nearest.pop_last();
+        }
+    }
+    Ok(nearest.into_iter().map(|(_, version)| version).collect())
 }
 
 /// Returns sealed versions whose outcome is not recorded yet, in order.
