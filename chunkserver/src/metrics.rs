@@ -18,7 +18,7 @@ server::metrics! {
         loops: LoopMetrics;
         /// Chunk attempts planned.
         planned: IntCounter = "dbfs_chunks_planned_total",
-        /// Bytes that updates did not send, because they kept the chunks of the replaced version.
+        /// Bytes that updates, folds and their copies did not write, because they kept the chunks of another version.
         kept_bytes: IntCounter = "dbfs_update_kept_bytes_total",
         /// Requests to plan a chunk that hit the user's write limit. The leader reused an earlier attempt or refused
         /// the request.
@@ -31,10 +31,14 @@ server::metrics! {
         publish_seconds: Histogram = "dbfs_publish_seconds",
         /// Versions in one publication.
         publish_batch: Histogram = "dbfs_publish_batch_versions",
-        /// Bytes that this node has read, as leader, to copy files from other clusters.
+        /// Bytes that this node has read from other clusters, as leader, to copy or fold files.
         replication_bytes: IntCounter = "dbfs_replication_received_bytes_total",
         /// Failed attempts to copy a file from another cluster.
         replication_failures: IntCounter = "dbfs_replication_failures_total",
+        /// Bytes of the chunks that this node has produced, as leader, to fold patches.
+        fold_bytes: IntCounter = "dbfs_fold_written_bytes_total",
+        /// Failed attempts to fold the patches of a file into chunks.
+        fold_failures: IntCounter = "dbfs_fold_failures_total",
         /// Gets from the read cache, by outcome: `hit`, `miss` (fetched and kept) or `relayed` (fetched and not
         /// kept).
         cache_reads: IntCounterVec = "dbfs_read_cache_gets_total" ["outcome"],

@@ -18,7 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use proto::bulk::grant::DataPlaneKeys;
 use proto::names::v1::ClusterStatus;
 use proto::registry::v1::OrderOutcome;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::core::strays::Strays;
 use super::core::write_quota::QuotaLimits;
@@ -39,6 +39,8 @@ pub(crate) struct Leadership {
     pub(crate) moves_wait: AtomicBool,
     /// Whether the supernodes' last reply said that files are copied between clusters.
     pub(crate) replicates: AtomicBool,
+    /// Whether the supernodes' last reply said that they hold patches.
+    pub(crate) has_patches: watch::Sender<bool>,
     pub(crate) nodes: Nodes,
     pub(crate) uploads: Uploads,
     pub(crate) repairs: Repairs,
@@ -71,6 +73,7 @@ impl Leadership {
             reclaimable: Arc::default(),
             moves_wait: AtomicBool::new(false),
             replicates: AtomicBool::new(false),
+            has_patches: watch::Sender::new(false),
             stores_dropped: Mutex::default(),
             tiers: Mutex::default(),
             nodes: Nodes::default(),

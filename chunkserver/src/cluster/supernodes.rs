@@ -13,14 +13,17 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use proto::control::{CallSpec, GroupClient, Patience, RemoteGroup};
 use proto::error::{ErrorCode, RpcError};
+use proto::names::v1::ResolveReply;
 use proto::registry::v1 as wire;
 use rustls::ClientConfig;
 
 /// Retries are short, because the callers are loops that try again with newer state.
 const PATIENCE: Patience = Patience::of(Duration::from_secs(5));
 const ONE_ATTEMPT: Patience = Patience::of(Duration::ZERO);
-/// Timeout of a long poll. It includes the 1 s that the supernode waits for new files to copy.
+/// Timeout of a long poll. It includes the 1 s that the supernode waits for new work.
 const POLL_TIMEOUT: Duration = Duration::from_secs(4);
+/// Timeout of one window of patches, which may cross a slow link.
+const WINDOW_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of one batch of publications.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -111,6 +114,19 @@ impl Supernodes {
     ) -> Result<wire::PollCopiesReply, RpcError> {
         let call = CallSpec::leader("poll copies", &self.group).within(POLL_TIMEOUT);
         self.client.ask(call, PATIENCE, request).await
+    }
+
+    /// Returns the files whose patches this cluster should be folding.
+    /// Errors: the same as [`Supernodes::heartbeat`].
+    pub(crate) async fn poll_folds(&self, request: &wire::PollFoldsRequest) -> Result<wire::PollFoldsReply, RpcError> {
+        let call = CallSpec::leader("poll folds", &self.group).within(POLL_TIMEOUT);
+        self.client.ask(call, PATIENCE, request).await
+    }
+
+    /// Returns a window of the content that a fold must store.
+    /// Errors: the same as [`Supernodes::heartbeat`].
+    pub(crate) async fn read_fold(&self, request: &wire::ReadFoldRequest) -> Result<ResolveReply, RpcError> {
+        self.client.ask(CallSpec::leader("read fold", &self.group).within(WINDOW_TIMEOUT), PATIENCE, request).await
     }
 
     /// Returns the tier policies of versions.

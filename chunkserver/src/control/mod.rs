@@ -9,6 +9,7 @@
 //! | [`copies`] | - | the leader has copies to make | on the disks: new replicas |
 //! | [`small_files`] | - (0.5 s) | on the leader: the supernodes hold too many small files | creates uploads |
 //! | [`replication`] | - (long poll) | on the leader: files in other clusters need a copy here | creates uploads |
+//! | [`folds`] | - (long poll) | on the leader: the supernodes hold patches | creates uploads |
 //! | [`scrub`] | `scrub_period` | - | marks damaged records |
 //! | [`inventory`] | `inventory_period` | `inventory_delay` after the start or a new leader | drops replicas |
 //!
@@ -19,6 +20,7 @@ mod cgroup;
 mod link;
 
 pub(crate) mod copies;
+pub(crate) mod folds;
 pub(crate) mod heartbeat;
 pub(crate) mod inventory;
 pub(crate) mod leader_orders;
@@ -28,5 +30,6 @@ pub(crate) mod replication;
 pub(crate) mod scrub;
 pub(crate) mod small_files;
 pub(crate) mod ticket_rules;
+pub(crate) mod upload;
 
 pub(crate) use link::LeaderLink;

@@ -18,7 +18,10 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
 use crate::cluster::{Cluster, ClusterMachine};
-use crate::control::{LeaderLink, copies, heartbeat, inventory, leader_orders, load, replication, scrub, small_files};
+use crate::control::upload::links::Links;
+use crate::control::{
+    LeaderLink, copies, folds, heartbeat, inventory, leader_orders, load, replication, scrub, small_files,
+};
 use crate::credentials::Credentials;
 use crate::data_plane::server::{DataPlane, Parts, counters::DataPlaneCounters, serve};
 use crate::erasure::{self, decode::DecodedChunk, source::fetch_checksums};
@@ -68,8 +71,10 @@ impl Node {
         plane.register_queues(&self.seams.metrics)?;
 
         let tls = self.credentials.data_client.clone();
-        let copying = replication::run(Arc::clone(&self.cluster), self.seams.network.clone(), tls, self.data.clone());
-        process.run("replication between clusters", copying);
+        let links = Arc::new(Links::new(Arc::clone(&self.cluster), self.seams.network.clone(), tls, self.data.clone()));
+        process.run("replication between clusters", replication::run(Arc::clone(&links)));
+        process.run("the fold worker", folds::run(Arc::clone(&links)));
+        process.run("inline file migration", small_files::run(links));
         let Self { cluster, kv, overlay, disks, seams, data, .. } = self;
         if let Disks::Configured(configured) = disks {
             process.run("disk reconfiguration", follow_disk_config(store.clone(), configured, cluster.clock.clone()));
@@ -89,9 +94,6 @@ impl Node {
             waiting: Arc::clone(&waiting),
         };
         process.run("the repair worker", copies::run(worker));
-        let mover =
-            small_files::SmallFileMover { cluster: Arc::clone(&cluster), plane: plane.clone(), data: data.clone() };
-        process.run("inline file migration", small_files::run(mover));
         let progress = scrub::ScrubProgress::default();
         let shown = NodeSources {
             cluster: Arc::clone(&cluster),

@@ -367,6 +367,14 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             RegistryClient
                 .poll_copies(registry::PollCopiesRequest { cluster_id: world.cluster.clone(), ..Default::default() })
         ),
+        "registry.v1.Registry/PollFolds" => ask!(
+            RegistryClient
+                .poll_folds(registry::PollFoldsRequest { cluster_id: world.cluster.clone(), ..Default::default() })
+        ),
+        "registry.v1.Registry/ReadFold" => ask!(
+            RegistryClient
+                .read_fold(registry::ReadFoldRequest { cluster_id: world.cluster.clone(), ..Default::default() })
+        ),
         "registry.v1.Registry/GetTierRules" => ask!(
             RegistryClient
                 .get_tier_rules(registry::TierRulesRequest { cluster_id: world.cluster.clone(), ..Default::default() })

@@ -3,7 +3,7 @@
 //! Invariants: the client sends only chunk indices, and the attempt ids come from the manifest of a version that the
 //! uploader may read (P9). A kept chunk has as many live copies as a new chunk needs (P1). The base may be released
 //! after this lookup, so the state machine checks again that no chunk is doomed, that is, irreversibly due for deletion
-//! (P6).
+//! (P6). [`Sealer`] lists the exceptions for the leader's own uploads.
 //!
 //! The client compares its digests with the base's manifest. The client's `Seal` request lists the indices to keep,
 //! with a read ticket for the base. If a chunk cannot be kept, the leader asks the client to send it, so no lock
@@ -32,12 +32,25 @@ use crate::cluster::core::redundancy::ReplicaAvailability::{Draining, Sound};
 use crate::cluster::core::seal::KeptChunk;
 use crate::cluster::store::manifest::{self, PlacedChunk};
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::version;
+use crate::cluster::store::{tiering, version};
+
+/// The author of a seal. The leader needs no ticket for a base that the supernodes have named. It also keeps a chunk
+/// that was moved to a tier, which it would otherwise have to fetch only to move it there again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sealer {
+    Client,
+    /// The leader, for content that is stored elsewhere.
+    Copy,
+    /// The leader, for content that already depends on the base. Keeping a readable chunk makes it no less durable.
+    Fold,
+}
 
 /// Returns the chunks in `wanted` that the upload can keep, keyed by chunk index.
 pub(super) async fn find(
     cluster: &Cluster,
-    (upload, uploader): (&UploadTicket, UserId),
+    sealer: Sealer,
+    upload: &UploadTicket,
+    uploader: UserId,
     wanted: &wire::KeptChunks,
 ) -> Result<BTreeMap<u32, KeptChunk>, RpcError> {
     let indices = &wanted.indices;
@@ -46,19 +59,26 @@ pub(super) async fn find(
         return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, message));
     }
     let mut kept = BTreeMap::new();
-    let Some(base) = permitted_base(cluster, (upload, uploader), wanted)? else { return Ok(kept) };
+    let base = match sealer {
+        Sealer::Client => permitted_base(cluster, upload, uploader, wanted)?,
+        Sealer::Copy | Sealer::Fold => Some(VersionId::new(wanted.version)),
+    };
+    let Some(base) = base.filter(|_| cluster.group.level() >= cluster_levels::KEPT_CHUNKS) else { return Ok(kept) };
     let topology = cluster.require_leadership()?.nodes.with_doubtful_disks(cluster.topology.view().await?);
-    let (chunk_bytes, copies_min) = (upload.chunk_bytes, cluster.copies_min(upload.copies));
+    let chunk_bytes = upload.chunk_bytes;
+    let copies_min = if sealer == Sealer::Fold { 1 } else { cluster.copies_min(upload.copies) };
     for page in indices.iter().map(|index| index / PAGE_CHUNKS).collect::<BTreeSet<_>>() {
         let read = move |tables: &Connection| match version::find(tables, base)? {
             Some(row) if row.state.holds_chunks() && row.chunk_bytes == chunk_bytes => {
-                manifest::placed_chunks(tables, base, page * PAGE_CHUNKS, PAGE_CHUNKS)
+                let chunks = manifest::placed_chunks(tables, base, page * PAGE_CHUNKS, PAGE_CHUNKS)?;
+                chunks.into_iter().map(|placed| Ok((is_moved_to_tier(tables, &placed)?, placed))).collect()
             }
             _ => Ok(Vec::new()),
         };
-        for placed in cluster.read_local(read).await? {
+        for (is_moved, placed) in cluster.read_local(read).await? {
             let chunk = to_kept_chunk(&topology, &placed);
-            if chunk.nodes.len() >= copies_min && indices.binary_search(&placed.chunk.index).is_ok() {
+            let is_durable = chunk.nodes.len() >= copies_min || (is_moved && sealer != Sealer::Client);
+            if is_durable && indices.binary_search(&placed.chunk.index).is_ok() {
                 kept.insert(placed.chunk.index, chunk);
             }
         }
@@ -70,7 +90,8 @@ pub(super) async fn find(
 /// bucket, because a bucket's tier policy and replication factor apply to every chunk of its files.
 fn permitted_base(
     cluster: &Cluster,
-    (upload, uploader): (&UploadTicket, UserId),
+    upload: &UploadTicket,
+    uploader: UserId,
     wanted: &wire::KeptChunks,
 ) -> Result<Option<VersionId>, RpcError> {
     let ticket = match cluster.verify_ticket(&wanted.ticket) {
@@ -78,10 +99,14 @@ fn permitted_base(
         Err(error) if error.kind.is_passing() => return Err(error),
         Err(_) => return Ok(None),
     };
-    let is_permitted = cluster.group.level() >= cluster_levels::KEPT_CHUNKS
-        && ticket.principal().user == uploader
+    let is_permitted = ticket.principal().user == uploader
         && matches!(&ticket.purpose, Some(Purpose::Read(read)) if !read.bucket.is_empty() && read.bucket == upload.bucket);
     Ok(cluster.read_ticket(ticket, wanted.version).ok().filter(|_| is_permitted).map(|(base, _)| base))
+}
+
+fn is_moved_to_tier(tables: &Connection, placed: &PlacedChunk) -> rusqlite::Result<bool> {
+    Ok(placed.is_in_tier
+        && tiering::chunks::find(tables, placed.chunk.attempt)?.is_some_and(|it| it.moved && !it.damaged))
 }
 
 fn to_kept_chunk(topology: &ClusterTopology, PlacedChunk { chunk, replicas, stripe, .. }: &PlacedChunk) -> KeptChunk {

@@ -21,7 +21,7 @@ pub(crate) mod report_inventory;
 pub(crate) mod seal;
 
 mod formation;
-mod kept_chunks;
+pub(crate) mod kept_chunks;
 pub(crate) mod locations;
 pub(crate) mod status;
 mod strays;

@@ -24,7 +24,7 @@ use proto::trace::TraceParent;
 use proto::{CHUNKS_PER_VERSION_MAX, CONTROL_MESSAGE_BYTES_MAX};
 use tokio::task::JoinError;
 
-use super::kept_chunks;
+use super::kept_chunks::{self, Sealer};
 use crate::cluster::Cluster;
 use crate::cluster::core::durability::Spread;
 use crate::cluster::core::seal::{self as core, ClaimedContent, KeptChunk, SealRequirements, Verdict};
@@ -40,7 +40,16 @@ const CHUNKS_INLINE_MAX: usize = 32;
 /// Limit on copies in one chunk's receipt.
 pub(super) const COPIES_MAX: usize = 8;
 
-pub(crate) async fn seal(
+pub(super) fn seal(
+    cluster: Arc<Cluster>,
+    request: wire::SealRequest,
+    ticket: Body,
+) -> impl Future<Output = Result<wire::SealReply, RpcError>> {
+    seal_as(Sealer::Client, cluster, request, ticket)
+}
+
+pub(crate) async fn seal_as(
+    sealer: Sealer,
     cluster: Arc<Cluster>,
     request: wire::SealRequest,
     ticket: Body,
@@ -69,7 +78,7 @@ pub(crate) async fn seal(
     let open = cluster.open_upload(&leadership, upload, ticket.chunk_bytes).await?;
     let mut kept = BTreeMap::new();
     if let Some(wanted) = &request.kept {
-        kept = kept_chunks::find(&cluster, (&ticket, uploader.user), wanted).await?;
+        kept = kept_chunks::find(&cluster, sealer, &ticket, uploader.user, wanted).await?;
         let indices: Vec<u32> = wanted.indices.iter().copied().filter(|index| !kept.contains_key(index)).collect();
         if !indices.is_empty() {
             return Ok(reply(Outcome::Need(wire::NeedChunks { indices })));
@@ -172,8 +181,9 @@ async fn try_seal(
             cluster.metrics.sealed.inc();
             let kept_bytes = kept.values().map(|chunk| chunk.length).sum();
             cluster.metrics.kept_bytes.inc_by(kept_bytes);
-            // The bucket's replication factor may have been raised since the update's base version was written.
-            if kept.values().any(|chunk| chunk.nodes.len() < copies as usize) {
+            // The bucket's replication factor may have been raised since the update's base version was written. A
+            // kept chunk without nodes is in a tier.
+            if kept.values().any(|chunk| (1..copies as usize).contains(&chunk.nodes.len())) {
                 leadership.repairs.request_survey();
             }
             leadership.repairs.enqueue_sealed(deficits, cluster.clock.now());

@@ -63,6 +63,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
     cluster.follow_names_timeline(leadership.epoch, &reply).await?;
     cluster.bind_names_group(leadership.epoch, reply.names_group_id).await?;
     leadership.replicates.store(reply.replicates, Ordering::Relaxed);
+    leadership.has_patches.send_replace(reply.has_patches);
     leadership.moves_wait.store(reply.moves_wait, Ordering::Relaxed);
     // A release counts as new only if it has the next expected sequence number. If the cluster or the names group has
     // lost state, every reply repeats the same releases, and none of them can be recorded.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use common::ids::{AttemptId, NodeId, VersionId};
+use common::ids::{AttemptId, Digest, NodeId, VersionId};
 use common::time::ClusterTime;
 use rusqlite::{Connection, params};
 use service::row::{self, sql};
@@ -66,6 +66,21 @@ pub(crate) fn placed_chunks(
         .into_iter()
         .map(|chunk| PlacedChunk::load(tables, chunk))
         .collect()
+}
+
+/// A version with the length and the digest of each of its chunks.
+pub(crate) struct ChunkList {
+    pub(crate) version: VersionRow,
+    pub(crate) chunks: Vec<(u64, Digest)>,
+}
+
+/// Returns `None` unless the version `id` holds all its chunks.
+pub(crate) fn chunk_list(tables: &Connection, id: VersionId) -> rusqlite::Result<Option<ChunkList>> {
+    let Some(version) = version::find(tables, id)?.filter(|row| row.state.holds_chunks()) else { return Ok(None) };
+    let query = "SELECT c.length, c.digest FROM manifest m CROSS JOIN chunks c ON c.attempt = m.attempt
+                 WHERE m.version = ?1 ORDER BY m.idx";
+    let chunks: Vec<_> = row::all(tables, query, [sql(id)])?;
+    Ok((chunks.len() == version.chunk_count as usize).then_some(ChunkList { version, chunks }))
 }
 
 /// Returns the indices and attempts of at most `limit` chunks of `version`, from index `first`, in order.

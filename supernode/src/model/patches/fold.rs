@@ -61,6 +61,12 @@ pub(crate) fn base_of_upload(tables: &Connection, upload: UploadId) -> rusqlite:
     by_upload(tables, upload)?.map(|fold| Ok(base::below(tables, fold.position())?.version)).transpose()
 }
 
+/// The position whose content `blob` has, if it is a base or the result of a fold that waits for its copies.
+pub(crate) fn position_of_blob(tables: &Connection, blob: VersionId) -> rusqlite::Result<Option<Position>> {
+    let running = by_upload(tables, blob.upload())?.map(Fold::position);
+    Ok(running.or(base::of_version(tables, blob)?.map(Base::position)))
+}
+
 impl Fold {
     pub(crate) const fn position(self) -> Position {
         Position { chain: self.chain, sequence: self.sequence }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::Epoch;
+use common::ids::{Epoch, VersionId};
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -21,6 +21,8 @@ use crate::model::clusters::backlog;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::overview::{Source, bytes_per_second_max, sources};
 use crate::model::clusters::reconcile::StoredFile;
+use crate::model::patches::chain::Position;
+use crate::model::patches::{base, fold};
 use crate::replication::apply::lease_copies::is_needed as needs_lease;
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -95,6 +97,7 @@ fn running_copies(
             urgent: task.held,
             digest: file.digest.bytes().to_vec().into(),
             copies: bucket::by_id(tables, file.bucket)?.map_or(proto::COPIES_DEFAULT, |bucket| bucket.copies),
+            similar_version: similar_version(tables, task.version, target)?.map_or(0, VersionId::get),
             ..wire::ClusterCopy::default()
         };
         let mut sources = sources(tables, file.locations)?;
@@ -103,4 +106,17 @@ fn running_copies(
         copies.push((copy, sources));
     }
     Ok(copies)
+}
+
+/// For the blob of a fold: the id under which `target` stores the latest earlier base of the same file.
+fn similar_version(tables: &Connection, blob: VersionId, target: ClusterNumber) -> rusqlite::Result<Option<VersionId>> {
+    let Some(position) = fold::position_of_blob(tables, blob)? else { return Ok(None) };
+    let bases = base::since(tables, Position { sequence: 0, ..position })?;
+    for base in bases.iter().filter(|base| base.sequence < position.sequence) {
+        let locations = StoredFile::find(tables, base.version)?.map(|file| file.locations).unwrap_or_default();
+        if let Some(location) = locations.iter().find(|it| it.cluster == target && !it.damaged) {
+            return Ok(Some(location.stored_as));
+        }
+    }
+    Ok(None)
 }
