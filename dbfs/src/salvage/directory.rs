@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{File, Permissions};
-use std::io::{self, Write};
+use std::io::{self, Seek, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -12,10 +12,13 @@ use cli::restore_attributes;
 use common::disk::{create_directories, parent};
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
+use common::units::BLOCK_BYTES;
 use proto::metadata::{MODIFIED_NANOS, S3_MODIFIED, parse_seconds};
 
 use super::file::{FileContent, FileReader};
 use super::tree::Entry;
+
+static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 
 pub(super) struct LocalDirectory {
     root: PathBuf,
@@ -88,8 +91,15 @@ impl LocalDirectory {
         builder.prefix(".dbfs-salvage-").permissions(Permissions::from_mode(0o666));
         let mut file = builder.tempfile_in(parent(&local)).map_err(fail)?;
         while let Some(bytes) = reader.read()? {
-            file.as_file_mut().write_all(&bytes).map_err(fail)?;
+            if bytes == ZEROS {
+                file.as_file_mut().seek_relative(BLOCK_BYTES as i64).map_err(fail)?;
+            } else {
+                file.as_file_mut().write_all(&bytes).map_err(fail)?;
+            }
         }
+        // The file may end with a hole.
+        let size = file.as_file_mut().stream_position().map_err(fail)?;
+        file.as_file().set_len(size).map_err(fail)?;
         if let Some(millis) = entry.modified_millis {
             file.as_file().set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(millis)).map_err(fail)?;
         }

@@ -82,7 +82,7 @@ impl Installation {
         let Some(found) = found else { return Ok(None) };
         Ok(Some(
             found.size().get() == content.size()
-                && (found.digest() == Some(content.digest_of_parts())
+                && ((!content.has_patches() && found.digest() == Some(content.digest_of_parts()))
                     || found.digest() == Some(content.digest(&self.shutdown)?)),
         ))
     }
@@ -113,7 +113,7 @@ impl Installation {
         let Attributes { digests, headers, tags, parts, .. } = entry.attributes.clone();
         let (bucket, key) = (path.bucket().unwrap_or_default(), key_of(path, entry));
         let mut attributes = Attributes { headers, tags, ..Attributes::default() };
-        if parts > 0 && key.len() <= KEY_BYTES_MAX {
+        if parts > 0 && !content.has_patches() && key.len() <= KEY_BYTES_MAX {
             let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
             return self.write_parts(
                 (bucket, &key),

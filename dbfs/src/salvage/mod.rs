@@ -20,6 +20,7 @@ mod content;
 mod file;
 mod fragments;
 mod locks;
+mod patches;
 mod snapshots;
 mod tier_reader;
 mod tiers;

@@ -16,6 +16,7 @@ use super::chunks::ChunkIndex;
 use super::content::Content;
 use super::file::FileContent;
 use super::names::Names;
+use super::patches;
 use super::report::{Origin, Report, damaged};
 
 /// The id of the directory that holds the buckets.
@@ -86,7 +87,7 @@ pub(super) struct Tree<'a> {
     pub(super) report: &'a Report,
     /// The versions that a walk has reached. Filled only if the tables are damaged.
     pub(super) reached: BTreeSet<VersionId>,
-    /// The versions that hold the content of the copied files and multipart objects found so far. Filled only if the
+    /// The versions that hold the content of the copied, patched and multipart files found so far. Filled only if the
     /// tables are damaged.
     pub(super) shared: BTreeSet<VersionId>,
 }
@@ -267,18 +268,29 @@ impl<'a> Tree<'a> {
         Ok(Content { size: version.size_bytes, digest: version.digest, inline, replicas })
     }
 
-    /// The content of a copy or a multipart upload.
+    /// The content of a copy, a multipart upload or a patched version.
     fn shared_content(
         &mut self,
         id: VersionId,
         path: &RemotePath,
         version: &VersionRow,
     ) -> Result<FileContent, Failure> {
-        let (sources, mut extents) = (self.sources_of(id), Vec::new());
+        let mut sources = self.sources_of(id);
+        let mut extents = Vec::new();
         for source in &sources {
             extents.push(self.own_content(*source, path, &self.version(*source)?)?);
         }
-        let content = FileContent::from_extents(version.size_bytes, version.digest, extents)?;
+        let content = match patches::position(self.names.tables(), id) {
+            Some((chain, sequence)) => {
+                let found = patches::read(self.names.tables(), chain, sequence);
+                let (base, patches) = found.map_err(|_| damaged("its latest changes are unreadable"))?;
+                let VersionRow { size_bytes, digest, .. } = self.version(base)?;
+                sources.push(base);
+                FileContent::from_extents(size_bytes, digest, extents)?.with_patches(patches, version.size_bytes)
+            }
+            // If the version does have patches, its extents do not match its digest.
+            None => FileContent::from_extents(version.size_bytes, version.digest, extents)?,
+        };
         if !self.names.is_intact {
             self.shared.extend(sources);
         }

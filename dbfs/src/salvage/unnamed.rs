@@ -79,6 +79,11 @@ fn walk_unreached(
     let ids = |query| tree.names.readable_rows(query, ()).0.into_iter().collect::<BTreeSet<VersionId>>();
     let retained = ids("SELECT version_id FROM retained_versions ORDER BY version_id");
     let unfinished = ids("SELECT blob_id FROM extents JOIN multiparts ON multipart_id = version_id ORDER BY blob_id");
+    let replaced_bases = ids("SELECT version_id FROM patch_bases b
+         WHERE sequence < (SELECT max(sequence) FROM patch_bases WHERE chain_id = b.chain_id) ORDER BY version_id");
+    for base in replaced_bases {
+        tree.shared.extend(tree.sources_of(base).into_iter().chain([base]));
+    }
     // Some versions are retained only for their content. Visit them last, because other versions may refer to them.
     let (sources, files): (Vec<_>, Vec<_>) = known.into_iter().rev().partition(|id| retained.contains(id));
     for id in files.into_iter().chain(sources) {
