@@ -7,6 +7,7 @@
 //! Invariant (P14): an adoption destroys nothing. It ignores quotas, purges no trash, and keeps every replaced version
 //! in the history or the trash.
 
+mod fold;
 mod place;
 
 #[cfg(test)]
@@ -33,16 +34,14 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::backups::recovery;
 use crate::model::backups::staged::{self, Found};
 use crate::model::buckets::bucket::Bucket;
-use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::clusters::location;
 use crate::model::counter;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::mounts::lease::Leases;
 use crate::model::names::history;
 use crate::model::names::slot::Slot;
+use crate::model::versions::extents;
 use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version::{self, Version};
-use crate::model::versions::{extents, loss_check};
 use crate::model::write::assemble::assemble;
 use crate::model::write::editor::{Editor, Exemption};
 use crate::model::write::writer::{Timing, Writer};
@@ -65,6 +64,12 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::AdoptFiles) -> Result<C
         let Some(id) = staged::oldest(at.tables)? else { break };
         match staged::take(at.tables, id)? {
             Some(found) if found.origin.multipart_id != 0 => adopted.push(adopter.adopt_parts(found)?),
+            Some(found) if fold::add_as_base(at, &found)? => adopted.push(RecoveredFile {
+                path: found.origin.path,
+                version: found.id.get(),
+                size: found.stored.size,
+                ..RecoveredFile::default()
+            }),
             Some(found) if !adopter.add_as_copy(&found)? => adopted.push(adopter.adopt_file(&found)?),
             _ => {}
         }
@@ -103,7 +108,7 @@ impl<'a> Adopter<'a> {
         };
         let editor = self.admit(bucket, origin, Leases::Exempt)?;
         let row = insert(&editor, found, metadata(&editor, decode_metadata(origin)))?;
-        link(&editor, &slot, &row)
+        link(&editor, &slot, &row, is_whole && fold::is_outdated(self.at.tables, found)?)
     }
 
     /// Joins the parts of the multipart upload to which `first` belongs. Nothing records whether the upload was
@@ -155,7 +160,7 @@ impl<'a> Adopter<'a> {
         let row = assemble(&editor, &upload, &chosen, metadata(&editor, upload.metadata.0.clone()))?;
         let row = Version { modified_wall_millis, ..row };
         editor.reinstate_row(&row)?;
-        link(&editor, &slot, &row)
+        link(&editor, &slot, &row, false)
     }
 
     /// The place of the upload, unless it is unusable or leased. No lease keeps a file from its substitute place.
@@ -219,7 +224,7 @@ fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataLis
         state: State::Published,
         bucket: editor.bucket.id,
         user: editor.user,
-        cluster: found.locations.first().map_or(ClusterNumber::NONE, |first| first.cluster),
+        cluster: found.cluster(),
         size_bytes: found.stored.size,
         digest: found.digest,
         modified_wall_millis: found.stored.modified_wall_millis,
@@ -227,27 +232,21 @@ fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataLis
         trash_id: 0,
     };
     editor.reinstate_row(&row)?;
-    if !matches!(found.locations.as_slice(), [only] if only.stored_as == found.id && !only.damaged) {
-        found.locations.iter().try_for_each(|place| location::set(editor.at.tables, *place))?;
-    }
-    // The check records the file as lost if no location is readable.
-    found
-        .locations
-        .iter()
-        .filter(|it| it.damaged)
-        .try_for_each(|it| loss_check::restart(editor.at.tables, it.cluster))?;
+    found.record_locations(editor.at.tables)?;
     Ok(row)
 }
 
-/// Makes `row` current, unless the key was written or deleted after the rebuild, or has a newer adopted version.
-fn link(editor: &Editor<'_>, slot: &Slot, row: &Version) -> Result<RecoveredFile, ApplyError> {
+/// Makes `row` current, unless it is outdated, or the key was written or deleted after the rebuild or has a newer
+/// adopted version.
+fn link(editor: &Editor<'_>, slot: &Slot, row: &Version, is_outdated: bool) -> Result<RecoveredFile, ApplyError> {
     let tables = editor.at.tables;
     let latest = slot.current.or(history::newest(tables, editor.bucket.id, &slot.key)?.map(|record| record.version));
     let rebuild = VersionId::new(TIMELINE.get(tables)?);
     let in_doubt = counter::UPLOADS_IN_DOUBT.get(tables)?;
     let current =
         slot.current.filter(|id| id.get() >= in_doubt).map(|id| version::referenced(tables, id)).transpose()?;
-    let superseded = latest.is_some_and(|latest| latest > rebuild)
+    let superseded = is_outdated
+        || latest.is_some_and(|latest| latest > rebuild)
         || current.is_some_and(|current| current.modified_wall_millis > row.modified_wall_millis);
     if superseded {
         editor.reinstate_earlier(slot, row.id, rebuild)?;

@@ -1,5 +1,7 @@
 //! Tests which staged versions are adopted, and where.
 
+mod folds;
+
 use common::time::ClusterTime;
 use consensus::{RebuildContext, Timeline};
 use prost::Message;
@@ -13,6 +15,7 @@ use super::*;
 use crate::machine::fixture::{ALPHA, TestGroup, id_of};
 use crate::model::backups::{origin, staged};
 use crate::model::buckets::bucket;
+use crate::model::clusters::cluster::ClusterNumber;
 
 const BETA: [u8; 16] = [0xb2; 16];
 const TIMELINE: u64 = 1_000_000;

@@ -10,10 +10,10 @@ use crate::core::limits::VERSION_BYTES_MAX;
 use crate::model::added::AddedAt;
 use crate::model::backups::{origin, recovery};
 use crate::model::clusters::cluster::{self, ClusterNumber};
-use crate::model::clusters::location::Location;
+use crate::model::clusters::location::{self, Location};
 use crate::model::counter::UPLOADS_IN_DOUBT;
 use crate::model::levels;
-use crate::model::versions::version;
+use crate::model::versions::{loss_check, version};
 
 service::row! {
     pub(crate) struct Row in adoptions {
@@ -40,6 +40,20 @@ pub(crate) struct Found {
 impl Found {
     pub(crate) fn is_readable(&self) -> bool {
         self.locations.iter().any(|location| !location.damaged)
+    }
+
+    /// The cluster for the row of the version.
+    pub(crate) fn cluster(&self) -> ClusterNumber {
+        self.locations.first().map_or(ClusterNumber::NONE, |first| first.cluster)
+    }
+
+    /// Runs after the row of the version is inserted.
+    pub(crate) fn record_locations(&self, tables: &Connection) -> rusqlite::Result<()> {
+        if !matches!(self.locations.as_slice(), [only] if only.stored_as == self.id && !only.damaged) {
+            self.locations.iter().try_for_each(|place| location::set(tables, *place))?;
+        }
+        // The check records the file as lost if no location is readable.
+        self.locations.iter().filter(|it| it.damaged).try_for_each(|it| loss_check::restart(tables, it.cluster))
     }
 }
 
@@ -76,12 +90,16 @@ pub(crate) fn is_recoverable(
         && !(origin.path.is_empty() && row::one::<bool>(tables, inline, [stored.digest.as_ref()])?))
 }
 
-pub(crate) fn add(tables: &Connection, cluster: ClusterNumber, stored: StoredVersion) -> rusqlite::Result<()> {
+pub(crate) fn add(tables: &Connection, cluster: ClusterNumber, mut stored: StoredVersion) -> rusqlite::Result<()> {
     if !is_recoverable(tables, cluster, &stored)? {
         return Ok(());
     }
-    let (Origin { version, multipart_id, path, .. }, stored_as) =
-        (origin::of_stored(&stored), VersionId::new(stored.id));
+    let Origin { version, multipart_id, path, fold, .. } = origin::of_staged(tables, &stored)?;
+    let stored_as = VersionId::new(stored.id);
+    // Other files may have replaced the content between its last patch and its fold.
+    if let Some(fold) = fold.filter(|fold| fold.modified_wall_millis > 0) {
+        stored.modified_wall_millis = fold.modified_wall_millis;
+    }
     remove(tables, stored_as)?;
     let wall_millis = stored.modified_wall_millis;
     Row { stored_as, cluster, file: VersionId::new(version), multipart_id, wall_millis, path, stored: Encoded(stored) }
@@ -118,7 +136,8 @@ pub(crate) fn take(tables: &Connection, id: VersionId) -> rusqlite::Result<Optio
         if !is_active || !is_recoverable(tables, cluster, &stored)? {
             continue;
         }
-        let (origin, damaged) = (origin::of_stored(&stored), stored.unreadable);
+        let origin = origin::of_staged(tables, &stored)?;
+        let damaged = stored.unreadable;
         let digest = Digest::try_from(stored.digest.as_ref()).map_err(unreadable)?;
         let file = found.get_or_insert(Found { id, origin: origin.clone(), stored, digest, locations: Vec::new() });
         if file.origin.bucket_id == 0 && !origin.path.is_empty() {
