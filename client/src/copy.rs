@@ -24,7 +24,7 @@ use tokio_util::io::StreamReader;
 
 use crate::client::Client;
 use crate::describe::describe;
-use crate::download::Sink;
+use crate::download::{FIRST_WINDOW_BYTES, Sink};
 use crate::error::Error;
 use crate::json;
 use crate::names::Entry;
@@ -131,7 +131,7 @@ impl Client {
         Ok(self.resolve_source(path, Some(version)).await?.0)
     }
 
-    /// Whether two files have the same content. If a file [consists of several parts](Entry::has_parts), its digest may
+    /// Whether two files have the same content. If a file [has parts](Entry::has_parts), its digest may
     /// not be enough to decide. This method then reads that file. A [lost](Entry::is_lost) file equals no other.
     ///
     /// # Errors
@@ -215,7 +215,7 @@ impl Client {
         Ok(Some(tokio::try_join!(download, hashing)?.1))
     }
 
-    fn resolve_source<'a>(
+    pub(crate) fn resolve_source<'a>(
         &'a self,
         path: &'a RemotePath,
         version: Option<VersionId>,
@@ -226,6 +226,7 @@ impl Client {
                 version: version.map(VersionId::get),
                 takes_content: true,
                 part_offset: Some(0),
+                patch_bytes_max: FIRST_WINDOW_BYTES,
                 ..names::ResolveRequest::default()
             };
             let reply = Box::pin(self.0.resolve(request)).await?;
@@ -240,7 +241,13 @@ impl Client {
         let resolving = async {
             let (source, content) = self.resolve_source(from, version).await?;
             source.require_content()?;
-            let object = describe(&self.0, from, source.version()).await?;
+            let object = match describe(&self.0, from, source.version()).await {
+                // An append has superseded the version, and has kept its key, its headers and its tags.
+                Err(error) if error.kind() == Kind::NotFound && version.is_none() => {
+                    describe(&self.0, from, None).await?.map(without_digests)
+                }
+                object => object?,
+            };
             Ok((source, content, object))
         };
         let (source, content, object) = shutdown.guard(resolving).await.unwrap_or(Err(Error::Interrupted))?;
@@ -316,6 +323,13 @@ fn has_metadata_of(target: &Entry, source: &Entry) -> bool {
     let is_kept = |key: &str| OF_ACCESS.contains(&key) || (keeps_mode && key == EXECUTABLE);
     found.retain(|key, _| wanted.contains_key(key) || !is_kept(key));
     found == wanted
+}
+
+fn without_digests(mut object: wire::Object) -> wire::Object {
+    if let Some(digests) = object.attributes.as_mut().and_then(|attributes| attributes.digests.as_mut()) {
+        *digests = wire::Digests::default();
+    }
+    object
 }
 
 /// Carries the key and the attributes of `source` to its copy. Returns `None` if the path alone says everything.

@@ -1,4 +1,4 @@
-//! Fuzz targets for the saved states of interrupted uploads and for byte ranges.
+//! Fuzz targets for the saved states of interrupted uploads, for byte ranges and for windows of patches.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,10 @@ use common::time::ClusterTime;
 use dbfs_tests::fuzz::{Target, run};
 use prost::Message;
 use proto::files::v1::ChunkReceipt;
+use proto::names::v1::{PatchRange, PatchWindow};
 
-use crate::download::ByteRange;
+use crate::download::window::Window;
+use crate::download::{ByteRange, Extent};
 use crate::upload::{Condition, ResumeState, UploadKey, UploadOptions};
 
 fn state() -> ResumeState {
@@ -54,4 +56,18 @@ fn byte_ranges_are_refused_or_have_one_meaning() {
         Some(range)
     };
     run(&[Target::new("byte range", [ByteRange::Between(1, 9), ByteRange::From(3), ByteRange::Last(5)], write, read)]);
+}
+
+#[test]
+fn windows_are_refused_or_supply_all_their_bytes() {
+    let read = |bytes: &[u8]| {
+        let wire = PatchWindow::decode(bytes).ok()?;
+        let window = Window::parse(&wire, Extent { start: 3, end: 50 }, 200).ok()?;
+        let content = window.overlay(window.extent, &[vec![1; 50].into()]).concat();
+        assert_eq!(content.len() as u64, wire.end - wire.start);
+        Some(wire)
+    };
+    let written = PatchRange { offset: 7, length: 2, content: "ab".into() };
+    let ranges = vec![written, PatchRange { offset: 40, length: 20, ..PatchRange::default() }];
+    run(&[Target::new("window", [PatchWindow { start: 5, end: 90, ranges }], PatchWindow::encode_to_vec, read)]);
 }

@@ -4,6 +4,7 @@
 //! `..Default::default()`.
 
 use bytes::Bytes;
+use common::ids::VersionId;
 use common::path::RemotePath;
 use futures::future::BoxFuture;
 use prost::Message;
@@ -15,6 +16,7 @@ use proto::objects::v1 as wire;
 use crate::client::Client;
 use crate::download::{self, ByteRange, DownloadOptions, Sink};
 use crate::error::Error;
+use crate::names::Entry;
 use crate::routing::CallSpec;
 use crate::upload::{SendScope, Source, UploadOptions, UploadReceipt};
 
@@ -53,7 +55,8 @@ impl<'a> Objects<'a> {
         Box::pin(router.ask(spec, request))
     }
 
-    /// Returns one version of a key.
+    /// Returns one version of a key. With `read_offset`, set `patch_bytes_max` to [`download::FIRST_WINDOW_BYTES`], or
+    /// the call waits until the patches of the version are folded.
     pub fn get(self, request: wire::GetObjectRequest) -> Reply<'a, wire::GetObjectReply> {
         self.0.0.get_object(request)
     }
@@ -67,6 +70,12 @@ impl<'a> Objects<'a> {
     /// Whether the supernodes are known to check `Write.assumes_versioning`.
     pub fn checks_assumptions(self) -> bool {
         self.0.0.takes_object_batches()
+    }
+
+    /// Resolves the current version of the file at `path`, or else `version`, for [`Objects::read`]. Unlike the id in
+    /// an entry, the result stays readable when appends supersede the version.
+    pub fn resolve(self, path: &'a RemotePath, version: Option<VersionId>) -> Reply<'a, (Entry, ResolveReply)> {
+        self.0.resolve_source(path, version)
     }
 
     /// Like [`Client::download`], but reads `content`, a version that [`Objects::get`] has already resolved.

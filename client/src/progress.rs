@@ -41,6 +41,12 @@ impl Progress {
         (now.bytes_total, now.chunks_total) = (Some(bytes), Some(chunks));
     }
 
+    /// Sets the counters of a transfer whose number of chunks is unknown.
+    pub(crate) fn set_bytes(&self, done: u64, total: u64) {
+        let mut now = self.0.lock();
+        *now = ProgressSnapshot { bytes_done: done, bytes_total: Some(total), chunks_total: None, ..*now };
+    }
+
     /// Adds bytes that were transferred and count as done.
     pub(crate) fn record_transferred(&self, bytes: u64) {
         let mut now = self.0.lock();

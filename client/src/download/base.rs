@@ -1,16 +1,25 @@
 //! Reads the chunk digests of the version that an update replaces.
+//!
+//! Invariant (P3): below patches, the digests describe only the stored content. A caller either compares them with the
+//! new content, or keeps only the chunks that [`BaseVersion::unchanged_digest`] returns.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::{ClusterId, Digest};
+use common::ids::{ClusterId, Digest, VersionId};
 use common::path::RemotePath;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use proto::files::v1 as files;
+use proto::mounts::WINDOW_BYTES_MAX;
 
-use super::manifest::{self, PAGE_CHUNKS_MAX, Version};
+use super::manifest::{self, FIRST_WINDOW_BYTES, PAGE_CHUNKS_MAX, Version};
+use super::outdated;
+use super::range::Extent;
 use super::reader::Reader;
+use super::window::Origin;
 use crate::error::Error;
 use crate::routing::Router;
 
@@ -20,11 +29,17 @@ const MANIFEST_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The version whose unchanged chunks an update keeps.
 pub(crate) struct BaseVersion {
+    /// The stored part. It may belong to a longer version, if the replaced one is gone.
     version: Version,
+    /// The id and the size of the replaced version.
+    id: Option<VersionId>,
+    size: u64,
     pub(crate) cluster: ClusterId,
     pub(crate) chunk_bytes: u64,
     /// By chunk index.
     pub(crate) digests: Vec<Digest>,
+    /// The indices of the chunks that patches have changed; `None` if the patches were not read.
+    patched: Option<BTreeSet<u64>>,
 }
 
 impl BaseVersion {
@@ -36,7 +51,40 @@ impl BaseVersion {
 
     /// Like [`BaseVersion::find`], for the version of `reader`.
     pub(crate) fn of_reader(reader: &Reader) -> BoxFuture<'_, Option<Arc<Self>>> {
-        Box::pin(async move { Self::or_none(Self::read(reader.version().direct()).await) })
+        outdated::retry(|| Self::read_with_patches(reader.version()).boxed()).map(Self::or_none).boxed()
+    }
+
+    async fn read_with_patches(opened: &Version) -> Result<Option<Self>, Error> {
+        // A fold may have released the part that the reader knows.
+        let version = match opened.has_patches || opened.is_outdated() {
+            true => opened.resolve_at(0, FIRST_WINDOW_BYTES).await?,
+            false => opened.direct(),
+        };
+        let Some(mut base) = Self::read(version).await? else { return Ok(None) };
+        base.id = opened.entry.version();
+        base.size = opened.entry.size().get();
+        base.patched = Some(base.find_patched_chunks().await?);
+        Ok(Some(base))
+    }
+
+    async fn find_patched_chunks(&mut self) -> Result<BTreeSet<u64>, Error> {
+        let mut rest = Extent::whole(self.size.min(self.version.size));
+        let mut window = self.version.take_window();
+        let mut patched = BTreeSet::new();
+        while rest.length() > 0 {
+            if !window.extent.contains(rest.start) {
+                let mut next = self.version.resolve_at(rest.start, WINDOW_BYTES_MAX).await?;
+                window = next.take_window();
+                if !next.is_same_part(&self.version) || !window.extent.contains(rest.start) {
+                    return Err(outdated::error(&self.version.path));
+                }
+            }
+            for segment in window.segments(rest).filter(|segment| segment.origin != Origin::Stored) {
+                patched.extend(segment.extent.start / self.chunk_bytes..segment.extent.end.div_ceil(self.chunk_bytes));
+            }
+            rest.start = window.extent.end;
+        }
+        Ok(patched)
     }
 
     fn or_none(found: Result<Option<Self>, Error>) -> Option<Arc<Self>> {
@@ -56,7 +104,9 @@ impl BaseVersion {
         // An inline file cannot be a base, because it has no cluster. Nor can a multipart object, because its chunk
         // digests are relative to its parts.
         let best = version.holders.best(&[]).filter(|cluster| cluster.recent_failure(clock.now()).is_none());
-        let Some(best) = best.filter(|_| version.size == version.entry.size().get()) else { return Ok(None) };
+        let size = version.entry.size().get();
+        let is_usable = version.offset() == 0 && (version.has_patches || version.size == size);
+        let Some(best) = best.filter(|_| is_usable) else { return Ok(None) };
         let Some(first) = clock.timeout(MANIFEST_WAIT_MAX, version.page(0, PAGE_CHUNKS_MAX)).await else {
             best.record_failure(clock.now());
             return Ok(None);
@@ -73,15 +123,35 @@ impl BaseVersion {
             }
             digests.extend(page.chunks.iter().map(|chunk| chunk.digest));
         }
-        Ok(Some(Self { version, cluster: first.cluster.id, chunk_bytes: first.chunk_bytes, digests }))
+        Ok(Some(Self {
+            id: version.entry.version(),
+            size,
+            version,
+            cluster: first.cluster.id,
+            chunk_bytes: first.chunk_bytes,
+            digests,
+            patched: None,
+        }))
     }
 
     pub(crate) const fn size(&self) -> u64 {
-        self.version.size
+        self.size
+    }
+
+    /// The digest of chunk `index`, if that chunk has `length` bytes and the replaced version has all of them.
+    pub(crate) fn unchanged_digest(&self, index: u32, length: u64) -> Option<Digest> {
+        let chunk = Extent::clamped(u64::from(index) * self.chunk_bytes, self.chunk_bytes, self.version.size);
+        let is_unchanged = chunk.end <= self.size && !self.patched.as_ref()?.contains(&index.into());
+        self.digests.get(index as usize).copied().filter(|_| is_unchanged && chunk.length() == length)
+    }
+
+    /// Asks the supernodes whether other stored content has taken the place of these chunks.
+    pub(crate) async fn is_outdated(&self) -> bool {
+        !self.version.resolve_again().await && self.version.is_outdated()
     }
 
     pub(crate) fn is_read_by(&self, reader: &Reader) -> bool {
-        self.version.entry.version() == reader.entry().version()
+        self.id == reader.entry().version()
     }
 
     /// Lists the unchanged chunks at `indices` for the seal request. If the read ticket cannot be renewed, the cluster

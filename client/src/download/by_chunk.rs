@@ -61,28 +61,29 @@ pub(super) async fn fetch_all(
     Ok(fetched)
 }
 
-struct ChunkResult {
+#[derive(Default)]
+pub(super) struct ChunkResult {
     index: u32,
     /// The hasher over the whole chunk; `None` if only a part of it was read.
     hasher: Option<ChunkHasher>,
-    resumed: u64,
-    fetched: u64,
-    missing: Vec<MissingRange>,
+    pub(super) resumed: u64,
+    pub(super) fetched: u64,
+    pub(super) missing: Vec<MissingRange>,
 }
 
-struct ChunkDownload {
-    fetcher: Fetcher,
-    piece: Arc<Piece>,
-    part: Option<Arc<PartFile>>,
+pub(super) struct ChunkDownload {
+    pub(super) fetcher: Fetcher,
+    pub(super) piece: Arc<Piece>,
+    pub(super) part: Option<Arc<PartFile>>,
     /// The offset in the remote file that corresponds to `output_offset` in the part file.
-    base: u64,
-    output_offset: u64,
-    reuse: bool,
-    skip_damaged: bool,
+    pub(super) base: u64,
+    pub(super) output_offset: u64,
+    pub(super) reuse: bool,
+    pub(super) skip_damaged: bool,
 }
 
 impl ChunkDownload {
-    async fn run(self) -> Result<ChunkResult, Error> {
+    pub(super) async fn run(self) -> Result<ChunkResult, Error> {
         let chunk = &self.piece.chunk;
         let index = chunk.index;
         if let Some(hasher) = self.verify_existing().await? {

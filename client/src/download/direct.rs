@@ -53,6 +53,10 @@ impl DirectWriter {
         Ok(true)
     }
 
+    pub(super) fn disable(&self) {
+        *self.lag.lock() = 2 * LAG_MAX;
+    }
+
     fn record(&self, bytes: usize, taken: Duration) {
         let allowed = TIME_PER_MIB_MAX.mul_f64(bytes as f64 / f64::from(1 << 20));
         let mut lag = self.lag.lock();

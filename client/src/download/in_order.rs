@@ -27,12 +27,13 @@ pub(super) const PIECE_BYTES: u64 = 4 << 20;
 type Step = (Arc<Job>, Option<Piece>);
 
 /// Writes the bytes of `jobs` to `output`, and returns the result of each job. Digests are checked only if the jobs
-/// cover the whole file. The checksums of its blocks verify a range.
+/// cover the whole file. The checksums of its blocks verify a range. Counts the written bytes in `written`.
 pub(super) async fn write_all(
     jobs: impl Stream<Item = Result<Job, Error>>,
     output: &mut Output,
     window: ByteCount,
     is_whole: bool,
+    written: &mut u64,
 ) -> Result<Vec<DeliveryResult>, Error> {
     let piece_bytes = PIECE_BYTES.min(window.get().max(1));
     let at_once = usize::try_from(window.get() / piece_bytes).unwrap_or(1).max(1);
@@ -46,6 +47,7 @@ pub(super) async fn write_all(
                 None => job.finish(is_whole.then_some(&digests)),
             };
             results.push(result?);
+            *written += job.selection.extent.length();
             continue;
         };
         if is_whole {
@@ -54,6 +56,7 @@ pub(super) async fn write_all(
         for frame in frames {
             output.write(frame).await?;
         }
+        *written += piece.wanted.length();
         if piece.ends_chunk() {
             if let Some(hasher) = hasher.take() {
                 digests.add(piece.chunk.index, &hasher);

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use common::ids::VersionId;
 use common::path::RemotePath;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use proto::error::ErrorCode;
 use serde::Serialize;
 
 use super::manifest::{self, PAGE_CHUNKS_MAX, Version};
+use super::outdated;
 use crate::error::Error;
 use crate::json;
 use crate::routing::{Cluster, Router};
@@ -48,26 +50,28 @@ pub(crate) fn locate<'a>(
     path: &'a RemotePath,
     version: Option<VersionId>,
 ) -> BoxFuture<'a, Result<Location, Error>> {
-    Box::pin(async move {
-        let (first, home) = (manifest::find(router, path, version).await?, router.home_cluster()?);
-        let (version, mut sources) = (first.entry.version().unwrap_or(first.version), Vec::new());
-        let mut next = Some(first);
-        while let Some(part) = next {
-            match &home {
-                _ if part.content.is_some() || part.size == 0 => {}
-                Some(home) if !part.holders.stores(home.id) => match routed_sources(&part, home).await {
-                    Err(error) if error.error_code() == ErrorCode::NoRoute => {
-                        add_source(&mut sources, direct_source(&part, None).await?)
-                    }
-                    found => found?.into_iter().for_each(|source| add_source(&mut sources, source)),
-                },
-                home => add_source(&mut sources, direct_source(&part, home.as_deref()).await?),
-            }
-            next = Box::pin(part.next_part()).await?;
+    outdated::retry(move || find_sources(router, path, version).boxed()).boxed()
+}
+
+async fn find_sources(router: &Arc<Router>, path: &RemotePath, version: Option<VersionId>) -> Result<Location, Error> {
+    let (first, home) = (manifest::find(router, path, version).await?, router.home_cluster()?);
+    let (version, mut sources) = (first.entry.version().unwrap_or(first.version), Vec::new());
+    let mut next = Some(first);
+    while let Some(part) = next {
+        match &home {
+            _ if part.content.is_some() || part.size == 0 => {}
+            Some(home) if !part.holders.stores(home.id) => match routed_sources(&part, home).await {
+                Err(error) if error.error_code() == ErrorCode::NoRoute => {
+                    add_source(&mut sources, direct_source(&part, None).await?)
+                }
+                found => found?.into_iter().for_each(|source| add_source(&mut sources, source)),
+            },
+            home => add_source(&mut sources, direct_source(&part, home.as_deref()).await?),
         }
-        sources.sort_by_key(|source| source.hops);
-        Ok(Location { path: path.clone(), version, home: home.map(|home| home.name.clone()), sources })
-    })
+        next = Box::pin(part.next_part()).await?;
+    }
+    sources.sort_by_key(|source| source.hops);
+    Ok(Location { path: path.clone(), version, home: home.map(|home| home.name.clone()), sources })
 }
 
 fn add_source(sources: &mut Vec<Source>, new: Source) {

@@ -1,10 +1,11 @@
 //! Resolves the version to read and the locations of its chunks.
 //!
-//! Invariant: a download reads only the version that it resolved first, even if the file is replaced meanwhile.
+//! Invariant: a download reads only the bytes of the version that it resolved first, even if the file is replaced.
 //! Manifests are immutable. Only the locations of copies and their grants change, and the client requests them again
 //! after a failed read.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,11 +26,16 @@ use serde::Serialize;
 
 use super::holders::Holders;
 use super::options::DownloadOptions;
+use super::outdated;
+use super::range::Extent;
+use super::window::Window;
 use crate::error::Error;
 use crate::names::{Entry, EntryKind, NodeState};
 use crate::routing::{CallSpec, Cluster, Router};
 use crate::ticket::{Ticket, TicketCache, stored_version};
 
+/// The `patch_bytes_max` with which a read begins. It is small, because the request may be one of a batch.
+pub const FIRST_WINDOW_BYTES: u32 = 16 << 10;
 /// The servers' limit on the number of chunks in one manifest page.
 pub(super) const PAGE_CHUNKS_MAX: u32 = 1024;
 /// How long a read waits for another cluster's manifest before it retries the copies that it knows.
@@ -45,7 +51,7 @@ pub(super) struct Version {
     pub(super) router: Arc<Router>,
     pub(super) entry: Entry,
     pub(super) path: RemotePath,
-    /// This part's offset in the file, if the version has several parts.
+    /// This part's offset in the file, if the version has several parts or has patches.
     pub(super) part: Option<u64>,
     pub(super) version: VersionId,
     /// The version under which the clusters store the content. A copy has that of its source.
@@ -57,6 +63,14 @@ pub(super) struct Version {
     /// Whether the content is lost, and no cluster has any chunk of it.
     pub(super) is_gone: bool,
     pub(super) holders: Holders,
+    /// Whether the part is only the stored content below patches. It may then be shorter or longer than the file.
+    pub(super) has_patches: bool,
+    /// The patches of the reply, until they are taken.
+    window: Option<Arc<Window>>,
+    /// 0 if the supernodes are too old to report it.
+    lineage: u64,
+    /// Set once a renewal of the ticket has found another part. Shared with the copies of this value.
+    is_outdated: Arc<AtomicBool>,
     ticket: TicketCache,
 }
 
@@ -188,6 +202,7 @@ pub(super) fn resolve_request(
         takes_content: true,
         takes_gone: true,
         part_offset: Some(part_offset),
+        patch_bytes_max: FIRST_WINDOW_BYTES,
         ..names::ResolveRequest::default()
     }
 }
@@ -198,6 +213,12 @@ fn clusters_of(router: &Router, reply: &names::ResolveReply) -> Result<Vec<Arc<C
 
 fn ticket_of(router: &Router, reply: &names::ResolveReply) -> Ticket {
     Ticket::new(&reply.ticket, reply.ticket_expires_in_millis, &router.settings.seams.clock)
+}
+
+fn window_of(reply: &names::ResolveReply, size: u64) -> Result<Option<Arc<Window>>, Error> {
+    let Some(patches) = &reply.patches else { return Ok(None) };
+    let part = reply.part.as_ref().ok_or_else(|| Error::protocol("patches without a part"))?;
+    Ok(Some(Arc::new(Window::parse(patches, Extent::clamped(part.offset, part.size, size), size)?)))
 }
 
 impl Version {
@@ -240,6 +261,10 @@ impl Version {
             digest,
             content,
             is_gone: reply.gone,
+            has_patches: reply.patches.is_some(),
+            window: window_of(reply, entry.size().get())?,
+            lineage: reply.lineage,
+            is_outdated: Arc::default(),
             holders: Holders::new(holders, router.home_cluster()?, &router.settings.seams.clock),
             ticket: TicketCache::new(ticket_of(router, reply)),
             router: Arc::clone(router),
@@ -255,6 +280,8 @@ impl Version {
             path: self.path.clone(),
             content: self.content.clone(),
             holders: self.holders.direct(),
+            window: self.window.clone(),
+            is_outdated: Arc::clone(&self.is_outdated),
             ticket: self.ticket.duplicate(),
             ..*self
         }
@@ -269,20 +296,41 @@ impl Version {
         offset.checked_sub(self.offset()).is_some_and(|within| within < self.size)
     }
 
-    /// Resolves the part of the same version that contains `offset`.
+    pub(super) fn is_same_part(&self, other: &Self) -> bool {
+        (self.version, self.offset(), self.size, self.digest)
+            == (other.version, other.offset(), other.size, other.digest)
+    }
+
+    pub(super) fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Ordering::Relaxed)
+    }
+
+    /// The window of the reply. With patches, a second call returns an empty window.
+    pub(super) fn take_window(&mut self) -> Arc<Window> {
+        let length = if self.has_patches { 0 } else { self.size };
+        let part = Extent::clamped(self.offset(), length, self.entry.size().get());
+        self.window.take().unwrap_or_else(|| Arc::new(Window::unpatched(part)))
+    }
+
+    /// Resolves the part of the same version that contains `offset`. The version must have no patches.
     pub(super) async fn part_at(&self, offset: u64) -> Result<Self, Error> {
-        let part = Self::from_reply(&self.router, &self.path, &self.resolve_at(offset).await?)?;
-        if part.entry.version() != self.entry.version() || !part.contains(offset) {
-            return Err(Error::protocol("a different part than requested"));
+        let part = self.resolve_at(offset, 1).await?;
+        if part.entry.version() != self.entry.version() || part.has_patches {
+            return Err(outdated::error(&self.path));
         }
-        Ok(part)
+        if part.contains(offset) { Ok(part) } else { Err(Error::protocol("a different part than requested")) }
     }
 
     /// Resolves the part after this one, if there is one.
     pub(super) async fn next_part(&self) -> Result<Option<Self>, Error> {
-        match self.offset() + self.size {
-            end if end < self.entry.size().get() => self.part_at(end).await.map(Some),
-            _ => Ok(None),
+        let end = self.offset() + self.size;
+        if end >= self.entry.size().get() {
+            return Ok(None);
+        }
+        match self.resolve_at(end, 1).await? {
+            next if next.has_patches && !next.contains(end) => Ok(None),
+            next if next.offset() == end && next.size > 0 => Ok(Some(next)),
+            _ => Err(outdated::error(&self.path)),
         }
     }
 
@@ -309,7 +357,8 @@ impl Version {
         if self.is_gone {
             return Err(Error::content_lost(&self.path));
         }
-        self.page_except(Vec::new(), first, limit, busy_give_up_after).await
+        let page = self.page_except(Vec::new(), first, limit, busy_give_up_after).await;
+        page.map_err(|error| if self.is_outdated() { outdated::error(&self.path) } else { error })
     }
 
     /// Locates `chunk` in a cluster outside `tried`. Returns `None` if there is none, or none answers in time.
@@ -412,21 +461,50 @@ impl Version {
     }
 
     /// Updates the ticket and the holders. Returns whether it succeeded.
-    fn resolve_again(&self) -> BoxFuture<'_, bool> {
+    pub(super) fn resolve_again(&self) -> BoxFuture<'_, bool> {
         async { self.ticket.replace(self.request_ticket().await).is_ok() }.boxed()
     }
 
-    async fn resolve_at(&self, offset: u64) -> Result<names::ResolveReply, Error> {
-        let request = names::ResolveRequest {
-            may_have_moved: true,
-            earlier_ticket: self.ticket.latest(),
-            ..resolve_request(&self.path, self.entry.version(), offset)
+    /// Resolves this version's bytes at `offset`. If the version is gone, the result is a longer one that begins with
+    /// the same bytes.
+    pub(super) fn resolve_at(&self, offset: u64, patch_bytes_max: u32) -> BoxFuture<'_, Result<Self, Error>> {
+        Box::pin(
+            async move { Self::from_reply(&self.router, &self.path, &self.request_at(offset, patch_bytes_max).await?) },
+        )
+    }
+
+    async fn request_at(&self, offset: u64, patch_bytes_max: u32) -> Result<names::ResolveReply, Error> {
+        let send = |request| match patch_bytes_max <= FIRST_WINDOW_BYTES {
+            true => self.router.resolve(request),
+            false => self.router.ask(CallSpec::any("resolve", self.router.supernodes()), request).boxed(),
         };
-        self.router.resolve(request).await
+        let of_current = names::ResolveRequest { patch_bytes_max, ..resolve_request(&self.path, None, offset) };
+        let version = self.entry.version().map(VersionId::get);
+        let earlier_ticket = self.ticket.latest();
+        match send(names::ResolveRequest { version, may_have_moved: true, earlier_ticket, ..of_current.clone() }).await
+        {
+            Ok(reply) if reply.entry.as_ref().map(|entry| entry.version) != version => {
+                Err(Error::protocol("a different version than requested"))
+            }
+            Err(gone) if gone.kind() == Kind::NotFound && self.lineage != 0 => match send(of_current).await {
+                Ok(current) if self.is_prefix_of(&current) => Ok(current),
+                Err(error) if error.kind().is_passing() => Err(error),
+                _ => Err(gone),
+            },
+            reply => reply,
+        }
+    }
+
+    fn is_prefix_of(&self, other: &names::ResolveReply) -> bool {
+        other.lineage == self.lineage && other.entry.as_ref().is_some_and(|entry| entry.size >= self.entry.size().get())
     }
 
     async fn request_ticket(&self) -> Result<Ticket, Error> {
-        let reply = self.resolve_at(self.offset()).await?;
+        let reply = self.request_at(self.offset(), 1).await?;
+        if !self.is_same_part(&Self::from_reply(&self.router, &self.path, &reply)?) {
+            self.is_outdated.store(true, Ordering::Relaxed);
+            return Err(outdated::error(&self.path));
+        }
         self.holders.replace(clusters_of(&self.router, &reply)?);
         Ok(ticket_of(&self.router, &reply))
     }

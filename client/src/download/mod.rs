@@ -2,13 +2,15 @@
 //!
 //! The steps: [`manifest`] finds the version and the locations of its chunks, [`parts`] starts a [`job`] for each part
 //! of the version, [`pieces`] splits the requested range, [`fetch`] reads each piece from a copy or a [`stripe`], and
-//! [`by_chunk`] or [`in_order`] checks digests and delivers the bytes.
+//! [`by_chunk`] or [`in_order`] checks digests and delivers the bytes. [`by_span`] reads a version that has patches,
+//! one [`window`] after the other.
 //!
 //! Invariant (P3): bytes are delivered only if they match the checksums computed when they were written. A file gets
-//! its final name only after its whole content has matched the digest of the version.
+//! its final name only after its whole content has matched the digest of the version, if it has one yet.
 
 mod base;
 mod by_chunk;
+mod by_span;
 mod cached;
 mod digests;
 mod direct;
@@ -19,6 +21,7 @@ mod job;
 mod location;
 mod manifest;
 mod options;
+mod outdated;
 mod output_kind;
 mod part;
 mod parts;
@@ -30,6 +33,7 @@ mod reader;
 mod sink;
 mod sparse;
 mod stripe;
+pub(crate) mod window;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -44,8 +48,8 @@ pub(crate) use base::BaseVersion;
 pub(crate) use fetch::{CopyReader, collect_frames};
 pub(crate) use location::locate;
 pub use location::{Location, Source};
-pub use manifest::ReplicaState;
 pub(crate) use manifest::{Chunk, parse_chunk as located_chunk};
+pub use manifest::{FIRST_WINDOW_BYTES, ReplicaState};
 pub use options::{DamagedFile, DownloadOptions, DownloadReport, MissingRange};
 pub use output_kind::is_stdout;
 pub(crate) use part::stem as part_stem;
@@ -127,7 +131,7 @@ async fn read_version(mut version: Version, sink: Sink, options: DownloadOptions
 }
 
 /// Writes the bytes to `sink`. If ranges are missing, also returns the path of the `.damaged` file.
-async fn deliver(parts: &Parts, first: Job, sink: Sink) -> Result<(DeliveryResult, Option<PathBuf>), Error> {
+async fn deliver(parts: &Parts, first: Option<Job>, sink: Sink) -> Result<(DeliveryResult, Option<PathBuf>), Error> {
     let delivered = match sink.0 {
         Target::Writer(output, window) => deliver_to_stream(parts, first, output, window).await?,
         Target::Discard => parts.deliver_by_chunk(first, None).await?,
@@ -151,7 +155,7 @@ async fn deliver(parts: &Parts, first: Job, sink: Sink) -> Result<(DeliveryResul
 
 async fn deliver_to_stream(
     parts: &Parts,
-    first: Job,
+    first: Option<Job>,
     output: Output,
     window: Option<ByteCount>,
 ) -> Result<DeliveryResult, Error> {
@@ -164,7 +168,7 @@ async fn deliver_to_stream(
 
 async fn deliver_to_file(
     parts: &Parts,
-    first: Job,
+    first: Option<Job>,
     path: PathBuf,
     file: FileOptions,
 ) -> Result<(DeliveryResult, Option<PathBuf>), Error> {

@@ -59,7 +59,8 @@ pub struct DownloadReport {
     pub delivered: ByteCount,
     /// The number of delivered bytes that came from the part file of an earlier attempt.
     pub resumed: ByteCount,
-    /// Whether the whole content was read and has the version's digest. A range is verified only block by block.
+    /// Whether the whole content was read and has the version's digest. A range is verified only block by block,
+    /// and so is a version that [has patches](Entry::has_patches) or is superseded during the download.
     pub digest_verified: bool,
     /// Copies that were corrupt or unreachable. Other copies served instead.
     pub bad: Vec<BadCopy>,

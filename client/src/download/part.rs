@@ -217,6 +217,12 @@ impl PartFile {
         }
     }
 
+    /// Prepares for small writes over bytes that were just written. A resumed download reads the file, and such a write
+    /// would store the rest of a cached page that a direct write has made stale.
+    pub(super) fn expect_overwrites(&self) {
+        self.direct.iter().filter(|_| self.is_resumed).for_each(DirectWriter::disable);
+    }
+
     /// Preallocates a range, because parallel direct writes of several chunks would fragment the file. A failure is
     /// ignored: the writes will report its cause.
     pub(super) fn allocate(&self, offset: u64, length: u64) {

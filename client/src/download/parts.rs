@@ -13,12 +13,14 @@ use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use proto::objects::digest_of_parts;
 use tokio::sync::mpsc;
 
+use super::by_span::SpanDownload;
 use super::cached::CacheCollector;
 use super::fetch::Fetcher;
 use super::in_order;
 use super::job::{DeliveryResult, Job};
 use super::manifest::Version;
 use super::options::DownloadOptions;
+use super::outdated;
 use super::part::PartFile;
 use super::pieces::Selection;
 use super::range::Extent;
@@ -45,8 +47,17 @@ pub(super) struct Parts {
 }
 
 impl Parts {
-    /// Resolves the part in which the range begins, and reads the first page of its manifest.
-    pub(super) async fn first_job(&self) -> Result<Job, Error> {
+    /// Resolves the part in which the range begins, and reads the first page of its manifest. Returns `None` if the
+    /// version must be read by spans.
+    pub(super) async fn first_job(&self) -> Result<Option<Job>, Error> {
+        if self.known.has_patches {
+            return Ok(None);
+        }
+        let job = self.prepare_first().await;
+        if outdated::is_cause_of(&job) { Ok(None) } else { job.map(Some) }
+    }
+
+    async fn prepare_first(&self) -> Result<Job, Error> {
         let (known, start) = (&self.known, self.extent.start);
         if known.part.is_none() || known.contains(start) || self.extent.length() == 0 {
             return self.prepare(Arc::clone(known)).await;
@@ -59,11 +70,29 @@ impl Parts {
     /// Writes the range to `output`.
     pub(super) async fn deliver_in_order(
         &self,
-        first: Job,
+        first: Option<Job>,
         mut output: Output,
         window: Option<ByteCount>,
     ) -> Result<DeliveryResult, Error> {
         let window = window.unwrap_or(self.known.router.settings.limits.download_window_bytes_max);
+        let mut written = 0;
+        if let Some(first) = first {
+            let delivered = self.write_jobs(first, &mut output, window, &mut written).await;
+            if !outdated::is_cause_of(&delivered) {
+                return delivered;
+            }
+        }
+        let rest = SpanDownload::new(&self.known, self.extent, written, &self.options);
+        rest.write_in_order(&mut output, window).boxed().await
+    }
+
+    async fn write_jobs(
+        &self,
+        first: Job,
+        output: &mut Output,
+        window: ByteCount,
+        written: &mut u64,
+    ) -> Result<DeliveryResult, Error> {
         // The jobs pass through a channel, so that their calls continue while the output is blocked.
         let (sender, mut receiver) = mpsc::channel(1);
         let prepare = async move {
@@ -75,13 +104,14 @@ impl Parts {
         };
         let jobs = stream::poll_fn(move |context| receiver.poll_recv(context));
         let is_whole = self.extent == Extent::whole(self.known.entry.size().get());
-        self.combine(tokio::try_join!(prepare, in_order::write_all(jobs, &mut output, window, is_whole).boxed())?.1)
+        let write = in_order::write_all(jobs, output, window, is_whole, written).boxed();
+        self.combine(tokio::try_join!(prepare, write)?.1)
     }
 
     /// Writes the range to `file`, or only verifies it.
     pub(super) async fn deliver_by_chunk(
         &self,
-        first: Job,
+        first: Option<Job>,
         file: Option<Arc<PartFile>>,
     ) -> Result<DeliveryResult, Error> {
         let resume = self.options.resume && self.options.range.is_none();
@@ -90,7 +120,13 @@ impl Parts {
             let file = file.clone();
             async move { job.deliver_by_chunk(file, resume, skip_damaged).await }
         };
-        self.combine(self.jobs(first).map_ok(deliver).try_buffered(PARTS_AT_ONCE).boxed().try_collect().await?)
+        if let Some(first) = first {
+            let delivered = self.jobs(first).map_ok(deliver).try_buffered(PARTS_AT_ONCE).boxed().try_collect().await;
+            if !outdated::is_cause_of(&delivered) {
+                return self.combine(delivered?);
+            }
+        }
+        SpanDownload::new(&self.known, self.extent, 0, &self.options).write_to_file(file).boxed().await
     }
 
     fn jobs(&self, first: Job) -> impl Stream<Item = Result<Job, Error>> + Send {

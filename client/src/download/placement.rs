@@ -6,11 +6,13 @@ use std::sync::Arc;
 use common::ids::{AttemptId, ClusterId, Digest, NodeId, VersionId};
 use common::path::RemotePath;
 use common::units::ByteCount;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use proto::erasure::Code;
 use serde::Serialize;
 
 use super::manifest::{self, ChunkCopy, PAGE_CHUNKS_MAX, Page, ReplicaState, Version};
+use super::outdated;
 use crate::error::Error;
 use crate::json;
 use crate::names::{Entry, NodeState};
@@ -29,7 +31,7 @@ pub struct Placement {
     /// The length of every chunk but the last; 0 without chunks.
     #[serde(rename = "chunk_bytes", serialize_with = "json::bytes")]
     pub chunk_size: ByteCount,
-    /// The chunks in order.
+    /// The chunks in order. If the file [has patches](Entry::has_patches), they hold the content below those.
     pub chunks: Vec<PlacedChunk>,
 }
 
@@ -108,20 +110,26 @@ pub(crate) fn placement<'a>(
     path: &'a RemotePath,
     version: Option<VersionId>,
 ) -> BoxFuture<'a, Result<PlacementDetails, Error>> {
-    Box::pin(async move {
-        let first = manifest::find(router, path, version).await?;
-        let (entry, chunk_size) = (first.entry.clone(), ByteCount::new(0));
-        let placement = Placement { entry, cluster_id: None, cluster: None, chunk_size, chunks: Vec::new() };
-        let mut details = PlacementDetails { placement, stripes: BTreeMap::new() };
-        let mut next = Some(first);
-        while let Some(part) = next {
-            if part.content.is_none() {
-                details.add_chunks(&part).await?;
-            }
-            next = Box::pin(part.next_part()).await?;
+    outdated::retry(move || read_placement(router, path, version).boxed()).boxed()
+}
+
+async fn read_placement(
+    router: &Arc<Router>,
+    path: &RemotePath,
+    version: Option<VersionId>,
+) -> Result<PlacementDetails, Error> {
+    let first = manifest::find(router, path, version).await?;
+    let (entry, chunk_size) = (first.entry.clone(), ByteCount::new(0));
+    let placement = Placement { entry, cluster_id: None, cluster: None, chunk_size, chunks: Vec::new() };
+    let mut details = PlacementDetails { placement, stripes: BTreeMap::new() };
+    let mut next = Some(first);
+    while let Some(part) = next {
+        if part.content.is_none() && (part.size > 0 || !part.has_patches) {
+            details.add_chunks(&part).await?;
         }
-        Ok(details)
-    })
+        next = Box::pin(part.next_part()).await?;
+    }
+    Ok(details)
 }
 
 impl PlacementDetails {

@@ -74,6 +74,15 @@ impl Extent {
         self.end.saturating_sub(self.start)
     }
 
+    pub(crate) const fn contains(self, offset: u64) -> bool {
+        self.start <= offset && offset < self.end
+    }
+
+    /// `origin` must not be after the start.
+    pub(crate) const fn relative_to(self, origin: u64) -> Self {
+        Self { start: self.start - origin, end: self.end - origin }
+    }
+
     /// The intersection with `start..end`, relative to `start`; `None` if it is empty.
     pub(crate) fn within(self, start: u64, end: u64) -> Option<Extent> {
         let (from, to) = (self.start.max(start), self.end.min(end));

@@ -7,6 +7,7 @@ use common::ids::{Digest, VersionId};
 use common::path::RemotePath;
 use common::time::WallTime;
 use common::units::ByteCount;
+use proto::metadata::PATCH_DIGEST;
 use proto::names::v1 as wire;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
@@ -56,7 +57,7 @@ pub enum EntryKind {
         /// The length of the content.
         #[serde(serialize_with = "json::bytes")]
         size: ByteCount,
-        /// The BLAKE3 digest of the content, unless the file [consists of several parts](Entry::has_parts).
+        /// The BLAKE3 digest of the content, unless the file [has parts](Entry::has_parts).
         #[serde(serialize_with = "json::text")]
         digest: Digest,
         /// The names of the clusters that store it.
@@ -91,10 +92,25 @@ impl Entry {
         }
     }
 
-    /// Whether the file came from an S3 multipart upload with several parts. Its digest is then computed from the
-    /// digests of the parts, and differs from the BLAKE3 digest of its content.
+    /// Whether the digest differs from the BLAKE3 digest of the content. The file then came from an S3 multipart upload
+    /// with several parts, and its digest is computed from theirs, or it [has patches](Entry::has_patches).
     pub fn has_parts(&self) -> bool {
         self.metadata.contains_key(proto::metadata::PARTS)
+    }
+
+    /// Whether the supernodes hold appends or small writes of this version that are not folded into chunks yet. Its
+    /// digest is then provisional, and becomes the BLAKE3 digest with the fold.
+    pub fn has_patches(&self) -> bool {
+        self.has_parts() && self.patch_digest().is_some()
+    }
+
+    /// A digest that identifies the content of a file and, unlike [`Entry::digest`], never changes for one version.
+    pub fn stable_digest(&self) -> Option<Digest> {
+        self.patch_digest().or(self.digest())
+    }
+
+    fn patch_digest(&self) -> Option<Digest> {
+        Digest::try_from(hex::decode(self.metadata.get(PATCH_DIGEST)?).ok()?.as_slice()).ok()
     }
 
     /// Whether the content of the file is lost: no cluster or tier has all of it. The size and the digest still
@@ -140,13 +156,11 @@ impl TryFrom<wire::Entry> for Entry {
                 return Err(Error::protocol(format!("{path} with an entry kind that this build does not know")));
             }
         };
-        Ok(Self {
-            path,
-            owner: wire.owner,
-            modified: WallTime::from_millis(wire.modified_wall_millis),
-            metadata: wire.metadata.into_iter().collect(),
-            kind,
-        })
+        let mut metadata: BTreeMap<String, String> = wire.metadata.into_iter().collect();
+        if !wire.patch_digest.is_empty() {
+            metadata.insert(PATCH_DIGEST.to_owned(), hex::encode(wire.patch_digest));
+        }
+        Ok(Self { path, owner: wire.owner, modified: WallTime::from_millis(wire.modified_wall_millis), metadata, kind })
     }
 }
 
@@ -154,9 +168,10 @@ impl From<Entry> for wire::Entry {
     fn from(entry: Entry) -> Self {
         let mut wire = Self {
             path: entry.path.to_string(),
-            owner: entry.owner,
             modified_wall_millis: entry.modified.as_millis(),
-            metadata: entry.metadata.into_iter().collect(),
+            patch_digest: entry.patch_digest().map(|digest| digest.bytes().to_vec().into()).unwrap_or_default(),
+            owner: entry.owner,
+            metadata: entry.metadata.into_iter().filter(|(key, _)| key != PATCH_DIGEST).collect(),
             ..Self::default()
         };
         match entry.kind {

@@ -44,6 +44,7 @@ impl Router {
             chunk_bytes_min: Arc::clone(&self.chunk_bytes_min),
             buffers: self.buffers.clone(),
             read_ahead_buffers: Arc::clone(&self.read_ahead_buffers),
+            window_cache_bytes: Arc::clone(&self.window_cache_bytes),
             descriptors: self.descriptors,
 
             forwarded_for: address.to_string().parse().ok(),

@@ -63,6 +63,8 @@ use time::NamesClock;
 const CLUSTERS_MAX: usize = 64;
 /// The memory that all readers of a client may fill by reading ahead.
 const READ_AHEAD_BYTES_MAX: usize = 128 << 20;
+/// The memory in which all readers of a client may keep windows of patches.
+const WINDOW_CACHE_BYTES_MAX: usize = 64 << 20;
 
 /// The names group and the known clusters, with the channels to them.
 pub(crate) struct Router {
@@ -94,6 +96,8 @@ pub(crate) struct Router {
     pub(crate) buffers: BufferPool,
     /// One permit for each buffer that reading ahead may fill.
     pub(crate) read_ahead_buffers: Arc<Semaphore>,
+    /// One permit for each byte of cached windows.
+    pub(crate) window_cache_bytes: Arc<Semaphore>,
     pub(crate) descriptors: DescriptorBudget,
 }
 
@@ -122,6 +126,7 @@ impl Router {
             moving: AtomicBool::new(false),
             buffers: BufferPool::default(),
             read_ahead_buffers: Arc::new(Semaphore::new(READ_AHEAD_BYTES_MAX / FRAME_BYTES)),
+            window_cache_bytes: Arc::new(Semaphore::new(WINDOW_CACHE_BYTES_MAX)),
             descriptors,
             settings,
             groups,

@@ -1,9 +1,10 @@
-//! Random access to one version. [`ranges`] fetches any range, and [`read_ahead`] fetches the ranges that sequential
-//! reads will need next.
+//! Random access to one version. [`ranges`] fetches any range, [`layout`] caches its lookups, and [`read_ahead`] fetches
+//! the ranges that sequential reads will need next.
 //!
 //! Invariant (P3): a reader returns only bytes of the version that it was opened with, verified block by block.
 
-mod ranges;
+mod layout;
+pub(super) mod ranges;
 mod read_ahead;
 
 use std::sync::Arc;
@@ -23,6 +24,8 @@ use ranges::RangeReader;
 use read_ahead::ReadAhead;
 
 /// Reads any ranges of one version, also concurrently. Clones share the manifest and the bytes that were read ahead.
+///
+/// If appends have superseded the version, the reader takes the same bytes from the current version at its path.
 #[derive(Clone)]
 pub struct Reader {
     ranges: Arc<RangeReader>,

@@ -1,69 +1,84 @@
-//! Fetches ranges of a version, and caches the parts and chunk locations that it has looked up.
+//! Splits ranges of a version into spans, and fetches them.
+//!
+//! Invariant (P3): all bytes of a span come from one reply of the supernodes. If its part is outdated, the whole span is
+//! resolved and read again.
 //!
 //! Locations need no expiry. A fetch renews expired grants and finds moved copies by itself, and the cache is emptied
 //! when that happens.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use tokio::sync::MutexGuard;
 
+use super::layout::{Layout, Part, View};
 use crate::download::fetch::Fetcher;
 use crate::download::in_order::PIECE_BYTES;
 use crate::download::manifest::{Chunk, ChunkCopy, Version};
+use crate::download::options::DownloadOptions;
+use crate::download::outdated;
+use crate::download::pieces::Piece;
 use crate::download::range::Extent;
-use crate::error::Error;
-use crate::progress::Progress;
+use crate::download::window::Window;
+use crate::error::{BadCopy, Error};
 
 /// How many chunks one manifest request asks for.
 const PAGE_CHUNKS: u32 = 64;
-const CACHED_CHUNKS_MAX: usize = 4096;
-const CACHED_PARTS_MAX: usize = 256;
+const CACHED_WINDOWS_MAX: usize = 256;
 /// How long a lookup waits for a concurrent one, which usually finds the same chunk. Without a limit, the lookups would
 /// time out one after the other during an outage.
 const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(1);
 
-pub(super) struct RangeReader {
-    /// The part that was resolved first. Most versions have no other.
-    first: Arc<Part>,
-    /// The other parts, by their offset in the file.
-    parts: Mutex<BTreeMap<u64, Arc<Part>>>,
-    /// By their offset in the file.
-    chunks: Mutex<BTreeMap<u64, CachedChunk>>,
+pub(in crate::download) struct RangeReader {
+    opened: Arc<Version>,
+    layout: Mutex<Layout>,
     /// Held during a lookup.
     lookup: tokio::sync::Mutex<()>,
 }
 
-struct Part {
-    fetcher: Fetcher,
-    /// `u64::MAX` until a manifest has been read, so that every offset maps to the first page.
-    chunk_bytes: AtomicU64,
+/// A range of the file that lies within one window, and needs at most one chunk.
+pub(in crate::download) struct Span {
+    pub(in crate::download) extent: Extent,
+    pub(in crate::download) window: Arc<Window>,
+    pub(in crate::download) fetcher: Fetcher,
+    pub(in crate::download) stored: Stored,
 }
 
-type CachedChunk = (Arc<Part>, Arc<Chunk>);
-/// A part, with one of its chunks unless the part is inline.
-type Located = (Arc<Part>, Option<Arc<Chunk>>);
-
-impl Part {
-    fn new(mut version: Version) -> Arc<Self> {
-        version.holders.read_through_home();
-        let fetcher = Fetcher::new(Arc::new(version), Progress::new(), None);
-        Arc::new(Self { fetcher, chunk_bytes: AtomicU64::new(u64::MAX) })
-    }
+/// The bytes below the patches of a span.
+pub(in crate::download) enum Stored {
+    /// Inline content; `None` if the span has only patches and zeros.
+    InMemory(Option<Bytes>),
+    InChunk(Piece),
+    /// No cluster has any chunk of the part.
+    Gone,
 }
 
 impl RangeReader {
     pub(super) fn new(version: Version) -> Self {
-        Self { first: Part::new(version), parts: Mutex::default(), chunks: Mutex::default(), lookup: ().into() }
+        Self::with_layout(Layout::new(version, DownloadOptions::default(), CACHED_WINDOWS_MAX))
     }
 
-    pub(super) fn version(&self) -> &Version {
-        &self.first.fetcher.version
+    /// A reader that passes over the file once, and so keeps no earlier windows.
+    pub(in crate::download) fn for_download(version: Version, options: DownloadOptions) -> Self {
+        Self::with_layout(Layout::new(version, options, 0))
+    }
+
+    fn with_layout(layout: Layout) -> Self {
+        Self { opened: Arc::clone(&layout.latest), layout: Mutex::new(layout), lookup: ().into() }
+    }
+
+    pub(in crate::download) fn version(&self) -> &Version {
+        &self.opened
+    }
+
+    pub(in crate::download) fn bad_copies(&self) -> Vec<BadCopy> {
+        self.layout.lock().bad_copies()
     }
 
     /// Returns the bytes of `extent`, which must lie within the file.
@@ -75,39 +90,71 @@ impl RangeReader {
             if extent == Extent::whole(entry.size().get()) {
                 entry.require_content()?;
             }
-            let (mut pieces, mut offset) = (Vec::new(), extent.start);
-            while offset < extent.end {
-                let (part, chunk) = self.locate(offset).await?;
-                let version = &part.fetcher.version;
-                let start = version.offset() + chunk.as_ref().map_or(0, |chunk| chunk.offset);
-                let end = start + chunk.as_ref().map_or(version.size, |chunk| chunk.length);
-                let wanted = Extent { start: offset - start, end: extent.end.min(end) - start };
-                match chunk {
-                    Some(chunk) => {
-                        for piece in wanted.pieces(PIECE_BYTES) {
-                            pieces.push(self.fetch(Arc::clone(&part), Arc::clone(&chunk), piece).boxed());
-                        }
-                    }
-                    None => pieces.push(std::future::ready(Ok(wanted.slice(version.content.as_slice()))).boxed()),
-                }
-                offset = end;
-            }
             let at_once = router.settings.limits.download_chunks_in_flight_max.max(1);
-            let (mut fetching, mut frames) = (stream::iter(pieces).buffered(at_once), Vec::new());
-            while let Some(piece) = fetching.next().await {
-                frames.extend(piece?);
-            }
-            Ok(frames)
+            let spans = self.spans(extent, PIECE_BYTES);
+            spans.map_ok(|span| self.read_span(span)).try_buffered(at_once).boxed().try_concat().await
         })
     }
 
-    async fn fetch(&self, part: Arc<Part>, chunk: Arc<Chunk>, wanted: Extent) -> Result<Vec<Bytes>, Error> {
-        let fetched = part.fetcher.fetch_to_memory(Arc::clone(&chunk), wanted).await;
+    /// Splits `extent` into spans of at most `span_bytes_max`.
+    pub(in crate::download) fn spans(&self, extent: Extent, span_bytes_max: u64) -> BoxStream<'_, Result<Span, Error>> {
+        let next = move |rest: Extent| async move {
+            let Some(wanted) = rest.pieces(span_bytes_max).next() else { return Ok(None) };
+            let span = self.first_span(wanted).await?;
+            let rest = Extent { start: span.extent.end, ..rest };
+            Ok(Some((span, rest)))
+        };
+        stream::try_unfold(extent, next).boxed()
+    }
+
+    pub(in crate::download) fn read_span(&self, span: Span) -> BoxFuture<'_, Result<Vec<Bytes>, Error>> {
+        self.process(span, |span| self.fetch(span).boxed()).map(|frames| Ok(frames?.concat())).boxed()
+    }
+
+    /// Runs `work` on `span`, or on the spans that take its place if its part is outdated.
+    pub(in crate::download) async fn process<'a, T>(
+        &self,
+        mut span: Span,
+        work: impl Fn(Span) -> BoxFuture<'a, Result<T, Error>>,
+    ) -> Result<Vec<T>, Error> {
+        let mut rest = span.extent;
+        let mut results = Vec::new();
+        let mut restarts = 0;
+        loop {
+            let end = span.extent.end;
+            let result = work(span).await;
+            if outdated::is_cause_of(&result) && restarts < outdated::RESTARTS_MAX {
+                restarts += 1;
+            } else {
+                results.push(result?);
+                rest.start = end;
+            }
+            if rest.length() == 0 {
+                return Ok(results);
+            }
+            span = self.first_span(rest).await?;
+        }
+    }
+
+    async fn fetch(&self, span: Span) -> Result<Vec<Bytes>, Error> {
+        let stored = match span.stored {
+            Stored::InMemory(stored) => {
+                span.fetcher.progress.record_transferred(span.extent.length());
+                Vec::from_iter(stored)
+            }
+            Stored::InChunk(piece) => self.fetch_piece(&span.fetcher, piece).await?,
+            Stored::Gone => return Err(Error::content_lost(&self.opened.path)),
+        };
+        Ok(span.window.overlay(span.extent, &stored))
+    }
+
+    async fn fetch_piece(&self, fetcher: &Fetcher, Piece { chunk, wanted }: Piece) -> Result<Vec<Bytes>, Error> {
+        let fetched = fetcher.fetch_to_memory(Arc::clone(&chunk), wanted).await;
         let is_cached = |copy: &ChunkCopy| {
             chunk.copies.iter().chain(chunk.fragment_copies()).any(|cached| cached.grant == copy.grant)
         };
         if !fetched.as_ref().is_ok_and(|(_, served)| served.iter().all(is_cached)) {
-            self.chunks.lock().clear();
+            self.layout.lock().clear_chunks();
         }
         if let Err(Error::ChunkNotReadable { .. }) = fetched {
             self.version().entry.require_content()?;
@@ -115,60 +162,81 @@ impl RangeReader {
         Ok(fetched?.0)
     }
 
-    /// Finds the chunk that contains `offset`.
-    async fn locate(&self, offset: u64) -> Result<Located, Error> {
-        if let Some(found) = self.cached_chunk(offset) {
-            return Ok(found);
+    /// The span with which `wanted` begins.
+    fn first_span(&self, wanted: Extent) -> BoxFuture<'_, Result<Span, Error>> {
+        outdated::retry(move || self.try_first_span(wanted).boxed()).boxed()
+    }
+
+    async fn try_first_span(&self, wanted: Extent) -> Result<Span, Error> {
+        let View { window, part } = self.view_of(wanted).await?;
+        let version = &part.fetcher.version;
+        let (end, stored) = match window.first_fetch(wanted) {
+            None => (wanted.end.min(window.extent.end), Stored::InMemory(None)),
+            Some(fetch) if fetch.start > wanted.start => (fetch.start, Stored::InMemory(None)),
+            Some(fetch) if version.content.is_some() => {
+                let content = fetch.relative_to(version.offset()).slice(version.content.as_slice()).pop();
+                (fetch.end, Stored::InMemory(content))
+            }
+            Some(fetch) if version.is_gone => (fetch.end, Stored::Gone),
+            Some(fetch) => {
+                let chunk = self.chunk_at(&part, fetch.start - version.offset()).await?;
+                let chunk_start = version.offset() + chunk.offset;
+                let end = fetch.end.min(chunk_start + chunk.length);
+                (end, Stored::InChunk(Piece { chunk, wanted: Extent { end, ..fetch }.relative_to(chunk_start) }))
+            }
+        };
+        Ok(Span { extent: Extent { end, ..wanted }, window, fetcher: part.fetcher.clone(), stored })
+    }
+
+    /// Finds a window that contains the start of `wanted`.
+    async fn view_of(&self, wanted: Extent) -> Result<View, Error> {
+        let cached = || self.layout.lock().view_at(wanted.start);
+        if let Some(view) = cached() {
+            return Ok(view);
         }
-        let router = &self.version().router;
-        let _turn = router.settings.seams.clock.timeout(LOOKUP_WAIT_MAX, self.lookup.lock()).await;
-        if let Some(found) = self.cached_chunk(offset) {
-            return Ok(found);
+        let _turn = self.wait_for_lookup().await;
+        if let Some(view) = cached() {
+            return Ok(view);
         }
-        let part = self.part_at(offset).await?;
-        let version = Arc::clone(&part.fetcher.version);
-        if version.content.is_some() {
-            return Ok((part, None));
+        let request = self.layout.lock().plan_request(wanted);
+        for start in [request.start, wanted.start] {
+            let latest = Arc::clone(&self.layout.lock().latest);
+            let version = latest.resolve_at(start, request.patch_bytes_max).await?;
+            let view = self.layout.lock().insert(version);
+            if view.window.extent.contains(wanted.start) {
+                return Ok(view);
+            }
         }
-        let within = offset - version.offset();
+        Err(Error::protocol("a different part than requested"))
+    }
+
+    /// Finds the chunk that contains `offset`, which is relative to `part`.
+    async fn chunk_at(&self, part: &Part, offset: u64) -> Result<Arc<Chunk>, Error> {
+        let version = &part.fetcher.version;
+        let cached = || self.layout.lock().chunk_at(version.version, offset);
+        if let Some(chunk) = cached() {
+            return Ok(chunk);
+        }
+        let _turn = self.wait_for_lookup().await;
+        if let Some(chunk) = cached() {
+            return Ok(chunk);
+        }
         // The first page may only reveal the chunk size.
         for _ in 0..2 {
-            let index = u32::try_from(within / part.chunk_bytes.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
-            let page = version.page_with_busy_limit(index, PAGE_CHUNKS, router.transfer_retry_timeout()).await?;
+            let index = u32::try_from(offset / part.chunk_bytes.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
+            let page =
+                version.page_with_busy_limit(index, PAGE_CHUNKS, version.router.transfer_retry_timeout()).await?;
             part.chunk_bytes.store(page.chunk_bytes, Ordering::Relaxed);
-            let mut cached = self.chunks.lock();
-            if cached.len() >= CACHED_CHUNKS_MAX {
-                cached.clear();
-            }
-            for chunk in &page.chunks {
-                cached.insert(version.offset() + chunk.offset, (Arc::clone(&part), Arc::clone(chunk)));
-            }
-            let contains = |chunk: &Arc<Chunk>| (chunk.offset..chunk.offset + chunk.length).contains(&within);
-            if let Some(chunk) = page.chunks.into_iter().find(contains) {
-                return Ok((part, Some(chunk)));
+            let mut layout = self.layout.lock();
+            layout.insert_chunks(version.version, page.chunks);
+            if let Some(chunk) = layout.chunk_at(version.version, offset) {
+                return Ok(chunk);
             }
         }
         Err(Error::protocol("a manifest without the requested chunk"))
     }
 
-    fn cached_chunk(&self, offset: u64) -> Option<Located> {
-        let chunks = self.chunks.lock();
-        let (start, (part, chunk)) = chunks.range(..=offset).next_back()?;
-        (offset - start < chunk.length).then(|| (Arc::clone(part), Some(Arc::clone(chunk))))
-    }
-
-    async fn part_at(&self, offset: u64) -> Result<Arc<Part>, Error> {
-        let nearest = self.parts.lock().range(..=offset).next_back().map(|(_, part)| Arc::clone(part));
-        let known = [Some(Arc::clone(&self.first)), nearest];
-        if let Some(part) = known.into_iter().flatten().find(|part| part.fetcher.version.contains(offset)) {
-            return Ok(part);
-        }
-        let part = Part::new(Box::pin(self.version().part_at(offset)).await?);
-        let mut parts = self.parts.lock();
-        if parts.len() >= CACHED_PARTS_MAX {
-            parts.clear();
-        }
-        parts.insert(part.fetcher.version.offset(), Arc::clone(&part));
-        Ok(part)
+    async fn wait_for_lookup(&self) -> Option<MutexGuard<'_, ()>> {
+        self.opened.router.settings.seams.clock.timeout(LOOKUP_WAIT_MAX, self.lookup.lock()).await
     }
 }

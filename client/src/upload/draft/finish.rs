@@ -26,7 +26,7 @@ pub enum DraftOutcome {
     /// The version is published.
     Published(UploadReceipt),
     /// The chunks at these indices cannot be kept, have the wrong length, or have lost copies. Store them, and finish
-    /// the draft again.
+    /// the draft again. A chunk that a patch of the base has changed cannot be kept.
     Need(Vec<u32>),
 }
 
@@ -45,7 +45,12 @@ impl Draft {
     ) -> BoxFuture<'a, Result<DraftOutcome, Error>> {
         Box::pin(async move {
             let _transfer = self.0.session.router.begin_transfer();
-            let outcome = self.try_finish(size, chunks, base).await;
+            let mut outcome = self.try_finish(size, chunks, base).await;
+            if let Ok(DraftOutcome::Need(need)) = &outcome
+                && self.forget_outdated_base(need, chunks).await
+            {
+                outcome = self.try_finish(size, chunks, base).await;
+            }
             let mut state = self.0.state.lock();
             match (&outcome, &state.phase) {
                 (_, Phase::Published(_) | Phase::Failed(_)) => {}
@@ -95,6 +100,19 @@ impl Draft {
         }
     }
 
+    /// Forgets the base if the cluster asks for its chunks because a fold has released it. The result of that fold has
+    /// the same chunks. Returns whether the base must be read again.
+    async fn forget_outdated_base(&self, need: &[u32], chunks: &BTreeMap<u32, DraftChunk>) -> bool {
+        let Some(base) = self.0.state.lock().base.clone() else { return false };
+        let was_kept =
+            |index: &u32| !chunks.contains_key(index) && base.unchanged_digest(*index, self.chunk_bytes()).is_some();
+        let is_outdated = need.iter().any(was_kept) && base.is_outdated().await;
+        if is_outdated {
+            self.0.state.lock().base = None;
+        }
+        is_outdated
+    }
+
     /// Returns the digests of `reader`'s version, if this upload can keep its chunks.
     async fn read_base(&self, reader: &Reader) -> Option<Arc<BaseVersion>> {
         let known = self.0.state.lock().base.clone();
@@ -115,17 +133,14 @@ impl Draft {
     ) -> (StoredChunks, Vec<u32>) {
         let (mut chosen, mut need) = (StoredChunks::default(), Vec::new());
         for index in 0..count {
-            let length_in =
-                |size: u64| size.saturating_sub(u64::from(index) * self.chunk_bytes()).min(self.chunk_bytes());
-            let length = length_in(size);
-            let kept =
-                base.filter(|base| length_in(base.size()) == length).and_then(|base| base.digests.get(index as usize));
+            let length = size.saturating_sub(u64::from(index) * self.chunk_bytes()).min(self.chunk_bytes());
+            let kept = base.and_then(|base| base.unchanged_digest(index, length));
             match (chunks.get(&index), kept) {
                 (Some(chunk), _) if (chunk.draft.id(), chunk.index(), chunk.length()) == (self.id(), index, length) => {
                     chosen.stored.insert(index, AckedChunk::clone(&chunk.stored));
                 }
                 (None, Some(digest)) => {
-                    chosen.kept.insert(index, ChunkEnd { length, digest: *digest, single: None });
+                    chosen.kept.insert(index, ChunkEnd { length, digest, single: None });
                 }
                 _ => need.push(index),
             }
