@@ -57,7 +57,7 @@ impl DavMetaData for Metadata {
 
 /// The ETag of a file, with its quotes.
 pub(super) fn etag(entry: &Entry) -> Option<String> {
-    Some(conditions::etag_text(entry.version()?, entry.digest()?))
+    Some(conditions::etag_text(entry.version()?, entry.stable_digest()?))
 }
 
 /// The metadata that records a modification time (P13).

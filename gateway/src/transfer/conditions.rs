@@ -34,7 +34,7 @@ impl Validators {
     /// `None` for a directory.
     pub(super) fn from_entry(entry: &Entry) -> Option<Self> {
         let modified = SystemTime::UNIX_EPOCH + Duration::from_millis(entry.modified.as_millis());
-        Some(Self { tag: etag(entry.version()?, entry.digest()?), modified })
+        Some(Self { tag: etag(entry.version()?, entry.stable_digest()?), modified })
     }
 
     /// Checks If-Match or, in its absence, If-Unmodified-Since.

@@ -34,6 +34,8 @@ use crate::problem::Problem;
 const STEPS_AT_ONCE: usize = 16;
 /// The memory that the concurrent streams of one request share, unless its largest file needs more.
 const STREAMS_MIB: u64 = 16;
+/// How much the largest file may grow while the copy is planned.
+const GROWTH_BYTES_MAX: u64 = 1 << 20;
 
 /// The result of a copy. The counts include the files that already had a copy.
 #[derive(Clone, Default)]
@@ -148,15 +150,16 @@ impl Job {
         let extent = tree.measure().await?;
         let mut options = CopyOptions::default();
         options.condition = if replace { Condition::Any } else { Condition::Absent };
+        let file_bytes_max = extent.largest_file_bytes + GROWTH_BYTES_MAX;
         let mut streams_mib = 0;
         if live_bucket(&from) != to.bucket() {
-            let largest = stream_mib(caller, &mut options, extent.largest_file_bytes);
+            let largest = stream_mib(caller, &mut options, file_bytes_max);
             streams_mib = largest.max(STREAMS_MIB).min(largest * extent.files);
         }
         let _memory = caller.reserve(extent.list_bytes + (streams_mib << 20)).await?;
         let (streams, done) = (Semaphore::new(streams_mib as usize), Mutex::default());
         let mut job = Self { caller: caller.clone(), from, to, items: Vec::new(), options, streams, done, _memory };
-        job.items = job.list(tree.walk(extent.list_bytes), exists, extent.largest_file_bytes).await?;
+        job.items = job.list(tree.walk(extent.list_bytes), exists, file_bytes_max).await?;
         job.items.sort_by_key(|item| item.step);
         Ok(job)
     }
@@ -295,8 +298,14 @@ impl Job {
                 let streams = live_bucket(&item.from) != to.bucket();
                 let mib = if streams { stream_mib(&self.caller, &mut options, item.size) } else { 0 };
                 let _permit = self.streams.acquire_many(mib as u32).await.map_err(Problem::internal)?;
-                options.version = item.version;
-                self.count(item, Some(self.caller.copy(&item.from, &to, options).await?));
+                let mut of_listed = options.clone();
+                of_listed.version = item.version;
+                let copied = match self.caller.copy(&item.from, &to, of_listed).await {
+                    // An append may have superseded the listed version.
+                    Err(error) if error.kind() == Kind::NotFound => self.caller.copy(&item.from, &to, options).await,
+                    copied => copied,
+                };
+                self.count(item, Some(copied?));
             }
         }
         Ok(())

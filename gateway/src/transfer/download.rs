@@ -8,8 +8,11 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::download::{ByteRange, DownloadOptions};
 use client::names::Entry;
+use common::ids::VersionId;
+use common::path::RemotePath;
 use headers::{AcceptRanges, CacheControl, ContentLength, HeaderMapExt, LastModified};
 use proto::error::ErrorCode;
+use proto::names::v1::ResolveReply;
 
 use super::conditions::Validators;
 use super::media_type;
@@ -21,32 +24,59 @@ use crate::problem::Problem;
 /// Limit on how many times a download restarts because the file was replaced after its lookup.
 pub(super) const RESTARTS_MAX: u32 = 5;
 
+/// The version that a response sends.
+#[derive(Clone)]
+pub(super) struct Source {
+    pub(super) entry: Entry,
+    /// If absent, the version is resolved by its id, which fails once an append has superseded it.
+    pub(super) content: Option<Box<ResolveReply>>,
+}
+
+impl Source {
+    pub(super) async fn resolve(
+        caller: &Caller,
+        path: &RemotePath,
+        version: Option<VersionId>,
+    ) -> Result<Self, Problem> {
+        let (entry, content) = caller.objects().resolve(path, version).await?;
+        Ok(Self { entry, content: Some(Box::new(content)) })
+    }
+}
+
+impl From<Entry> for Source {
+    fn from(entry: Entry) -> Self {
+        Self { entry, content: None }
+    }
+}
+
 pub(crate) async fn respond(
     caller: &Caller,
-    mut entry: Entry,
+    entry: Entry,
     request: &Parts,
     is_attachment: bool,
 ) -> Result<Response, Problem> {
+    let mut source = Source::from(entry);
     for _ in 0..RESTARTS_MAX {
-        let outcome = respond_with_version(caller, &entry, request, is_attachment).await;
+        let outcome = respond_with_version(caller, &source, request, is_attachment).await;
         if !outcome.as_ref().is_err_and(|problem| problem.status == StatusCode::NOT_FOUND) {
             return outcome;
         }
-        let current = caller.stat(&entry.path).await?;
-        if current.version() == entry.version() {
+        let current = Source::resolve(caller, &source.entry.path, None).await?;
+        if current.entry.version() == source.entry.version() {
             return outcome;
         }
-        entry = current;
+        source = current;
     }
     Err(Problem::busy("the file is being replaced too often"))
 }
 
 pub(super) async fn respond_with_version(
     caller: &Caller,
-    entry: &Entry,
+    source: &Source,
     request: &Parts,
     is_attachment: bool,
 ) -> Result<Response, Problem> {
+    let entry = &source.entry;
     let validators = Validators::from_entry(entry).ok_or_else(|| {
         Problem::new(StatusCode::CONFLICT, ErrorCode::IsADirectory, format!("{} is a directory", entry.path))
             .hint("list it with /api/v1/list, or download it with /api/v1/zip")
@@ -79,8 +109,10 @@ pub(super) async fn respond_with_version(
     let body = if request.method == Method::HEAD {
         Body::empty()
     } else {
-        let (window, reader, entry) = (window_bytes(caller), caller.clone(), entry.clone());
-        let produce = |pipe| async move { read(&reader, &entry, range, window, pipe).await };
+        let window = window_bytes(caller);
+        let reader = caller.clone();
+        let source = source.clone();
+        let produce = |pipe| async move { read(&reader, &source, range, window, pipe).await };
         response_body::stream(&caller.exchange, caller.reserve(memory_bytes(length, window)).await?, produce).await?
     };
     Ok((status, headers, described, position, body).into_response())
@@ -96,17 +128,22 @@ pub(crate) fn window_bytes(caller: &Caller) -> u64 {
     if !caller.is_anonymous() && caller.exchange.gateway.memory.has_spare_memory() { 14 << 20 } else { 1 << 20 }
 }
 
-/// Writes the content of `entry` to `to`: the whole version, or `range`, which must not be empty.
+/// Writes the content of `source` to `to`: the whole version, or `range`, which must not be empty.
 pub(super) async fn read(
     caller: &Caller,
-    entry: &Entry,
+    source: &Source,
     range: Option<Range<u64>>,
     window: u64,
     to: Pipe,
 ) -> Result<(), Problem> {
+    let Source { entry, content } = source;
     let length = range.as_ref().map_or(entry.size().get(), |range| range.end - range.start);
     let range = range.map(|range| ByteRange::Between(range.start, range.end - 1));
+    let sink = to.into_sink(length, window);
+    if let Some(content) = content {
+        return Ok(caller.objects().read(ResolveReply::clone(content), range, sink).await?);
+    }
     let options = DownloadOptions { range, version: entry.version(), ..DownloadOptions::default() };
-    caller.download(&entry.path, to.into_sink(length, window), options).await?;
+    caller.download(&entry.path, sink, options).await?;
     Ok(())
 }

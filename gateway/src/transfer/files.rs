@@ -103,7 +103,7 @@ async fn get_file(
         return download::respond(&caller, caller.stat(&path).await?, &request, query.download).await;
     };
     let entry = caller.stat_version(&path, VersionId::new(version)).await?;
-    download::respond_with_version(&caller, &entry, &request, query.download).await
+    download::respond_with_version(&caller, &entry.into(), &request, query.download).await
 }
 
 /// Returns the headers of a download.

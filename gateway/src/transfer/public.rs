@@ -6,6 +6,7 @@
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use client::download::FIRST_WINDOW_BYTES;
 use client::names::{Entry, ListOptions};
 use common::path::RemotePath;
 use proto::error::ErrorCode;
@@ -140,13 +141,13 @@ async fn respond(
         let page = Page::<PublicEntry>::fetch(caller.list(&path, options), query.page_token);
         return anonymous::stream_listing(&caller, async { Ok(Json(page.await?).into_response()) }).await;
     }
-    for _ in 0..download::RESTARTS_MAX {
-        let (entry, stored) = look_up(&caller, &path).await?;
-        match download::respond_with_version(&caller, &entry, request, query.download).await {
+    for restart in 0..download::RESTARTS_MAX {
+        let (source, stored) = look_up(&caller, &path, (restart > 0).then_some(0)).await?;
+        match download::respond_with_version(&caller, &source, request, query.download).await {
             // The file was replaced after its lookup, and earlier versions are not public.
             Err(problem) if matches!(problem.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) => {}
             Ok(mut response) if !response.status().is_client_error() => {
-                describe(&entry, &stored, query.download, response.headers_mut());
+                describe(&source.entry, &stored, query.download, response.headers_mut());
                 return Ok(response);
             }
             outcome => return outcome,
@@ -155,11 +156,25 @@ async fn respond(
     Err(Problem::busy("the file is being replaced too often"))
 }
 
-/// Returns the current version of a file, and its stored headers.
-async fn look_up(caller: &Caller, path: &RemotePath) -> Result<(Entry, Vec<Pair>), Problem> {
-    let request = GetObjectRequest { path: path.to_string(), ..GetObjectRequest::default() };
-    let object = caller.objects().get(request).await?.object.unwrap_or_default();
-    Ok((object.entry.unwrap_or_default().try_into()?, object.attributes.unwrap_or_default().headers))
+/// Returns the current version of a file, and its stored headers. With `read_offset`, also resolves the content.
+async fn look_up(
+    caller: &Caller,
+    path: &RemotePath,
+    read_offset: Option<u64>,
+) -> Result<(download::Source, Vec<Pair>), Problem> {
+    let request = GetObjectRequest {
+        path: path.to_string(),
+        read_offset,
+        patch_bytes_max: FIRST_WINDOW_BYTES,
+        ..GetObjectRequest::default()
+    };
+    let reply = caller.objects().get(request).await?;
+    let object = reply.object.unwrap_or_default();
+    let entry = object.entry.unwrap_or_default().try_into()?;
+    Ok((
+        download::Source { entry, content: reply.content.map(Box::new) },
+        object.attributes.unwrap_or_default().headers,
+    ))
 }
 
 /// Replaces the headers of a private download with those of a public one.

@@ -39,7 +39,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return console.line(&format!("{path}  {size}, kept by the supernodes"));
     };
     let chunks = human::count(placement.chunks.len() as u64, "chunk");
-    console.line(&format!("{path}  {size}, {chunks} in cluster {cluster}"))?;
+    let patches = if placement.entry.has_patches() { ", and patches on the supernodes" } else { "" };
+    console.line(&format!("{path}  {size}, {chunks} in cluster {cluster}{patches}"))?;
     let mut rows = vec![["CHUNK", "SIZE", "DIGEST", "COPIES", "NODES"].map(str::to_owned).to_vec()];
     rows.extend(placement.chunks.iter().map(|chunk| row(context, chunk, details.stripes.get(&chunk.index))));
     console.table(&rows, &[true, true])

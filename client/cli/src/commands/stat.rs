@@ -1,6 +1,6 @@
 //! `dbfs stat`: shows the entry at a path.
 
-use proto::metadata::MODIFIED_NANOS;
+use proto::metadata::{LOST, MODIFIED_NANOS, PARTS, PATCH_DIGEST};
 use time::UtcDateTime;
 
 use crate::commands::public::PublicPaths;
@@ -54,9 +54,13 @@ fn describe(context: &Context, entry: &Entry, public: &PublicPaths) -> Result<()
             row("kind", "file".to_owned());
             row("size", format!("{size} ({} bytes)", size.get()));
             row("version", version.to_string());
-            row("digest", digest_text(console, digest, entry.has_parts()));
+            if entry.has_patches() {
+                row("digest", format!("{digest} (provisional, until the latest writes are folded)"));
+            } else {
+                row("digest", digest_text(console, digest, entry.has_parts()));
+            }
             row("cluster", clusters.join(", "));
-            if let Some(cause) = entry.metadata.get(proto::metadata::LOST) {
+            if let Some(cause) = entry.metadata.get(LOST) {
                 row("content", console.paint_out(Colour::Red, &format!("lost ({})", human::plain(cause))));
             }
         }
@@ -71,7 +75,8 @@ fn describe(context: &Context, entry: &Entry, public: &PublicPaths) -> Result<()
         let extent = if public.rights_at(&entry.path).is_empty() { "partly" } else { "yes" };
         row("public", console.paint_out(Colour::Yellow, &format!("{extent} ({})", console.name_out(&grants))));
     }
-    for (key, value) in entry.metadata.iter().filter(|(key, _)| *key != proto::metadata::LOST) {
+    let is_hidden = |key: &str| key == LOST || key == PATCH_DIGEST || (key == PARTS && entry.has_patches());
+    for (key, value) in entry.metadata.iter().filter(|(key, _)| !is_hidden(key)) {
         let (name, value) = metadata_row(console, key, value);
         row(&name, value);
     }

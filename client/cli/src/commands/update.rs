@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
-use proto::metadata::{LOST, MODIFIED_NANOS, PARTS};
+use proto::metadata::{LOST, MODIFIED_NANOS, PARTS, PATCH_DIGEST};
 use serde_json::json;
 
 use crate::commands::upload::receipt_lines;
@@ -114,7 +114,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 /// Returns the metadata for the new content. The modification time is updated or removed, the other entries that
 /// describe the old content are removed, and the rest is kept.
 fn updated_metadata(mut metadata: BTreeMap<String, String>, source: Option<&Path>) -> BTreeMap<String, String> {
-    metadata.retain(|key, _| key != PARTS && key != LOST && !proto::metadata::describes_content(key));
+    metadata.retain(|key, _| {
+        ![PARTS, LOST, PATCH_DIGEST].contains(&key.as_str()) && !proto::metadata::describes_content(key)
+    });
     if metadata.remove(MODIFIED_NANOS).is_some()
         && let Some(source) = source
         && let Ok(found) = std::fs::metadata(source)

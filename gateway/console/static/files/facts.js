@@ -12,6 +12,8 @@ import { bytes, count, date, describe } from "../ui/format.js";
 
 /** The digest of a file with this metadata key is computed from the digests of its parts. */
 const PARTS = "dbfs.parts";
+/** Together with PARTS, marks a digest that changes when the patches of the file are folded. */
+const PATCH_DIGEST = "dbfs.patch-digest";
 const LABELS = new Map([
   ["content-type", "Type"],
   ["dbfs.lost", "Cause of the loss"],
@@ -42,8 +44,9 @@ export function fileFacts(entry) {
 
 /** @param {Entry} entry */
 function technicalFacts({ digest, metadata = {} }) {
+  const derived = PATCH_DIGEST in metadata ? "Provisional digest" : "Digest of parts";
   return facts([
-    [PARTS in metadata ? "Digest of parts" : "BLAKE3", h("code", {}, digest)],
+    [PARTS in metadata ? derived : "BLAKE3", h("code", {}, digest)],
     ...Object.entries(metadata).filter(([key]) => isTechnical(key)),
   ]);
 }

@@ -21,6 +21,8 @@ use crate::s3::xml::write::Writer;
 const WINDOW_BYTES: u64 = 4 << 20;
 /// Limit on how many times a copy restarts because its source was replaced and released after the lookup.
 const RESTARTS_MAX: u32 = 10;
+/// From this restart on, the lookup also resolves the content, which stays readable while appends supersede the source.
+const RESOLVING_RESTART_MIN: u32 = 3;
 
 /// The version that the header `x-amz-copy-source` names.
 pub(in crate::s3) struct CopySource {
@@ -34,14 +36,14 @@ impl CopySource {
         call: &Call,
         copy: impl Fn(Self) -> Fut,
     ) -> Result<Response> {
-        let mut source = Self::find(call).await?;
-        for _ in 0..RESTARTS_MAX {
+        let mut source = Self::find(call, None).await?;
+        for restart in 1..=RESTARTS_MAX {
             let version = source.found.entry.version;
             let error = match copy(source).await {
                 Err(error) if matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion) => error,
                 outcome => return outcome,
             };
-            source = Self::find(call).await?;
+            source = Self::find(call, (restart >= RESOLVING_RESTART_MIN).then_some(0)).await?;
             if source.found.entry.version == version {
                 return Err(error);
             }
@@ -50,9 +52,9 @@ impl CopySource {
     }
 
     /// Finds the source, and checks the conditions on it.
-    async fn find(call: &Call) -> Result<Self> {
+    async fn find(call: &Call, read_offset: Option<u64>) -> Result<Self> {
         let request = parse_source(call.header("x-amz-copy-source").unwrap_or_default())?;
-        let found = ObjectInfo::get(call, request.clone()).await;
+        let found = ObjectInfo::get(call, GetObjectRequest { read_offset, ..request.clone() }).await;
         let found = found.map_err(|error| error.recode(Code::MethodNotAllowed, Code::InvalidRequest))?;
         conditions::check_copy_source(call, &found)?;
         Ok(Self { request, found })
@@ -64,7 +66,10 @@ impl CopySource {
         // The path also finds a version that has gone to the trash since the lookup.
         let request =
             GetObjectRequest { version, read_offset, path: self.found.entry.path.clone(), ..self.request.clone() };
-        let content = ObjectInfo::get(call, request).await?.content.unwrap_or_default();
+        let content = match &self.found.content {
+            Some(content) => content.clone(),
+            None => ObjectInfo::get(call, request).await?.content.unwrap_or_default(),
+        };
         let length = range.end - range.start;
         let pieces = get::read(call, content, range, WINDOW_BYTES).await?.into_data_stream();
         Ok(Payload::plain(Some(length), pieces.map_err(Error::internal).boxed()))
@@ -119,8 +124,8 @@ async fn copy_version(
     let kept_algorithm = source.found.checksum().map(|it| it.algorithm());
     let algorithm = checksum::requested_algorithm(call)?.or(kept_algorithm);
     let encrypted = description.attributes.as_ref().is_some_and(|it| it.encrypted);
-    let (stored, etag, parts, modified) = if source.request.bucket == call.address.bucket && algorithm == kept_algorithm
-    {
+    let can_share = source.request.bucket == call.address.bucket && source.found.content.is_none();
+    let (stored, etag, parts, modified) = if can_share && algorithm == kept_algorithm {
         let copy = CopyObject {
             source_key: source.request.key.clone(),
             source_version: entry.version,

@@ -13,6 +13,7 @@ pub(super) mod range;
 pub(super) mod tags;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use client::download::FIRST_WINDOW_BYTES;
 use proto::names::v1::{Entry, ResolveReply};
 use proto::objects::v1::{self as wire, Attributes, BucketSettings, Checksum, VersioningState};
 
@@ -48,7 +49,8 @@ impl ObjectInfo {
     pub(super) async fn get(call: &Call, request: wire::GetObjectRequest) -> Result<Self> {
         let by_version = request.version.is_some();
         let missing = if by_version { Code::NoSuchVersion } else { Code::NoSuchKey };
-        let reply = call.caller.objects().get(request).await;
+        let reply =
+            call.caller.objects().get(wire::GetObjectRequest { patch_bytes_max: FIRST_WINDOW_BYTES, ..request }).await;
         let reply = reply.map_err(|error| Error::from(error).recode(Code::NoSuchKey, missing))?;
         let object = reply.object.unwrap_or_default();
         let (entry, attributes) = (object.entry.unwrap_or_default(), object.attributes.unwrap_or_default());
@@ -82,7 +84,9 @@ pub(super) fn etag(entry: &Entry, attributes: &Attributes) -> String {
     match attributes.digests.as_ref().map(|digests| &digests.md5).filter(|md5| !md5.is_empty()) {
         Some(md5) if attributes.parts == 0 => hex::encode(md5),
         Some(md5) => format!("{}-{}", hex::encode(md5), attributes.parts),
-        None => format!("{:.32}-1", hex::encode(&entry.digest)),
+        None if entry.patch_digest.is_empty() => format!("{:.32}-1", hex::encode(&entry.digest)),
+        // A fold changes the digest of a version, but must not change its ETag.
+        None => format!("{:.32}-1", hex::encode(&entry.patch_digest)),
     }
 }
 

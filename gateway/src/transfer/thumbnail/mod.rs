@@ -74,7 +74,7 @@ async fn get_thumbnail(
     if validators.is_cached(&request) {
         return Ok((StatusCode::NOT_MODIFIED, headers, caching).into_response());
     }
-    let (cache, key) = (&caller.exchange.gateway.thumbnails.cache, (entry.version(), entry.digest()));
+    let (cache, key) = (&caller.exchange.gateway.thumbnails.cache, (entry.version(), entry.stable_digest()));
     let thumbnail = cache.get_or_insert_async(&key, Box::pin(create(&caller, &entry))).await?;
     Ok((headers, caching, [(header::CONTENT_TYPE, thumbnail.media_type)], thumbnail.bytes).into_response())
 }
@@ -110,7 +110,8 @@ async fn attempt(
         }
         Ok(())
     };
-    tokio::try_join!(download::read(caller, entry, None, WINDOW_BYTES, pipe), collecting)?;
+    let source = entry.clone().into();
+    tokio::try_join!(download::read(caller, &source, None, WINDOW_BYTES, pipe), collecting)?;
     let decoders = Arc::clone(&caller.exchange.gateway.thumbnails.decoders);
     let permit = decoders.acquire_owned().await.map_err(Problem::internal)?;
     let decoding = tokio::task::spawn_blocking(move || {

@@ -12,6 +12,7 @@ use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
 use proto::error::ErrorCode;
 
+use super::download::Source;
 use super::response_body::{self, BUFFERED_BYTES_MAX, Pipe};
 use super::tree::Tree;
 use super::{download, media_type};
@@ -64,9 +65,17 @@ async fn write_archive(tree: Tree, base: RemotePath, index_bytes: u64, window: u
     let (mut archive, mut walk) = (Writer::new(to), tree.walk(index_bytes));
     while let Some(entry) = walk.next().await? {
         if entry.is_file() {
+            let source = match Source::resolve(&tree.caller, &entry.path, entry.version()).await {
+                // An append may have superseded the listed version.
+                Err(problem) if problem.status == StatusCode::NOT_FOUND => {
+                    Source::resolve(&tree.caller, &entry.path, None).await?
+                }
+                source => Source { entry, ..source? },
+            };
             let (pipe, pieces) = response_body::pipe();
-            let adding = async { archive.add_file(member(&base, &entry), pieces).await.map_err(Problem::internal) };
-            tokio::try_join!(download::read(&tree.caller, &entry, None, window, pipe), adding)?;
+            let adding =
+                async { archive.add_file(member(&base, &source.entry), pieces).await.map_err(Problem::internal) };
+            tokio::try_join!(download::read(&tree.caller, &source, None, window, pipe), adding)?;
         } else if entry.path != base {
             archive.add_directory(member(&base, &entry)).await.map_err(Problem::internal)?;
         }
