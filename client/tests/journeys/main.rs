@@ -20,6 +20,7 @@ mod many_files;
 mod memory;
 mod names;
 mod outputs;
+mod patches;
 mod readers;
 mod replication;
 mod resume;

@@ -98,7 +98,9 @@ fn grant(state: &mut State, upload: u64, index: u32) -> Vec<u8> {
 fn seal(world: &World, state: &mut State, asked: &SealRequest) -> Result<SealReply, RpcError> {
     let mut receipts: Vec<Receipt> = asked.receipts.iter().map(|wire| Receipt::try_from(wire).unwrap()).collect();
     if let Some(kept) = &asked.kept {
-        let base = state.version(kept.version).unwrap();
+        let Some(base) = state.version(kept.version) else {
+            return Ok(reply(Outcome::Need(NeedChunks { indices: kept.indices.clone() })));
+        };
         kept.indices.iter().for_each(|index| receipts.insert(*index as usize, base.receipts[*index as usize].clone()));
     }
     let upload = state.uploads.get_mut(&asked.upload_id).ok_or_else(|| not_found("the upload"))?;

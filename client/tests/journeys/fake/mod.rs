@@ -9,6 +9,7 @@ mod buckets;
 pub(crate) mod data;
 mod files;
 mod names;
+pub(crate) mod patches;
 mod trash;
 pub(crate) mod world;
 

@@ -241,6 +241,9 @@ impl Names for Supernode {
 
     async fn resolve(&self, request: Request<ResolveRequest>) -> Answer<ResolveReply> {
         let resolve = |state: &mut State, asked: ResolveRequest| {
+            if asked.path == super::patches::PATH {
+                return super::patches::resolve(state, &asked);
+            }
             let is_elsewhere =
                 state.files.iter().any(|(path, file)| Some(file.version) == asked.version && *path != asked.path);
             if is_elsewhere && (!asked.may_have_moved || asked.earlier_ticket.is_empty()) {

@@ -51,6 +51,7 @@ pub(crate) struct State {
     pub(crate) shares_chunks: bool,
     pub(crate) uploads: BTreeMap<u64, Upload>,
     pub(crate) files: BTreeMap<String, Version>,
+    pub(crate) patched: Option<super::patches::PatchedFile>,
     pub(crate) directories: Vec<String>,
     /// The number of files in `/me/many`, which are generated when they are listed.
     pub(crate) many: u64,
@@ -121,6 +122,7 @@ impl Default for State {
             shares_chunks: false,
             uploads: BTreeMap::new(),
             files: BTreeMap::new(),
+            patched: None,
             directories: vec!["/me".to_owned()],
             many: 0,
             metadata: BTreeMap::new(),
