@@ -47,6 +47,10 @@ impl Progress {
         *now = ProgressSnapshot { bytes_done: done, bytes_total: Some(total), chunks_total: None, ..*now };
     }
 
+    pub(crate) fn set_bytes_done(&self, bytes: u64) {
+        self.0.lock().bytes_done = bytes;
+    }
+
     /// Adds bytes that were transferred and count as done.
     pub(crate) fn record_transferred(&self, bytes: u64) {
         let mut now = self.0.lock();

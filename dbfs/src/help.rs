@@ -21,6 +21,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "cat",
             "stat",
             "update",
+            "append",
             "cp",
             "mv",
             "mkdir",

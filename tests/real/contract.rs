@@ -103,7 +103,7 @@ impl std::fmt::Debug for CommandOutput {
     }
 }
 
-const COMMANDS: [&str; 39] = [
+const COMMANDS: [&str; 40] = [
     "upload",
     "download",
     "sync",
@@ -111,6 +111,7 @@ const COMMANDS: [&str; 39] = [
     "list",
     "search",
     "update",
+    "append",
     "delete",
     "trash",
     "versions",

@@ -36,8 +36,8 @@ use std::time::Duration;
 #[cfg(test)]
 use client::names;
 use commands::{
-    apply, audit, bucket, check, cluster, cp, delete, download, du, erasure, explain, grant, group, heal, key, kv,
-    leader, lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share,
+    append, apply, audit, bucket, check, cluster, cp, delete, download, du, erasure, explain, grant, group, heal, key,
+    kv, leader, lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share,
     snapshot, stat, status, sync, tier, top, trash, update, upload, user, versions,
 };
 use context::Context;
@@ -63,6 +63,7 @@ pub enum Command {
     #[command(visible_alias = "find")]
     Search(search::Args),
     Update(update::Args),
+    Append(append::Args),
     #[command(visible_alias = "rm")]
     Delete(delete::Args),
     Trash(trash::Args),
@@ -117,6 +118,7 @@ pub const fn grace(command: &Command) -> Duration {
         | Command::Download(_)
         | Command::Sync(_)
         | Command::Update(_)
+        | Command::Append(_)
         | Command::Cp(_)
         | Command::Mv(_) => TRANSFER_GRACE,
         _ => Duration::ZERO,
@@ -214,6 +216,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::List(args) => list::run(context, args).await,
         Command::Search(args) => search::run(context, args).await,
         Command::Update(args) => update::run(context, args).await,
+        Command::Append(args) => append::run(context, args).await,
         Command::Delete(args) => delete::run(context, args).await,
         Command::Trash(args) => trash::run(context, args).await,
         Command::Versions(args) => versions::run(context, args).await,

@@ -1,7 +1,7 @@
 //! Downloads a version that has patches, or whose stored content was replaced during the download.
 //!
-//! Invariant (P3): every stored block is verified, and so is the digest of each whole chunk that goes to a file. There is
-//! no digest of the whole content to compare.
+//! Invariant (P3): every stored block is verified, and so is the digest of each whole chunk that goes to a file. There
+//! is no digest of the whole content to compare.
 
 use std::sync::Arc;
 

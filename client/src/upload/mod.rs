@@ -9,6 +9,7 @@
 //! Invariant (P1, P4): success means that the names group published the version. Failure means that the version will
 //! never be published.
 
+mod append;
 mod checkpoint;
 mod chunked;
 mod condition;
@@ -43,6 +44,7 @@ use proto::bulk::receipt::Receipt;
 use proto::error::ErrorCode;
 use proto::{ASKED_CHUNK_BYTES_MIN, chunk_size};
 
+pub use append::{AppendError, AppendOptions, Appended};
 pub use checkpoint::{Checkpoint, ResumeState};
 pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, RESUMABLE_CHUNKS_MAX, StoredChunk};
 pub use condition::Condition;

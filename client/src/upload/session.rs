@@ -240,10 +240,16 @@ pub(super) fn abort(
     upload: UploadId,
     give_up_after: Duration,
 ) -> BoxFuture<'_, Result<UploadOutcome, Error>> {
-    Box::pin(async move {
-        let request = names::AbortUploadRequest { upload_id: upload.get() };
-        let spec =
-            CallSpec { give_up_after: Some(give_up_after), ..CallSpec::leader("abort upload", router.supernodes()) };
-        UploadOutcome::of(router.ask(spec, request).await?)
-    })
+    Box::pin(async move { UploadOutcome::of(send_abort(router, upload, give_up_after).await?) })
+}
+
+/// Like [`abort`], but also accepts a published version that has been released since, and so has no entry.
+pub(super) async fn send_abort(
+    router: &Router,
+    upload: UploadId,
+    give_up_after: Duration,
+) -> Result<names::UploadStatus, Error> {
+    let request = names::AbortUploadRequest { upload_id: upload.get() };
+    let spec = CallSpec { give_up_after: Some(give_up_after), ..CallSpec::leader("abort upload", router.supernodes()) };
+    router.ask(spec, request).await
 }

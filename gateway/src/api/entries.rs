@@ -30,7 +30,7 @@ pub(super) struct Entry {
     #[schema(nullable = false)]
     size: Option<u64>,
     /// The BLAKE3 digest of the content, in hexadecimal. If `metadata` has the key `dbfs.parts`, it is instead a digest
-    /// of the parts' digests.
+    /// of the parts' digests, or a provisional digest of recent small writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     digest: Option<String>,

@@ -11,6 +11,7 @@ mod limits;
 mod links;
 mod local;
 mod outage;
+mod patched;
 mod publishing;
 mod resumable;
 mod role;

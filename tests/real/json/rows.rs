@@ -11,6 +11,8 @@ pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("upload", &["upload", "-r", "TREE", "/admin/t"]),
     ("update --dry-run", &["update", "-n", "FILE", "/admin/f"]),
     ("update", &["update", "FILE", "/admin/f"]),
+    ("append --dry-run", &["append", "-n", "FILE", "/admin/appended"]),
+    ("append", &["append", "FILE", "/admin/appended"]),
     ("list", &["list", "/admin"]),
     ("list", &["list"]),
     ("list", &["list", "/"]),

@@ -45,7 +45,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     parts.finish(Some(RetryCommand { words: vec!["dbfs", "mkdir"], profile, last: None }))
 }
 
-async fn check(client: &Client, path: &RemotePath) -> Result<(), Failure> {
+/// Fails if `path` is a file, is below one, or is in no bucket.
+pub(super) async fn check(client: &Client, path: &RemotePath) -> Result<(), Failure> {
     // Do not look up the path if the caller may write but not list. The parent directories may be hidden from that
     // caller.
     if rights::fetch(client, path).await?.is_some_and(|own| own.contains(Rights::WRITE) && !own.contains(Rights::LIST))

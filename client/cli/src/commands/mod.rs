@@ -1,5 +1,6 @@
 //! One file per command. Each holds the arguments and a thin layer over the `client` library.
 
+pub(crate) mod append;
 pub(crate) mod apply;
 pub(crate) mod audit;
 pub(crate) mod bucket;

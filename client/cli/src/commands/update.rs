@@ -49,20 +49,13 @@ pub struct Args {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let console = &context.console;
     let remote = Remote::parse_writable(&args.destination)?;
-    let meaning = destination::classify(&remote.as_typed(), false)?;
     let is_stdin = args.source.as_os_str() == "-";
     args.stdin.check(is_stdin)?;
     if is_stdin {
         console.check_stdin()?;
     }
-    let to = match meaning {
-        DestinationKind::As => remote.path.clone(),
-        DestinationKind::Into if is_stdin => {
-            return Err(Failure::usage(format!("{remote} is a directory")).hint("name the file"));
-        }
-        DestinationKind::Into => remote.path.join(&walk::base_name(&args.source)?)?,
-    };
-    let size = if is_stdin { None } else { Some(local_size(&args)?) };
+    let to = target_of(&args.source, &remote)?;
+    let size = if is_stdin { None } else { Some(local_size(&args.source, "update")?) };
     let connection = context.connection(remote.profile.as_deref()).await?;
     let if_match = args.if_match.map(VersionId::new);
     let current = check(&connection.client, &to, if_match).await?;
@@ -127,9 +120,19 @@ fn updated_metadata(mut metadata: BTreeMap<String, String>, source: Option<&Path
     metadata
 }
 
+/// The remote file for the single `source`.
+pub(super) fn target_of(source: &Path, remote: &Remote) -> Result<RemotePath, Failure> {
+    match destination::classify(&remote.as_typed(), false)? {
+        DestinationKind::As => Ok(remote.path.clone()),
+        DestinationKind::Into if source.as_os_str() == "-" => {
+            Err(Failure::usage(format!("{remote} is a directory")).hint("name the file"))
+        }
+        DestinationKind::Into => Ok(remote.path.join(&walk::base_name(source)?)?),
+    }
+}
+
 /// The size of the source, if it is a file with a known size.
-fn local_size(args: &Args) -> Result<u64, Failure> {
-    let source = &args.source;
+pub(super) fn local_size(source: &Path, command: &str) -> Result<u64, Failure> {
     let found = std::fs::metadata(source).map_err(|error| Failure::local("cannot read", source, &error))?;
     let shown = source.display().to_string();
     if found.is_dir() {
@@ -139,7 +142,7 @@ fn local_size(args: &Args) -> Result<u64, Failure> {
         // A pipe or a device must be read once, in order, like stdin.
         return Err(Failure::usage(format!("{shown} is neither a file nor a directory"))
             .at(&shown)
-            .hint("read it from stdin: dbfs update - DST < FILE"));
+            .hint(format!("read it from stdin: dbfs {command} - DST < FILE")));
     }
     Ok(found.len())
 }

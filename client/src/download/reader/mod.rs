@@ -1,5 +1,5 @@
-//! Random access to one version. [`ranges`] fetches any range, [`layout`] caches its lookups, and [`read_ahead`] fetches
-//! the ranges that sequential reads will need next.
+//! Random access to one version. [`ranges`] fetches any range, [`layout`] caches its lookups, and [`read_ahead`]
+//! fetches the ranges that sequential reads will need next.
 //!
 //! Invariant (P3): a reader returns only bytes of the version that it was opened with, verified block by block.
 

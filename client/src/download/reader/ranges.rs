@@ -1,7 +1,7 @@
 //! Splits ranges of a version into spans, and fetches them.
 //!
-//! Invariant (P3): all bytes of a span come from one reply of the supernodes. If its part is outdated, the whole span is
-//! resolved and read again.
+//! Invariant (P3): all bytes of a span come from one reply of the supernodes. If its part is outdated, the whole span
+//! is resolved and read again.
 //!
 //! Locations need no expiry. A fetch renews expired grants and finds moved copies by itself, and the cache is emptied
 //! when that happens.

@@ -1,0 +1,225 @@
+//! Commits the batches of one append: creates the file, patches it, or uploads chunks, and retries lost races.
+//!
+//! Invariant (P4): `in_doubt` is set from the moment that a commit may be sent until its outcome is certain. Nothing is
+//! sent again while it is set.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::error::Kind;
+use common::ids::VersionId;
+use common::path::RemotePath;
+use common::shutdown::Shutdown;
+use common::units::ByteCount;
+use futures::FutureExt;
+use proto::error::{ErrorCode, RpcError};
+use proto::metadata::MODIFIED_NANOS;
+use proto::mounts::v1::change::Action;
+use proto::mounts::v1::{Change, ChangeFilesRequest, Growth, Pair, Patch, Target};
+use proto::mounts::{APPEND_BYTES_MAX, nanos};
+
+use super::batches::{BATCH_BYTES_MAX, Batch};
+use super::by_upload::{AppendUpload, Publication};
+use super::destination::{Destination, refusal};
+use super::report::{AppendError, Appended};
+use crate::busy_backoff::BusyBackoff;
+use crate::client::Client;
+use crate::error::Error;
+use crate::progress::Progress;
+use crate::upload::{Condition, Source, UploadOptions};
+
+/// A longer batch goes to the nodes directly, instead of through the supernodes.
+const PATCHED_BYTES_MAX: u64 = 2 << 20;
+/// How often a cluster may ask for further chunks of one upload.
+const PUBLISH_TRIES_MAX: u32 = 8;
+/// How often in a row a write may contradict the lookup before it about whether the file exists.
+const MISSES_MAX: u32 = 5;
+
+pub(super) struct Appender<'a> {
+    client: &'a Client,
+    progress: Progress,
+    /// `None` if there was no file at the last lookup, or if it must be looked up again.
+    file: Option<Destination>,
+    /// The state after the last commit.
+    done: Appended,
+    in_doubt: u64,
+    /// The digest of the last version, if that was committed while more input could follow.
+    interim: Option<Bytes>,
+}
+
+impl<'a> Appender<'a> {
+    pub(super) fn new(client: &'a Client, path: &RemotePath, progress: Progress) -> Self {
+        let zero = ByteCount::new(0);
+        let done = Appended { path: path.clone(), version: VersionId::default(), size: zero, appended: zero };
+        Self { client, progress, file: None, done, in_doubt: 0, interim: None }
+    }
+
+    pub(super) fn into_report(self, result: Result<(), Error>) -> Result<Appended, AppendError> {
+        match result {
+            Ok(()) => Ok(self.done),
+            Err(source) => {
+                Err(AppendError { appended: self.done.appended, in_doubt: ByteCount::new(self.in_doubt), source })
+            }
+        }
+    }
+
+    pub(super) async fn look_up(&mut self) -> Result<(), Error> {
+        self.file = Destination::find(self.client, &self.done.path).await?;
+        Ok(())
+    }
+
+    /// Appends all of `rest`. An empty input only creates a missing file.
+    pub(super) async fn store(&mut self, mut rest: Batch, shutdown: &Shutdown) -> Result<(), Error> {
+        let router = &self.client.0;
+        // From here on, calls wait for an election instead of failing with an unknown outcome.
+        router.record_bytes_moved();
+        let mut backoff = BusyBackoff::new();
+        let mut misses = 0;
+        let mut is_contended = false;
+        while rest.length() > 0 || self.done.version == VersionId::default() {
+            if shutdown.is_triggered() {
+                return Err(Error::Interrupted);
+            }
+            let before = self.done.appended.get();
+            let result = self.store_head(&rest, is_contended, shutdown).boxed().await;
+            self.progress.set_bytes_done(self.done.appended.get());
+            let Err(error) = result else {
+                rest.advance(self.done.appended.get() - before);
+                backoff.record_progress();
+                misses = 0;
+                continue;
+            };
+            let is_miss = error.kind() == Kind::NotFound || error.error_code() == ErrorCode::Exists;
+            match error.error_code() {
+                _ if self.in_doubt > 0 => return Err(error),
+                ErrorCode::Version => is_contended = true,
+                _ if is_miss && misses < MISSES_MAX => {
+                    misses += 1;
+                    self.file = None;
+                    continue;
+                }
+                ErrorCode::Exists => return Err(self.hidden_file_error()),
+                _ if error.kind() == Kind::Busy => {}
+                _ => return Err(error),
+            }
+            let delay = backoff.next_delay(&router.settings, Duration::ZERO).ok_or(error)?;
+            shutdown.guard(router.settings.seams.clock.sleep(delay)).await;
+        }
+        Ok(())
+    }
+
+    /// Makes one attempt to commit the first bytes of `rest`. An upload can lose every race against the patches of
+    /// other clients, so a contended file is patched, or else gets shorter uploads.
+    async fn store_head(&mut self, rest: &Batch, is_contended: bool, shutdown: &Shutdown) -> Result<(), Error> {
+        let buffers = &self.client.0.buffers;
+        if self.file.is_none() {
+            self.look_up().await?;
+        }
+        let head = rest.head(APPEND_BYTES_MAX as u64, buffers).await?;
+        let Some(file) = self.file.clone() else { return self.create(&head).await };
+        if rest.length() == 0 {
+            self.record_commit(file.entry.version().unwrap_or_default(), file.entry.size().get());
+            return Ok(());
+        }
+        if is_contended || rest.length() <= PATCHED_BYTES_MAX {
+            match self.patch(&file, &head).await {
+                Err(error) if error.error_code() == ErrorCode::NotInline && self.in_doubt == 0 => {}
+                result => return result,
+            }
+        }
+        let batch = rest.head(if is_contended { BATCH_BYTES_MAX as u64 } else { u64::MAX }, buffers).await?;
+        self.upload(&file, &batch, shutdown).await
+    }
+
+    async fn create(&mut self, batch: &Batch) -> Result<(), Error> {
+        let source = Source::bytes(batch.read_all(&self.client.0.buffers).await?);
+        let options = UploadOptions { condition: Condition::Absent, ..UploadOptions::default() };
+        self.in_doubt = batch.length();
+        match self.client.upload(source, &self.done.path, options).await {
+            Ok(receipt) => self.record_commit(receipt.version, receipt.size.get()),
+            Err(Error::UploadFailed { source, .. }) => return Err(self.record_refusal(*source)),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    async fn patch(&mut self, file: &Destination, batch: &Batch) -> Result<(), Error> {
+        let time_nanos = self.now_nanos();
+        let patch = Patch {
+            target: Some(file.target(batch.growth(), time_nanos)),
+            metadata: vec![Pair { key: MODIFIED_NANOS.to_owned(), value: time_nanos.to_string() }],
+            appended: batch.read_all(&self.client.0.buffers).await?,
+            ..Patch::default()
+        };
+        let request = request_of(patch, time_nanos);
+        let key = self.client.upload_key().await?;
+        self.in_doubt = batch.length();
+        let outcome = self.client.mounts().change(key, request).await?.pop();
+        let outcome = outcome.ok_or_else(|| Error::protocol("a change without an outcome"))?;
+        let outcome = outcome.map_err(|error| self.record_refusal(error))?;
+        if let Some((file, place)) = self.file.as_mut().zip(outcome.moved_to) {
+            file.place = place;
+        }
+        let patched = outcome.patched.unwrap_or_default();
+        self.record_commit(VersionId::new(outcome.version), patched.size);
+        self.interim = (batch.growth() == Growth::Interim).then_some(patched.digest);
+        Ok(())
+    }
+
+    async fn upload(&mut self, file: &Destination, batch: &Batch, shutdown: &Shutdown) -> Result<(), Error> {
+        let mut upload = AppendUpload::open(self.client, file, batch, self.now_nanos()).await?;
+        for _ in 0..PUBLISH_TRIES_MAX {
+            shutdown.guard(upload.store_needed(&self.progress)).await.unwrap_or(Err(Error::Interrupted))?;
+            self.in_doubt = batch.length();
+            match upload.publish().await? {
+                Publication::Done { version, digest } => {
+                    self.record_commit(version, upload.size());
+                    self.interim =
+                        digest.filter(|_| batch.growth() == Growth::Interim).map(|it| it.bytes().to_vec().into());
+                    return Ok(());
+                }
+                Publication::NeedsChunks => self.in_doubt = 0,
+                Publication::Failed(error) => return Err(self.record_refusal(error)),
+            }
+        }
+        let message = format!("the chunks of {} keep losing their copies", file.entry.path);
+        Err(refusal(RpcError::new(Kind::Retry, ErrorCode::ChunkNotStored, message)))
+    }
+
+    /// Declares that the input has ended with the last version, so that the history and object lock keep that version.
+    pub(super) async fn end_interim(&mut self) -> Result<(), Error> {
+        let Some((file, if_digest)) = self.file.as_ref().zip(self.interim.take()) else { return Ok(()) };
+        let time_nanos = self.now_nanos();
+        let target = Some(Target { if_digest, ..file.target(Growth::Appended, time_nanos) });
+        let request = request_of(Patch { target, ..Patch::default() }, time_nanos);
+        let outcomes = self.client.mounts().change(self.client.upload_key().await?, request).await?;
+        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
+    }
+
+    /// Records that the bytes in doubt are in the file.
+    fn record_commit(&mut self, version: VersionId, size: u64) {
+        self.done.appended = ByteCount::new(self.done.appended.get() + std::mem::take(&mut self.in_doubt));
+        self.done.version = version;
+        self.done.size = ByteCount::new(size);
+    }
+
+    /// Records that the bytes in doubt will never be in the file.
+    const fn record_refusal(&mut self, error: Error) -> Error {
+        self.in_doubt = 0;
+        error
+    }
+
+    fn hidden_file_error(&self) -> Error {
+        let message = format!("appending to {} needs the rights read and write", self.done.path);
+        refusal(RpcError::new(Kind::Denied, ErrorCode::Denied, message))
+    }
+
+    fn now_nanos(&self) -> i64 {
+        nanos(self.client.0.settings.seams.clock.wall().as_millis())
+    }
+}
+
+fn request_of(patch: Patch, time_nanos: i64) -> ChangeFilesRequest {
+    let changes = vec![Change { time_nanos, action: Some(Action::Patch(patch)) }];
+    ChangeFilesRequest { changes, in_place: true, ..ChangeFilesRequest::default() }
+}

@@ -1,0 +1,117 @@
+//! Appends a source to a file that other clients may be appending to. [`batches`] cuts the input at line ends, and
+//! [`appender`] commits it as patches, or [`by_upload`] as chunks.
+//!
+//! Invariant (P4): the input is appended in order, and no byte twice. Bytes are sent under a new idempotency key only
+//! after the supernodes have confirmed that the earlier attempt had no effect.
+
+mod appender;
+mod batches;
+mod by_upload;
+mod destination;
+mod report;
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use common::path::RemotePath;
+use common::shutdown::Shutdown;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::io::AsyncRead;
+
+pub use report::{AppendError, Appended};
+
+use super::source::input::{Input, Source};
+use crate::client::Client;
+use crate::error::Error;
+use crate::names::Entry;
+use crate::progress::Progress;
+use appender::Appender;
+use batches::{Batch, Batches};
+use destination::Destination;
+
+/// How long an interrupted append may take to finish its commit, and to store the input that it has read.
+const INTERRUPT_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The options of [`Client::append`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct AppendOptions {
+    /// The counters that the append updates.
+    pub progress: Progress,
+    /// Stops the append when it fires. Bytes that were already read from a stream are stored first.
+    pub shutdown: Shutdown,
+}
+
+impl Client {
+    /// Adds `source` to the end of the file at `path`. Creates a missing file and its directories.
+    ///
+    /// Up to 128 KiB from a file or from memory are appended atomically, however many clients append at once. Longer
+    /// input and streams are cut at line ends, so other clients' bytes may come between two lines, but never within a
+    /// line of up to 128 KiB. A stream's lines are stored about a second after they arrive.
+    ///
+    /// # Errors
+    /// Those of [`Client::check_append`] and [`Client::upload`], with the number of bytes that were appended.
+    pub fn append<'a>(
+        &'a self,
+        source: Source,
+        path: &'a RemotePath,
+        options: AppendOptions,
+    ) -> BoxFuture<'a, Result<Appended, AppendError>> {
+        Box::pin(async move {
+            let mut appender = Appender::new(self, path, options.progress.clone());
+            let give_up = async {
+                options.shutdown.triggered().await;
+                self.0.settings.seams.clock.sleep(INTERRUPT_WAIT_MAX).await;
+            };
+            let result = tokio::select! {
+                result = self.append_source(&mut appender, source, &options).boxed() => result,
+                () = give_up => Err(Error::Interrupted),
+            };
+            appender.into_report(result)
+        })
+    }
+
+    /// Returns the file that [`Client::append`] would extend; `None` if it would create one. Does not check the right
+    /// to write.
+    ///
+    /// # Errors
+    /// The path is in a snapshot, or is not a regular file with its content. `E_FEATURE_LEVEL` from older supernodes.
+    pub fn check_append<'a>(&'a self, path: &'a RemotePath) -> BoxFuture<'a, Result<Option<Entry>, Error>> {
+        Box::pin(async move { Ok(Destination::find(self, path).await?.map(|found| found.entry)) })
+    }
+
+    async fn append_source(
+        &self,
+        appender: &mut Appender<'_>,
+        source: Source,
+        options: &AppendOptions,
+    ) -> Result<(), Error> {
+        let input = Input::open(source).await?;
+        options.shutdown.guard(appender.look_up()).await.unwrap_or(Err(Error::Interrupted))?;
+        match input {
+            Input::Repeatable(source) => {
+                options.progress.set_bytes(0, source.size());
+                appender.store(Batch::whole(source, true), &options.shutdown).await
+            }
+            Input::Stream(input) => self.append_stream(appender, input, &options.shutdown).await,
+        }
+    }
+
+    async fn append_stream(
+        &self,
+        appender: &mut Appender<'_>,
+        input: Pin<Box<dyn AsyncRead + Send>>,
+        shutdown: &Shutdown,
+    ) -> Result<(), Error> {
+        let mut batches = Batches::new(input, self.0.settings.seams.clock.clone());
+        while let Some(batch) = batches.next(shutdown).await? {
+            // These bytes exist nowhere else, so an interruption does not stop this step.
+            appender.store(batch, &Shutdown::new()).await?;
+        }
+        if let Err(error) = appender.end_interim().await {
+            tracing::info!(%error, "cannot mark the appended version as final; the next append may supersede it");
+        }
+        Ok(())
+    }
+}
