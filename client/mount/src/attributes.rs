@@ -68,8 +68,8 @@ pub struct Attributes {
     pub accessed: i64,
     pub modified: i64,
     pub changed: i64,
-    /// False after the last name was removed.
-    pub is_linked: bool,
+    /// The number of names. A directory has at most one.
+    pub links: u32,
     /// How long the kernel may cache the name and the attributes.
     pub valid_for: Duration,
 }
@@ -184,7 +184,7 @@ impl Properties {
             accessed: self.parse(ACCESSED_NANOS).unwrap_or(self.modified),
             modified: self.modified,
             changed: self.changed,
-            is_linked: true,
+            links: 1,
             valid_for: Duration::ZERO,
         }
     }

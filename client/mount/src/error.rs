@@ -80,6 +80,7 @@ fn errno_of(error: &client::Error) -> Errno {
         ErrorCode::IsADirectory => Errno::ISDIR,
         // `mv` answers `EXDEV` by moving the entries one by one.
         ErrorCode::OtherBucket | ErrorCode::Versioned => Errno::XDEV,
+        ErrorCode::TooManyLinks => Errno::MLINK,
         ErrorCode::IntoItself => Errno::INVAL,
         ErrorCode::Path => Errno::NAMETOOLONG,
         ErrorCode::Quota | ErrorCode::OverReservation | ErrorCode::TooManyEntries => Errno::DQUOT,

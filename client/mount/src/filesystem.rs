@@ -223,19 +223,26 @@ impl Filesystem {
 
     /// Like [`Filesystem::send_one`], but a refusal is an error.
     pub(crate) async fn change(&self, time_nanos: i64, action: wire::change::Action) -> Result<()> {
-        let attempt = || async {
-            self.send_one(time_nanos, action.clone()).await?.map(drop).map_err(|error| self.to_error(&error))
-        };
+        self.change_with_outcome(time_nanos, action).await.map(drop)
+    }
+
+    pub(crate) async fn change_with_outcome(
+        &self,
+        time_nanos: i64,
+        action: wire::change::Action,
+    ) -> Result<wire::Outcome> {
+        let attempt =
+            || async { self.send_one(time_nanos, action.clone()).await?.map_err(|error| self.to_error(&error)) };
         self.retry(attempt).await
     }
 
     /// Waits for `request`, which changes these entries. If it is dropped or its outcome stays unknown, the next lookup
     /// of each entry asks the supernodes, even if the cache is trusted.
-    pub(crate) async fn change_names(
+    pub(crate) async fn change_names<T>(
         &self,
         entries: &[&EntryName],
-        request: impl Future<Output = Result<()>>,
-    ) -> Result<()> {
+        request: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         let mut unknown = UnknownEntries { filesystem: self, entries };
         let outcome = request.await;
         if !matches!(outcome, Err(Error { errno: Errno::IO, .. })) {

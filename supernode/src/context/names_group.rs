@@ -74,6 +74,7 @@ impl NamesGroup {
         self.require_leader()?;
         let (level, features) = match write {
             _ if write.seen_metadata().is_some() => (levels::SAFEGUARDS, "writes that merge metadata"),
+            Write { mount: Some(mount), .. } if mount.in_place => (levels::SAFEGUARDS, "writes in place"),
             Write { mount: Some(_), .. } => (levels::MOUNTS, "mounts"),
             Write { by_path: Some(_), .. } => (levels::STABLE_KEYS, "S3 attributes in uploads by path"),
             _ => (levels::OBJECTS, "the S3 API, versions and server-side copies"),

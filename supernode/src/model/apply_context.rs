@@ -27,6 +27,10 @@ impl<'a> ApplyContext<'a> {
     pub(crate) fn new(tables: &'a Connection, now: ClusterTime, entries_max: u64) -> Self {
         Self { tables, now, entries_max, buckets_max: BUCKETS_PER_USER_MAX, mount: MountContext::default() }
     }
+
+    pub(crate) const fn with_in_place(self, in_place: bool) -> Self {
+        Self { mount: MountContext { in_place, ..self.mount }, ..self }
+    }
 }
 
 /// Describes a change that a mount makes. Other changes have the default.
@@ -36,6 +40,8 @@ pub(crate) struct MountContext {
     pub(crate) id: Option<u64>,
     /// The time for the directories that change.
     pub(crate) time_nanos: Option<i64>,
+    /// The change follows its file to a new name, and applies to all of its hard links.
+    pub(crate) in_place: bool,
 }
 
 pub(crate) fn reply(outcome: Result<Reply, ApplyError>) -> rusqlite::Result<log::Reply> {

@@ -203,6 +203,18 @@ impl Driver {
         self.add(path, &NewEntry { link: target.to_vec(), ..NewEntry::new(Kind::Symlink, 0o777, OWNER) })
     }
 
+    pub(crate) fn link(&self, from: &str, to: &str) -> Result<()> {
+        self.repeat_if_stale(|| {
+            let place = &self.place(to)?;
+            let mount::Entry { id, attributes } = self.run(self.filesystem.link(self.node(from)?, place))?;
+            self.set_name(place, Some(id));
+            if attributes.valid_for.is_zero() {
+                self.set_name(place, None);
+            }
+            Ok(())
+        })
+    }
+
     /// Removes a file or an empty directory.
     pub(crate) fn remove(&self, path: &str) -> Result<()> {
         self.repeat_if_stale(|| {
@@ -218,8 +230,10 @@ impl Driver {
         self.repeat_if_stale(|| {
             let from = &self.place(from)?;
             let to = &self.place(to)?;
-            self.child(from)?.ok_or(Errno::NOENT)?;
-            self.child(to)?;
+            let moved = self.child(from)?.ok_or(Errno::NOENT)?;
+            if self.child(to)? == Some(moved) {
+                return Ok(());
+            }
             self.run(self.filesystem.rename(from, to, true))?;
             let id = self.names.lock().remove(from);
             self.set_name(to, id);

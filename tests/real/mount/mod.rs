@@ -11,6 +11,7 @@ mod growth;
 mod history;
 mod large_files;
 mod leases;
+mod links;
 mod merges;
 mod model;
 mod names;

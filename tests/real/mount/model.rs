@@ -158,7 +158,7 @@ impl Run<'_> {
     fn read(&self, handle: usize) {
         let (file, index, _) = &self.open[handle];
         assert_same(&file.read_all().unwrap(), &self.inodes[*index].content, "the open file");
-        assert_eq!(file.stat().unwrap().is_linked, self.paths.values().any(|other| other == index));
+        assert_eq!(file.stat().unwrap().links > 0, self.paths.values().any(|other| other == index));
     }
 
     fn make_directory_or_link(&mut self, path: &str) {

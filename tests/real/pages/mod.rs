@@ -28,8 +28,9 @@ const FOR_USERS: [&str; 8] = [
     "docs/snapshots.md",
 ];
 
-/// A page that needs an installation and FUSE.
+/// Pages that need an installation and FUSE.
 const MOUNT: &str = "docs/mount.md";
+const LINKS: &str = "docs/links.md";
 
 /// A page that starts and deletes its own installation. One section needs FUSE, and one an S3 client.
 const QUICK_START: &str = "docs/quick-start.md";
@@ -154,10 +155,11 @@ fn key_value_examples_work() {
 
 #[test]
 fn mount_examples_work() {
-    if crate::mount::kernel::is_isolated("sync") {
+    if crate::mount::kernel::is_isolated("sync rsync") {
         let mut reader = PageRunner::new(Shape::ONE_CLUSTER.processes(), &[]);
         assert_eq!(reader.shell.run("dbfs up --detach --clusters 1").1, 0);
         reader.run_page(MOUNT);
+        reader.run_page(LINKS);
     }
 }
 
@@ -264,6 +266,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
         .chain([
             QUICK_START,
             MOUNT,
+            LINKS,
             KEY_VALUE,
             S3,
             SALVAGE,

@@ -102,7 +102,7 @@ impl Mounts {
             }
             _ => {
                 let changes = vec![mounts::Change { time_nanos: 1, action: Some(self.action(method)) }];
-                let request = mounts::ChangeFilesRequest { changes, ..Default::default() };
+                let request = mounts::ChangeFilesRequest { changes, in_place: true, ..Default::default() };
                 let outcome = client.change_files(caller.request(request)).await?.into_inner().outcomes.remove(0);
                 outcome.refusal.map_or(Ok(()), |refusal| Err(RpcError::from(refusal).into()))
             }
@@ -120,6 +120,7 @@ impl Mounts {
             }),
             "create a directory" => Action::MakeDirectory(mounts::MakeDirectory { place, ..Default::default() }),
             "rename" => Action::Rename(mounts::Rename { from: place, to: self.place("full"), ..Default::default() }),
+            "link" => Action::Link(mounts::Link { from: place, number, to: self.place("full") }),
             "remove" => Action::Remove(mounts::Remove { place, is_directory: true, disposal: None }),
             "set attributes" => Action::SetAttributes(mounts::SetAttributes { place, number, ..Default::default() }),
             "set an upload's target" => {

@@ -1,4 +1,4 @@
-//! Creates files, directories, links and special files.
+//! Creates files, directories, symbolic links and special files.
 //!
 //! In a queue, a new file stays local until it is closed. Its writes, attribute changes and renames, and often its
 //! removal, then cost no request at all.
@@ -56,8 +56,7 @@ impl Filesystem {
         let (mut node, location) = {
             let state = &mut *self.state_to_change(parent)?;
             let (node, location) = self.new_node(state, parent, name, new)?;
-            let queued = (state.queue.len() + state.queue.changes_in_flight) as u64;
-            if policy.queues_changes() && state.space.free_entries > 2 * queued + SPARE_ENTRIES {
+            if policy.queues_changes() && has_spare_entries(state) {
                 state.queue.log.extend(make_directory(&node, &location.place));
                 let entry = self.add_node(state, node, parent, name)?;
                 self.enqueue(state, entry.id);
@@ -128,6 +127,12 @@ impl Filesystem {
             node.properties.touch(time);
         }
     }
+}
+
+/// Whether the limit on entries cannot refuse one more queued change.
+pub(super) fn has_spare_entries(state: &State) -> bool {
+    let queued = (state.queue.len() + state.queue.changes_in_flight) as u64;
+    state.space.free_entries > 2 * queued + SPARE_ENTRIES
 }
 
 /// The change that creates `node`, if it is a directory.

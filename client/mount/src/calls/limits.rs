@@ -11,7 +11,7 @@ use proto::mounts::v1 as wire;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::job::discard;
-use crate::publish::save::room_in_quota;
+use crate::publish::save::room_for_file;
 use crate::state::State;
 use crate::state::file::RefusedWrite;
 use crate::state::handles::HandleId;
@@ -82,13 +82,14 @@ impl Filesystem {
 
     /// Whether the file may reach `size` without a request. Charges the `growth` to its directory's allowance.
     fn admit_locally(&self, state: &mut State, id: NodeId, size: u64, growth: u64) -> Result<bool> {
-        let fits_into_queue = state.tree.policy(id).queues_changes() && size <= room_in_quota(state);
+        let fits_into_queue = state.tree.policy(id).queues_changes() && size <= room_for_file(state, id);
         let node = state.tree.node(id)?;
         // The limit depends on the stored version, which a publication in flight is about to replace.
         if fits_into_queue || node.link == Link::Removed || node.changes_in_flight > 0 {
             return Ok(true);
         }
         let parent = node.parent;
+        let growth = growth.saturating_mul(node.name_count().into());
         let Ok(allowance) = state.tree.directory(parent).map(|it| &mut it.allowance) else { return Ok(true) };
         let fits = self.now() < allowance.until && size <= allowance.file_bytes_max && growth <= allowance.growth_bytes;
         allowance.growth_bytes = allowance.growth_bytes.saturating_sub(growth);

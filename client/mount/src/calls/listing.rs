@@ -144,7 +144,7 @@ impl Filesystem {
                 let request = wire::ReadDirectoryRequest {
                     directory: node.number,
                     after: after.to_owned(),
-                    ..Default::default()
+                    in_place: self.in_place(),
                 };
                 (request, state.tree.begin_request(self.now()))
             };

@@ -54,13 +54,7 @@ impl Filesystem {
             }
             node.place.clone()
         };
-        let lookup = || wire::LookupRequest {
-            place: Some(place.clone()),
-            with_content: false,
-            locks_except_mount: self.id,
-            write: None,
-            ..Default::default()
-        };
+        let lookup = || wire::LookupRequest { locks_except_mount: self.id, ..self.lookup_request(&place, number) };
         let kind = match self.call(|| self.client.mounts().lookup(lookup())).await?.lock() {
             LockMode::Exclusive => LockKind::Write,
             LockMode::Shared if request.kind == LockKind::Write => LockKind::Read,

@@ -24,6 +24,8 @@ pub(super) struct FetchedEntry {
 enum Refresh {
     Directory,
     File(EntryName),
+    /// Finds the file by its number, so that a reader follows a rename.
+    OpenFile,
 }
 
 /// Checks that an entry can have this name.
@@ -56,7 +58,14 @@ impl Filesystem {
         if state.is_contended(parent, name) {
             attributes.valid_for = Duration::ZERO;
         }
-        state.tree.node(id)?.is_uncached = attributes.valid_for.is_zero();
+        // A refused call may have come through any name of a linked file. Its repetition must revalidate that one.
+        if attributes.links > 1 && state.contended.contains_key(&state.tree.node(id)?.entry_name()) {
+            state.tree.make_first(id, &EntryName::new(parent, name))?;
+        }
+        let node = state.tree.node(id)?;
+        if node.is_first_name(parent, name) {
+            node.is_uncached = attributes.valid_for.is_zero();
+        }
         state.tree.hold(id);
         Ok(Some(Entry { id, attributes }))
     }
@@ -109,12 +118,28 @@ impl Filesystem {
 
     /// Updates a node from the supernodes, even if it is open.
     pub(super) async fn refresh_in_place(&self, id: NodeId) -> Result<()> {
-        let (place, asked) = {
+        let (request, asked) = {
             let tree = &mut self.working_state()?.tree;
-            (tree.node(id)?.address(), tree.begin_request(self.now()))
+            let node = tree.node(id)?;
+            let number = if node.file().is_ok() { node.number } else { 0 };
+            (self.lookup_request(&node.address(), number), tree.begin_request(self.now()))
         };
-        let found = self.ask(&place, false).await?.node.ok_or(Error::DISPLACED)?;
+        let found = self.call(|| self.client.mounts().lookup(request.clone())).await?.node.ok_or(Error::DISPLACED)?;
         self.working_state()?.tree.absorb_in_place(id, found.into(), asked)
+    }
+
+    /// Finds a file by its number. Updates its location, and its content as far as an open file may change.
+    pub(crate) async fn refresh_file(&self, id: NodeId) -> Result<()> {
+        let (location, asked) = {
+            let tree = &self.working_state()?.tree;
+            (tree.location(id)?, tree.begin_request(self.now()))
+        };
+        let reply = match self.ask_for_file(&location, false).await {
+            // The directory is gone.
+            Err(Error { errno: Errno::STALE, .. }) => Default::default(),
+            reply => reply?,
+        };
+        self.working_state()?.tree.absorb_by_number(id, reply, asked)
     }
 
     /// The attributes of a node. Fails with `ESTALE` if it is no longer at its name, and nobody has it open.
@@ -125,17 +150,19 @@ impl Filesystem {
             let node = state.tree.node(id)?;
             let is_local = policy.trusts_cache() || node.link == Link::Removed || node.has_unpublished_content();
             let is_fresh = is_local || node.changes_in_flight > 0 || self.now() < node.fresh_until;
-            match node.body {
+            match &node.body {
                 _ if is_fresh => None,
                 Body::Directory(_) => Some(Refresh::Directory),
+                Body::File(file) if file.users > 0 && self.in_place() => Some(Refresh::OpenFile),
                 Body::File(_) => (node.link == Link::Linked).then(|| Refresh::File(node.entry_name())),
             }
         };
         match refresh {
             Some(Refresh::Directory) => self.refresh_in_place(id).await?,
+            Some(Refresh::OpenFile) => self.refresh_file(id).await?,
             Some(Refresh::File(entry)) => match self.fetch_entry(entry.parent, &entry.name, false).await {
                 // The directory is gone.
-                Err(Error { errno: Errno::STALE, .. }) => self.state.lock().tree.unlink(id, Link::Detached),
+                Err(Error { errno: Errno::STALE, .. }) => self.state.lock().tree.drop_name(entry.parent, &entry.name),
                 fetched => drop(fetched?),
             },
             None => {}

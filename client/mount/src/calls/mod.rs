@@ -8,6 +8,7 @@ mod stale;
 mod append;
 mod create;
 mod limits;
+mod link;
 mod listing;
 mod locks;
 pub(crate) mod open;

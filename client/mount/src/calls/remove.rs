@@ -24,10 +24,11 @@ impl Filesystem {
             PreparedChange { time: self.next_time(state), action, _in_flight: changes }
         };
         let time = change.time;
-        self.change_names(&[&EntryName::new(parent, name)], self.change(time, change.action)).await?;
+        let entry = EntryName::new(parent, name);
+        let outcome = self.change_names(&[&entry], self.change_with_outcome(time, change.action)).await?;
         let state = &mut *self.state.lock();
         self.touch_directory(state, parent, time);
-        id.into_iter().for_each(|id| self.mark_removed(state, id, time));
+        id.into_iter().for_each(|id| self.remove_name(state, id, &entry, outcome.other_names, time));
         Ok(())
     }
 
@@ -37,21 +38,53 @@ impl Filesystem {
         if is_directory && !self.is_empty_directory(id).await? {
             return Err(Error::NOT_EMPTY);
         }
+        while !self.try_queue_removal(id, &EntryName::new(parent, name), is_directory)? {
+            self.drain().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns false if the queue must be sent first.
+    fn try_queue_removal(&self, id: NodeId, entry: &EntryName, is_directory: bool) -> Result<bool> {
+        let EntryName { parent, ref name } = *entry;
         let state = &mut *self.writable_state()?;
+        // A refusal may have taken the name.
+        if state.tree.child(parent, name)? != Some(id) {
+            return Err(Error::DISPLACED);
+        }
         let node = state.tree.node(id)?;
         if !is_directory && node.kind == Kind::Directory {
             return Err(Error::IS_DIRECTORY);
         }
         let is_stored = is_directory || node.file()?.stored.exists();
+        // A round sends moves before content, so a new name would show the earlier content.
+        let has_waiting_content = is_stored && node.file().is_ok_and(|file| file.ready().is_some());
+        if node.has_links_in_flight() || (has_waiting_content && node.unsent_names().next().is_some()) {
+            return Ok(false);
+        }
+        let names_left = node.name_count().saturating_sub(1);
+        let is_unsent = node.further_name(entry).is_some_and(|name| name.is_unsent);
+        // An unsent link and this removal amount to a rename, which is how git and mail programs publish a file.
+        let successor = node.unsent_names().find(|_| !is_unsent).map(|name| {
+            name.is_unsent = false;
+            name.entry.clone()
+        });
         let time = self.next_time(state);
-        if is_stored {
-            let action = self.removal(state, parent, name, is_directory)?;
+        if is_stored && !is_unsent {
+            let action = match successor {
+                Some(to) => Action::Rename(wire::Rename {
+                    from: Some(state.tree.place(parent, name)?),
+                    to: Some(state.tree.place(to.parent, &to.name)?),
+                    ..wire::Rename::default()
+                }),
+                None => self.removal(state, parent, name, is_directory)?,
+            };
             self.log_departure(state, parent, name, wire::Change { time_nanos: time, action: Some(action) })?;
         }
         self.touch_directory(state, parent, time);
         self.enqueue(state, parent);
-        self.mark_removed(state, id, time);
-        Ok(())
+        self.remove_name(state, id, entry, names_left, time);
+        Ok(true)
     }
 
     fn removal(&self, state: &mut State, parent: NodeId, name: &str, is_directory: bool) -> Result<Action> {
@@ -73,7 +106,18 @@ impl Filesystem {
         Ok(())
     }
 
-    pub(super) fn mark_removed(&self, state: &mut State, id: NodeId, time: i64) {
+    /// Records that this mount has taken the name `entry` from the node, which still has `names_left` names.
+    pub(super) fn remove_name(&self, state: &mut State, id: NodeId, entry: &EntryName, names_left: u32, time: i64) {
+        let Some(other_names) = names_left.checked_sub(1) else { return self.mark_removed(state, id, time) };
+        if let Ok(node) = state.tree.node(id) {
+            node.set_other_names(other_names);
+            node.properties.changed = time;
+        }
+        state.tree.remove_link(id, entry);
+        self.enqueue_link_count(state, id);
+    }
+
+    fn mark_removed(&self, state: &mut State, id: NodeId, time: i64) {
         state.tree.hold(id);
         state.tree.unlink(id, Link::Removed);
         state.tree.mark_changed(id);

@@ -69,12 +69,15 @@ impl Filesystem {
                 .collect();
             PreparedChange { time: self.next_time(state), action, _in_flight: changes }
         };
-        self.change_names(&[from, to], self.change(change.time, change.action)).await?;
-        self.move_node(&mut self.state.lock(), it, change.time)
+        let outcome = self.change_names(&[from, to], self.change_with_outcome(change.time, change.action)).await?;
+        self.move_node(&mut self.state.lock(), it, outcome.other_names, change.time)
     }
 
     async fn queue_move(&self, it: Move<'_>) -> Result<()> {
         self.wait_for_room_in_queue().await?;
+        if self.has_queued_links(it) {
+            self.drain().await?;
+        }
         if self.must_publish_first(it)? {
             if it.replaced.is_some() { self.save(it.id).await? } else { self.drain().await? }
         }
@@ -82,6 +85,9 @@ impl Filesystem {
         if state.tree.child(it.from.parent, &it.from.name)? != Some(it.id) {
             return Err(Error::new(Errno::STALE, "the file has lost its name, because its content was refused"));
         }
+        let it = Move { replaced: it.replaced.and(state.tree.child(it.to.parent, &it.to.name)?), ..it };
+        let replaced = it.replaced.and_then(|id| state.tree.node(id).ok());
+        let names_left = replaced.map_or(0, |node| node.name_count().saturating_sub(1));
         let time = self.next_time(state);
         let action = self.move_action(state, it)?;
         if state.tree.file(it.id)?.stored.exists() {
@@ -92,21 +98,31 @@ impl Filesystem {
                 wire::Change { time_nanos: time, action: Some(action) },
             )?;
         }
-        self.move_node(state, it, time)?;
+        self.move_node(state, it, names_left, time)?;
         [it.id, it.from.parent, it.to.parent].into_iter().for_each(|id| self.enqueue(state, id));
         Ok(())
     }
 
+    /// A round sends links after moves, so a move cannot name a link that is still queued.
+    fn has_queued_links(&self, it: Move<'_>) -> bool {
+        let tree = &mut self.state.lock().tree;
+        it.replaced.into_iter().chain([it.id]).any(|id| {
+            tree.node(id).is_ok_and(|node| node.has_links_in_flight() || node.unsent_names().next().is_some())
+        })
+    }
+
     /// Checks a move that is to be queued. A round sends moves before content, so a stored file must not have content
-    /// waiting. A new file replaces the old one by being published, which cannot keep the old one for its readers.
+    /// waiting. A new file replaces the old one by being published, which cannot keep the old one for its readers,
+    /// and is not ordered with changes through the other names of the old one.
     fn must_publish_first(&self, it: Move<'_>) -> Result<bool> {
         let state = &mut *self.writable_state()?;
-        let mut replaces_open_file = false;
+        let mut replaces_used_file = false;
         if let Some(replaced) = it.replaced {
             if !it.may_replace {
                 return Err(Error::EXISTS);
             }
-            replaces_open_file = state.tree.file(replaced)?.disposal(true, self.now()).is_open;
+            replaces_used_file = state.tree.file(replaced)?.disposal(true, self.now()).is_open
+                || state.tree.node(replaced)?.name_count() > 1;
             self.submit(state, it.id);
         }
         let node = state.tree.node(it.id)?;
@@ -119,7 +135,7 @@ impl Filesystem {
         Ok(if file.stored.exists() {
             is_in_flight || file.ready().is_some() || lacks_content
         } else {
-            replaces_open_file
+            replaces_used_file
         })
     }
 
@@ -130,13 +146,13 @@ impl Filesystem {
         Ok(Action::Rename(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced }))
     }
 
-    fn move_node(&self, state: &mut State, it: Move<'_>, time: i64) -> Result<()> {
+    /// `names_left`: the number of names that the replaced file still has.
+    fn move_node(&self, state: &mut State, it: Move<'_>, names_left: u32, time: i64) -> Result<()> {
         if let Some(replaced) = it.replaced {
             self.inherit_history(state, it.id, replaced).ok();
-            self.mark_removed(state, replaced, time);
+            self.remove_name(state, replaced, it.to, names_left, time);
         }
-        state.tree.link(it.id, it.to.parent, &it.to.name)?;
-        state.tree.mark_changed(it.id);
+        state.tree.rename(it.id, it.from, it.to)?;
         [it.from.parent, it.to.parent].into_iter().for_each(|directory| self.touch_directory(state, directory, time));
         Ok(())
     }

@@ -23,7 +23,10 @@ impl Filesystem {
         if let Some(size) = change.size {
             self.store_records(id).await?;
             if !is_through_handle {
-                self.revalidate(id, false).await?;
+                self.revalidate(id, false).await.map_err(|error| match error.errno {
+                    Errno::STALE => self.refuse_node_as_stale(&mut self.state.lock(), id, error),
+                    _ => error,
+                })?;
             }
             if std::mem::take(&mut change.drops_privileges) {
                 self.drop_privileges(id)?;

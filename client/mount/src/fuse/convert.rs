@@ -91,7 +91,7 @@ pub(super) fn attributes(attributes: &Attributes) -> FileAttr {
         },
         perm: attributes.mode as u16,
         // For a directory, 1 tells `find` that the number of subdirectories is unknown.
-        nlink: attributes.is_linked.into(),
+        nlink: attributes.links,
         uid: attributes.owner.uid,
         gid: attributes.owner.gid,
         rdev: attributes.device,

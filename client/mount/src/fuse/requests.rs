@@ -224,7 +224,9 @@ impl fuser::Filesystem for Dispatcher {
 
     fn link(&self, request: &Request, node: INodeNo, new_parent: INodeNo, new_name: &OsStr, reply: ReplyEntry) {
         let call = self.begin(request, "link", node).with_destination(new_parent, new_name);
-        call.finish(Err(Error::new(Errno::PERM, "hard links are not supported")), replies::entry(reply));
+        let to = convert::name(new_name).map(|name| EntryName::new(NodeId(new_parent.0), name));
+        let work = |it: Filesystem| async move { it.link(NodeId(node.0), &to?).await };
+        self.run(call, Patience::Write, work, replies::entry(reply));
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {

@@ -123,7 +123,8 @@ impl Filesystem {
         node.pending.clear();
         let stored = node.file()?.stored;
         let mut job = Job { is_interim, stored, in_place: self.in_place(), ..Job::new(node, location, content) };
-        if !policy.trusts_cache() {
+        // The remaining names of a detached file may lie outside the lease, where others can remove them.
+        if !policy.trusts_cache() || node.link == Link::Detached {
             let name = conflict_name(&node.place.name, &self.options.host, self.random.number() as u32);
             let path = job.location.path.parent().and_then(|parent| parent.join(&name).ok());
             job.target.conflict_path = path.map_or_else(|| format!("/{name}"), |path| path.to_string());

@@ -16,5 +16,6 @@ mod plan;
 mod steps;
 mod upload;
 
+pub(crate) mod links;
 pub(crate) mod rescue;
 mod rounds;

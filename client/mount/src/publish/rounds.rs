@@ -1,10 +1,10 @@
 //! Sends the queue of an exclusive mount, in rounds.
 //!
-//! A round takes everything that is queued, and sends it in three steps: the log of names in order, the content of
-//! files in parallel, and then attributes. Invariant: rounds do not overlap, so after a round the servers have the
-//! names that the tree had when the round began.
+//! A round takes everything that is queued, and sends it in four steps: the log of names in order, the content of
+//! files in parallel, hard links, and then attributes. Invariant: rounds do not overlap, so after a round the servers
+//! have the names that the tree had when the round began.
 //!
-//! A refused file or attribute affects only itself. A refused change of a name leaves the tree different from the
+//! A refused file, link or attribute affects only itself. Any other refusal leaves the tree different from the
 //! servers', so the mount fails.
 
 use std::time::Duration;
@@ -17,10 +17,11 @@ use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::{REQUEST_BYTES_MAX, v1 as wire};
 
 use super::job::{Job, attribute_action};
+use super::links::QueuedLink;
 use crate::error::{Error, Result};
 use crate::filesystem::{ChangeInFlight, Filesystem};
 use crate::state::State;
-use crate::state::node::{Body, Link, NodeId};
+use crate::state::node::{Body, NodeId};
 
 /// How long a change waits for others to join it.
 const ROUND_DELAY: Duration = Duration::from_millis(500);
@@ -50,6 +51,7 @@ struct Round {
     number: u64,
     log: Vec<wire::Change>,
     files: Vec<Queued>,
+    links: Vec<QueuedLink>,
     attributes: Vec<wire::Change>,
     /// Each holds a reference.
     nodes: Vec<NodeId>,
@@ -115,6 +117,7 @@ impl Filesystem {
         let mut nodes = std::mem::take(&mut state.queue.nodes);
         let mut directories = Vec::new();
         state.queue.bytes = 0;
+        state.queue.links = 0;
         while let Some(id) = nodes.pop_first() {
             match state.tree.file(id).map(|file| file.ready()) {
                 Ok(Some(ready)) if !is_awaited && now.since(ready.taken_at) < SETTLE_TIME => {
@@ -126,13 +129,16 @@ impl Filesystem {
                 Ok(None) => round.attributes.extend(take_attributes(state, id)),
                 Err(_) => directories.push(id),
             }
+            round.links.extend(self.take_links(state, id));
             round.nodes.push(id);
         }
+        directories.extend(round.links.iter().map(|link| link.entry.parent));
         directories.sort_unstable();
         directories.dedup();
         round.attributes.extend(directories.into_iter().filter_map(|id| take_attributes(state, id)));
         state.queue.bytes_in_flight = round.files.iter().map(|file| file.job.content.size).sum();
-        state.queue.changes_in_flight = round.log.len() + round.files.len();
+        state.queue.bytes_in_flight += round.links.iter().map(|link| link.size).sum::<u64>();
+        state.queue.changes_in_flight = round.log.len() + round.files.len() + round.links.len();
         round
     }
 
@@ -146,18 +152,21 @@ impl Filesystem {
 
     /// Returns why the mount cannot continue.
     async fn send_round(&self, round: Round) -> Result<(), String> {
-        let Round { number, log, files, attributes, nodes } = round;
-        let adds_entries = !log.is_empty() || files.iter().any(|file| !file.job.stored.exists());
+        let Round { number, log, files, links, attributes, nodes } = round;
+        let adds_entries = !log.is_empty() || !links.is_empty() || files.iter().any(|file| !file.job.stored.exists());
         let fail = |refusal| Err(format!("a queued change was refused: {}", common::error::chain(&refusal)));
         self.send_in_order(log, fail).await?;
         let (inline, uploaded): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| self.fits_inline(&file.job));
-        let batches = stream::iter(batches(inline, |file| put_bytes_max(&file.job)));
+        let inline = stream::iter(batches(inline, |file| put_bytes_max(&file.job)));
         tokio::join!(
-            FutureExt::boxed(batches.for_each_concurrent(BATCHES_IN_FLIGHT_MAX, |batch| self.send_inline(batch))),
+            FutureExt::boxed(inline.for_each_concurrent(BATCHES_IN_FLIGHT_MAX, |batch| self.send_inline(batch))),
             FutureExt::boxed(
                 stream::iter(uploaded).for_each_concurrent(UPLOADS_IN_FLIGHT_MAX, |file| self.send_upload(file))
             ),
         );
+        for batch in batches(links, |link| link.change.encoded_len()) {
+            self.send_links(&batch).await.map_err(|error| format!("cannot send queued links: {error}"))?;
+        }
         let report = |refusal| {
             let error = self.to_error(&refusal);
             self.state.lock().unreported = Some(error);
@@ -171,7 +180,7 @@ impl Filesystem {
         state.queue.bytes_in_flight = 0;
         state.queue.changes_in_flight = 0;
         for id in nodes {
-            state.tree.mark_changed(id);
+            state.tree.end_round(id, number);
             let tick = state.tree.tick();
             if let Ok(directory) = state.tree.directory(id)
                 && directory.removed.extract_if(|_, round| *round <= number).count() > 0
@@ -243,7 +252,7 @@ fn is_large(state: &State) -> bool {
 /// The change that sends the node's pending attributes. A directory's time is always sent, because the publication of
 /// a file may have changed it.
 fn take_attributes(state: &mut State, id: NodeId) -> Option<wire::Change> {
-    let node = state.tree.node(id).ok().filter(|node| node.link == Link::Linked && !node.has_unpublished_content())?;
+    let node = state.tree.node(id).ok().filter(|node| node.is_named() && !node.has_unpublished_content())?;
     let mut edit = node.take_pending();
     if matches!(node.body, Body::Directory(_)) {
         edit.insert(MODIFIED_NANOS.to_owned(), Some(node.properties.modified.to_string()));

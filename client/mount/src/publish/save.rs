@@ -33,13 +33,19 @@ pub(crate) const fn room_in_quota(state: &State) -> u64 {
     state.space.free_bytes.saturating_sub(state.queue.bytes + state.queue.bytes_in_flight)
 }
 
+/// The size up to which new content of the file may be queued. The mount cannot foresee a refusal at another name.
+pub(crate) fn room_for_file(state: &mut State, id: NodeId) -> u64 {
+    let has_stored_links = state.tree.node(id).is_ok_and(|it| it.name_count() as usize > 1 + it.unsent_names().count());
+    if has_stored_links { 0 } else { room_in_quota(state) }
+}
+
 impl Filesystem {
     /// What `close` does: publishes the file, or queues it if nothing speaks against that.
     pub(crate) async fn commit(&self, id: NodeId) -> Result<()> {
         if self.policy(id).queues_changes() {
             self.wait_for_room_in_queue().await?;
             let state = &mut *self.working_state()?;
-            let room = room_in_quota(state);
+            let room = room_for_file(state, id);
             let file = state.tree.file(id)?;
             // Sent chunks may have no local copy that could be rescued after a refusal.
             let is_streamed = file.stream.draft.is_some() || file.content().draft().is_some();

@@ -6,12 +6,13 @@
 //!
 //! A reply may be older than a change of this mount. Local state wins in that case.
 
+use common::path::RemotePath;
 use common::time::Instant;
 use proto::mounts::v1 as wire;
 use proto::names::v1::EntryKind;
 
 use super::file::StoredVersion;
-use super::node::{Body, Link, Node, NodeId};
+use super::node::{Body, EntryName, Link, Node, NodeId};
 use super::tree::Tree;
 use crate::attributes::{Kind, Properties};
 use crate::data::base::Base;
@@ -30,6 +31,7 @@ pub(crate) struct Found {
     pub(crate) number: u64,
     kind: Kind,
     is_in_snapshot: bool,
+    other_names: u32,
     properties: Properties,
     base: Base,
 }
@@ -55,6 +57,7 @@ impl From<wire::Node> for Found {
             number: inode.number,
             kind: if is_file { properties.kind_of_file(entry.size) } else { Kind::Directory },
             is_in_snapshot: is_in_snapshot(&entry.path),
+            other_names: node.other_names,
             properties,
             base,
         }
@@ -65,6 +68,7 @@ impl Found {
     pub(crate) fn into_node(self, fresh_until: Instant) -> Node {
         let mut node = Node::new(self.number, self.kind, self.properties, fresh_until);
         node.is_in_snapshot = self.is_in_snapshot;
+        node.set_other_names(self.other_names);
         if let Ok(file) = node.file() {
             file.reset(self.base);
             file.stored = StoredVersion::Kept;
@@ -92,6 +96,7 @@ impl Node {
     /// Takes over the content and the attributes of `found`, except where this mount has changed them.
     fn follow(&mut self, found: Found, asked: Asked) {
         self.fresh_until = asked.fresh_until;
+        self.set_other_names(found.other_names);
         if !self.needs_saving() {
             self.properties = found.properties;
         } else {
@@ -100,6 +105,11 @@ impl Node {
         if let Ok(file) = self.file() {
             file.follow(found.base);
         }
+    }
+
+    /// Whether the node has a local change or a later reply that the reply to `asked` may lack.
+    fn is_ahead_of(&self, asked: Asked) -> bool {
+        self.is_newer_than(asked.tick) || self.fresh_until > asked.fresh_until
     }
 }
 
@@ -110,7 +120,7 @@ impl Tree {
 
     /// Whether a reply about the entries of `directory` is too old to be merged with local changes.
     pub(crate) fn is_outdated(&mut self, directory: NodeId, asked: Asked) -> Result<bool> {
-        Ok(self.directory(directory)?.forgotten_at > asked.tick)
+        Ok(self.forgotten_at.max(self.directory(directory)?.forgotten_at) > asked.tick)
     }
 
     /// Records that the supernodes have `found` at `name`, and returns the node that the name now has.
@@ -126,31 +136,102 @@ impl Tree {
         {
             return Ok(local);
         }
-        let known = found.as_ref().and_then(|found| self.numbers.get(&found.number)).copied();
-        let node_of = |id: NodeId| self.nodes.get(&id);
-        if local.into_iter().chain(known).filter_map(node_of).any(|node| node.is_newer_than(asked.tick)) {
-            return Ok(local);
-        }
         // Replies overtake each other, and an earlier one must not bring back an earlier version.
-        if local.and_then(node_of).is_some_and(|node| node.fresh_until > asked.fresh_until) {
+        if local.and_then(|id| self.nodes.get(&id)).is_some_and(|node| node.is_ahead_of(asked)) {
             return Ok(local);
         }
         let Some(found) = found else {
-            local.into_iter().for_each(|id| self.unlink(id, Link::Detached));
+            self.drop_name(parent, name);
             return Ok(None);
         };
-        let Some(id) = known.filter(|id| node_of(*id).is_some_and(|node| node.can_follow(&found))) else {
-            known.into_iter().for_each(|id| self.disown(id));
+        let Some(&id) = self.numbers.get(&found.number) else {
             return self.insert(found.into_node(asked.fresh_until), parent, name).map(Some);
         };
-        if local != Some(id) {
-            let node = self.node(id)?;
-            node.former_name = Some(node.entry_name().into());
-            self.link(id, parent, name)?;
-            self.file(id).map(|file| file.is_stale_in_kernel = true).ok();
+        let node = self.node(id)?;
+        let is_same_file = node.kind == found.kind && node.kind != Kind::Directory && node.link != Link::Removed;
+        let was_renamed = node.renamed_at > asked.tick && found.other_names == 0;
+        if node.is_newer_than(asked.tick) && (was_renamed || !is_same_file) {
+            return Ok(local);
         }
-        self.node(id)?.follow(found, asked);
+        let entry = EntryName::new(parent, name);
+        let has_links = found.other_names > 0 || node.links.is_some();
+        let is_ahead = node.is_ahead_of(asked);
+        let can_follow = node.can_follow(&found);
+        if is_same_file && has_links && (is_ahead || self.policy(parent).trusts_cache()) {
+            // The node is current, and lacks only this name.
+            let node = self.node(id)?;
+            if node.links.as_ref().is_none_or(|links| links.queued_round.is_none() && !is_ahead) {
+                node.set_other_names(found.other_names);
+            }
+            self.add_name(id, &entry)?;
+        } else if is_same_file && is_ahead {
+            self.absorb_only_name(id, &entry)?;
+        } else if can_follow {
+            if found.other_names > 0 {
+                self.add_name(id, &entry)?
+            } else {
+                self.absorb_only_name(id, &entry)?
+            }
+            self.node(id)?.follow(found, asked);
+        } else {
+            return self.replace_node(id, found.into_node(asked.fresh_until), &entry).map(Some);
+        }
         Ok(Some(id))
+    }
+
+    /// Records that the node has no name but `entry`. The kernel may still know it under another one.
+    fn absorb_only_name(&mut self, id: NodeId, entry: &EntryName) -> Result<()> {
+        let node = self.node(id)?;
+        if !node.is_first_name(entry.parent, &entry.name) {
+            node.former_name = Some(node.entry_name().into());
+        } else if node.further_names().is_empty() {
+            return Ok(());
+        }
+        node.file().map(|file| file.is_stale_in_kernel = true).ok();
+        self.link(id, entry.parent, &entry.name)
+    }
+
+    /// Inserts `new` at `entry`. It takes over the hard links of `old`, which a running listing may need.
+    fn replace_node(&mut self, old: NodeId, new: Node, entry: &EntryName) -> Result<NodeId> {
+        let node = self.node(old)?;
+        let mut names = Vec::new();
+        if new.name_count() > 1 && node.link == Link::Linked {
+            names = node.further_names();
+            names.push(node.entry_name());
+        }
+        self.disown(old);
+        let id = self.insert(new, entry.parent, &entry.name)?;
+        names.iter().try_for_each(|name| self.add_name(id, name)).map(|()| id)
+    }
+
+    /// Records the reply to a lookup of the file `id` by its number.
+    pub(crate) fn absorb_by_number(&mut self, id: NodeId, reply: wire::LookupReply, asked: Asked) -> Result<()> {
+        let node = self.node(id)?;
+        if node.link == Link::Removed || node.is_ahead_of(asked) {
+            return Ok(());
+        }
+        let path = reply.node.as_ref().and_then(|node| node.entry.as_ref()?.path.parse::<RemotePath>().ok());
+        let found = reply.node.map(Found::from);
+        let entry = node.entry_name();
+        if node.link == Link::Linked {
+            if reply.place.as_ref() == Some(&node.place) {
+                return self.absorb(entry.parent, &entry.name, found, asked).map(drop);
+            }
+            node.former_name = Some(entry.clone().into());
+            self.drop_name(entry.parent, &entry.name);
+        }
+        let node = self.node(id)?;
+        if let Some(place) = reply.place.filter(|_| node.link == Link::Detached) {
+            node.place = place;
+            node.moved_into = path.and_then(|path| path.parent()).map(Box::new);
+        }
+        node.fresh_until = asked.fresh_until;
+        match found {
+            Some(found) if node.can_follow(&found) => node.follow(found, asked),
+            Some(_) => self.disown(id),
+            None => {}
+        }
+        Ok(())
     }
 
     /// Updates the node itself, even if it is open: for a directory, or for a file that has just been locked.
@@ -183,7 +264,15 @@ mod tests {
     fn version(id: u8, size: u64, lineage: u64) -> Option<Found> {
         let base = Base::new(id.into(), vec![id].into(), size, wire::Inode { lineage, ..Default::default() });
         let properties = Properties::default();
-        Some(Found { name: String::new(), number: 9, kind: Kind::File, is_in_snapshot: false, properties, base })
+        Some(Found {
+            name: String::new(),
+            number: 9,
+            kind: Kind::File,
+            is_in_snapshot: false,
+            other_names: 0,
+            properties,
+            base,
+        })
     }
 
     fn absorb(tree: &mut Tree, name: &str, found: Option<Found>) -> Option<NodeId> {
@@ -231,6 +320,20 @@ mod tests {
     }
 
     #[test]
+    fn file_with_a_write_in_flight_is_found_under_other_names() {
+        for other_names in [0, 1] {
+            let mut tree = tree();
+            let id = absorb(&mut tree, "a", version(2, 20, 0)).unwrap();
+            tree.node(id).unwrap().changes_in_flight = 1;
+            assert_eq!(absorb(&mut tree, "b", version(1, 10, 0).map(|it| Found { other_names, ..it })), Some(id));
+            assert_eq!(tree.attributes(id, NOW).map(|it| (it.size, it.links)), Ok((20, other_names + 1)));
+            assert_eq!(tree.child(ROOT, "a").unwrap().is_some(), other_names > 0);
+            tree.release(id, 0);
+            assert_eq!(tree.len(), 1);
+        }
+    }
+
+    #[test]
     fn overtaken_reply_is_ignored() {
         let mut tree = tree();
         let later = tree.begin_request(NOW + Duration::from_millis(1));
@@ -244,8 +347,7 @@ mod tests {
         let mut tree = tree();
         let id = absorb(&mut tree, "old", version(1, 10, 0)).unwrap();
         let asked = tree.begin_request(NOW);
-        tree.link(id, ROOT, "new").unwrap();
-        tree.mark_changed(id);
+        tree.rename(id, &EntryName::new(ROOT, "old"), &EntryName::new(ROOT, "new")).unwrap();
         assert_eq!(tree.absorb(ROOT, "old", version(1, 10, 0), asked), Ok(None));
         assert_eq!(tree.absorb(ROOT, "new", None, asked), Ok(Some(id)));
         tree.release(id, 0);

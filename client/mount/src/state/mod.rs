@@ -3,6 +3,7 @@
 pub(crate) mod file;
 pub(crate) mod growth;
 pub(crate) mod handles;
+mod links;
 pub(crate) mod lock_table;
 pub(crate) mod node;
 pub(crate) mod policy;

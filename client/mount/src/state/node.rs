@@ -45,10 +45,10 @@ pub struct Entry {
 pub(crate) enum Link {
     /// The node is an entry of its parent.
     Linked,
-    /// Another client has moved, replaced or deleted the entry. Programs that have the node open keep its content.
-    /// Changes are still published at its last place, where they may conflict.
+    /// Another client has moved, replaced or deleted the entry, or the file has only names that are not in memory.
+    /// Changes are still published: they follow the file, or conflict at its last place.
     Detached,
-    /// This mount has removed the entry. Changes stay local.
+    /// This mount has removed the last name. Changes stay local.
     Removed,
 }
 
@@ -62,7 +62,11 @@ pub(crate) struct Node {
     pub(crate) place: wire::Place,
     /// The name that a conflict or another client's move has taken from the node. The kernel may still cache it.
     pub(crate) former_name: Option<Box<EntryName>>,
+    /// The path of the directory of `place`, if the file was found there by its number. It then overrides `parent`.
+    pub(super) moved_into: Option<Box<RemotePath>>,
     pub(crate) link: Link,
+    /// Set once the file has had several names.
+    pub(crate) links: Option<Box<Links>>,
     pub(crate) properties: Properties,
     /// The changes of `properties` that have not been sent.
     pub(crate) pending: Edit,
@@ -72,10 +76,36 @@ pub(crate) struct Node {
     pub(crate) changes_in_flight: u32,
     /// The tick of the tree at which this mount last changed the node.
     pub(crate) changed_at: u64,
+    /// The tick at which this mount last renamed the node.
+    pub(super) renamed_at: u64,
     pub(crate) fresh_until: Instant,
     /// The kernel was last told not to cache the name, so it looks the name up for every call.
     pub(crate) is_uncached: bool,
     pub(crate) body: Body,
+}
+
+/// The hard links of a file. See `links.rs`.
+#[derive(Default)]
+pub(crate) struct Links {
+    /// The link count minus one.
+    pub(super) other_names: u32,
+    pub(super) further: Vec<FurtherName>,
+    /// The round that sends the last queued change of the count. Until it ends, the supernodes have an older count.
+    pub(crate) queued_round: Option<u64>,
+}
+
+pub(crate) struct FurtherName {
+    pub(crate) entry: EntryName,
+    /// The link is queued.
+    pub(crate) is_unsent: bool,
+    pub(super) own_copy: Option<OwnCopy>,
+}
+
+/// The version that a link has made of one of this mount's own versions.
+#[derive(Clone, Copy)]
+pub(super) struct OwnCopy {
+    pub(super) original: u64,
+    pub(super) copy: u64,
 }
 
 pub(crate) enum Body {
@@ -136,12 +166,15 @@ impl Node {
             parent: NodeId::ROOT,
             place: wire::Place::default(),
             former_name: None,
+            moved_into: None,
             link: Link::Detached,
+            links: None,
             properties,
             pending: Edit::new(),
             references: 0,
             changes_in_flight: 0,
             changed_at: 0,
+            renamed_at: 0,
             fresh_until,
             is_uncached: false,
             body: if kind == Kind::Directory { Body::Directory(Box::default()) } else { Body::File(Box::default()) },

@@ -12,6 +12,8 @@ pub(crate) struct Queue {
     pub(crate) log: Vec<wire::Change>,
     /// The nodes that the next round looks at. Each holds a reference.
     pub(crate) nodes: BTreeSet<NodeId>,
+    /// The number of hard links that were queued since the last round began.
+    pub(crate) links: usize,
     /// The sizes of the queued files, and of those in the running round.
     pub(crate) bytes: u64,
     pub(crate) bytes_in_flight: u64,
@@ -28,6 +30,6 @@ impl Queue {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.log.len() + self.nodes.len()
+        self.log.len() + self.nodes.len() + self.links
     }
 }

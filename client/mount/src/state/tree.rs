@@ -27,12 +27,16 @@ pub(crate) struct Tree {
     pub(super) nodes: HashMap<NodeId, Node>,
     /// The newest node of each inode number.
     pub(super) numbers: HashMap<u64, NodeId>,
+    /// The total length of `Links::further`.
+    pub(super) further_names: usize,
     /// How long a reply about a shared directory stays fresh.
     pub(super) ttl: Duration,
     root_path: RemotePath,
     owner: Owner,
     /// Orders local changes and requests.
     tick: u64,
+    /// Like `Directory::forgotten_at`, for hard-linked files in a trusted cache. Any directory may list those.
+    pub(super) forgotten_at: u64,
     /// The last id that differs from its node's inode number. Such ids lie above all inode numbers.
     last_alias: u64,
 }
@@ -43,11 +47,22 @@ impl Tree {
             directory.policy = policy;
         }
         let nodes = HashMap::from([(NodeId::ROOT, Node { references: 1, link: Link::Linked, ..root })]);
-        Self { nodes, numbers: HashMap::new(), ttl, root_path, owner, tick: 0, last_alias: 1 << 63 }
+        Self {
+            nodes,
+            numbers: HashMap::new(),
+            further_names: 0,
+            ttl,
+            root_path,
+            owner,
+            tick: 0,
+            forgotten_at: 0,
+            last_alias: 1 << 63,
+        }
     }
 
+    /// Counts a node once for each of its names.
     pub(crate) fn len(&self) -> usize {
-        self.nodes.len()
+        self.nodes.len() + self.further_names
     }
 
     pub(crate) const fn tick(&self) -> u64 {
@@ -97,11 +112,17 @@ impl Tree {
         let owner = self.owner;
         let policy = self.policy(id);
         let node = self.node(id)?;
+        let valid_for = match node.name_count() {
+            _ if policy.trusts_cache() => TRUSTED_TTL,
+            // `open` revalidates only a node's first name, so the kernel must look the others up for every call.
+            2.. => Duration::ZERO,
+            _ => node.fresh_until.since(now),
+        };
         Ok(Attributes {
             number: if id == NodeId::ROOT { id.0 } else { node.number },
             size: node.file().map_or(DIRECTORY_BYTES, |file| file.content().size),
-            is_linked: node.link != Link::Removed,
-            valid_for: if policy.trusts_cache() { TRUSTED_TTL } else { node.fresh_until.since(now) },
+            links: node.name_count(),
+            valid_for,
             ..node.properties.to_attributes(node.kind, owner)
         })
     }
@@ -121,8 +142,11 @@ impl Tree {
     }
 
     pub(crate) fn location(&self, id: NodeId) -> Result<Location> {
-        let Node { number, parent, place, .. } = self.nodes.get(&id).ok_or(UNKNOWN_NODE)?;
-        let path = self.path(*parent, &place.name).or_else(|_| self.path(NodeId::ROOT, &place.name))?;
+        let Node { number, parent, place, moved_into, .. } = self.nodes.get(&id).ok_or(UNKNOWN_NODE)?;
+        let path = match moved_into.as_ref().and_then(|directory| directory.join(&place.name).ok()) {
+            Some(path) => path,
+            None => self.path(*parent, &place.name).or_else(|_| self.path(NodeId::ROOT, &place.name))?,
+        };
         Ok(Location { number: *number, place: place.clone(), path })
     }
 
@@ -141,23 +165,25 @@ impl Tree {
         self.link(id, parent, name).map(|()| id)
     }
 
-    /// Moves the node to the entry `name` of `parent`. A node that is there becomes detached.
+    /// Makes the entry `name` of `parent` the only name of the node. A node that is there loses that name.
     pub(crate) fn link(&mut self, id: NodeId, parent: NodeId, name: &str) -> Result<()> {
         let place = self.place(parent, name)?;
         self.unlink(id, Link::Detached);
-        if let Some(replaced) = self.child(parent, name)? {
-            self.unlink(replaced, Link::Detached);
-        }
+        self.drop_name(parent, name);
         self.directory(parent)?.children.insert(name.to_owned(), id);
         let node = self.node(id)?;
         node.parent = parent;
         node.place = place;
+        node.moved_into = None;
         node.link = Link::Linked;
         Ok(())
     }
 
-    /// Takes the node out of its parent.
+    /// Takes the node out of its parents.
     pub(crate) fn unlink(&mut self, id: NodeId, link: Link) {
+        for entry in self.nodes.get(&id).map(Node::further_names).unwrap_or_default() {
+            self.forget_entry(entry.parent, &entry.name);
+        }
         let Ok(node) = self.node(id) else { return };
         if std::mem::replace(&mut node.link, link) == Link::Linked {
             let parent = node.parent;
@@ -180,6 +206,9 @@ impl Tree {
                 self.unlink(id, Link::Detached);
             }
         }
+        if self.node(id).is_ok_and(|node| node.links.take().is_some()) && self.policy(id).trusts_cache() {
+            self.forgotten_at = self.forgotten_at.max(changed_at);
+        }
     }
 
     /// Makes the next lookup of the entry ask the servers. Its node continues wherever it is found.
@@ -187,7 +216,7 @@ impl Tree {
         let Ok(directory) = self.directory(parent) else { return };
         directory.is_complete = false;
         directory.evictions += 1;
-        directory.children.get(name).copied().into_iter().for_each(|id| self.unlink(id, Link::Detached));
+        self.drop_name(parent, name);
     }
 
     /// Records that this mount has changed the node, so that replies to earlier requests are ignored.
@@ -231,7 +260,8 @@ impl Tree {
         unused.into_iter().for_each(|id| self.evict_if_unused(id));
         // Forgetting the name of a directory would detach the mounts below it and break `getcwd` in it.
         let is_idle = |node: &&Node| node.link == Link::Linked && matches!(&node.body, Body::File(it) if it.users == 0);
-        self.nodes.values().filter(is_idle).take(excess(self)).map(Node::entry_name).collect()
+        let idle = self.nodes.values().filter(is_idle).take(excess(self));
+        idle.flat_map(|node| node.further_names().into_iter().chain([node.entry_name()])).collect()
     }
 }
 

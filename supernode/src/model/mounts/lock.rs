@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use common::ids::{BucketId, DirectoryId, VersionId};
+use common::ids::{BucketId, DirectoryId};
 use common::path::RemotePath;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, sql, unreadable};
@@ -14,8 +14,7 @@ use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::mounts::place;
 use crate::model::mounts::registration::{self, Mount};
-use crate::model::names::inode;
-use crate::model::versions::version;
+use crate::model::names::file_name::{self, FileName};
 
 const TABLES: AddedAt = AddedAt(levels::MOUNTS);
 
@@ -37,24 +36,35 @@ impl Lock {
     }
 }
 
+/// Includes the locks of mounts without hard links, which have a number for each name.
 pub(crate) fn of_file(tables: &Connection, bucket: BucketId, number: u64) -> rusqlite::Result<Vec<Lock>> {
+    let parameters = (sql(bucket), sql(number.min(NUMBER_MAX)));
     let query = "SELECT * FROM locks WHERE bucket_id = ?1 AND number = ?2";
-    row::all(tables, query, (sql(bucket), sql(number.min(NUMBER_MAX))))
+    let mut locks: Vec<Lock> = row::all(tables, query, parameters)?;
+    let query = "SELECT l.* FROM file_names n CROSS JOIN locks l ON l.bucket_id = ?1 AND l.number = n.own_number
+                 WHERE n.bucket_id = ?1 AND n.number = ?2 AND n.own_number != ?2";
+    locks.extend(AddedAt(levels::SAFEGUARDS).all(tables, query, parameters)?);
+    Ok(locks)
 }
 
 pub(crate) fn of_mount(tables: &Connection, mount: u64, limit: u32) -> rusqlite::Result<Vec<Lock>> {
     row::all(tables, "SELECT * FROM locks WHERE mount_id = ?1 ORDER BY number LIMIT ?2", (sql(mount), limit))
 }
 
-/// The locks on the files that are now at or below `path`.
+/// The locks on the files that now have a name at or below `path`.
 pub(crate) fn below(tables: &Connection, bucket: BucketId, path: &RemotePath) -> rusqlite::Result<Vec<Lock>> {
     let (mut is_below, mut found) = (BTreeMap::new(), Vec::new());
     for lock in row::all::<Lock>(tables, "SELECT * FROM locks WHERE bucket_id = ?1", [sql(bucket)])? {
-        let is_inside = match is_below.get(&lock.directory) {
-            Some(known) => *known,
-            None => place::path_of(tables, lock.directory)?.is_some_and(|own| path.contains(&own)),
-        };
-        is_below.insert(lock.directory, is_inside);
+        let names = file_name::with_number(tables, lock.number)?;
+        let mut is_inside = false;
+        for directory in names.iter().map(|name| name.directory).chain([lock.directory]) {
+            let is_own_below = match is_below.get(&directory) {
+                Some(known) => *known,
+                None => place::path_of(tables, directory)?.is_some_and(|own| path.contains(&own)),
+            };
+            is_below.insert(directory, is_own_below);
+            is_inside |= is_own_below;
+        }
         found.extend(is_inside.then_some(lock));
     }
     Ok(found)
@@ -77,9 +87,8 @@ pub(crate) fn release(tables: &Connection, mount: u64, number: u64) -> rusqlite:
     row::execute(tables, statement, (sql(mount), sql(number.min(NUMBER_MAX))))
 }
 
-/// Records that the file with the version `id` has moved to `directory`.
-pub(crate) fn follow(tables: &Connection, id: VersionId, directory: DirectoryId) -> rusqlite::Result<()> {
-    let row = version::referenced(tables, id)?;
-    let statement = "UPDATE locks SET directory_id = ?3 WHERE bucket_id = ?1 AND number = ?2";
-    TABLES.execute(tables, statement, (sql(row.bucket), sql(inode::of_version(&row).number), sql(directory)))
+/// Records that `name` has moved to `directory`.
+pub(crate) fn follow(tables: &Connection, name: &FileName, directory: DirectoryId) -> rusqlite::Result<()> {
+    let statement = "UPDATE locks SET directory_id = ?4 WHERE bucket_id = ?1 AND number IN (?2, ?3)";
+    TABLES.execute(tables, statement, (sql(name.bucket), sql(name.number), sql(name.own_number), sql(directory)))
 }

@@ -4,16 +4,19 @@
 
 use std::iter::successors;
 
+use common::error::Kind;
 use common::path::RemotePath;
 use common::time::ClusterTime;
+use proto::error::ErrorCode;
 use rusqlite::Connection;
 use service::row::sql;
 
+use crate::core::refusal::Refusal;
 use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
-use crate::model::error::ApplyError;
+use crate::model::error::{ApplyError, split_refusal};
 use crate::model::levels;
-use crate::model::mounts::lease::{self, Leases};
+use crate::model::mounts::lease::{self, Expired, Leases};
 use crate::model::mounts::lock::{self, Lock};
 use crate::model::mounts::registration::Mount;
 
@@ -60,6 +63,24 @@ pub(crate) fn check(at: ApplyContext<'_>, claim: Claim<'_>) -> Result<(), ApplyE
         Some(holder) => Err(holder.refuse(at.tables, &holder.description.0.path, "locked")?.into()),
         None => Ok(()),
     }
+}
+
+/// Checks a lock on a file against the leases and path locks at its `other` names. The refusal does not reveal those
+/// names (P9). Writes nothing.
+pub(crate) fn check_other_names(
+    at: ApplyContext<'_>,
+    claim: Claim<'_>,
+    other: &[RemotePath],
+) -> Result<Vec<Expired>, ApplyError> {
+    let check_name = |path: &RemotePath| {
+        check(at, Claim { path, ..claim })?;
+        // A lease does not exclude readers.
+        lease::check(at, if claim.is_shared { Leases::Exempt } else { Leases::Entry(path.as_str()) })
+    };
+    split_refusal(other.iter().map(check_name).collect())?.map_err(|_| {
+        let message = format!("a hard link of {} is locked or leased", claim.path);
+        Refusal::new(Kind::Conflict, ErrorCode::Leased, message).into()
+    })
 }
 
 /// Makes way for a new lock or lease: ends the expired leases and `locks` that conflict with `claim`, or none of them

@@ -110,7 +110,7 @@ pub(crate) fn enter<'a>(
         _ if exclusive => return Err(lost(id).into()),
         _ => None,
     };
-    Ok(ApplyContext { mount: MountContext { id, time_nanos: None }, ..at })
+    Ok(ApplyContext { mount: MountContext { id, ..MountContext::default() }, ..at })
 }
 
 pub(crate) fn lost(id: u64) -> Refusal {

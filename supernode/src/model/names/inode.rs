@@ -4,8 +4,8 @@
 //! one. `/` has the directory id 0, and so the number 1. In a snapshot all numbers are derived, and have its slot in
 //! their high bits.
 //!
-//! Invariants: the supernodes never give one number to two current files. Every change of the names in a directory
-//! changes its times, so that a mount can validate a cached listing.
+//! Invariants: the supernodes never give one number to two current files, only to the hard links of one. Every change
+//! of the names in a directory changes its times, so that a mount can validate a cached listing.
 
 use common::ids::{DirectoryId, VersionId};
 use consensus::level_of_tables;
@@ -25,7 +25,7 @@ use crate::model::{counter, levels};
 /// A directory's time goes backwards only if it is this far ahead of a change. The clocks of writers differ.
 const SKEW_NANOS_MAX: i64 = 60_000_000_000;
 
-const fn derive(id: u64) -> u64 {
+pub(in crate::model) const fn derive(id: u64) -> u64 {
     (id << 1) % CHOSEN_NUMBER_MIN
 }
 
@@ -112,6 +112,14 @@ pub(crate) fn revive(
     let number = replaced.map_or(derive(lineage), |row| of_version(row).number);
     let inode = Inode { number, changed_nanos: nanos(wall_millis), modified_nanos: 0, lineage, ..Default::default() };
     set(at.tables, &version::referenced(at.tables, id)?, inode)
+}
+
+/// Gives a version a new number, and returns it. Also starts a new lineage, because the old one continues elsewhere.
+pub(super) fn renumber(tables: &Connection, row: &Version) -> rusqlite::Result<u64> {
+    let lineage = counter::next_upload_id(tables)?.get();
+    let number = derive(lineage);
+    let changed_nanos = of_version(row).changed_nanos;
+    set(tables, row, Inode { number, changed_nanos, lineage, ..Inode::default() }).map(|()| number)
 }
 
 fn set(tables: &Connection, row: &Version, inode: Inode) -> rusqlite::Result<()> {

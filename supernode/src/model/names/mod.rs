@@ -2,6 +2,7 @@
 
 pub(crate) mod below;
 pub(crate) mod entry;
+pub(crate) mod file_name;
 pub(crate) mod history;
 pub(crate) mod inode;
 pub(crate) mod keys;

@@ -24,6 +24,7 @@ use crate::core::node::NameIn;
 use crate::core::publication::Target;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::levels;
+use crate::model::names::file_name::{self, FileName};
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::snapshots::snapshot::View;
 
@@ -123,6 +124,12 @@ impl Slot {
         self.current.is_some() && self.old_alias.is_none()
     }
 
+    /// The row of the current version, if its file has been renamed or linked.
+    pub(crate) fn file_name(&self, tables: &Connection) -> rusqlite::Result<Option<FileName>> {
+        let place = NameIn { directory: self.above, name: self.old_alias.as_ref().unwrap_or(&self.name) };
+        self.current.map_or(Ok(None), |_| file_name::at(tables, place))
+    }
+
     pub(crate) fn target(&self) -> Target {
         self.current.map_or(Target::Nothing, Target::File)
     }
@@ -181,8 +188,10 @@ pub(in crate::model) fn move_file(
 ) -> rusqlite::Result<()> {
     let rest = key_of_alias(tables, directory, name)?.unwrap_or_else(|| name.to_owned());
     let new_name = free_name(tables, into, &rest)?;
+    let known = file_name::at(tables, NameIn { directory, name })?;
     tree::unlink(tables, directory, name)?;
-    link(tables, into, &new_name, &rest, id)
+    link(tables, into, &new_name, &rest, id)?;
+    known.map_or(Ok(()), |known| known.insert_at(tables, NameIn { directory: into, name: &new_name }))
 }
 
 /// The name of the marker of `directory`, if it has one and the feature level hides markers.
@@ -193,8 +202,10 @@ pub(crate) fn marker_name(tables: &Connection, directory: DirectoryId) -> rusqli
 /// Gives a file its real name back, after the directory `name` was removed from `parent`.
 pub(in crate::model) fn restore_name(tables: &Connection, parent: DirectoryId, name: &str) -> rusqlite::Result<()> {
     if let Some((alias, version)) = find(tables, parent, name)? {
+        let known = file_name::at(tables, NameIn { directory: parent, name: &alias })?;
         tree::unlink(tables, parent, &alias)?;
         tree::link(tables, parent, name, version)?;
+        known.map(|known| known.insert_at(tables, NameIn { directory: parent, name })).transpose()?;
     }
     Ok(())
 }

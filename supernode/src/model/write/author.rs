@@ -15,6 +15,7 @@ use crate::model::access::rules::{self, Permit};
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::fields;
+use crate::model::mounts::follow;
 use crate::model::mounts::lease::Leases;
 use crate::model::mounts::place::{self, Directory};
 use crate::model::names::slot::Slot;
@@ -38,6 +39,12 @@ pub(crate) enum Address<'a> {
     S3(&'a RemotePath),
     /// A mount's name in a directory that is given by its inode number.
     Place(Option<&'a Place>),
+    /// Like `Place`, for the file with the inode `number`. A request with `in_place` finds that file under its current
+    /// name, and uses `place` if it has none.
+    File {
+        place: Option<&'a Place>,
+        number: u64,
+    },
     /// Like `Place`, with a directory that is already found. An empty name means the directory itself.
     Entry {
         directory: &'a Directory,
@@ -57,12 +64,17 @@ impl<'a> Author<'a> {
         let (path, permit) = match address {
             Address::Path(path) => (path.clone(), rules::authorize(at.tables, caller, path, needs)?),
             Address::S3(path) => (path.clone(), by_key::authorize(at.tables, caller, path, needs)?),
-            Address::Place(place) => place::authorize(at.tables, caller, place, needs)?,
+            Address::File { place, number } if at.mount.in_place => {
+                let moved_to = follow::find_moved(at.tables, caller, place::require(place)?, number)?;
+                let found = self.authorize(Address::Place(moved_to.as_ref().or(place)), needs)?;
+                return Ok(Authorized { number: Some(number), moved_to, ..found });
+            }
+            Address::Place(place) | Address::File { place, .. } => place::authorize(at.tables, caller, place, needs)?,
             Address::Entry { directory, name } => directory.authorize(at.tables, caller, name, needs)?,
         };
         let mut writer = Writer::exempt_from_rights(at, permit.bucket.clone(), caller.id, timing)?;
         writer.rights_of = Some(caller);
-        Ok(Authorized { writer, caller, path, permit, found: OnceCell::new() })
+        Ok(Authorized { writer, caller, path, permit, number: None, moved_to: None, found: OnceCell::new() })
     }
 }
 
@@ -72,6 +84,10 @@ pub(crate) struct Authorized<'a> {
     pub(crate) caller: Caller,
     pub(crate) path: RemotePath,
     pub(crate) permit: Permit,
+    /// If the file at the path has this number, the write applies to all of its names.
+    pub(super) number: Option<u64>,
+    /// Set if the file was found under another name than the request's.
+    pub(crate) moved_to: Option<Place>,
     found: OnceCell<PathLookup>,
 }
 
@@ -84,6 +100,14 @@ impl<'a> Deref for Authorized<'a> {
 }
 
 impl<'a> Authorized<'a> {
+    /// Checks the rights `needs` at another path of the same bucket.
+    pub(super) fn authorize_other(&self, path: RemotePath, needs: Rights) -> Result<Self, ApplyError> {
+        let caller = self.caller;
+        let permit = rules::authorize(self.at.tables, caller, &path, needs)?;
+        let writer = self.writer.clone();
+        Ok(Self { writer, caller, path, permit, number: None, moved_to: None, found: OnceCell::new() })
+    }
+
     /// Admits a change of the entry at the path, without exemptions.
     pub(crate) fn admit_entry(&self) -> Result<Editor<'a>, ApplyError> {
         self.admit(Leases::Entry(self.path.as_str()), &[])

@@ -35,10 +35,12 @@ pub(crate) mod copy;
 pub(crate) mod growth;
 mod inherit;
 pub(crate) mod new_version;
+pub(crate) mod other_names;
 pub(crate) mod patch;
 mod room;
 
 pub(crate) mod delete;
+mod link;
 mod make_directory;
 mod reinstate;
 pub(crate) mod rename;

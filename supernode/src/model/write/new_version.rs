@@ -20,6 +20,7 @@ use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::{Disposal, Editor};
+use crate::model::write::other_names::{OtherNames, Replacement};
 
 enum Destination {
     File(Slot),
@@ -46,6 +47,8 @@ pub(crate) struct NewVersion<'a> {
     pub(crate) credit: Credit<'a>,
     /// Applies to the replaced version.
     pub(crate) disposal: Disposal,
+    /// Applies to the versions at the file's other names.
+    pub(crate) replacement: Option<Replacement<'a>>,
 }
 
 /// A new version that meets the bucket's restrictions, and still needs a place.
@@ -61,6 +64,7 @@ pub(crate) struct Candidate<'a, 'b> {
 pub(crate) struct Admitted<'a> {
     pub(crate) editor: Editor<'a>,
     destination: Destination,
+    others: OtherNames<'a>,
     /// Whether the writer may see the version that this one replaces.
     pub(super) sees_replaced: bool,
 }
@@ -105,10 +109,12 @@ impl<'a> Candidate<'a, '_> {
             return Err(Refusal::invalid(ErrorCode::Part, format!("part numbers are 1 to {PARTS_MAX}")).into());
         }
         let upload = multipart::find(target.at.tables, target.bucket.id, &write.key, id)?;
-        let editor = self.check(Target::Nothing, 1)?;
+        let others = OtherNames::default();
+        let editor = self.check(Target::Nothing, 1, &others)?;
         Ok(Admitted {
             editor,
             destination: Destination::Part(Box::new(upload), write.part_number),
+            others,
             sees_replaced: false,
         })
     }
@@ -116,29 +122,44 @@ impl<'a> Candidate<'a, '_> {
     pub(crate) fn admit_at_path(&self) -> Result<Admitted<'a>, ApplyError> {
         let found = self.target.lookup()?;
         let slot = self.target.slot()?;
-        let editor = self.check(slot.as_ref().map_or_else(|| found.target(), Slot::target), found.new_entry_count())?;
+        let others = self.target.admit_other_names(self.new.replacement)?;
+        others.check_restrictions()?;
+        let replaced = slot.as_ref().map_or_else(|| found.target(), Slot::target);
+        let editor = self.check(replaced, found.new_entry_count(), &others)?;
         let slot = slot.ok_or_else(|| Refusal::is_a_directory(self.target.path.as_str()))?;
-        Ok(Admitted { editor, destination: Destination::File(slot), sees_replaced: self.target.permit.sees_entry })
+        Ok(Admitted {
+            editor,
+            destination: Destination::File(slot),
+            others,
+            sees_replaced: self.target.permit.sees_entry,
+        })
     }
 
     /// The caller must have the right to write `key`.
     pub(crate) fn admit_at_key(&self, key: &str) -> Result<Admitted<'a>, ApplyError> {
         let slot = by_key::slot_for_write(self.target.at.tables, self.target.caller, &self.target.bucket, key)?;
-        let editor = self.check(slot.target(), slot.parents.len() + 1)?;
-        Ok(Admitted { editor, destination: Destination::File(slot), sees_replaced: self.target.permit.sees_entry })
+        let others = OtherNames::default();
+        let editor = self.check(slot.target(), slot.parents.len() + 1, &others)?;
+        Ok(Admitted {
+            editor,
+            destination: Destination::File(slot),
+            others,
+            sees_replaced: self.target.permit.sees_entry,
+        })
     }
 
-    fn check(&self, replaced: Target, new_entries: usize) -> Result<Editor<'a>, ApplyError> {
-        let NewVersion { size_bytes, condition, credit, disposal } = self.new;
+    fn check(&self, replaced: Target, new_entries: usize, others: &OtherNames<'_>) -> Result<Editor<'a>, ApplyError> {
+        let NewVersion { size_bytes, condition, credit, disposal, .. } = self.new;
         let path = self.target.path.as_str();
         let editor = self.target.admit_entry()?.with_disposal(disposal);
-        let quota = self.target.quota_without(self.quota, &replaced, disposal)?;
+        let quota = self.target.quota_without(others.quota_without(self.quota)?, &replaced, disposal)?;
         if !self.target.permit.sees_entry {
             check_blind_condition(path, condition, &replaced)?;
         }
         let size_bytes = if matches!(credit, Credit::Parts) { 0 } else { size_bytes };
+        let size_bytes = size_bytes.saturating_mul(1 + others.count() as u64);
         check_publication(&Publication { path, target: replaced, condition, size_bytes, quota })?;
-        check_more_entries(editor.at, self.entries, new_entries)?;
+        check_more_entries(editor.at, self.entries, new_entries + others.count())?;
         Ok(editor)
     }
 }
@@ -157,12 +178,12 @@ impl Admitted<'_> {
         self.editor.disposal.discarded.is_some()
     }
 
-    /// Stores `row` as the current version of its name, or as a part. Purges trash if it has exceeded a quota.
+    /// Stores `row` as the current version of its names, or as a part. Purges trash if it has exceeded a quota.
     pub(crate) fn store(self, row: &Version) -> rusqlite::Result<()> {
-        let Self { editor, destination, .. } = self;
+        let Self { editor, destination, others, .. } = self;
         editor.insert(row)?;
         match destination {
-            Destination::File(slot) => editor.link(&slot, row.id)?,
+            Destination::File(slot) => others.replace_versions(&editor, &slot, row)?,
             Destination::Part(upload, number) => upload.add_part(editor.at.tables, number, row.id, editor.at.now)?,
         }
         purge::make_room(editor.at, &editor.bucket, editor.user, editor.wall_millis)

@@ -7,6 +7,7 @@ use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::objects::key_of_copy;
 
+use crate::core::node::NameIn;
 use crate::core::refusal::Refusal;
 use crate::model::access::by_key;
 use crate::model::buckets::bucket::Bucket;
@@ -15,10 +16,11 @@ use crate::model::error::ApplyError;
 use crate::model::fields::exists;
 use crate::model::mounts::lease::Leases;
 use crate::model::mounts::lock;
+use crate::model::names::file_name::FileName;
 use crate::model::names::slot::{self, Slot};
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::{below, subtree_totals};
-use crate::model::versions::loss;
+use crate::model::versions::{loss, version};
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::{Disposal, Editor};
 
@@ -145,12 +147,19 @@ impl Move<'_> {
         editor.check_movable(source, version)?;
         let parent = editor.vacate(destination)?;
         let moved = editor.close_history(source, version)?;
+        let place = NameIn { directory: parent, name: &destination.name };
+        let caller = self.source.caller;
+        let name = match source.file_name(at.tables)? {
+            Some(known) => FileName { user: caller.id, key: caller.key, ..known },
+            None => FileName::new(&version::referenced(at.tables, moved)?, place, caller),
+        };
         source.unlink(at.tables)?;
         if parent != source.above {
-            lock::follow(at.tables, moved, parent)?;
+            lock::follow(at.tables, &name, parent)?;
             destination.current.map(|_| editor.touch(parent)).transpose()?;
         }
-        Ok(destination.link(at.tables, parent, moved)?)
+        destination.link(at.tables, parent, moved)?;
+        Ok(name.insert_at(at.tables, place)?)
     }
 
     /// The slot of `key`, for which the target's name is an alias.

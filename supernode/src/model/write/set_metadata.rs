@@ -21,7 +21,7 @@ impl Editor<'_> {
         row: &Version,
         new: log::MetadataList,
     ) -> Result<(), ApplyError> {
-        self.check_growth(&row.metadata.0, &new)?;
+        self.check_entries(entry_growth(&row.metadata.0, &new))?;
         self.end_leases()?;
         if let Some(NameIn { directory, name }) = name {
             save::name(self.at.tables, directory, name)?;
@@ -37,16 +37,16 @@ impl Editor<'_> {
         modified_nanos: Option<i64>,
     ) -> Result<(), ApplyError> {
         let tables = self.at.tables;
-        self.check_growth(&tree::metadata(tables, id)?, &new)?;
+        self.check_entries(entry_growth(&tree::metadata(tables, id)?, &new))?;
         kv_store::require_file_bucket(tables, &self.bucket)?;
         self.end_leases()?;
         inode::touch_metadata(self.at, id, self.wall_millis, modified_nanos)?;
         Ok(tree::set_metadata(tables, id, new)?)
     }
+}
 
-    /// Large metadata counts as several entries.
-    fn check_growth(&self, old: &log::MetadataList, new: &log::MetadataList) -> Result<(), ApplyError> {
-        let weight = |metadata: &log::MetadataList| entry_weight(metadata.encoded_len() as u64);
-        self.check_entries(weight(new).saturating_sub(weight(old)) as usize)
-    }
+/// The entries that a change of metadata adds. Large metadata counts as several entries.
+pub(super) fn entry_growth(old: &log::MetadataList, new: &log::MetadataList) -> usize {
+    let weight = |metadata: &log::MetadataList| entry_weight(metadata.encoded_len() as u64);
+    weight(new).saturating_sub(weight(old)) as usize
 }

@@ -16,6 +16,7 @@ use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
 use service::row::{TableRow, unreadable};
 
+use crate::core::node::NameIn;
 use crate::model::access::{rules, user};
 use crate::model::mounts::lease;
 use crate::model::names::history::{self, Record, SelectedVersion};
@@ -58,10 +59,13 @@ impl Editor<'_> {
         Ok(directory)
     }
 
-    /// Makes the new version `id` the current version of `slot`.
+    /// Makes the new version `id` the current version of `slot`. Other names of the file keep their content.
     pub(super) fn link(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
         slot.current.map(|replaced| inode::inherit(self.at.tables, id, replaced)).transpose()?;
-        slot.link(self.at.tables, self.vacate(slot)?, id)
+        let known = slot.file_name(self.at.tables)?;
+        let directory = self.vacate(slot)?;
+        slot.link(self.at.tables, directory, id)?;
+        known.map_or(Ok(()), |known| known.continue_alone(self.at, NameIn { directory, name: &slot.name }))
     }
 
     /// Deletes the current version of `slot`, if there is one. Returns the delete marker, if the bucket gets one.
@@ -102,15 +106,19 @@ impl Editor<'_> {
         }
         let copy = extents::share(tables, &row, copy)?;
         self.insert(&copy)?;
+        let known = slot.file_name(tables)?;
         self.displace_current(slot)?;
         self.add_marker(slot)?;
-        slot.link(tables, slot.above, copy.id).map(|()| copy.id)
+        slot.link(tables, slot.above, copy.id)?;
+        known.map(|known| known.insert_at(tables, NameIn { directory: slot.above, name: &slot.name })).transpose()?;
+        Ok(copy.id)
     }
 
     /// Moves one version to the trash, or drops a delete marker. If the removed entry was the key's latest, the next
     /// newest entry takes its place.
     pub(super) fn remove(&self, slot: &Slot, selected: &SelectedVersion) -> rusqlite::Result<()> {
         let tables = self.at.tables;
+        let known = slot.file_name(tables)?;
         let was_latest = match selected {
             SelectedVersion::Current(row) => self.discard_current(slot, row.id).map(|()| true)?,
             SelectedVersion::Earlier(record, _) | SelectedVersion::Marker(record) => {
@@ -124,7 +132,9 @@ impl Editor<'_> {
             let replaced = if let SelectedVersion::Current(row) = selected { Some(row) } else { None };
             inode::revive(self.at, next.version, replaced, self.wall_millis)?;
             self.touch(slot.above)?;
-            slot.link(tables, slot.make_parents(tables, &self.bucket, self.wall_millis)?, next.version)?;
+            let directory = slot.make_parents(tables, &self.bucket, self.wall_millis)?;
+            slot.link(tables, directory, next.version)?;
+            known.map(|known| known.continue_alone(self.at, NameIn { directory, name: &slot.name })).transpose()?;
         }
         Ok(())
     }

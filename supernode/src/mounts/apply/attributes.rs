@@ -16,8 +16,8 @@ use crate::model::error::ApplyError;
 use crate::model::mounts::lock::{self, Lock};
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::place::{self, Directory};
-use crate::model::mounts::registration;
-use crate::model::names::{inode, tree};
+use crate::model::mounts::{follow, registration};
+use crate::model::names::{file_name, inode, tree};
 use crate::model::versions::version::{self, Version};
 use crate::model::write::author::{Address, Authorized};
 
@@ -39,13 +39,22 @@ fn find<'a>(
 ) -> Result<Subject<'a>, ApplyError> {
     let tables = request.at.tables;
     let caller = request.caller;
-    let place = place::require(place)?;
+    let last = place::require(place)?;
+    let in_place = request.at.mount.in_place;
+    let is_file = !last.name.is_empty();
+    let number = if in_place { number } else { follow::stored_number(tables, last, number)? };
+    let moved_to = if in_place && is_file { follow::find_moved(tables, caller, last, number)? } else { None };
+    let place = moved_to.as_ref().unwrap_or(last);
     let directory = Directory::find(tables, caller, place.directory)?;
     let held = rules::rights(tables, caller, &directory.join(&place.name)?)?.intersection(wanted);
     let needs = if held.is_empty() { wanted } else { held };
-    let target = request.author().authorize(Address::Entry { directory: &directory, name: &place.name }, needs)?;
+    let address = match in_place && is_file {
+        true => Address::File { place: Some(last), number },
+        false => Address::Entry { directory: &directory, name: &place.name },
+    };
+    let target = request.author().authorize(address, needs)?;
     let file = tree::file(tables, directory.id, &place.name)?.map(|id| version::referenced(tables, id)).transpose()?;
-    if !place.name.is_empty() && file.as_ref().is_none_or(|row| inode::of_version(row).number != number) {
+    if is_file && file.as_ref().is_none_or(|row| inode::of_version(row).number != number) {
         return Err(place::absent(&target.path).into());
     }
     Ok(Subject { target, directory: directory.id, file })
@@ -68,13 +77,18 @@ pub(super) fn set(request: Request<'_>, asked: &SetAttributes) -> Result<Applied
         ..old
     };
     if let Some(row) = &file {
-        editor.set_file_metadata(Some(NameIn { directory, name: target.path.name().unwrap_or_default() }), row, new)?;
+        target.edit_all_names(row, |metadata| {
+            metadata.entries.clone_from(&new.entries);
+            metadata.inode = new.inode;
+        })?;
     } else {
         let sets_time = asked.set.iter().any(|pair| pair.key == MODIFIED_NANOS);
         let modified_nanos = inode::time_in(&new.entries).filter(|_| sets_time);
         editor.set_directory_metadata(directory, new, modified_nanos)?;
     }
-    Ok(Applied::audited(&target.path, "", ""))
+    let mut applied = Applied::audited(&target.path, "", "");
+    applied.outcome.moved_to = target.moved_to;
+    Ok(applied)
 }
 
 pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied, ApplyError> {
@@ -92,13 +106,18 @@ pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied,
     let number = if file.is_some() { asked.number } else { inode::of_directory(at.tables, directory)?.number };
     let bucket = permit.bucket.id;
     let is_exclusive = mode == LockMode::Exclusive;
-    let mut locks = lock::of_file(at.tables, bucket, number)?;
+    let stored_number = file.as_ref().map_or(number, |row| inode::of_version(row).number);
+    let mut locks = lock::of_file(at.tables, bucket, stored_number)?;
     if mount.lock_count >= LOCKS_PER_MOUNT_MAX && !locks.iter().any(|lock| lock.mount == mount.id) {
         return Err(Refusal::access_limit(format!("the mount already holds {LOCKS_PER_MOUNT_MAX} locks")).into());
     }
     locks.retain(|lock| is_exclusive || lock.is_exclusive);
     let claim = Claim { path: &path, is_deep: false, is_shared: !is_exclusive };
+    let name = path.name().filter(|_| file.is_some()).unwrap_or_default();
+    let other_paths = file_name::other_paths(at.tables, NameIn { directory, name })?;
+    let expired = path_lock::check_other_names(at, claim, &other_paths)?;
     path_lock::take_over(at, claim, path.as_str(), &locks)?;
+    expired.iter().try_for_each(|leases| leases.end(at.tables))?;
     lock::release(at.tables, mount.id, number)?;
     Lock { mount: mount.id, number, bucket, directory, is_exclusive, path: path.to_string() }.insert(at.tables)?;
     Ok(Applied::default())

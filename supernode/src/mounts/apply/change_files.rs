@@ -24,7 +24,7 @@ use crate::uploads::apply::mount_target::{self, NewFile};
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<ChangeFilesReply, ApplyError> {
     let caller = caller(at, command.caller)?;
     let asked = command.request.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "no request"))?;
-    let at = registration::enter(at, caller, asked.mount_id, asked.exclusive)?;
+    let at = registration::enter(at, caller, asked.mount_id, asked.exclusive)?.with_in_place(asked.in_place);
     let Record { source, user, access_key_id, .. } =
         audit_record::add_caller(at, command.caller.unwrap_or_default(), command.source.clone(), Record::default())?;
     let mut outcomes = Vec::with_capacity(asked.changes.len());
@@ -58,14 +58,13 @@ fn run(request: Request<'_>, action: Option<&Action>) -> (&'static str, Result<A
         Some(Action::Put(it)) => ("upload", put(request, it)),
         Some(Action::Patch(it)) => ("upload", patch::apply(request, it)),
         Some(Action::MakeDirectory(it)) => ("mkdir", names::make_directory(request, it)),
+        Some(Action::Link(it)) => ("link", names::link(request, it)),
         Some(Action::Rename(it)) => ("move", names::rename(request, it)),
         Some(Action::Remove(it)) => ("delete", names::remove(request, it)),
         Some(Action::SetAttributes(it)) => ("attributes", attributes::set(request, it)),
         Some(Action::SetTarget(it)) => ("upload", upload::set_target(request, it)),
         Some(Action::SetLock(it)) => ("lock", attributes::set_lock(request, it)),
-        Some(Action::Link(_)) | None => {
-            ("", Err(Refusal::invalid(ErrorCode::Invalid, "the change has no action").into()))
-        }
+        None => ("", Err(Refusal::invalid(ErrorCode::Invalid, "the change has no action").into())),
     }
 }
 
@@ -80,7 +79,7 @@ fn put(request: Request<'_>, put: &Put) -> Result<Applied, ApplyError> {
         changed_nanos: time_nanos,
         session: None,
     };
-    let (plan, is_conflict) = mount_target::plan(request.author(), put.target.as_ref(), new)?;
+    let (plan, outcome) = mount_target::plan(request.author(), put.target.as_ref(), new)?;
     if size_bytes > command.inline_file_bytes_max {
         return Err(Refusal::not_inline("it exceeds the size limit for inline files").into());
     }
@@ -96,5 +95,5 @@ fn put(request: Request<'_>, put: &Put) -> Result<Applied, ApplyError> {
     let id = counter::next_upload_id(at.tables)?.version();
     plan.store(id, ClusterNumber::NONE, size_bytes)?;
     content::insert(at.tables, id, &put.content)?;
-    Ok(Applied { outcome: Outcome { version: id.get(), is_conflict, ..Outcome::default() }, ..applied })
+    Ok(Applied { outcome: Outcome { version: id.get(), ..outcome }, ..applied })
 }

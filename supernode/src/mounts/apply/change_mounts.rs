@@ -143,7 +143,7 @@ fn renew(at: ApplyContext<'_>, caller: Caller, mount: Mount) -> Result<(), Apply
 }
 
 fn insert(at: ApplyContext<'_>, caller: Caller, mount: &Mount, step: Step) -> Result<(), ApplyError> {
-    let at = ApplyContext { mount: MountContext { id: Some(mount.id), time_nanos: None }, ..at };
+    let at = ApplyContext { mount: MountContext { id: Some(mount.id), ..MountContext::default() }, ..at };
     let tables = at.tables;
     let path = parse_path(&mount.description.0.path)?;
     // At the limit, the longest silent mount makes room if it has expired.

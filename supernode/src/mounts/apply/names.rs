@@ -1,7 +1,7 @@
-//! Creates directories, and renames and removes entries, with the conditions of POSIX.
+//! Creates directories and hard links, and renames and removes entries, with the conditions of POSIX.
 
 use proto::error::ErrorCode;
-use proto::mounts::v1::{Inode, MakeDirectory, Remove, Rename};
+use proto::mounts::v1::{Inode, Link, MakeDirectory, Remove, Rename};
 use proto::rights::Rights;
 
 use super::request::{Applied, Request, parse_metadata};
@@ -9,9 +9,10 @@ use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::fields::exists;
 use crate::model::mounts::place;
+use crate::model::names::file_name::{FileName, LinkCounter};
 use crate::model::names::inode;
 use crate::model::names::tree::PathLookup;
-use crate::model::write::author::Address;
+use crate::model::write::author::{Address, Authorized};
 use crate::model::write::delete::Deletion;
 use crate::model::write::rename::{Move, Replace};
 
@@ -34,6 +35,23 @@ pub(super) fn make_directory(request: Request<'_>, new: &MakeDirectory) -> Resul
     Ok(Applied::audited(&target.path, "", ""))
 }
 
+/// The new name can change the file, so the caller must be allowed to write the old one (P9).
+pub(super) fn link(request: Request<'_>, asked: &Link) -> Result<Applied, ApplyError> {
+    if !request.at.mount.in_place {
+        return Err(Refusal::invalid(ErrorCode::Invalid, "a hard link needs `in_place`").into());
+    }
+    let author = request.author();
+    let from = Address::File { place: asked.from.as_ref(), number: asked.number };
+    let source = author.authorize(from, Rights::READ.union(Rights::WRITE))?;
+    let target = author.authorize(Address::Place(asked.to.as_ref()), Rights::WRITE)?;
+    let new = source.add_link(&target, request.time_nanos)?;
+    let mut applied = Applied::audited(&source.path, target.path.as_str(), "");
+    applied.outcome.version = new.version.get();
+    applied.outcome.other_names = new.other_names;
+    applied.outcome.moved_to = source.moved_to;
+    Ok(applied)
+}
+
 pub(super) fn rename(request: Request<'_>, asked: &Rename) -> Result<Applied, ApplyError> {
     let author = request.author();
     let source = author.authorize(Address::Place(asked.from.as_ref()), Rights::READ.union(Rights::DELETE))?;
@@ -44,15 +62,25 @@ pub(super) fn rename(request: Request<'_>, asked: &Rename) -> Result<Applied, Ap
     if asked.if_absent && source.path == target.path {
         return Err(exists(target.path.as_str()).into());
     }
+    let replaced = linked_name(&target)?;
+    // POSIX leaves two names of one file as they are.
+    if let Some(replaced) = replaced.as_ref().filter(|_| !asked.if_absent)
+        && source.file_name()?.is_some_and(|moved| moved.number == replaced.number && moved.file == replaced.file)
+    {
+        let mut applied = Applied::default();
+        applied.outcome.other_names = LinkCounter::default().count(request.at.tables, replaced)?.names;
+        return Ok(applied);
+    }
     let replace = if asked.if_absent { Replace::Nothing } else { Replace::FileOrEmptyDirectory };
     Move { source: &source, target: &target, replace }.apply(target.disposal(asked.replaced)?)?;
-    Ok(Applied::audited(&source.path, target.path.as_str(), ""))
+    record_removal(request, replaced, Applied::audited(&source.path, target.path.as_str(), ""))
 }
 
 pub(super) fn remove(request: Request<'_>, asked: &Remove) -> Result<Applied, ApplyError> {
     let target = request.author().authorize(Address::Place(asked.place.as_ref()), Rights::DELETE)?;
     let editor = target.admit_tree()?;
     let path = &target.path;
+    let name = linked_name(&target)?;
     let mut detail = "";
     match target.lookup()? {
         PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => return Err(place::absent(path).into()),
@@ -61,12 +89,28 @@ pub(super) fn remove(request: Request<'_>, asked: &Remove) -> Result<Applied, Ap
         PathLookup::File { .. } if asked.is_directory => return Err(Refusal::not_a_directory(path.as_str()).into()),
         PathLookup::File { version, .. } => {
             let slot = target.slot()?.ok_or_else(|| place::absent(path))?;
-            let disposal = target.disposal(asked.disposal)?;
-            if disposal.released() == Some(version) {
+            let of_link = name.as_ref().map(|name| target.disposal_of_link(name, &slot)).transpose()?.flatten();
+            let disposal = of_link.map_or_else(|| target.disposal(asked.disposal), Ok)?;
+            if of_link.is_some() {
+                detail = "hard link";
+            } else if disposal.released() == Some(version) {
                 detail = "permanent";
             }
             editor.with_disposal(disposal).delete_file(&slot, version, Deletion::Restorable)?;
         }
     }
-    Ok(Applied::audited(path, "", detail))
+    record_removal(request, name, Applied::audited(path, "", detail))
+}
+
+/// The row of the file at `target`, if the caller supports hard links and may see the file.
+fn linked_name(target: &Authorized<'_>) -> rusqlite::Result<Option<FileName>> {
+    if target.at.mount.in_place && target.permit.sees_entry { target.file_name() } else { Ok(None) }
+}
+
+/// Completes a change that has taken `name` from its file.
+fn record_removal(request: Request<'_>, name: Option<FileName>, mut applied: Applied) -> Result<Applied, ApplyError> {
+    if let Some(name) = name {
+        applied.outcome.other_names = name.record_removal(request.at.tables, request.time_nanos)?;
+    }
+    Ok(applied)
 }

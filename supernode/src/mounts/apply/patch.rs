@@ -6,7 +6,6 @@ use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::{Growth, Inode, Outcome, Patched, Target};
-use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
 use super::request::{Applied, Request, parse_metadata};
@@ -21,6 +20,7 @@ use crate::model::versions::version::{self, Version};
 use crate::model::write::author::{Address, Authorized};
 use crate::model::write::growth::Derivation;
 use crate::model::write::new_version::NewVersion;
+use crate::model::write::other_names::Replacement;
 use crate::model::write::patch::Patch;
 use crate::uploads::apply::mount_target;
 
@@ -31,7 +31,7 @@ pub(super) fn apply(request: Request<'_>, asked: &wire::Patch) -> Result<Applied
     mount_target::validate(target)?;
     let entries = parse_metadata(&asked.metadata)?;
     let number = target.inode.unwrap_or_default().number;
-    let file = request.author().authorize(Address::Place(target.place.as_ref()), Rights::WRITE)?;
+    let file = request.author().authorize(Address::File { place: target.place.as_ref(), number }, Rights::WRITE)?;
     let current = find_current(&file, number)?;
     let edit = Edit::new(asked, current.size_bytes)?;
     if edit.ranges.is_empty() && edit.size_bytes == current.size_bytes && target.growth() == Growth::Appended {
@@ -53,8 +53,9 @@ pub(super) fn apply(request: Request<'_>, asked: &wire::Patch) -> Result<Applied
     }
     let derivation = if edit.only_appends { Derivation::AppendingPatch } else { Derivation::OtherPatch };
     let disposal = file.disposal_for(target, derivation)?;
-    let admitted =
-        file.offer(NewVersion { size_bytes: edit.size_bytes, disposal, ..NewVersion::default() })?.admit_at_path()?;
+    let replacement = Some(Replacement { target, derivation });
+    let new = NewVersion { size_bytes: edit.size_bytes, disposal, replacement, ..NewVersion::default() };
+    let admitted = file.offer(new)?.admit_at_path()?;
     patch.check_space(tables, request.command.patch_bytes_max)?;
     let mut metadata = admitted.metadata_of_mount(entries, target, patch.digest)?;
     metadata.0.set_growth(target.growth());
@@ -62,24 +63,22 @@ pub(super) fn apply(request: Request<'_>, asked: &wire::Patch) -> Result<Applied
 
     let row = admitted.store_patch(&patch, file.path.as_str(), metadata)?;
     let detail = format!("size={} patch={}", row.size_bytes, edit.content_bytes());
-    Ok(Applied { outcome: to_outcome(&row, is_merged), ..Applied::audited(&file.path, "", &detail) })
+    Ok(Applied { outcome: to_outcome(&file, &row, is_merged), ..Applied::audited(&file.path, "", &detail) })
 }
 
-fn to_outcome(row: &Version, is_merged: bool) -> Outcome {
+fn to_outcome(file: &Authorized<'_>, row: &Version, is_merged: bool) -> Outcome {
     let digest = row.digest.bytes().to_vec().into();
     let patched = Patched { size: row.size_bytes, digest, inode: Some(inode::of_version(row)), is_merged };
-    Outcome { version: row.id.get(), patched: Some(patched), ..Outcome::default() }
+    Outcome { version: row.id.get(), patched: Some(patched), moved_to: file.moved_to.clone(), ..Outcome::default() }
 }
 
 /// The writer has closed the file, so the history and object lock now keep its version like any other.
 fn end_interim(file: &Authorized<'_>, current: &Version, target: &Target) -> Result<Applied, ApplyError> {
     let is_own = current.has_digest(&target.if_digest);
     if is_own && current.metadata.0.growth() == Growth::Interim {
-        let metadata = log::MetadataList { growth: Growth::Appended.into(), ..current.metadata.0.clone() };
-        // Snapshots do not show the growth, so they need not save the entry.
-        file.admit_entry()?.set_file_metadata(None, current, metadata)?;
+        file.edit_all_names(current, |metadata| metadata.set_growth(Growth::Appended))?;
     }
-    Ok(Applied { outcome: to_outcome(current, !is_own), record: None })
+    Ok(Applied { outcome: to_outcome(file, current, !is_own), record: None })
 }
 
 /// The current version of the file `number`. The outcome of a patch reveals its size (P9).

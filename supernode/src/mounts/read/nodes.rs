@@ -4,22 +4,25 @@ use common::ids::DirectoryId;
 use common::path::RemotePath;
 use common::time::ClusterTime;
 use proto::mounts::v1 as wire;
-use proto::mounts::v1::{Inode, LockMode, Node};
+use proto::mounts::v1::{Inode, LockMode, Node, Place};
 use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::unreadable;
 
 use crate::context::convert;
+use crate::core::node::NameIn;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::files::read::list::{Listing, flat};
 use crate::model::access::rules;
 use crate::model::buckets::{bucket, restrictions, settings};
 use crate::model::error::ApplyError;
+use crate::model::fields::parse_path;
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::place::{self, Directory};
-use crate::model::mounts::{lease, lock};
+use crate::model::mounts::{follow, lease, lock};
 use crate::model::names::entry::{self, Entry};
+use crate::model::names::file_name::{self, LinkCounter};
 use crate::model::names::inode;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::walk::Budget;
@@ -30,6 +33,9 @@ use crate::model::versions::resolve::{Resolved, resolve};
 
 /// The patches that a lookup returns. Many programs open a file only to write it, or to read its end.
 const FIRST_WINDOW_BYTES: u32 = 16 << 10;
+
+/// A page ends once this many hard links have been counted for it (P10).
+const PAGE_LINKS_MAX: usize = 50_000;
 
 /// `parent` is the directory that holds `entry`. If `name` is empty, it is the entry itself.
 fn node(
@@ -60,6 +66,54 @@ fn node(
     Ok(Node { entry: Some(entry), inode: Some(inode), ..Default::default() })
 }
 
+/// Adds the hard links of the entry at `place` to its node. Without `counter`, each name appears as a separate file.
+fn add_links(
+    tables: &Connection,
+    node: &mut Node,
+    place: NameIn<'_>,
+    counter: Option<&mut LinkCounter>,
+) -> rusqlite::Result<()> {
+    let inode = node.inode.get_or_insert_default();
+    // A file in a snapshot has another number than the live file of its name.
+    let Some(name) = file_name::at(tables, place)?.filter(|name| name.number == inode.number) else { return Ok(()) };
+    let Some(counter) = counter else {
+        inode.number = name.own_number;
+        return Ok(());
+    };
+    let count = counter.count(tables, &name)?;
+    inode.changed_nanos = inode.changed_nanos.max(count.changed_nanos);
+    node.other_names = count.names.saturating_sub(1);
+    Ok(())
+}
+
+/// The place that `request` asks for. Returns `None` for a path that does not exist or is hidden.
+fn find_place(tables: &Connection, caller: Caller, request: &wire::LookupRequest) -> Result<Option<Place>, ApplyError> {
+    let place = match request.in_place && !request.path.is_empty() {
+        true => place_of_path(tables, caller, &parse_path(&request.path)?)?,
+        false => Some(place::require(request.place.as_ref())?.clone()),
+    };
+    match place {
+        Some(last) if request.in_place && request.number != 0 => {
+            Ok(follow::find_moved(tables, caller, &last, request.number)?.or(Some(last)))
+        }
+        place => Ok(place),
+    }
+}
+
+fn place_of_path(tables: &Connection, caller: Caller, path: &RemotePath) -> rusqlite::Result<Option<Place>> {
+    let name = path.name().unwrap_or_default().to_owned();
+    let Some(parent) = path.parent().filter(|parent| !parent.is_root()) else {
+        return Ok(Some(Place { directory: proto::mounts::ROOT_NUMBER, name }));
+    };
+    if rules::has_any_below(tables, caller, &parent, Rights::ALL)?
+        && let Some(bucket) = bucket::resolve(tables, &parent)?
+        && let PathLookup::Directory(id) = tree::lookup(tables, &bucket, &parent)?
+    {
+        return Ok(Some(Place { directory: inode::of_directory_in(tables, bucket.view, id)?.number, name }));
+    }
+    Ok(None)
+}
+
 /// Returns the reply without its `content`, and the content if it was asked for.
 pub(crate) fn lookup(
     tables: &Connection,
@@ -67,7 +121,7 @@ pub(crate) fn lookup(
     request: &wire::LookupRequest,
     now: ClusterTime,
 ) -> Result<(wire::LookupReply, Option<Resolved>), ApplyError> {
-    let place = place::require(request.place.as_ref())?;
+    let Some(place) = find_place(tables, caller, request)? else { return Ok((wire::LookupReply::default(), None)) };
     let directory = Directory::find(tables, caller, place.directory)?;
     let path = directory.join(&place.name)?;
     let entry = match entry::stat(tables, caller, &path) {
@@ -75,19 +129,25 @@ pub(crate) fn lookup(
         entry => entry?,
     };
     let wants_content = request.with_content && entry.file.is_some();
+    let mut node = node(tables, caller, (directory.view, directory.id, &place.name), entry)?;
+    let number = node.inode.unwrap_or_default().number;
+    if request.in_place && ![0, number].contains(&request.number) {
+        return Ok((wire::LookupReply::default(), None));
+    }
+    let name = NameIn { directory: directory.id, name: &place.name };
+    add_links(tables, &mut node, name, request.in_place.then_some(&mut LinkCounter::default()))?;
     let patch_bytes_max = if request.in_place { FIRST_WINDOW_BYTES } else { 0 };
     let reading = Reading { offset: Some(0), patch_bytes_max, awaited: None };
     let content = wants_content.then(|| resolve(tables, caller, &path, None, reading)).transpose()?;
     let content = content.filter(|found| found.content.unfolded().is_none());
-    let node = node(tables, caller, (directory.view, directory.id, &place.name), entry)?;
-    let lock = match request.locks_except_mount {
-        0 => LockMode::None,
-        own => strongest_lock(tables, &path, node.inode.unwrap_or_default().number, own, now)?,
-    };
-    Ok((
-        wire::LookupReply { node: Some(node), content: None, lock: lock.into(), limits: None, ..Default::default() },
-        content,
-    ))
+    let mut lock = LockMode::None;
+    if request.locks_except_mount != 0 && directory.view.is_live() {
+        for path in file_name::other_paths(tables, name)?.iter().chain([&path]) {
+            lock = lock.max(strongest_lock(tables, path, number, request.locks_except_mount, now)?);
+        }
+    }
+    let place = Some(place).filter(|_| request.number != 0 || !request.path.is_empty());
+    Ok((wire::LookupReply { node: Some(node), content: None, lock: lock.into(), limits: None, place }, content))
 }
 
 fn strongest_lock(
@@ -133,9 +193,16 @@ pub(crate) fn read_directory(
     };
     entry::mark_lost(tables, &mut page.entries)?;
     let mut reply = wire::ReadDirectoryReply::default();
+    let mut counter = LinkCounter::default();
     for entry in page.entries {
+        if counter.rows_read >= PAGE_LINKS_MAX {
+            return Ok(reply);
+        }
         reply.next = entry.path.rsplit('/').next().unwrap_or_default().to_owned();
-        reply.nodes.push(node(tables, caller, (view, id, &reply.next), entry)?);
+        let mut node = node(tables, caller, (view, id, &reply.next), entry)?;
+        let name = NameIn { directory: id, name: &reply.next };
+        add_links(tables, &mut node, name, request.in_place.then_some(&mut counter))?;
+        reply.nodes.push(node);
     }
     if page.token.is_empty() {
         reply.next.clear();

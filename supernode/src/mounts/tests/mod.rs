@@ -3,6 +3,7 @@
 mod changes;
 mod inodes;
 mod leases;
+mod links;
 mod path_locks;
 mod uploads;
 
@@ -22,7 +23,7 @@ use super::read::nodes;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
 use crate::model::error::ApplyError;
 use crate::model::mounts::{lock, registration};
-use crate::model::names::inode;
+use crate::model::names::{file_name, inode};
 use crate::model::versions::version;
 
 const LEASE_MILLIS: u64 = 3000;
@@ -196,6 +197,7 @@ pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
     }
     registration::by_id(tables, HOLDER.1)?;
     registration::by_id(tables, 9)?;
+    file_name::with_number(tables, CHOSEN + 1)?;
     lock::of_mount(tables, HOLDER.1, 10).map(drop)
 }
 
@@ -209,8 +211,5 @@ pub(crate) fn check_tables(group: &TestGroup) {
     ] {
         assert_eq!(group.count(wrong), 0, "{wrong}");
     }
-    let query = "SELECT * FROM versions WHERE version_id IN (SELECT version_id FROM files)";
-    let files: Vec<version::Version> = row::all(&group.tables, query, []).unwrap();
-    let numbers: std::collections::BTreeSet<u64> = files.iter().map(|row| inode::of_version(row).number).collect();
-    assert_eq!(numbers.len(), files.len(), "two files share an inode number");
+    links::check_numbers(&group.tables);
 }

@@ -7,22 +7,24 @@ use common::error::Kind;
 use common::ids::Digest;
 use proto::error::ErrorCode;
 use proto::mounts::ROOT_NUMBER;
-use proto::mounts::v1::{Inode, Target};
+use proto::mounts::v1::{Inode, Outcome, Target};
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
 use crate::core::publication::Condition;
 use crate::core::refusal::Refusal;
 use crate::core::update;
-use crate::model::error::ApplyError;
+use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::parse_path;
-use crate::model::mounts::place;
+use crate::model::mounts::follow;
+use crate::model::mounts::place::{self, Directory};
 use crate::model::names::inode;
 use crate::model::uploads::session::UploadSession;
 use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::editor::Disposal;
 use crate::model::write::growth::Derivation;
 use crate::model::write::new_version::{Credit, NewVersion};
+use crate::model::write::other_names::Replacement;
 use crate::uploads::apply::plan::Plan;
 
 /// A version that a mount wants to publish.
@@ -49,14 +51,15 @@ pub(crate) fn validate(target: &Target) -> Result<(), Refusal> {
     if target.conflict_path.is_empty() { Ok(()) } else { parse_path(&target.conflict_path).map(drop) }
 }
 
-/// Decides whether and where `new` may be published. Also returns whether it is a conflict copy. Writes nothing.
+/// Decides whether and where `new` may be published. The outcome lacks the version. Writes nothing.
 pub(crate) fn plan<'a>(
     author: Author<'a>,
     target: Option<&Target>,
     new: NewFile<'_>,
-) -> Result<(Plan<'a>, bool), ApplyError> {
+) -> Result<(Plan<'a>, Outcome), ApplyError> {
     let target = target.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the mount has not set a target"))?;
     validate(target)?;
+    let target = &with_stored_number(author, target)?;
     let (chosen, is_conflict) = choose_path(author, target, new.digest)?;
     let path = chosen.path.clone();
     if new.session.is_some_and(|session| session.path.split('/').nth(1) != path.bucket()) {
@@ -67,6 +70,7 @@ pub(crate) fn plan<'a>(
         condition: Condition { if_absent: target.if_absent || is_conflict, ..Condition::default() },
         credit: new.session.map_or(Credit::Nothing, Credit::Reserved),
         disposal: if is_conflict { Disposal::default() } else { chosen.disposal_for(target, Derivation::Whole)? },
+        replacement: Some(Replacement { target, derivation: Derivation::Whole }),
     };
     let admitted = chosen.offer(version)?.admit_at_path()?;
     let mut metadata = match is_conflict {
@@ -78,17 +82,41 @@ pub(crate) fn plan<'a>(
         let changed_nanos = if inode.changed_nanos == 0 { new.changed_nanos } else { inode.changed_nanos };
         Inode { changed_nanos, modified_nanos: 0, ..inode }
     });
-    Ok((Plan { admitted, path, metadata, digest: new.digest }, is_conflict))
+    let outcome = Outcome { is_conflict, moved_to: chosen.moved_to, ..Outcome::default() };
+    Ok((Plan { admitted, path, metadata, digest: new.digest }, outcome))
+}
+
+/// Replaces the number under which a mount without hard links knows the file.
+fn with_stored_number(author: Author<'_>, target: &Target) -> Result<Target, ApplyError> {
+    let mut target = target.clone();
+    if let Some(inode) = target.inode.as_mut().filter(|_| !author.at.mount.in_place) {
+        inode.number = follow::stored_number(author.at.tables, place::require(target.place.as_ref())?, inode.number)?;
+    }
+    Ok(target)
+}
+
+/// A new file is created at its place. Any other version follows its file.
+pub(super) fn address_of(target: &Target) -> Address<'_> {
+    let place = target.place.as_ref();
+    match target.inode {
+        Some(Inode { number, .. }) if !target.if_absent => Address::File { place, number },
+        _ => Address::Place(place),
+    }
 }
 
 /// The path of the target or of its conflict copy, and whether it is the latter.
 fn choose_path<'a>(author: Author<'a>, target: &Target, digest: Digest) -> Result<(Authorized<'a>, bool), ApplyError> {
     let may_conflict = target.if_locked || !target.if_digest.is_empty();
-    let parent = match author.authorize(Address::Place(target.place.as_ref()), Rights::WRITE) {
+    let parent = match author.authorize(address_of(target), Rights::WRITE) {
         Ok(own) if own.meets_conditions(target, digest)? => return Ok((own, false)),
         Ok(Authorized { path, .. }) if target.conflict_path.is_empty() => {
             let message = format!("another writer has changed {path}, or has taken its lock");
             return Err(Refusal::new(Kind::Conflict, ErrorCode::Version, message).into());
+        }
+        // The mount looks for the copy beside the name that it knows.
+        Ok(own) if own.moved_to.is_some() => {
+            let number = place::require(target.place.as_ref())?.directory;
+            split_refusal(Directory::find(author.at.tables, author.caller, number))?.ok().map(|it| it.path)
         }
         Ok(own) => own.path.parent(),
         Err(ApplyError::Refused(why))

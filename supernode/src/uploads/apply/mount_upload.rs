@@ -12,6 +12,7 @@ use crate::model::mounts::registration;
 use crate::model::uploads::session::UploadSession;
 use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::growth::Derivation;
+use crate::model::write::other_names::Replacement;
 use crate::model::write::writer::Timing;
 use crate::uploads::apply::mount_target::{self, NewFile};
 use crate::uploads::apply::plan::Plan;
@@ -19,10 +20,11 @@ use crate::uploads::apply::plan::Plan;
 /// Checks the leases for an upload that was opened at `opened`, and returns the quota that limits its size. The
 /// target's directory may not exist yet, so everything else is checked at publication. Writes nothing.
 pub(super) fn admit(opened: &Authorized<'_>, write: &MountWrite, quota: Quota) -> Result<Quota, ApplyError> {
-    let at = registration::enter(opened.at, opened.caller, write.mount_id, write.exclusive)?;
+    let at =
+        registration::enter(opened.at, opened.caller, write.mount_id, write.exclusive)?.with_in_place(write.in_place);
     let author = Author { at, caller: opened.caller, timing: Timing::default() };
-    let place = write.target.as_ref().and_then(|target| target.place.as_ref());
-    let target = match split_refusal(author.authorize(Address::Place(place), Rights::WRITE))? {
+    let address = write.target.as_ref().map_or(Address::Place(None), mount_target::address_of);
+    let target = match split_refusal(author.authorize(address, Rights::WRITE))? {
         Ok(found) if found.bucket.id == opened.bucket.id => found,
         _ => author.authorize(Address::Path(&opened.path), Rights::WRITE)?,
     };
@@ -31,6 +33,8 @@ pub(super) fn admit(opened: &Authorized<'_>, write: &MountWrite, quota: Quota) -
         return Ok(quota);
     }
     let disposal = write.target.as_ref().map(|asked| target.disposal_for(asked, Derivation::Whole)).transpose()?;
+    let replacement = write.target.as_ref().map(|target| Replacement { target, derivation: Derivation::Whole });
+    let quota = target.admit_other_names(replacement)?.quota_without(quota)?;
     Ok(target.quota_without(quota, &target.lookup()?.target(), disposal.unwrap_or_default())?)
 }
 
@@ -42,13 +46,17 @@ pub(crate) fn size_limits(
     place: Option<&Place>,
     write: &MountWrite,
 ) -> Result<SizeLimits, ApplyError> {
-    let target = Author { at, caller, timing: Timing::default() }.authorize(Address::Place(place), Rights::WRITE)?;
+    let at = registration::enter(at, caller, write.mount_id, write.exclusive)?.with_in_place(write.in_place);
+    let number = write.target.as_ref().and_then(|target| target.inode).unwrap_or_default().number;
+    let author = Author { at, caller, timing: Timing::default() };
+    let target = author.authorize(Address::File { place, number }, Rights::WRITE)?;
+    let names = 1 + target.admit_other_names(None)?.count() as u64;
     let restrictions = target.restrictions()?;
     restrictions.check_name(&target.path)?;
     // Reservations do not count, because they may end before the file is closed.
     let quota = admit(&target, write, target.quota(u64::MAX)?)?;
     Ok(SizeLimits {
-        quota_bytes: quota.size_max(),
+        quota_bytes: quota.size_max().map(|bytes| bytes / names),
         file_bytes: restrictions.max_file_bytes,
         keeps_versions: target.settings.object_lock.is_some(),
     })
@@ -62,7 +70,8 @@ pub(super) fn plan<'a>(
     size_bytes: u64,
     digest: Digest,
 ) -> Result<Plan<'a>, ApplyError> {
-    let at = registration::enter(author.at, author.caller, write.mount_id, write.exclusive)?;
+    let at =
+        registration::enter(author.at, author.caller, write.mount_id, write.exclusive)?.with_in_place(write.in_place);
     let new = NewFile {
         entries: session.metadata.0.entries.clone(),
         size_bytes,

@@ -85,7 +85,8 @@ fn check_log_of_calls(installation: &Installation) {
         mkdir logged/d
         echo text >logged/d/old
         mv logged/d/old logged/d/new
-        if rmdir logged/d || ln logged/d/new logged/link || mkdir logged/$'a\n"\e\xff'; then exit 1; fi
+        ln logged/d/new logged/link
+        if rmdir logged/d || mkdir logged/$'a\n"\e\xff'; then exit 1; fi
         [[ ! -t 0 ]] <logged/d/new
         dbfs unmount logged"#;
     run(installation, script);
@@ -95,7 +96,7 @@ fn check_log_of_calls(installation: &Installation) {
         r#" write path="/admin/d/old" range=0..5 result=ok duration="#,
         r#" rename path="/admin/d/old" to="/admin/d/new" result=ok duration="#,
         r#" rmdir path="/admin/d" result=ENOTEMPTY reason=""#,
-        r#" link path="/admin/d/new" to="/admin/link" result=EPERM reason="hard links are not supported" duration="#,
+        r#" link path="/admin/d/new" to="/admin/link" result=ok duration="#,
         r#" mkdir path="/admin/a\n\"\u{1b}\xFF" result=EILSEQ reason="the name is not UTF-8" duration="#,
         r#" ioctl path="/admin/d/new" result=ENOSYS reason=""#,
     ] {

@@ -7,6 +7,7 @@ mod command;
 mod containers;
 mod faults;
 mod in_place;
+mod links;
 mod pauses;
 mod programs;
 mod snapshots;

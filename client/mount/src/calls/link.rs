@@ -1,0 +1,111 @@
+//! `link`.
+//!
+//! Invariant: a new name appears with the content that was written before. Programs publish a file by linking it.
+
+use proto::mounts::LINKS_MAX;
+
+use super::create::has_spare_entries;
+use super::lookup::check_name;
+use crate::attributes::Kind;
+use crate::error::{Errno, Error, Result};
+use crate::filesystem::{Filesystem, PreparedChange};
+use crate::publish::links::link_action;
+use crate::publish::save::room_in_quota;
+use crate::state::State;
+use crate::state::node::{Entry, EntryName, Link, NodeId};
+use crate::state::write_state::WriteState;
+
+impl Filesystem {
+    /// Gives the file `id` the further name `to`, which must be unused.
+    pub async fn link(&self, id: NodeId, to: &EntryName) -> Result<Entry> {
+        check_name(&to.name)?;
+        self.check_link(id, to)?;
+        if self.policy(to.parent).queues_changes() {
+            self.commit(id).await?;
+            if self.find(to.parent, &to.name).await?.is_some() {
+                return Err(Error::EXISTS);
+            }
+            let state = &mut *self.writable_state()?;
+            if may_queue_link(state, id)? {
+                return self.queue_link(state, id, to);
+            }
+        }
+        self.save(id).await?;
+        let _turn = self.take_turn(Some(id)).await;
+        let change = {
+            let state = &mut *self.writable_state()?;
+            let action = link_action(state, id, to)?;
+            let changes = [id, to.parent].map(|id| self.begin_change(state, id)).into();
+            PreparedChange { time: self.next_time(state), action, _in_flight: changes }
+        };
+        let outcome = self.change_names(&[to], self.change_with_outcome(change.time, change.action)).await;
+        let state = &mut *self.working_state()?;
+        let outcome = outcome.map_err(|error| match error.errno {
+            Errno::NOENT => self.refuse_node_as_stale(state, id, error),
+            _ => error,
+        })?;
+        state.tree.node(id)?.set_other_names(outcome.other_names);
+        let entry = self.add_link(state, id, to, change.time)?;
+        state.tree.node(id)?.record_link(to, outcome.version);
+        Ok(entry)
+    }
+
+    fn check_link(&self, id: NodeId, to: &EntryName) -> Result<()> {
+        let tree = &mut self.state_to_change(to.parent)?.tree;
+        if !self.in_place() {
+            return Err(Error::new(Errno::PERM, "hard links need an upgrade of the supernodes"));
+        }
+        tree.path(to.parent, &to.name)?;
+        if tree.node(to.parent)?.link == Link::Removed || tree.node(id)?.link == Link::Removed {
+            return Err(Error::new(Errno::NOENT, "the file or the directory has been removed"));
+        }
+        match tree.node(id)? {
+            node if node.kind == Kind::Directory => Err(Error::new(Errno::PERM, "a directory cannot be linked")),
+            node if node.is_in_snapshot => Err(Error::new(Errno::XDEV, "the file is in a snapshot")),
+            _ => Ok(()),
+        }
+    }
+
+    fn queue_link(&self, state: &mut State, id: NodeId, to: &EntryName) -> Result<Entry> {
+        let time = self.next_time(state);
+        let node = state.tree.node(id)?;
+        node.set_other_names(node.name_count());
+        state.queue.bytes += node.file()?.content().size;
+        state.queue.links += 1;
+        let entry = self.add_link(state, id, to, time)?;
+        state.tree.node(id)?.further_name(to).into_iter().for_each(|name| name.is_unsent = true);
+        self.enqueue_link_count(state, id);
+        self.enqueue(state, to.parent);
+        Ok(entry)
+    }
+
+    /// Keeps the node and its link count until the next round has ended.
+    pub(super) fn enqueue_link_count(&self, state: &mut State, id: NodeId) {
+        if state.tree.policy(id).queues_changes()
+            && let Ok(node) = state.tree.node(id)
+        {
+            node.links.get_or_insert_default().queued_round = Some(state.queue.round + 1);
+            self.enqueue(state, id);
+        }
+    }
+
+    fn add_link(&self, state: &mut State, id: NodeId, to: &EntryName, time: i64) -> Result<Entry> {
+        self.touch_directory(state, to.parent, time);
+        state.tree.add_name(id, to)?;
+        state.tree.node(id)?.properties.changed = time;
+        state.tree.mark_changed(id);
+        state.tree.hold(id);
+        Ok(Entry { id, attributes: state.tree.attributes(id, self.now())? })
+    }
+}
+
+/// Whether the mount knows of no reason for the supernodes to refuse a link to the file.
+fn may_queue_link(state: &mut State, id: NodeId) -> Result<bool> {
+    let room = room_in_quota(state);
+    let may_queue = state.tree.policy(id).queues_changes() && has_spare_entries(state);
+    let node = state.tree.node(id)?;
+    let may_have_name = node.link == Link::Linked && node.name_count() < LINKS_MAX;
+    let file = node.file()?;
+    let is_settled = matches!(file.state(), WriteState::Clean | WriteState::Submitted);
+    Ok(may_queue && may_have_name && is_settled && file.content().size <= room)
+}

@@ -1,0 +1,84 @@
+//! Sends the hard links that an exclusive mount has queued. They follow the content of their round.
+//!
+//! Invariant (P15): a refused link goes to the recovery directory as a copy. Its program believes that the link exists,
+//! and may remove the file's other name next.
+
+use proto::error::ErrorCode;
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::change::Action;
+
+use crate::error::Result;
+use crate::filesystem::{ChangeInFlight, Filesystem, Outcome};
+use crate::state::State;
+use crate::state::node::{EntryName, Location, NodeId};
+
+pub(super) struct QueuedLink {
+    id: NodeId,
+    pub(super) entry: EntryName,
+    pub(super) size: u64,
+    pub(super) change: wire::Change,
+    _in_flight: ChangeInFlight,
+}
+
+pub(crate) fn link_action(state: &mut State, id: NodeId, to: &EntryName) -> Result<Action> {
+    let to = Some(state.tree.place(to.parent, &to.name)?);
+    let node = state.tree.node(id)?;
+    Ok(Action::Link(wire::Link { from: Some(node.place.clone()), number: node.number, to }))
+}
+
+impl Filesystem {
+    /// Begins to send the unsent names of the node.
+    pub(super) fn take_links(&self, state: &mut State, id: NodeId) -> Vec<QueuedLink> {
+        std::iter::from_fn(|| self.take_link(state, id)).collect()
+    }
+
+    fn take_link(&self, state: &mut State, id: NodeId) -> Option<QueuedLink> {
+        let node = state.tree.node(id).ok()?;
+        let size = node.file().ok()?.content().size;
+        let time_nanos = node.properties.changed;
+        let name = node.unsent_names().next()?;
+        name.is_unsent = false;
+        let entry = name.entry.clone();
+        let change = wire::Change { time_nanos, action: Some(link_action(state, id, &entry).ok()?) };
+        Some(QueuedLink { id, entry, size, change, _in_flight: self.begin_change(state, id) })
+    }
+
+    pub(super) async fn send_links(&self, batch: &[QueuedLink]) -> Result<()> {
+        let outcomes = self.send(batch.iter().map(|link| link.change.clone()).collect()).await?;
+        for (link, outcome) in batch.iter().zip(outcomes) {
+            self.finish_link(link, outcome).ok();
+        }
+        Ok(())
+    }
+
+    fn finish_link(&self, link: &QueuedLink, outcome: Outcome) -> Result<()> {
+        let QueuedLink { id, ref entry, .. } = *link;
+        let refusal = match outcome {
+            Ok(outcome) => return self.state.lock().tree.node(id).map(|node| node.record_link(entry, outcome.version)),
+            Err(refusal) => refusal,
+        };
+        let error = self.to_error(&refusal);
+        let state = &mut *self.state.lock();
+        self.forget_name_in_kernel(entry.clone());
+        if state.tree.child(entry.parent, &entry.name)? != Some(id) {
+            return Ok(());
+        }
+        state.tree.remove_link(id, entry);
+        let node = state.tree.node(id)?;
+        node.set_other_names(node.name_count().saturating_sub(2));
+        // A file is absent if its content was refused, which has its own report and its own copy.
+        if refusal.error_code() != ErrorCode::Absent {
+            let file = node.file()?;
+            file.is_temporary = false;
+            let content = file.content().clone();
+            let location = Location {
+                number: node.number,
+                place: state.tree.place(entry.parent, &entry.name)?,
+                path: state.tree.path(entry.parent, &entry.name)?,
+            };
+            state.unreported = Some(error);
+            self.rescue(state, content, location);
+        }
+        Ok(())
+    }
+}
