@@ -120,7 +120,7 @@ server::metrics! {
         records: ReadGauge = "dbfs_disk_chunks" ["disk"],
         /// Segment files on a disk.
         segments: ReadGauge = "dbfs_disk_segments" ["disk"],
-        /// Bytes within segment files that no longer belong to a chunk. Most of these bytes take no disk space.
+        /// Bytes within segment files that are holes or no longer belong to a chunk. Most take no disk space.
         slack: ReadGauge = "dbfs_disk_slack_bytes" ["disk"],
         /// Time since the least recently verified chunk was verified.
         unverified: ReadGauge = "dbfs_disk_unverified_seconds" ["disk"],

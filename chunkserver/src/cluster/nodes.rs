@@ -13,7 +13,7 @@ use common::units::CHUNK_BYTES_MAX;
 use parking_lot::Mutex;
 use proto::names::v1::{DiskStatus, Load};
 
-use super::core::balance::DiskUse;
+use super::core::balance::{DiskUse, allow_for_holes};
 use super::core::placement::Candidate;
 use super::core::presence::LastHeartbeat;
 use super::core::redundancy::ReplicaAvailability;
@@ -221,8 +221,10 @@ impl Nodes {
     pub(crate) fn disk_uses(&self, topology: &ClusterTopology) -> BTreeMap<i64, DiskUse> {
         let reports = &self.0.lock().reports;
         let sound = topology.disks.values().filter(|disk| topology.availability(disk) == ReplicaAvailability::Sound);
+        let mut used_bytes = 0;
         let uses = sound.filter_map(|row| {
             let said = reports.get(&row.node)?.disk(row.id)?;
+            used_bytes += u128::from(said.used_bytes);
             Some(DiskUse {
                 disk: row.disk,
                 node: row.node,
@@ -233,7 +235,9 @@ impl Nodes {
                 takes_writes: said.refuses_because.is_empty(),
             })
         });
-        uses.map(|one| (one.disk, one)).collect()
+        let mut disks = uses.map(|one| (one.disk, one)).collect();
+        allow_for_holes(&mut disks, used_bytes);
+        disks
     }
 
     /// Whether this leadership has compared the disks of all live nodes with the log. Until then, the log may list

@@ -148,8 +148,9 @@ fn targets(leadership: &Leadership, topology: &ClusterTopology, now: Instant) ->
     let failed_at = leadership.repairs.fragment_failures();
     let reports = leadership.nodes.reports();
     let target = |usage: DiskUse| {
-        let free_bytes = reports.get(&usage.node)?.disk(topology.disks.get(&usage.disk)?.id)?.free_bytes;
-        let reserve = (usage.room / 100 * RESERVE_PERCENT).max(CHUNK_BYTES_MAX);
+        let report = reports.get(&usage.node)?.disk(topology.disks.get(&usage.disk)?.id)?;
+        let free_bytes = report.free_bytes;
+        let reserve = (report.used_bytes.saturating_add(free_bytes) / 100 * RESERVE_PERCENT).max(CHUNK_BYTES_MAX);
         let spare_bytes = if usage.takes_writes { free_bytes.saturating_sub(reserve) } else { 0 };
         let has_failed = failed_at.get(&usage.node).is_some_and(|at| now < *at + AVOID_FOR);
         Some(Target { domain: domain(topology.nodes.get(&usage.node)?), usage, spare_bytes, has_failed })

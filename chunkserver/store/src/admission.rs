@@ -18,7 +18,7 @@ use super::record::{Layout, RecordMeta};
 use super::small_record_batcher::SMALL_WRITERS_PER_DISK_MAX;
 use super::space::Reservation;
 use super::store_state::StoreState;
-use super::writer::{Begun, OpenRecord, Progress, Writer, is_valid_length, layout_for};
+use super::writer::{Begun, OpenRecord, Writer, is_valid_length, layout_for};
 
 /// Whether the store already has a matching record of the replica.
 enum Presence {
@@ -123,7 +123,7 @@ impl StoreState {
             length_max,
             segment: None,
             reservation,
-            progress: Progress::default(),
+            progress: Box::default(),
         }
     }
 

@@ -80,11 +80,12 @@ async fn copy_index(handle: &DiskHandle, file: &DiskFile, journal: u64, number: 
     loop {
         let mut seen = 0;
         disk.index.read(|content| {
+            let own = content.disks.get(&disk.number);
             for (replica, entry) in content.records.after(after).take(SLICE_RECORDS) {
                 after = Some(*replica);
                 seen += 1;
                 if entry.disk == disk.number {
-                    encoder.add_record(*replica, entry);
+                    encoder.add_record(*replica, entry, own.and_then(|own| own.hole_bytes.get(replica).copied()));
                 }
             }
         });

@@ -18,6 +18,8 @@
 //!   dropped.
 //! - Tombstones: replica id (24). Beyond 262,144 tombstones, the oldest are evicted, except those whose data may still
 //!   be on a disk ([`super::tombstone`]).
+//!
+//! A list of holes may follow the body ([`super::checkpoint_holes`]).
 
 use bytes::{Buf, BufMut};
 use common::checksum::Crc64;
@@ -25,8 +27,9 @@ use common::disk::buffer::AlignedBuf;
 use common::disk::{Disk, DiskFile, OpenMode, PAGE_BYTES};
 use common::ids::{ClusterId, ClusterUploadSeq, DiskId, Epoch, ReplicaId, VersionId};
 
+use super::checkpoint_holes;
 use super::error::Error;
-use super::index::{DiskContent, DiskNumber, Entry, Segment, SegmentId, State};
+use super::index::{DiskContent, DiskNumber, Entry, HoleBytes, Segment, SegmentId, State};
 use super::record::Layout;
 use super::records::Records;
 use super::schema::{
@@ -60,12 +63,14 @@ pub(super) struct Snapshot {
     pub(super) segments: Vec<(SegmentId, Segment)>,
     pub(super) records: Records<Entry>,
     pub(super) tombstones: Vec<ReplicaId>,
+    pub(super) hole_bytes: HoleBytes,
 }
 
 /// An open checkpoint with a valid head.
 pub(super) struct CheckpointFile {
     file: DiskFile,
     head: Head,
+    length: u64,
 }
 
 impl CheckpointFile {
@@ -73,7 +78,8 @@ impl CheckpointFile {
     pub(super) async fn open(disk: &Disk, owner: Owner, number: u64) -> Result<Result<Self, DecodeError>, Error> {
         let file = disk.open(&file_name(number), OpenMode::ReadDirect).await?;
         let head = file.read(0, PAGE_BYTES, AlignedBuf::unpooled(PAGE_BYTES)).await?;
-        Ok(Head::decode(head.as_slice(), owner, number).map(|head| Self { file, head }))
+        let length = file.length().await?;
+        Ok(Head::decode(head.as_slice(), owner, number).map(|head| Self { file, head, length }))
     }
 
     /// The first journal that the checkpoint does not contain.
@@ -83,12 +89,12 @@ impl CheckpointFile {
 
     /// Length of the file.
     pub(super) const fn bytes(&self) -> u64 {
-        PAGE + self.head.body_bytes.next_multiple_of(PAGE)
+        self.length
     }
 
     /// Reads the body. Returns `None` if it is damaged.
     pub(super) async fn read(&self, disk: DiskNumber) -> Result<Option<Snapshot>, Error> {
-        if self.head.body_bytes > BODY_BYTES_MAX || self.file.length().await? < PAGE + self.head.body_bytes {
+        if self.head.body_bytes > BODY_BYTES_MAX || self.length < PAGE + self.head.body_bytes {
             return Ok(None);
         }
         let mut decoder = Decoder::new(self.head, disk);
@@ -103,7 +109,19 @@ impl CheckpointFile {
                 return Ok(None);
             }
         }
-        Ok(decoder.finish(self.head.body_checksum))
+        let Some(snapshot) = decoder.finish(self.head.body_checksum) else { return Ok(None) };
+        Ok(self.read_holes(end.next_multiple_of(PAGE)).await?.map(|hole_bytes| Snapshot { hole_bytes, ..snapshot }))
+    }
+
+    /// Reads the list of holes at `offset`. Returns `None` if it is damaged.
+    async fn read_holes(&self, offset: u64) -> Result<Option<HoleBytes>, Error> {
+        if self.length <= offset {
+            return Ok(Some(HoleBytes::new()));
+        }
+        let length = (self.length - offset).min(checkpoint_holes::length(self.head.records));
+        let length = length.next_multiple_of(PAGE) as usize;
+        let list = self.file.read(offset, length, AlignedBuf::unpooled(length)).await?;
+        Ok(checkpoint_holes::decode(list.as_slice(), self.head.body_checksum))
     }
 }
 
@@ -162,13 +180,14 @@ pub(super) struct Encoder {
     head: Head,
     pieces: Vec<AlignedBuf>,
     checksum: Crc64,
+    hole_bytes: HoleBytes,
 }
 
 impl Encoder {
     /// `journal` is the first journal that the checkpoint does not contain.
     pub(super) fn new(journal: u64, disk: &DiskContent) -> Self {
         let head = Head { journal, highest_segment: disk.highest_segment, epoch: disk.epoch, ..Head::default() };
-        Self { head, pieces: Vec::new(), checksum: Crc64::default() }
+        Self { head, pieces: Vec::new(), checksum: Crc64::default(), hole_bytes: HoleBytes::new() }
     }
 
     pub(super) fn add_segment(&mut self, id: SegmentId, segment: &Segment) {
@@ -176,7 +195,8 @@ impl Encoder {
         self.put(&encode_segment(id, segment));
     }
 
-    pub(super) fn add_record(&mut self, replica: ReplicaId, entry: &Entry) {
+    pub(super) fn add_record(&mut self, replica: ReplicaId, entry: &Entry, hole_bytes: Option<u64>) {
+        self.hole_bytes.extend(hole_bytes.map(|bytes| (replica, bytes)));
         self.head.records += 1;
         self.put(&encode_record(replica, entry));
     }
@@ -214,6 +234,10 @@ impl Encoder {
         self.head.body_checksum = self.checksum.finish();
         let mut head = AlignedBuf::copied_from(&self.head.encode(owner, number));
         head.pad(PAGE_BYTES);
+        if !self.hole_bytes.is_empty() {
+            let list = checkpoint_holes::encode(&self.hole_bytes, self.head.body_checksum);
+            self.pieces.extend(list.chunks(PIECE_BYTES).map(AlignedBuf::copied_from));
+        }
         self.pieces.iter_mut().for_each(|piece| piece.pad(PAGE_BYTES));
         (head, self.pieces)
     }
@@ -383,6 +407,7 @@ pub(super) mod tests {
                 .map(|(state, number)| (replica(number), entry(state)))
                 .collect(),
             tombstones: vec![replica(3)],
+            hole_bytes: HoleBytes::new(),
         }
     }
 
@@ -392,7 +417,7 @@ pub(super) mod tests {
             DiskContent { highest_segment: snapshot.highest_segment, epoch: snapshot.epoch, ..DiskContent::default() };
         let mut encoder = Encoder::new(13, &disk);
         snapshot.segments.iter().for_each(|(id, segment)| encoder.add_segment(*id, segment));
-        snapshot.records.iter().for_each(|(replica, entry)| encoder.add_record(*replica, entry));
+        snapshot.records.iter().for_each(|(replica, entry)| encoder.add_record(*replica, entry, None));
         snapshot.tombstones.iter().for_each(|replica| encoder.add_tombstone(*replica));
         content(encoder.finish(owner(), NUMBER))
     }

@@ -22,6 +22,7 @@ use super::disk::StoreDisk;
 use super::disk_handle::DiskHandle;
 use super::disk_identity::{create_temporary, finish_replace};
 use super::error::Error;
+use super::holes::is_zero;
 use super::index::{Segment, SegmentId};
 use super::schema::{Extent, PAGE};
 
@@ -125,7 +126,7 @@ async fn live_bytes_if_due(
     share: u64,
 ) -> Option<u64> {
     let disk: &StoreDisk = &handle.disk;
-    let dropped_bytes: u64 = dropped.iter().map(|(extent, _)| extent.bytes()).sum();
+    let dropped_bytes: u64 = dropped.chunks(SLICE_RECORDS).map(|slice| allocated_bytes(disk, slice)).sum();
     let segment = segment_state(disk, id).filter(|segment| dropped_bytes * share >= segment.bytes)?;
     if !segment.sealed && (dropped_bytes >= SEAL_FOR_BYTES_MIN || dropped_bytes == segment.bytes) {
         match disk.take_idle(id) {
@@ -136,6 +137,13 @@ async fn live_bytes_if_due(
     // A record may have been added before the segment was sealed.
     let segment = segment_state(disk, id).filter(|segment| segment.sealed)?;
     segment.bytes.checked_sub(dropped_bytes)
+}
+
+fn allocated_bytes(disk: &StoreDisk, records: &[(Extent, ReplicaId)]) -> u64 {
+    disk.index.read(|content| {
+        let Some(own) = content.disks.get(&disk.number) else { return 0 };
+        records.iter().map(|(extent, replica)| own.allocated_bytes(*replica, *extent)).sum()
+    })
 }
 
 fn segment_state(disk: &StoreDisk, id: SegmentId) -> Option<Segment> {
@@ -193,7 +201,7 @@ async fn copy_range(source: &DiskFile, target: &DiskFile, range: Range<u64>) -> 
         let mut buffer = source.read(at, length, AlignedBuf::unpooled(length)).await?;
         buffer.pad(PAGE_BYTES);
         let bytes = buffer.freeze();
-        let mut needed: Vec<bool> = bytes.chunks(PAGE_BYTES).map(|page| page.iter().any(|byte| *byte != 0)).collect();
+        let mut needed: Vec<bool> = bytes.chunks(PAGE_BYTES).map(|page| !is_zero(page)).collect();
         if let Some(last) = needed.last_mut() {
             *last |= end == range.end;
         }

@@ -22,6 +22,7 @@ use tokio::sync::watch;
 
 use super::config::StoreConfig;
 use super::error::Error;
+use super::holes::Holes;
 use super::index::{DiskNumber, Index, Segment, SegmentId};
 use super::retry::RetryBackoff;
 use super::schema::PAGE;
@@ -29,6 +30,7 @@ use super::segment::{OpenSegment, Owner, SegmentName};
 use super::space::Space;
 
 const REMOVE: &str = "remove an empty segment";
+const FREE_HOLES: &str = "free the space of blocks of zeros";
 const MEASURE: &str = "measure free space";
 
 /// How long startup, shutdown or a leader's order waits for a disk before it continues without that disk.
@@ -179,6 +181,21 @@ impl StoreDisk {
         if !self.lacks_holes.swap(true, Ordering::SeqCst) {
             let disk = self.disk.describe();
             tracing::info!(disk, "the file system cannot punch holes; segments are compacted instead");
+        }
+    }
+
+    /// Frees the space that was preallocated for `holes`. After a failure, the records are still intact, and `holes`
+    /// is cleared so that they count with their whole length.
+    pub(super) async fn free_holes(&self, segment: &OpenSegment, holes: &mut Holes) {
+        if holes.is_empty() || !segment.can_punch {
+            return;
+        }
+        match holes.punch(&segment.file).await {
+            Ok(()) => self.log_success(FREE_HOLES),
+            Err(error) => {
+                self.log_failure(FREE_HOLES, &error);
+                *holes = Holes::default();
+            }
         }
     }
 

@@ -69,7 +69,7 @@ pub struct DiskUsage {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SegmentUsage {
     pub count: u64,
-    /// Bytes in these files that hold no record. Most are holes, which take no space.
+    /// Bytes in these files that hold no record, or blocks of zeros. Most are holes, which take no space.
     pub slack: ByteCount,
 }
 

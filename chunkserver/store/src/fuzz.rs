@@ -6,12 +6,12 @@ use common::disk::PAGE_BYTES;
 use common::ids::{AttemptId, ClusterId, DiskId, Epoch, Generation, NodeId, ReplicaId};
 use dbfs_tests::fuzz::{Target, run};
 
-use crate::index::{JournalEntry, SegmentId};
+use crate::index::{HoleBytes, JournalEntry, SegmentId};
 use crate::record::tests::{header, place, trailer};
 use crate::record::{Header, Trailer};
 use crate::schema::{finish_head, positional_checksum};
 use crate::segment::{Owner, SegmentName, decode_head, encode_head};
-use crate::{checkpoint_file, disk_identity, journal};
+use crate::{checkpoint_file, checkpoint_holes, disk_identity, journal};
 
 const DISK: DiskId = DiskId::new([3; 16]);
 const SEGMENT: SegmentName = SegmentName { id: SegmentId(7), seed: 0xfeed };
@@ -47,6 +47,11 @@ fn reseal_page(bytes: &[u8]) -> Vec<u8> {
     body.resize(PAGE_BYTES - 8, 0);
     let sum = positional_checksum(journal::seed(DISK, 3), 4096, &body);
     [&body[..], &sum.to_be_bytes()].concat()
+}
+
+fn reseal_holes(bytes: &[u8]) -> Vec<u8> {
+    let list = &bytes[..bytes.len().saturating_sub(8)];
+    [list, &positional_checksum(5, 0, list).to_be_bytes()].concat()
 }
 
 fn reseal_identity(bytes: &[u8]) -> Vec<u8> {
@@ -101,6 +106,13 @@ fn mutated_disk_formats_decode_unchanged_or_are_refused() {
             checkpoint_file::tests::encode,
             checkpoint_file::tests::decode,
             checkpoint_file::tests::reseal,
+        ),
+        Target::protected(
+            "holes of a checkpoint",
+            [HoleBytes::from([(header().meta.replica, 1 << 16)])],
+            |holes| checkpoint_holes::encode(holes, 5),
+            |bytes| checkpoint_holes::decode(bytes, 5),
+            reseal_holes,
         ),
     ]);
 }

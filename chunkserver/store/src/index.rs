@@ -80,7 +80,7 @@ pub(super) struct Segment {
     pub(super) sealed: bool,
     /// Number of indexed records in the segment.
     pub(super) records: u32,
-    /// Bytes of these records.
+    /// Bytes of these records, without their holes.
     pub(super) bytes: u64,
 }
 
@@ -94,6 +94,9 @@ pub(super) enum JournalEntry {
     /// The highest epoch seen.
     Epoch(Epoch),
 }
+
+/// The bytes of [holes](super::holes) in each record that has any. A field of [`Entry`] would cost every record memory.
+pub(super) type HoleBytes = BTreeMap<ReplicaId, u64>;
 
 #[derive(Default)]
 pub(super) struct Index {
@@ -113,6 +116,7 @@ pub(super) struct Content {
 #[derive(Default)]
 pub(super) struct DiskContent {
     pub(super) segments: BTreeMap<SegmentId, Segment>,
+    pub(super) hole_bytes: HoleBytes,
     pub(super) tombstones: Tombstones,
     /// Records in state [`State::Dropped`] whose bytes are not reclaimed yet.
     pub(super) unpunched: BTreeSet<ReplicaId>,
@@ -225,7 +229,7 @@ impl Content {
 
     /// Adds a durable record and moves the end of its segment past it. If the replica already has a tombstone, the
     /// record is added as dropped, so that its bytes are reclaimed. The call then fails with [`Error::Dropped`].
-    pub(super) fn insert_record(&mut self, replica: ReplicaId, mut entry: Entry) -> Result<(), Error> {
+    pub(super) fn insert_record(&mut self, replica: ReplicaId, mut entry: Entry, hole_bytes: u64) -> Result<(), Error> {
         self.writing.remove(&replica);
         let dropped = self.has_tombstone(replica);
         if dropped {
@@ -237,10 +241,12 @@ impl Content {
         if dropped {
             disk.unpunched.insert(replica);
         }
+        disk.set_hole_bytes(replica, hole_bytes);
+        let bytes = disk.allocated_bytes(replica, entry.extent);
         if let Some(segment) = disk.segments.get_mut(&entry.segment) {
             segment.end = segment.end.max(entry.extent.end());
             segment.records += 1;
-            segment.bytes += entry.extent.bytes();
+            segment.bytes += bytes;
         }
         self.records.insert(replica, entry);
         if dropped { Err(Error::Dropped { attempt: replica.attempt() }) } else { Ok(()) }
@@ -297,15 +303,30 @@ impl Content {
         disk.changes += 1;
         disk.unpunched.remove(&replica);
         disk.unsynced_holes.insert(entry.segment);
+        let bytes = disk.allocated_bytes(replica, entry.extent);
+        disk.hole_bytes.remove(&replica);
         if let Some(segment) = disk.segments.get_mut(&entry.segment) {
             segment.records = segment.records.saturating_sub(1);
-            segment.bytes = segment.bytes.saturating_sub(entry.extent.bytes());
+            segment.bytes = segment.bytes.saturating_sub(bytes);
         }
-        entry.extent.bytes()
+        bytes
     }
 }
 
 impl DiskContent {
+    pub(super) fn set_hole_bytes(&mut self, replica: ReplicaId, bytes: u64) {
+        match bytes {
+            0 => self.hole_bytes.remove(&replica),
+            _ => self.hole_bytes.insert(replica, bytes),
+        };
+    }
+
+    /// The space that a record takes. It is never 0, because compaction deletes a segment without live bytes.
+    pub(super) fn allocated_bytes(&self, replica: ReplicaId, extent: Extent) -> u64 {
+        let holes = self.hole_bytes.get(&replica).copied().unwrap_or(0);
+        extent.bytes().saturating_sub(holes).max(PAGE)
+    }
+
     /// Assigns the id of the next segment; `None` if all are used up.
     pub(super) fn allocate_segment_id(&mut self) -> Option<SegmentId> {
         self.highest_segment = self.highest_segment.checked_add(1)?;

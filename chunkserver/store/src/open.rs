@@ -168,16 +168,17 @@ pub(super) fn merge(content: &mut Content, mut all: Vec<(DiskNumber, &mut Recove
         content.disks.insert(number, std::mem::take(&mut loaded.content));
         let records = std::mem::take(&mut loaded.records);
         let Content { records: merged, disks, suspects, .. } = &mut *content;
-        let segments = &mut disks.entry(number).or_default().segments;
+        let own = disks.entry(number).or_default();
         merged.merge(records, |replica, entry, is_twice| {
-            if let Some(segment) = segments.get_mut(&entry.segment) {
+            let bytes = own.allocated_bytes(replica, entry.extent);
+            if let Some(segment) = own.segments.get_mut(&entry.segment) {
                 if is_twice {
                     // This record is a duplicate. Keep its segment, and make the next start scan the record again.
                     segment.sealed = false;
                     segment.end = segment.end.min(entry.extent.offset());
                 } else {
                     segment.records += 1;
-                    segment.bytes += entry.extent.bytes();
+                    segment.bytes += bytes;
                 }
             }
             if is_twice {

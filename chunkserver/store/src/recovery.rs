@@ -209,11 +209,12 @@ impl RecoveredDisk {
     }
 
     fn apply_snapshot(&mut self, journal: u64, snapshot: Snapshot) {
-        let Snapshot { highest_segment, epoch, segments, records, tombstones } = snapshot;
+        let Snapshot { highest_segment, epoch, segments, records, tombstones, hole_bytes } = snapshot;
         self.next_journal = journal;
         self.content.highest_segment = highest_segment;
         self.content.epoch = epoch;
         self.content.segments = segments.into_iter().collect();
+        self.content.hole_bytes = hole_bytes;
         self.records = records;
         for replica in tombstones {
             // A tombstone may belong to a record on an unrecovered disk. The checkpoint does not say which tombstones

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - Records are synced before they become visible. If the sync fails, the segment is not truncated, sealed or
 //!   deleted, and its disk is held ([`super::disk_retry`]).
-//! - Data that was read through the page cache is written again before it is synced ([`sync_found`]).
+//! - Data that was read through the page cache is written again before it is synced ([`sync_records`]).
 //! - Data that cannot be classified yet (unreadable pages, a second record of a replica) is neither truncated nor
 //!   sealed; the next start scans the segment again from there.
 //! - A damaged record is discarded only if the crash cut it short. It is kept as suspect in three cases: it was written
@@ -19,7 +19,6 @@
 //!   checksum contains a sector of zeros.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use common::disk::buffer::AlignedBuf;
 use common::disk::{Disk, DiskFile, OpenMode, PAGE_BYTES};
@@ -31,7 +30,7 @@ use super::recovery::RecoveredDisk;
 use super::scan::{Scan, ScannedRecord, scan};
 use super::schema::{DecodeError, Extent, PAGE, describe_unsupported_version};
 use super::segment::{SegmentName, decode_head};
-use super::sync_recovered::sync_found;
+use super::sync_recovered::sync_records;
 
 /// The records of a scanned segment that recovery keeps.
 struct ClassifiedRecords {
@@ -75,9 +74,7 @@ impl RecoveredDisk {
         let classified = self.classify(number, name, &scan, from);
         let unsure = classified.unsure;
         let truncate_at = unsure.is_none().then_some(classified.end);
-        let whole = scan.found.iter().filter(|found| found.whole);
-        let whole: Vec<_> = whole.map(|found| found.start..found.end).collect();
-        let sealed = persist_recovered(disk, name, &whole, truncate_at).await?;
+        let sealed = persist_recovered(disk, name, &scan.found, truncate_at).await?;
         self.report.scanned_bytes += scan.bytes;
         self.report.torn += classified.torn;
         self.report.replayed += classified.records.len() as u64;
@@ -157,6 +154,7 @@ impl RecoveredDisk {
                     && let Some(extent) = Extent::between(found.start, found.end)
                 {
                     *known = entry(number, name.id, found, extent);
+                    self.content.set_hole_bytes(found.replica, found.holes.bytes_within(extent.range()));
                 }
                 classified.end = classified.end.max(known.extent.end());
                 continue;
@@ -181,6 +179,7 @@ impl RecoveredDisk {
                 continue;
             }
             classified.end = classified.end.max(extent.end());
+            self.content.set_hole_bytes(found.replica, found.holes.bytes_within(extent.range()));
             classified.records.push((found.replica, entry(number, name.id, found, extent)));
         }
         classified
@@ -206,16 +205,16 @@ fn damaged_end(found: &ScannedRecord, next: u64) -> u64 {
     if found.length > 0 || next == u64::MAX { found.end.min(next) } else { next }
 }
 
-/// Persists a segment's intact records, whose ranges are in `whole`, and truncates the file at `truncate_at` if given.
+/// Persists the intact records among `found`, and truncates the file at `truncate_at` if given.
 /// Returns whether the file was truncated. A failed truncation loses nothing, because the next startup repeats it.
 async fn persist_recovered(
     disk: &Disk,
     name: SegmentName,
-    whole: &[Range<u64>],
+    found: &[ScannedRecord],
     truncate_at: Option<u64>,
 ) -> Result<bool, Error> {
     let file = disk.open(&name.file_name(), OpenMode::Update).await?;
-    sync_found(&file, whole).await?;
+    sync_records(&file, found).await?;
     disk.sync_directory().await?;
     match truncate_at {
         Some(end) => Ok(file.truncate(end).await.is_ok()),

@@ -18,6 +18,7 @@ use common::ids::{ClusterUploadSeq, ReplicaId, VersionId};
 use common::units::BLOCK_BYTES;
 
 use super::error::Error;
+use super::holes::{Holes, is_zero};
 use super::record::{Header, Layout, Trailer, trailer_bytes};
 use super::schema::{BLOCK, BLOCKS_MAX, DecodeError, PAGE, RECORD_TAG, TRAILER_TAG, describe_unsupported_version};
 use super::segment::SegmentName;
@@ -27,7 +28,7 @@ const WINDOW_BYTES: usize = 1 << 20;
 const SECTOR_BYTES: usize = 512;
 
 /// A record, or the recognisable part of a damaged one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ScannedRecord {
     pub(super) replica: ReplicaId,
     pub(super) upload: ClusterUploadSeq,
@@ -42,6 +43,8 @@ pub(super) struct ScannedRecord {
     pub(super) whole: bool,
     /// Header and trailer are valid, but the payload has damage that does not look like an interrupted write.
     pub(super) is_rotten: bool,
+    /// The blocks of zeros that match their checksums.
+    pub(super) holes: Holes,
 }
 
 /// The result of verifying the blocks of a record.
@@ -122,9 +125,13 @@ impl Scanner {
     async fn record(&mut self, header: Header, start: u64) -> Result<ScannedRecord, Error> {
         match self.find_trailer(&header, start).await? {
             Some(trailer) => {
-                let payload = self.verify_payload(&trailer, start).await?;
+                let (payload, holes) = self.verify_payload(&trailer, start).await?;
                 let is_rotten = payload == PayloadState::Rotten;
-                Ok(ScannedRecord { is_rotten, ..record_from_trailer(&trailer, start, payload == PayloadState::Whole) })
+                Ok(ScannedRecord {
+                    is_rotten,
+                    holes,
+                    ..record_from_trailer(&trailer, start, payload == PayloadState::Whole)
+                })
             }
             None => Ok(ScannedRecord {
                 replica: header.meta.replica,
@@ -137,6 +144,7 @@ impl Scanner {
                 end: start + PAGE,
                 whole: false,
                 is_rotten: false,
+                holes: Holes::default(),
             }),
         }
     }
@@ -189,7 +197,8 @@ impl Scanner {
         }
     }
 
-    async fn verify_payload(&mut self, trailer: &Trailer, start: u64) -> Result<PayloadState, Error> {
+    async fn verify_payload(&mut self, trailer: &Trailer, start: u64) -> Result<(PayloadState, Holes), Error> {
+        let mut holes = Holes::default();
         let mut verdict = PayloadState::Whole;
         let payload = start + trailer.layout.payload_at();
         for (index, stated) in trailer.checksums.iter().enumerate() {
@@ -200,16 +209,17 @@ impl Scanner {
             let length = (trailer.length - offset).min(BLOCK) as usize;
             let bytes = self.window.get(from, (skip + BLOCK_BYTES).next_multiple_of(PAGE_BYTES)).await?;
             let Some(block) = bytes.get(skip..skip + length) else {
-                return Ok(PayloadState::Incomplete);
+                return Ok((PayloadState::Incomplete, holes));
             };
-            if block_checksum(trailer.replica.attempt(), index as u32, block) != *stated {
-                if block.chunks(SECTOR_BYTES).any(|sector| sector.iter().all(|byte| *byte == 0)) {
-                    return Ok(PayloadState::Incomplete);
-                }
+            if block_checksum(trailer.replica.attempt(), index as u32, block) == *stated {
+                holes.find(at, &[block]);
+            } else if block.chunks(SECTOR_BYTES).any(is_zero) {
+                verdict = PayloadState::Incomplete;
+            } else if verdict == PayloadState::Whole {
                 verdict = PayloadState::Rotten;
             }
         }
-        Ok(verdict)
+        Ok((verdict, holes))
     }
 
     fn unsupported_version_error(&self, version: u16) -> Error {
@@ -230,6 +240,7 @@ fn record_from_trailer(trailer: &Trailer, start: u64, whole: bool) -> ScannedRec
         end: start + trailer.layout.record_bytes(trailer.length),
         whole,
         is_rotten: false,
+        holes: Holes::default(),
     }
 }
 

@@ -18,6 +18,8 @@
 //! A *positional checksum* is `crc64(bytes) ^ mix(seed ^ mix(offset))`, with the file's seed and the offset in the file
 //! (see [`common::checksum`]). It makes a header or page valid only where it was written.
 
+use std::ops::Range;
+
 use bytes::Buf;
 use common::checksum::crc64;
 use common::disk::PAGE_BYTES;
@@ -134,6 +136,10 @@ impl Extent {
 
     pub(super) const fn bytes(self) -> u64 {
         self.count as u64 * PAGE
+    }
+
+    pub(super) const fn range(self) -> Range<u64> {
+        self.offset()..self.end()
     }
 
     pub(super) const fn end(self) -> u64 {

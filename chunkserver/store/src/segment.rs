@@ -17,14 +17,14 @@
 //! 2. Records, contiguous, each a whole number of pages ([`super::record`]): header, payload, trailer. Records fill
 //!    whole pages because bulk data is written with direct I/O. They are contiguous because disks are fastest at
 //!    sequential I/O.
-//! 3. Unused bytes: preallocated space, or remains of an abandoned record.
+//! 3. Unused bytes: preallocated space, or remains of a record that a crash interrupted.
 //!
 //! **The seed** is a random number per file. It is part of the checksum of every header and trailer, together with the
 //! offset. This keeps the store from accepting false records: misplaced bytes, remains of an earlier file in reused
 //! disk blocks, or payload that looks like a record (such as a backup of a data directory).
 //!
 //! **One writer at a time.** A writer takes one of the disk's idle segments, or a new one, and returns it only after
-//! its record is synced or abandoned. The next record overwrites an abandoned one. At any moment, everything in a
+//! its record is synced or abandoned. An abandoned record is truncated. At any moment, everything in a
 //! segment is therefore durable, except possibly the last write. Each header states the offset up to which the segment
 //! was durable (`settled`). Recovery uses it to distinguish a record that a crash cut short (after that offset) from
 //! bit rot (before it).
@@ -33,6 +33,9 @@
 //! first byte and records are not fragmented. A segment that reaches `segment_bytes` takes no further record and is
 //! sealed: truncated after its last record. Recovery seals every segment it finds, so that no two processes ever write
 //! to the same file.
+//!
+//! **Holes.** Blocks of zeros are not written ([`super::holes`]). A file system that cannot punch holes could not free
+//! their space again, so nothing is preallocated there.
 //!
 //! **Shrinking.** Once a dropped record's tombstone is durable, a hole is punched in place of the record. A sealed
 //! segment without records is deleted. Without hole punching, segments are rewritten instead ([`super::compaction`]).
@@ -100,10 +103,12 @@ pub(super) struct Owner {
 pub(super) struct OpenSegment {
     pub(super) name: SegmentName,
     pub(super) file: DiskFile,
-    /// Offset of the next record. Everything before it is durable.
+    /// Offset of the next record. Everything before it is durable, and everything after it reads as zeros.
     pub(super) position: u64,
     /// End of the allocated space.
     pub(super) allocated: u64,
+    /// Whether the file system can punch holes.
+    pub(super) can_punch: bool,
 }
 
 impl OpenSegment {
@@ -114,7 +119,8 @@ impl OpenSegment {
         head.pad(PAGE as usize);
         file.write(0, vec![head.freeze()]).await?;
         disk.sync_directory().await?;
-        Ok(Self { name, file, position: PAGE, allocated: PAGE })
+        let can_punch = !file.punch(PAGE, PAGE).await.is_err_and(|error| error.is_unsupported());
+        Ok(Self { name, file, position: PAGE, allocated: PAGE, can_punch })
     }
 
     /// Ensures that space for `bytes` more is allocated. Allocates at least `step` bytes at a time.
@@ -122,9 +128,18 @@ impl OpenSegment {
         let missing = (self.position + bytes).saturating_sub(self.allocated);
         if missing > 0 {
             let length = missing.max(step);
-            self.file.allocate(self.allocated, length).await?;
+            if self.can_punch {
+                self.file.allocate(self.allocated, length).await?;
+            }
             self.allocated += length;
         }
+        Ok(())
+    }
+
+    /// Removes the bytes of an abandoned record, which would otherwise show through the holes of the next one.
+    pub(super) async fn truncate(&mut self) -> Result<(), Error> {
+        self.file.truncate(self.position).await?;
+        self.allocated = self.position;
         Ok(())
     }
 }

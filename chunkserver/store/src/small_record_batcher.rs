@@ -23,6 +23,7 @@ use tokio::task::JoinHandle;
 use super::bulk_parts;
 use super::disk::StoreDisk;
 use super::error::Error;
+use super::holes::Holes;
 use super::index::{Entry, SegmentId};
 use super::reclaim;
 use super::record::{Header, Layout, RecordMeta, Stored};
@@ -68,6 +69,13 @@ impl Request {
         disk.index.write(|content| content.writing.remove(&self.record.meta.replica));
         let _ = self.answer.send(Err(error));
     }
+}
+
+/// A durable batch.
+struct Written {
+    /// The position of each record.
+    extents: Vec<Extent>,
+    holes: Holes,
 }
 
 /// A handle to the task.
@@ -139,15 +147,15 @@ impl Task {
             batch.sort_by_key(|request| request.record.is_cached);
             let disk = Arc::clone(&self.disk);
             match refuse_while_hung(&disk, &mut inbox, self.write(&batch, bytes)).await {
-                Ok(extents) => self.index_and_acknowledge(batch, &extents).await,
+                Ok(written) => self.index_and_acknowledge(batch, &written).await,
                 Err(error) => self.refuse(batch, &error).await,
             }
             self.release_if_full().await;
         }
     }
 
-    /// Writes and syncs a batch. Returns the position of each record.
-    async fn write(&mut self, batch: &[Request], bytes: u64) -> Result<Vec<Extent>, Error> {
+    /// Writes and syncs a batch.
+    async fn write(&mut self, batch: &[Request], bytes: u64) -> Result<Written, Error> {
         let mut segment = match self.segment.take() {
             Some(segment) => segment,
             None => self.disk.acquire().await?,
@@ -157,26 +165,29 @@ impl Task {
         outcome
     }
 
-    async fn write_to(&self, segment: &mut OpenSegment, batch: &[Request], bytes: u64) -> Result<Vec<Extent>, Error> {
+    async fn write_to(&self, segment: &mut OpenSegment, batch: &[Request], bytes: u64) -> Result<Written, Error> {
         match segment.allocate(bytes, ALLOCATION_STEP_BYTES).await {
             Err(Error::Disk(common::disk::Error::Full { .. })) => segment.allocate(bytes, 0).await?,
             outcome => outcome?,
         }
         let (mut extents, mut end) = (Vec::with_capacity(batch.len()), segment.position);
+        let mut holes = Holes::default();
         for run in batch.chunk_by(|one, next| one.record.is_cached == next.record.is_cached) {
             let (start, mut parts) = (end, Vec::new());
             for Request { record, .. } in run {
                 self.encode(&mut parts, record, segment, end);
+                holes.find(end + record.layout.payload_at(), &record.payload);
                 extents.push(Extent::between(end, end + record.bytes()).ok_or(Error::Closed)?);
                 end += record.bytes();
             }
             segment.file.cache_writes(run.iter().any(|request| request.record.is_cached));
-            segment.file.write(start, parts).await?;
+            holes.write_around(&segment.file, start, parts).await?;
         }
         fail::point("replica.stored:before");
+        self.disk.free_holes(segment, &mut holes).await;
         segment.file.sync().await?;
         segment.position = end;
-        Ok(extents)
+        Ok(Written { extents, holes })
     }
 
     fn encode(&self, parts: &mut Vec<Bytes>, record: &SmallRecord, segment: &OpenSegment, start: u64) {
@@ -207,7 +218,8 @@ impl Task {
         parts.push(buffer.freeze());
     }
 
-    async fn index_and_acknowledge(&self, batch: Vec<Request>, extents: &[Extent]) {
+    async fn index_and_acknowledge(&self, batch: Vec<Request>, written: &Written) {
+        let Written { extents, holes } = written;
         let Some(segment) = self.segment.as_ref().map(|segment| segment.name.id) else {
             return;
         };
@@ -215,15 +227,16 @@ impl Task {
             let entries = batch.iter().zip(extents).map(|(request, extent)| {
                 let SmallRecord { meta, layout, length, .. } = &request.record;
                 let place = (self.disk.number, segment, *extent);
-                content.insert_record(meta.replica, Entry::stored(meta, (*layout, *length), place))
+                let entry = Entry::stored(meta, (*layout, *length), place);
+                content.insert_record(meta.replica, entry, holes.bytes_within(extent.range()))
             });
             entries.collect()
         });
         fail::point("replica.stored:after");
         let dropped = outcomes.iter().any(Result::is_err);
-        for (request, outcome) in batch.into_iter().zip(outcomes) {
-            let SmallRecord { meta, layout, length, digest, reservation, .. } = request.record;
-            reservation.commit(layout.record_bytes(length));
+        for ((request, outcome), extent) in batch.into_iter().zip(outcomes).zip(extents) {
+            let SmallRecord { meta, length, digest, reservation, .. } = request.record;
+            reservation.commit(extent.bytes(), holes.bytes_within(extent.range()));
             let stored = meta.stored(self.disk.owner.disk, length, digest);
             // The caller may have stopped waiting. It can still look the replica up.
             let _ = request.answer.send(outcome.map(|()| stored));

@@ -169,9 +169,14 @@ impl Space {
 }
 
 impl Reservation {
-    /// Converts the reservation into `bytes` of used space, at most the reserved amount.
-    pub(super) fn commit(self, bytes: u64) {
-        self.space.counts.lock().used += bytes;
+    /// Converts the reservation into the used space of a record of `bytes`, of which `hole_bytes` are holes.
+    pub(super) fn commit(self, bytes: u64, hole_bytes: u64) {
+        let mut counts = self.space.counts.lock();
+        counts.used += bytes.saturating_sub(hole_bytes);
+        if hole_bytes > 0 {
+            // The file system has more space than the reservations suggest: measure again.
+            counts.measured = None;
+        }
     }
 }
 
@@ -208,7 +213,7 @@ mod tests {
         let second = space.reserve(300, false, 1).ok().unwrap();
         assert_eq!(space.usage().free, 0);
         assert_eq!(space.usage().writers, 1);
-        first.commit(500);
+        first.commit(600, 100);
         drop(second);
         assert_eq!((space.usage().used, space.usage().reserved), (500, 0));
         assert_eq!(space.usage().free, 400);
@@ -220,7 +225,7 @@ mod tests {
         let space = space(None, 1000);
         assert_eq!(space.usage().free, 900);
         let reservation = space.reserve(900, true, 9).ok().unwrap();
-        reservation.commit(900);
+        reservation.commit(900, 0);
         assert!(space.reserve(1, true, 9).is_err(), "reservations since the last measurement count");
         space.remove(900);
         assert!(space.is_stale());

@@ -6,9 +6,21 @@ use common::disk::buffer::AlignedBuf;
 use common::disk::{DiskFile, PAGE_BYTES};
 
 use super::error::Error;
+use super::scan::ScannedRecord;
 
 /// Data is read and written again in pieces of this size.
 const PIECE_BYTES: usize = 1 << 20;
+
+/// Persists the intact records among `found`, and punches their holes, which their writer may not have done.
+pub(super) async fn sync_records(file: &DiskFile, found: &[ScannedRecord]) -> Result<(), Error> {
+    let mut data = Vec::new();
+    for record in found.iter().filter(|record| record.whole) {
+        // A failure only costs space. If it stops the disk, the sync fails too.
+        let _ = record.holes.punch(file).await;
+        data.extend(record.holes.data_within(record.start..record.end));
+    }
+    sync_found(file, &data).await
+}
 
 /// Persists bytes that an earlier process wrote but perhaps never synced, or failed to sync.
 ///

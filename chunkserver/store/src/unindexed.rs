@@ -23,7 +23,7 @@ use super::replay::entry;
 use super::scan::{ScannedRecord, scan};
 use super::schema::{Extent, PAGE};
 use super::store_state::StoreState;
-use super::sync_recovered::sync_found;
+use super::sync_recovered::sync_records;
 
 /// A part of a sealed segment that no record in the index covers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -102,8 +102,7 @@ impl StoreState {
         if found.is_empty() {
             return Ok(0);
         }
-        let ranges: Vec<Range<u64>> = found.iter().map(|found| found.start..found.end).collect();
-        sync_found(&disk.open_for_writing(gap.segment).await?, &ranges).await?;
+        sync_records(&disk.open_for_writing(gap.segment).await?, &found).await?;
         let entered = add_to_index(handle, gap.segment, &found).await;
         // Without a checkpoint the next start would lose these records again, because it does not scan the segment.
         handle.checkpoint().await?;
@@ -128,8 +127,10 @@ async fn add_to_index(handle: &DiskHandle, segment: SegmentId, found: &[ScannedR
         for found in found {
             let extent = Extent::between(found.start, found.end);
             if let Some(extent) = extent.filter(|_| !content.has_record_or_writer(found.replica)) {
-                bytes += extent.bytes();
-                let outcome = content.insert_record(found.replica, entry(disk.number, segment, found, extent));
+                let hole_bytes = found.holes.bytes_within(extent.range());
+                bytes += extent.bytes() - hole_bytes;
+                let outcome =
+                    content.insert_record(found.replica, entry(disk.number, segment, found, extent), hole_bytes);
                 entered += usize::from(outcome.is_ok());
             }
         }

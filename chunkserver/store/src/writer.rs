@@ -25,6 +25,7 @@ use common::units::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 use super::bulk_parts;
 use super::disk::StoreDisk;
 use super::error::Error;
+use super::holes::Holes;
 use super::index::Entry;
 use super::reclaim;
 use super::record::{Header, Layout, PACKED_BYTES_MAX, RecordMeta, Stored};
@@ -62,7 +63,7 @@ pub(super) struct OpenRecord {
     pub(super) length_max: u64,
     pub(super) segment: Option<OpenSegment>,
     pub(super) reservation: Reservation,
-    pub(super) progress: Progress,
+    pub(super) progress: Box<Progress>,
 }
 
 /// The blocks received so far, and the state of their writes.
@@ -74,6 +75,7 @@ pub(super) struct Progress {
     waiting_bytes: u64,
     /// Payload bytes passed to the disk. The first write also contains the header.
     written: u64,
+    holes: Holes,
     in_flight: VecDeque<Pending<Result<(), common::disk::Error>>>,
     /// An append failed: the record takes no further blocks.
     failed: bool,
@@ -214,6 +216,7 @@ impl OpenRecord {
         let progress = &mut self.progress;
         let mut parts = Vec::with_capacity(progress.waiting.len() + 3);
         let mut offset = segment.position + PAGE + progress.written;
+        progress.holes.find(offset, &progress.waiting);
         if progress.written == 0 {
             offset = segment.position;
             let header = Header {
@@ -234,7 +237,7 @@ impl OpenRecord {
             let trailer = self.meta.trailer(Layout::Bulk, progress.length, digest, checksums);
             bulk_parts::append_trailer(&mut parts, &trailer, place);
         }
-        progress.in_flight.push_back(segment.file.write(offset, parts));
+        progress.in_flight.push_back(progress.holes.write_around(&segment.file, offset, parts));
         Ok(())
     }
 
@@ -264,7 +267,10 @@ impl OpenRecord {
         };
         fail::point("replica.stored:before");
         let outcome = match (outcome, &self.segment) {
-            (Ok(()), Some(segment)) => segment.file.sync().await.map_err(Error::from),
+            (Ok(()), Some(segment)) => {
+                self.disk.free_holes(segment, &mut self.progress.holes).await;
+                segment.file.sync().await.map_err(Error::from)
+            }
             (outcome, _) => outcome,
         };
         match outcome {
@@ -304,9 +310,10 @@ impl OpenRecord {
         let extent = Extent::between(segment.position, end).ok_or(Error::Closed)?;
         let place = (self.disk.number, segment.name.id, extent);
         let entry = Entry::stored(&self.meta, (Layout::Bulk, length), place);
-        let outcome = self.disk.index.write(|content| content.insert_record(self.meta.replica, entry));
+        let hole_bytes = self.progress.holes.bytes_within(extent.range());
+        let outcome = self.disk.index.write(|content| content.insert_record(self.meta.replica, entry, hole_bytes));
         fail::point("replica.stored:after");
-        self.reservation.commit(bytes);
+        self.reservation.commit(bytes, hole_bytes);
         segment.position = end;
         self.disk.release(segment).await;
         if outcome.is_err() {
@@ -322,6 +329,9 @@ impl OpenRecord {
             broken |= write.await.is_err();
         }
         self.disk.index.write(|content| content.writing.remove(&self.meta.replica));
+        if let Some(segment) = self.segment.as_mut().filter(|_| !broken && self.progress.written > 0) {
+            broken = segment.truncate().await.is_err();
+        }
         drop(self.reservation);
         if let Some(segment) = self.segment {
             if broken {

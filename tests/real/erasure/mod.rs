@@ -3,6 +3,7 @@
 mod crashes;
 mod damage;
 mod features;
+mod holes;
 mod lifecycle;
 mod nodes;
 mod reads;

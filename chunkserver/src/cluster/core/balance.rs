@@ -24,7 +24,7 @@ pub(crate) struct DiskUse {
     pub(crate) node: NodeId,
     /// Bytes of the replicas that will stay on the disk.
     pub(crate) bytes: u64,
-    /// Total usable capacity in bytes.
+    /// The bytes of replicas that the disk can hold ([`allow_for_holes`]).
     pub(crate) room: u64,
     /// Whether it accepts new data.
     pub(crate) takes_writes: bool,
@@ -139,6 +139,17 @@ impl Balance<'_> {
     fn pairs_outside_copy_sets(&self, nodes: &BTreeSet<NodeId>) -> usize {
         let pairs = nodes.iter().flat_map(|one| nodes.range(..one).map(move |other| (*one, *other)));
         pairs.filter(|(one, other)| !self.sets.are_partners(*one, *other)).count()
+    }
+}
+
+/// Enlarges the disks if their replicas take only `used_bytes` in all, because of holes. The log does not know which
+/// chunks have holes. One factor for all disks keeps their order, so that rebalancing still terminates.
+pub(crate) fn allow_for_holes(disks: &mut BTreeMap<i64, DiskUse>, used_bytes: u128) {
+    let bytes: u128 = disks.values().map(|one| u128::from(one.bytes)).sum();
+    if (1..bytes).contains(&used_bytes) {
+        for one in disks.values_mut() {
+            one.room = u64::try_from(bytes.saturating_mul(one.room.into()) / used_bytes).unwrap_or(u64::MAX);
+        }
     }
 }
 

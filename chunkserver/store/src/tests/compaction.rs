@@ -29,7 +29,7 @@ async fn drop_records(store: &Store, sequences: impl Iterator<Item = u64>) {
 }
 
 /// Runs several steps, because the batcher seals its segment between them.
-async fn compact(store: &Store) {
+pub(super) async fn compact(store: &Store) {
     let handle = store.0.disks().next().unwrap();
     for _ in 0..20 {
         Compactor::default().step(handle).await;

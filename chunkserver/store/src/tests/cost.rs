@@ -31,7 +31,7 @@ async fn with_many_records() -> Store {
                 version: VersionId::new(sequence),
                 index: 0,
             };
-            content.insert_record(replica(sequence), entry).unwrap();
+            content.insert_record(replica(sequence), entry, 0).unwrap();
         }
     });
     store

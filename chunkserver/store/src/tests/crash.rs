@@ -7,7 +7,8 @@
 //! - the epoch is at least the highest acknowledged one;
 //! - no record is suspect or lost: a crash damages nothing.
 //!
-//! A quarter of the random scripts run on encrypted disks, and a third use group commit for bulk records.
+//! A quarter of the random scripts run on encrypted disks, and a third use group commit for bulk records. In two
+//! fifths, the records have holes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ use proptest::test_runner::TestCaseError;
 
 use super::super::Store;
 use super::super::error::Error;
-use super::lab::{Lab, append_all, attempt, begin, copy, payload, read, replica, write, write_copy};
+use super::lab::{Lab, SPARSE, append_all, attempt, begin, copy, payload, read, replica, write, write_copy};
 
 #[derive(Clone, Debug)]
 pub(super) enum Step {
@@ -49,6 +50,8 @@ struct Script {
 
 #[derive(Default)]
 pub(super) struct Model {
+    /// The sequence number before the first record.
+    base: u64,
     next: u64,
     /// Replicas that may be present, each with its length and whether it must be present.
     written: BTreeMap<ReplicaId, (usize, bool)>,
@@ -146,7 +149,8 @@ impl Model {
             Step::Drop(one_in) => {
                 let newest = self.newest();
                 let generations = |sequence| 1..=newest.get(&sequence).map_or(1, |(generation, _)| *generation);
-                let all = (1..=self.next).flat_map(|at| generations(at).map(move |generation| (at, generation)));
+                let all =
+                    (self.base + 1..=self.next).flat_map(|at| generations(at).map(move |generation| (at, generation)));
                 let chosen = all.filter(|(sequence, generation)| (sequence + generation - 1) % one_in == 0);
                 let chosen: Vec<_> = chosen.map(|(sequence, generation)| copy(sequence, generation)).collect();
                 let acknowledged = store
@@ -180,7 +184,8 @@ async fn run(script: &Script) {
     if script.seed.is_multiple_of(4) {
         lab.config_mut().keys = super::encrypted::keys(&['a']);
     }
-    let mut model = Model::default();
+    let base = if script.seed % 5 < 2 { SPARSE } else { 0 };
+    let mut model = Model { base, next: base, ..Model::default() };
     let mut cuts = script.cuts.iter();
     let mut store = lab.open().await.0;
     let arm = |cut: Option<&u64>| {

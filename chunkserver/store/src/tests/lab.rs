@@ -166,8 +166,17 @@ pub(super) fn meta(sequence: u64) -> RecordMeta {
     }
 }
 
-/// Returns `length` pseudorandom bytes, seeded by `sequence`, as a record's payload. No two of its pages are equal.
+/// From this sequence number on, only every third block of a payload has data.
+pub(super) const SPARSE: u64 = 3_000_000;
+/// From this sequence number on, payloads are all zeros.
+pub(super) const ZEROS: u64 = 4_000_000;
+
+/// Returns `length` pseudorandom bytes, seeded by `sequence`, as a record's payload. Below [`SPARSE`], no two of its
+/// pages are equal.
 pub(super) fn payload(sequence: u64, length: usize) -> Bytes {
+    if sequence >= ZEROS {
+        return AlignedBuf::copied_from(&vec![0; length]).freeze();
+    }
     let mut buffer = AlignedBuf::unpooled(length);
     let mut number = sequence.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     while buffer.len() < length {
@@ -175,6 +184,11 @@ pub(super) fn payload(sequence: u64, length: usize) -> Bytes {
         let bytes = number.to_be_bytes();
         let count = bytes.len().min(length - buffer.len());
         assert!(buffer.extend(&bytes[..count]));
+    }
+    for (block, number) in buffer.as_mut_slice().chunks_mut(BLOCK_BYTES).zip(sequence..) {
+        if sequence >= SPARSE && !number.is_multiple_of(3) {
+            block.fill(0);
+        }
     }
     buffer.freeze()
 }

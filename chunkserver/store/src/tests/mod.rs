@@ -2,6 +2,7 @@
 //! - [`conformance`]: behaviour on both drivers;
 //! - [`group_commit`]: records that share a sync;
 //! - [`compaction`]: file systems that cannot punch holes;
+//! - [`holes`]: blocks of zeros;
 //! - [`damage`]: bit rot and lost files, on the simulated driver;
 //! - [`damaged_blocks`]: the intact blocks of a damaged record;
 //! - [`crash`]: a power cut at every step;
@@ -27,6 +28,7 @@ mod faults;
 mod fixtures;
 mod group_commit;
 mod hanging;
+mod holes;
 mod lab;
 mod offline;
 mod unindexed;

@@ -167,3 +167,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn holes_do_not_count_toward_the_used_share() {
+    for (used_bytes, shares) in [(4_100, [3_000_000, 1_000_000]), (400, [300_000, 100_000])] {
+        let mut disks =
+            BTreeMap::from([(1, disk(1, 1, 1_000).with_bytes(3_000)), (2, disk(2, 2, 1_000).with_bytes(1_000))]);
+        allow_for_holes(&mut disks, used_bytes);
+        assert_eq!([1, 2].map(|disk| disks[&disk].used_share()), shares);
+    }
+}

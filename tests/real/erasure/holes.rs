@@ -1,0 +1,36 @@
+//! Holes take no space in uploaded replicas, in copies between nodes and in fragments.
+
+use std::os::unix::fs::MetadataExt;
+
+use chunkstore::offline::is_segment;
+use dbfs_tests::until;
+
+use super::{ErasureFixture, FILE, MIB, holders};
+
+fn allocated_bytes(fixture: &ErasureFixture) -> u64 {
+    let files = walkdir::WalkDir::new(fixture.installation.data()).into_iter().flatten();
+    let segments = files.filter(|file| is_segment(file.path()));
+    segments.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum()
+}
+
+#[test]
+fn sparse_file_stays_small_when_copied_and_coded_and_is_salvaged() {
+    let mut fixture = ErasureFixture::start(4, &[]);
+    let mut content = vec![0; 16 * MIB];
+    (0..4).for_each(|chunk| content[4 * MIB * chunk + chunk] = 1);
+    // Repair makes the third copy.
+    fixture.retry("bucket set admin --copies 3");
+    fixture.send("upload", FILE, content.clone());
+    until("three replicas", || {
+        fixture.chunks(FILE).iter().all(|chunk| holders(&chunk["copies"]).len() == 3).then_some(())
+    });
+    until("holes in the replicas", || (allocated_bytes(&fixture) < 4 * MIB as u64).then_some(()));
+    fixture.convert("2+2");
+    until("holes in the fragments", || (allocated_bytes(&fixture) < 4 * MIB as u64).then_some(()));
+    fixture.assert_readable();
+
+    fixture.installation.kill_all();
+    let target = fixture.installation.scratch().join("salvaged");
+    fixture.run(&format!("salvage {} --to {}", fixture.installation.data().display(), target.display())).ok();
+    assert!(std::fs::read(target.join("admin/file")).unwrap() == content);
+}
