@@ -15,6 +15,7 @@ mod links;
 mod merges;
 mod model;
 mod names;
+mod read_locks;
 mod refusals;
 mod sharing;
 mod snapshots;

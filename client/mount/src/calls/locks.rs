@@ -4,6 +4,9 @@
 //! own programs. Invariant: a program that gets a lock sees everything that was written before the previous holder
 //! released it.
 //!
+//! A read lock below the lease of another mount excludes no writes. It *pins* the file to one version instead, and
+//! becomes a write lock only if that version is still current.
+//!
 //! Byte ranges at the supernodes were rejected. Each lock call would cost a commit, and SQLite's WAL mode would seem to
 //! work across machines although it needs shared memory.
 
@@ -18,6 +21,7 @@ use tokio::sync::oneshot;
 
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
+use crate::state::State;
 use crate::state::lock_table::{HeldLocks, Lock, LockKind};
 use crate::state::node::{Link, NodeId};
 
@@ -31,12 +35,15 @@ const FLOCK_GRACE: Duration = Duration::from_millis(100);
 /// programs then release and retry in step. Each mount tries a random number of times, so that one outlasts the other.
 const CONVERSION_TRIES_MAX: u64 = 4;
 const RANGES_PER_FILE_MAX: usize = 10_000;
+const OUTDATED: &str = "the file has changed under a read lock, which must be released first";
 
 /// Why a lock was not granted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Holder {
     ThisMount,
     OtherMount,
+    /// A read lock of this mount pins a version that has been replaced.
+    OutdatedReader,
 }
 
 impl Filesystem {
@@ -75,6 +82,7 @@ impl Filesystem {
                 Some(Holder::OtherMount) => {
                     return Err(Error::new(Errno::AGAIN, "another mount holds a lock or a lease"));
                 }
+                Some(Holder::OutdatedReader) => return Err(Error::new(Errno::AGAIN, OUTDATED)),
                 Some(Holder::ThisMount) => return Err(Error::new(Errno::AGAIN, "a local program holds a lock")),
             }
         }
@@ -83,10 +91,14 @@ impl Filesystem {
     /// Like [`Filesystem::set_lock`], but waits for the lock.
     pub async fn wait_for_lock(&self, id: NodeId, request: Lock) -> Result<()> {
         let mut polls = POLLS.start();
-        while self.while_progressing(self.try_lock(id, request)).await?.is_some() {
+        while let Some(holder) = self.while_progressing(self.try_lock(id, request)).await? {
             // As on Linux, a conversion gives up the old lock first. Two conversions would otherwise wait forever.
             if request.is_flock {
                 self.try_lock(id, Lock { kind: LockKind::Unlock, ..request }).await?;
+            } else if holder == Holder::OutdatedReader
+                && self.holds_lock(id, &Lock::whole_file(request.owner, false, LockKind::Unlock))
+            {
+                return Err(Error::new(Errno::DEADLK, OUTDATED));
             }
             loop {
                 let wait = polls.next(&self.random, Duration::ZERO).unwrap_or(POLLS.longest);
@@ -170,28 +182,63 @@ impl Filesystem {
         if let Some(action) = upgrade {
             let attempt = || async {
                 match self.send_one(0, action.clone()).await? {
-                    Ok(_) => Ok(true),
-                    Err(error) if error.error_code() == ErrorCode::Leased => Ok(false),
+                    Ok(outcome) => Ok(Some(outcome)),
+                    Err(error) if error.error_code() == ErrorCode::Leased => Ok(None),
                     Err(error) if error.error_code() == ErrorCode::Absent => Err(Error::DISPLACED),
                     Err(error) => Err(self.to_error(&error)),
                 }
             };
             let mut retries = if is_conversion { self.random.below(CONVERSION_TRIES_MAX) } else { 0 };
-            while !self.retry(attempt).await? {
+            let outcome = loop {
+                if let Some(outcome) = self.retry(attempt).await? {
+                    break outcome;
+                }
                 if retries == 0 {
                     return Ok(Some(Holder::OtherMount));
                 }
                 retries -= 1;
+            };
+            let mut state = self.state.lock();
+            let table = state.locks.entry(number).or_default();
+            table.granted = request.mode();
+            if outcome.is_below_lease {
+                table.pinned.get_or_insert_default();
             }
-            self.state.lock().locks.entry(number).or_default().granted = request.mode();
+        }
+        if request.kind == LockKind::Write && !self.unpin_if_current(id, number).await? {
+            return Ok(Some(Holder::OutdatedReader));
         }
         if !is_validated {
             let turn = self.take_turn(Some(id)).await;
             self.refresh_in_place(id).await?;
             drop(turn);
-            self.state.lock().locks.entry(number).or_default().validated.push(id);
+            let state = &mut *self.state.lock();
+            let table = state.locks.entry(number).or_default();
+            table.validated.push(id);
+            if let Some(pinned) = &mut table.pinned {
+                pinned.push(id);
+                state.tree.file(id)?.is_pinned = true;
+            }
         }
         self.refresh_kernel(id).await.map(|()| None)
+    }
+
+    /// Returns false if an open node is pinned to an earlier version. The mount must hold the write lock.
+    async fn unpin_if_current(&self, id: NodeId, number: u64) -> Result<bool> {
+        let Some(pinned) = self.state.lock().locks.get(&number).and_then(|table| table.pinned.clone()) else {
+            return Ok(true);
+        };
+        let location = self.working_state()?.tree.location(id)?;
+        let current =
+            self.ask_for_file(&location, false).await?.node.and_then(|node| node.entry).ok_or(Error::DISPLACED)?;
+        let state = &mut *self.working_state()?;
+        for id in pinned {
+            if state.tree.file(id).is_ok_and(|file| file.users > 0 && file.content().base.version != current.version) {
+                return Ok(false);
+            }
+        }
+        unpin(state, number);
+        Ok(true)
     }
 
     /// Makes `held` the file's locks, and gives back what the mount no longer needs.
@@ -199,6 +246,9 @@ impl Filesystem {
         let mode = held.mode();
         let place = {
             let mut state = self.state.lock();
+            if mode == LockMode::None {
+                unpin(&mut state, number);
+            }
             let table = state.locks.entry(number).or_default();
             table.held = held;
             if mode == LockMode::None {
@@ -218,5 +268,13 @@ impl Filesystem {
             return Ok(());
         }
         changed
+    }
+}
+
+fn unpin(state: &mut State, number: u64) {
+    for id in state.locks.get_mut(&number).and_then(|table| table.pinned.take()).unwrap_or_default() {
+        if let Ok(file) = state.tree.file(id) {
+            file.is_pinned = false;
+        }
     }
 }

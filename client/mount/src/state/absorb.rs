@@ -85,7 +85,8 @@ impl Node {
         let old = &file.content().base;
         let new = &found.base;
         let has_grown = old.is_prefix_of(new.lineage, new.size) && file.overwriters == 0;
-        let may_change = self.kind == Kind::File && (file.users == 0 || file.lock_number.is_some() || has_grown);
+        let follows_lock = file.lock_number.is_some() && !file.is_pinned;
+        let may_change = self.kind == Kind::File && (file.users == 0 || follows_lock || has_grown);
         // Records belong at the end of any version.
         is_same_kind
             && (new.digest == old.digest

@@ -43,6 +43,8 @@ pub(crate) struct File {
     pub(crate) overwriters: u32,
     /// The inode number under which the file was last locked, while it is open.
     pub(crate) lock_number: Option<u64>,
+    /// The file keeps its version despite `lock_number`, because its lock does not exclude the holder of a lease.
+    pub(crate) is_pinned: bool,
     /// The kernel's size or pages may belong to an earlier version, or it may know the file under an earlier name.
     pub(crate) is_stale_in_kernel: bool,
     pub(crate) stream: Stream,

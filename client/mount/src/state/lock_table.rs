@@ -142,6 +142,8 @@ pub(crate) struct LockTable {
     pub(crate) granted: LockMode,
     /// The nodes of the file that are known to have its current content.
     pub(crate) validated: Vec<NodeId>,
+    /// The nodes that keep their version, if the lock is a read lock below the lease of another mount.
+    pub(crate) pinned: Option<Vec<NodeId>>,
     /// Orders the requests. The table is dropped when it is empty and no request has a clone of this.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
 }

@@ -50,7 +50,7 @@ pub(crate) fn above(tables: &Connection, path: &str) -> rusqlite::Result<Option<
     Ok(nearest.filter(|mount| mount.lease.as_deref().is_some_and(|lease| prefix.starts_with(lease))))
 }
 
-fn of_another(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<Option<Mount>> {
+pub(super) fn of_another(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<Option<Mount>> {
     Ok(above(at.tables, path)?.filter(|mount| Some(mount.id) != at.mount.id))
 }
 

@@ -71,7 +71,7 @@ pub(crate) fn below(tables: &Connection, bucket: BucketId, path: &RemotePath) ->
 }
 
 /// Removes the `conflicting` locks of other mounts, or none of them if one has not expired.
-pub(super) fn take_over(at: ApplyContext<'_>, subject: &str, conflicting: &[Lock]) -> Result<(), ApplyError> {
+pub(crate) fn take_over(at: ApplyContext<'_>, subject: &str, conflicting: &[Lock]) -> Result<(), ApplyError> {
     let of_others = || conflicting.iter().filter(|lock| Some(lock.mount) != at.mount.id);
     for lock in of_others() {
         let holder = lock.holder(at.tables)?;

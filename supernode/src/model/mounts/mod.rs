@@ -5,4 +5,5 @@ pub(crate) mod lease;
 pub(crate) mod lock;
 pub(crate) mod path_lock;
 pub(crate) mod place;
+pub(crate) mod read_lock;
 pub(crate) mod registration;

@@ -18,6 +18,7 @@ use crate::model::error::{ApplyError, split_refusal};
 use crate::model::levels;
 use crate::model::mounts::lease::{self, Expired, Leases};
 use crate::model::mounts::lock::{self, Lock};
+use crate::model::mounts::read_lock;
 use crate::model::mounts::registration::Mount;
 
 const TABLES: AddedAt = AddedAt(levels::PATH_LOCKS);
@@ -74,8 +75,8 @@ pub(crate) fn check_other_names(
 ) -> Result<Vec<Expired>, ApplyError> {
     let check_name = |path: &RemotePath| {
         check(at, Claim { path, ..claim })?;
-        // A lease does not exclude readers.
-        lease::check(at, if claim.is_shared { Leases::Exempt } else { Leases::Entry(path.as_str()) })
+        let is_admitted = claim.is_shared && read_lock::is_admitted(at.tables, at.mount.in_place)?;
+        lease::check(at, if is_admitted { Leases::Exempt } else { Leases::Entry(path.as_str()) })
     };
     split_refusal(other.iter().map(check_name).collect())?.map_err(|_| {
         let message = format!("a hard link of {} is locked or leased", claim.path);

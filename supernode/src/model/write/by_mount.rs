@@ -7,7 +7,7 @@ use proto::mounts::v1::Target;
 use proto::rights::Rights;
 
 use crate::model::levels;
-use crate::model::mounts::{lease, lock, registration};
+use crate::model::mounts::{lease, lock, read_lock, registration};
 use crate::model::names::inode;
 use crate::model::names::tree::PathLookup;
 use crate::model::versions::version::{self, Version};
@@ -27,8 +27,9 @@ impl Authorized<'_> {
             && row.user == self.user
             && self.has_rights(Rights::DELETE)?
         {
-            let is_shared =
-                level_of_tables(self.at.tables)? >= levels::SAFEGUARDS && self.may_be_base_of_other_mount(&row)?;
+            let is_shared = level_of_tables(self.at.tables)? >= levels::SAFEGUARDS
+                && (self.may_be_base_of_other_mount(&row)?
+                    || read_lock::exists(self.at.tables, row.bucket, inode::of_version(&row).number)?);
             return Ok(Disposal { discarded: Some(version), is_open, is_shared });
         }
         Ok(Disposal { is_open, ..Disposal::default() })

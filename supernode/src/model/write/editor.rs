@@ -30,7 +30,7 @@ pub(crate) struct Disposal {
     /// This version bypasses the history and, unless it is open or shared, the trash.
     pub(super) discarded: Option<VersionId>,
     pub(super) is_open: bool,
-    /// Another mount may need the discarded version to complete a conflict copy (P15).
+    /// Another mount may need the discarded version to complete a conflict copy (P15), or under a read lock.
     pub(super) is_shared: bool,
 }
 

@@ -3,7 +3,7 @@
 use common::ids::DirectoryId;
 use proto::error::ErrorCode;
 use proto::metadata::MODIFIED_NANOS;
-use proto::mounts::v1::{Inode, LockMode, Pair, Place, SetAttributes, SetLock};
+use proto::mounts::v1::{Inode, LockMode, Outcome, Pair, Place, SetAttributes, SetLock};
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 use service::row::TableRow;
@@ -16,7 +16,7 @@ use crate::model::error::ApplyError;
 use crate::model::mounts::lock::{self, Lock};
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::place::{self, Directory};
-use crate::model::mounts::{follow, registration};
+use crate::model::mounts::{follow, read_lock, registration};
 use crate::model::names::{file_name, inode, tree};
 use crate::model::versions::version::{self, Version};
 use crate::model::write::author::{Address, Authorized};
@@ -116,9 +116,19 @@ pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied,
     let name = path.name().filter(|_| file.is_some()).unwrap_or_default();
     let other_paths = file_name::other_paths(at.tables, NameIn { directory, name })?;
     let expired = path_lock::check_other_names(at, claim, &other_paths)?;
-    path_lock::take_over(at, claim, path.as_str(), &locks)?;
+    let is_below_lease = !is_exclusive && read_lock::is_below_lease(at, other_paths.iter().chain([&path]))?;
+    if is_below_lease {
+        path_lock::check(at, claim)?;
+        lock::take_over(at, path.as_str(), &locks)?;
+    } else {
+        path_lock::take_over(at, claim, path.as_str(), &locks)?;
+    }
     expired.iter().try_for_each(|leases| leases.end(at.tables))?;
     lock::release(at.tables, mount.id, number)?;
-    Lock { mount: mount.id, number, bucket, directory, is_exclusive, path: path.to_string() }.insert(at.tables)?;
-    Ok(Applied::default())
+    let lock = Lock { mount: mount.id, number, bucket, directory, is_exclusive, path: path.to_string() };
+    lock.insert(at.tables)?;
+    if is_below_lease {
+        read_lock::mark_below_lease(at.tables, &lock)?;
+    }
+    Ok(Applied { outcome: Outcome { is_below_lease, ..Outcome::default() }, record: None })
 }

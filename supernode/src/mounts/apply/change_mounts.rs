@@ -18,8 +18,8 @@ use crate::model::apply_context::{ApplyContext, MountContext};
 use crate::model::buckets::{bucket, kv_store};
 use crate::model::error::ApplyError;
 use crate::model::fields::{caller, parse_path};
-use crate::model::mounts::lock;
 use crate::model::mounts::path_lock::{self, Claim};
+use crate::model::mounts::read_lock;
 use crate::model::mounts::registration::{self, Mount};
 use crate::model::names::entry;
 
@@ -166,7 +166,8 @@ fn insert(at: ApplyContext<'_>, caller: Caller, mount: &Mount, step: Step) -> Re
         kv_store::require_file_bucket(tables, &bucket)?;
         if mount.lease.is_some() {
             let claim = Claim { path: &path, is_deep: true, is_shared: false };
-            path_lock::take_over(at, claim, &format!("a file in {path}"), &lock::below(tables, bucket.id, &path)?)?;
+            let locks = read_lock::conflicting_with_lease(tables, bucket.id, &path)?;
+            path_lock::take_over(at, claim, &format!("a file in {path}"), &locks)?;
         }
     }
     evicted.map(|oldest| registration::remove(tables, oldest.id)).transpose()?;

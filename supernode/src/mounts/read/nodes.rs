@@ -20,7 +20,7 @@ use crate::model::error::ApplyError;
 use crate::model::fields::parse_path;
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::place::{self, Directory};
-use crate::model::mounts::{follow, lease, lock};
+use crate::model::mounts::{follow, lease, lock, read_lock};
 use crate::model::names::entry::{self, Entry};
 use crate::model::names::file_name::{self, LinkCounter};
 use crate::model::names::inode;
@@ -143,7 +143,7 @@ pub(crate) fn lookup(
     let mut lock = LockMode::None;
     if request.locks_except_mount != 0 && directory.view.is_live() {
         for path in file_name::other_paths(tables, name)?.iter().chain([&path]) {
-            lock = lock.max(strongest_lock(tables, path, number, request.locks_except_mount, now)?);
+            lock = lock.max(strongest_lock(tables, path, number, request, now)?);
         }
     }
     let place = Some(place).filter(|_| request.number != 0 || !request.path.is_empty());
@@ -154,11 +154,16 @@ fn strongest_lock(
     tables: &Connection,
     path: &RemotePath,
     number: u64,
-    own: u64,
+    request: &wire::LookupRequest,
     now: ClusterTime,
 ) -> rusqlite::Result<LockMode> {
+    let own = request.locks_except_mount;
     if lease::above(tables, path.as_str())?.is_some_and(|mount| mount.id != own && mount.is_live(now)) {
-        return Ok(LockMode::Exclusive);
+        return Ok(if read_lock::is_admitted(tables, request.in_place)? {
+            LockMode::Shared
+        } else {
+            LockMode::Exclusive
+        });
     }
     for (is_shared, mode) in [(true, LockMode::Exclusive), (false, LockMode::Shared)] {
         if !path_lock::conflicting(tables, Claim { path, is_deep: false, is_shared }, now, 1)?.is_empty() {

@@ -5,6 +5,7 @@ mod inodes;
 mod leases;
 mod links;
 mod path_locks;
+mod read_locks;
 mod uploads;
 
 use common::ids::DirectoryId;
