@@ -35,7 +35,9 @@ use crate::replication::tests::World;
 use crate::uploads::progress;
 
 /// Columns that identify rows. Changing their value makes a query find a different row or none, rather than fail.
-const NAMES_OF_ROWS: [&str; 27] = [
+const NAMES_OF_ROWS: [&str; 29] = [
+    "chain_id",
+    "patch_id",
     "snapshot_id",
     "child_id",
     "mount_id",
@@ -67,7 +69,7 @@ const NAMES_OF_ROWS: [&str; 27] = [
 
 /// A names group with rows in every table.
 fn populated_group() -> TestGroup {
-    let mut bench = TestGroup::new();
+    let mut bench = crate::mounts::tests::patches::fill_tables(TestGroup::new());
     let mut opening = bench.open_command("ada", "/ada/d/x");
     opening.metadata = vec![log::Metadata { key: "k".to_owned(), value: "v".to_owned() }];
     opening.condition = Some(log::Condition { if_absent: true, ..log::Condition::default() });
@@ -236,6 +238,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     read_gateway_tables(tables)?;
     read_object_tables(tables)?;
     crate::mounts::tests::read_tables(tables)?;
+    crate::mounts::tests::patches::read_tables(tables)?;
     crate::snapshots::tests::tables::read(tables)?;
     key::all(tables)?;
     kv_store::all(tables)?;
@@ -262,7 +265,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     }
     for id in ids(tables, "SELECT version_id FROM versions") {
         let row = version::by_id(tables, VersionId::new(id))?;
-        if let Some(row) = row.filter(|row| row.cluster == ClusterNumber::NONE) {
+        if let Some(row) = row.filter(|row| row.cluster == ClusterNumber::NONE && row.extent_count() == 0) {
             content::read_checked(tables, row.id, row.size_bytes)?;
             moves::stored_as(tables, row.id)?;
         }

@@ -42,7 +42,8 @@ impl Span {
             return Ok(RangeMap::new());
         }
         let query = "SELECT patch_id, start_bytes, end_bytes FROM patches
-                     WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3 AND end_bytes > ?4 AND start_bytes < ?5";
+                     WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3 AND start_bytes < ?5
+                     AND (end_bytes > ?4 OR end_bytes <= start_bytes)";
         let values = (sql(self.chain), sql(self.after), sql(self.last), sql(bounds.start), sql(bounds.end));
         let mut rows: Vec<(u64, u64, u64)> = row::all(tables, query, values)?;
         if rows.iter().any(|(_, start, end)| start >= end) {

@@ -4,6 +4,7 @@ mod changes;
 mod inodes;
 mod leases;
 mod links;
+pub(crate) mod patches;
 mod path_locks;
 mod read_locks;
 mod uploads;
