@@ -285,6 +285,18 @@ tests:
           - exp_labels: {cluster: 'supernodes', severity: 'warning'}
             exp_annotations: {summary: "No metadata backup has succeeded for twice the interval", runbook_url: docs/operate/alerts.md#dbfsbackupoverdue}
       - {eval_time: 80m, alertname: DbfsBackupOverdue}
+  - name: DbfsFoldsFailing
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_failing_folds{cluster="supernodes", node="s1"}', values: '0x3 2x20 0x10'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: DbfsFoldsFailing}
+      - eval_time: 20m
+        alertname: DbfsFoldsFailing
+        exp_alerts:
+          - exp_labels: {cluster: 'supernodes', severity: 'warning'}
+            exp_annotations: {summary: "Patches cannot be folded into chunks", runbook_url: docs/operate/alerts.md#dbfsfoldsfailing}
+      - {eval_time: 30m, alertname: DbfsFoldsFailing}
   - name: DbfsSnapshotOverdue
     interval: 1m
     input_series:

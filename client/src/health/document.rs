@@ -26,6 +26,7 @@ impl Report {
             "backup": self.backup,
             "losses": self.losses,
             "snapshots": self.snapshots,
+            "patches": self.patches,
             "replication": self.replication,
             "gateways": self.gateways,
             "stores": self.stores,

@@ -36,7 +36,7 @@ pub use installation::{
 pub use node_order::NodeOrder;
 pub use pages::Pages;
 pub use repair_step::RepairStep;
-pub use report::{Report, Safety, SnapshotStatus};
+pub use report::{PatchStatus, Report, Safety, SnapshotStatus};
 pub use sso::{Account, SsoAttempt};
 pub use trash::{TrashEntry, TrashItem};
 pub use user::{Login, NewUser, Role, User};

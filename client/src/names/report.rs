@@ -43,6 +43,8 @@ pub struct Report {
     pub replication: Option<ReplicationStatus>,
     /// `None` if the caller is not an administrator, or until all supernodes support snapshots.
     pub snapshots: Option<SnapshotStatus>,
+    /// `None` if the caller is not an administrator, or until all supernodes support patches.
+    pub patches: Option<PatchStatus>,
     /// The registered gateways, in order of name. Empty while the supernodes have no leader.
     pub gateways: Vec<GatewayStatus>,
     /// The key-value stores, in order of name. Empty if the caller is not an administrator.
@@ -94,6 +96,27 @@ impl From<wire::SnapshotStatus> for SnapshotStatus {
     }
 }
 
+/// The appends and small writes that the supernodes hold.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize)]
+#[non_exhaustive]
+pub struct PatchStatus {
+    /// The files whose patches wait to be folded into chunks.
+    pub files: u64,
+    /// The space that patches take on each supernode.
+    pub bytes: u64,
+    /// The limit on `bytes`.
+    pub bytes_max: u64,
+    /// The files whose latest fold has failed.
+    pub failing_files: u64,
+}
+
+impl From<wire::PatchStatus> for PatchStatus {
+    fn from(wire: wire::PatchStatus) -> Self {
+        let wire::PatchStatus { files, bytes, bytes_max, failing_files } = wire;
+        Self { files, bytes, bytes_max, failing_files }
+    }
+}
+
 impl Report {
     /// The details of the cluster `name`.
     pub fn safety_of(&self, name: &str) -> Safety {
@@ -109,6 +132,7 @@ impl From<Installation> for Report {
             backup: None,
             losses: None,
             snapshots: None,
+            patches: None,
             group_conflicts: Vec::new(),
             retired_clusters: Vec::new(),
             access: None,
@@ -149,6 +173,7 @@ impl TryFrom<wire::StatusReply> for Report {
             wire.clusters.iter().filter_map(|it| Some(ErasureStatus::new(&it.name, it.erasure.as_ref()?))).collect();
         Ok(Self {
             dropped_stores: wire.dropped_stores,
+            patches: wire.patches.map(PatchStatus::from),
             installation: Installation::try_from(wire)?,
             safety,
             backup,

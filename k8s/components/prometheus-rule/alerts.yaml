@@ -183,6 +183,13 @@ spec:
           annotations:
             summary: "A scheduled snapshot is overdue"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfssnapshotoverdue"
+        - alert: DbfsFoldsFailing
+          expr: max by (namespace, cluster) (dbfs_failing_folds) > 0
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: "Patches cannot be folded into chunks"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsfoldsfailing"
         - alert: DbfsContentLost
           expr: max by (namespace, cluster) (dbfs_lost_versions) > 0
           for: 5m

@@ -18,7 +18,7 @@ use client::access::AccessStatus;
 use client::health::Health;
 use client::names::{
     ClusterState, DiskInfo, GatewayState, GatewayStatus, GroupState, Installation, Member, NodeInfo, NodeState,
-    Replication, Report, SnapshotStatus,
+    PatchStatus, Replication, Report, SnapshotStatus,
 };
 
 /// Shows health, leaders, nodes, space and missing copies.
@@ -189,6 +189,7 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
     }
     lines.extend(report.backup.iter().map(|backup| backup_line(console, backup)));
     lines.extend(report.snapshots.as_ref().and_then(|status| snapshot_line(console, status)));
+    lines.extend(report.patches.filter(|status| status.bytes > 0).map(|status| patch_line(console, status)));
     lines
 }
 
@@ -258,6 +259,20 @@ fn snapshot_line(console: &Console, status: &SnapshotStatus) -> Option<String> {
     }
     let line = format!("{}  {}", console.paint_out(Colour::Bold, "snapshots"), parts.join("; "));
     (status.count > 0 || parts.len() > 1).then_some(line)
+}
+
+fn patch_line(console: &Console, status: PatchStatus) -> String {
+    let mut parts = vec![
+        format!("{} of {}", ByteCount::new(status.bytes), ByteCount::new(status.bytes_max)),
+        format!("{} to fold", human::count(status.files, "file")),
+    ];
+    if status.failing_files > 0 {
+        parts.push(
+            console
+                .paint_out(Colour::Yellow, &format!("folds fail for {}", human::count(status.failing_files, "file"))),
+        );
+    }
+    format!("{}  {}", console.paint_out(Colour::Bold, "patches"), parts.join("; "))
 }
 
 fn access_line(console: &Console, access: &AccessStatus) -> String {
