@@ -112,7 +112,8 @@ def run_workloads(system: System, selected: list[str], given: Input) -> dict[str
 
 
 def measure(options: argparse.Namespace, scratch: Path) -> Results:
-    given = Input(scratch, options.paths, options.mib if {"write", "read"} & set(options.workloads) else 0)
+    needs_large = any("write" in (name, *WORKLOADS[name].needs) for name in options.workloads)
+    given = Input(scratch, options.paths, options.mib if needs_large else 0)
     tree_mib = sum(map(len, given.files.values())) / (1 << 20)
     print(f"Tree: {len(given.files) + len(given.links)} files, {tree_mib:.1f} MiB. Rounds: {options.rounds}.")
     congestion = Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip()

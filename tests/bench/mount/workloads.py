@@ -1,15 +1,19 @@
 """The timed commands, their input, and the verification of their results. All are the same for every system."""
 
 import os
+import shutil
 import stat
+import sys
 import tarfile
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import in_place
 from commands import Failure, run
 
 REPOSITORY = Path(__file__).resolve().parents[3]
+IN_PLACE = '"$PYTHON" -S "$IN_PLACE"'
 WORD = "chunk"
 # A FUSE daemon receives the fsync of its root directory, but never `syncfs`. The local disk needs `syncfs`.
 FLUSH = "sync . && sync -f ."
@@ -49,6 +53,8 @@ class Input:
             "GIT_CONFIG_NOSYSTEM": "1",
             "ARCHIVE": str(self.archive),
             "LARGE": str(self.large),
+            "PYTHON": sys.executable,
+            "IN_PLACE": in_place.__file__,
         }
 
 
@@ -93,6 +99,18 @@ def verify_byte_count(_root: Path, given: Input, output: str) -> None:
     expect(f"\n{given.large.stat().st_size} bytes" in output, f"dd read the wrong number of bytes: {output}")
 
 
+def verify_overwrites(root: Path, given: Input, _output: str) -> None:
+    expected = given.large.with_name("overwritten")
+    if not expected.exists():
+        shutil.copy(given.large, expected)
+        in_place.overwrite(str(expected))
+    run("cmp", expected, root / "large")
+
+
+def verify_rows(root: Path, _given: Input, _output: str) -> None:
+    expect(in_place.has_all_rows(str(root / "rows.db")), "the database is damaged or lacks rows")
+
+
 @dataclass(frozen=True)
 class Workload:
     title: str
@@ -120,4 +138,11 @@ WORKLOADS = {
     "read": Workload(
         "read {mib} MiB", "dd if=large of=/dev/null bs=1M 2>&1", verify_byte_count, ("write",), is_read_only=True
     ),
+    "overwrite": Workload(
+        "100 random 4 KiB writes with `fsync` into {mib} MiB",
+        f"{IN_PLACE} overwrite large",
+        verify_overwrites,
+        ("write",),
+    ),
+    "sqlite": Workload("100 SQLite commits", f"{IN_PLACE} commit rows.db", verify_rows),
 }
