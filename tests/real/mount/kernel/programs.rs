@@ -40,18 +40,12 @@ fn programs_work_at_length_in_an_exclusive_mount() {
 }
 
 /// The prefixes of the tests that may fail.
-const EXPECTED_FAILURES: [&str; 8] = [
-    // These make a hard link.
-    "link::",
-    "rename::preserve_metadata::",
-    "rename::to_multiply_linked::",
-    "unlink::unchanged_ctime_failed::",
-    "unlink::update_ctime_success::",
+const EXPECTED_FAILURES: [&str; 3] = [
     // The link count of a directory is always 1.
     "rename::updates_link_parent",
     // For `O_RDONLY | O_TRUNC`, the kernel has the mount truncate a file before it checks whether the file is running.
     "open::etxtbsy",
-    // Holes are stored as zeros. The quota refuses this one, which keeps the test short.
+    // Holes count against the quota. It refuses this one, which keeps the test short.
     "open::interact_2gb",
 ];
 

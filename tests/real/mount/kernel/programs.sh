@@ -11,10 +11,14 @@ make_tree() {
   printf 'hello: src/hello.o\n\tcc -o $@ $^\n' >tree/Makefile
   ln -s src/hello.c tree/link
   ln -s ../nowhere tree/src/dangling
+  ln tree/src/nested/1.txt tree/hard-link
+  truncate --size 1MiB tree/sparse.img
+  echo island >>tree/sparse.img
+  truncate --size 2MiB tree/sparse.img
   chmod 750 tree/src/nested/1.txt
   chmod 444 tree/src/nested/2.txt
   touch -d '2001-02-03 04:05:06.789' tree/src/nested/3.txt tree/empty
-  tar --create --format posix --file tree.tar tree
+  tar --create --sparse --format posix --file tree.tar tree
   cp -a tree origin
   git -C origin init --quiet
   git -C origin add .
@@ -41,17 +45,18 @@ work() {
   make_tree
   make_wheel
 
-  printf '[weights]\nclose_open = 1\ninvalidate = 1\ntruncate = 3\nfsync = 0.5\nposix_fallocate = 1\n' >fsx.toml
+  printf '%s\n' '[weights]' close_open=1 invalidate=1 truncate=3 fsync=0.5 posix_fallocate=1 punch_hole=3 >fsx.toml
   fsx -f fsx.toml -N $((200 * scale)) -S "$seed" -P . mnt/fsx
   cp mnt/fsx fsx.copy
   run_fio
 
   tar --extract --file tree.tar --directory mnt
-  rsync --archive tree/ mnt/synced
+  rsync --archive --hard-links --sparse tree/ mnt/synced
   seq 5000 >>tree/src/nested/4.txt
   rm tree/link
-  rsync --archive --delete --no-whole-file tree/ mnt/synced
+  rsync --archive --hard-links --delete --no-whole-file tree/ mnt/synced
   setfattr --name user.color --value red mnt/synced/Makefile
+  cp --archive --link mnt/synced mnt/rotated
 
   git clone --quiet --template= "file://$PWD/origin" mnt/clone
   make -C mnt/clone
@@ -77,9 +82,11 @@ verify() {
   run_fio --verify_only
 
   tar --compare --file tree.tar --directory mnt
-  differences=$(rsync --archive --delete --checksum --dry-run --itemize-changes tree/ mnt/synced)
+  differences=$(rsync --archive --hard-links --delete --checksum --dry-run --itemize-changes tree/ mnt/synced)
   [[ -z $differences ]]
   [[ $(getfattr --only-values --name user.color mnt/synced/Makefile) == red ]]
+  diff --recursive --no-dereference tree mnt/rotated
+  [[ mnt/rotated/hard-link -ef mnt/synced/src/nested/1.txt && $(stat --format %h mnt/rotated/hard-link) == 4 ]]
 
   git -C mnt/clone fsck --full --strict
   differences=$(git -C mnt/clone status --porcelain)
@@ -95,4 +102,5 @@ verify() {
 
   rm -r mnt/{tree,synced}
   [[ ! -e mnt/tree ]]
+  cmp {tree,mnt/rotated}/hard-link
 }
