@@ -39,6 +39,7 @@ mod large;
 mod many_names;
 mod monitoring;
 mod mount;
+mod old_reader;
 mod overlay;
 mod package;
 mod pages;

@@ -22,7 +22,7 @@ const LEVEL_KNOWN: &str = "dbfs_raft_feature_level_known";
 #[test]
 #[ignore = "soak"]
 fn rolling_upgrade_succeeds_under_load() {
-    let previous = PathBuf::from(std::env::var_os(PREVIOUS).expect("`cargo xtask soak upgrade` sets DBFS_PREVIOUS"));
+    let previous = previous_release();
     let mut installation = Installation::nothing_yet(&[("DBFS__CHUNKSERVER__KV__TLS", "false")]);
     Ran::from(installation.up(&previous, Shape::ONE_CLUSTER).arg("--detach").output().unwrap()).ok();
     installation.adopt();
@@ -48,17 +48,9 @@ fn rolling_upgrade_succeeds_under_load() {
         let ending = StopOnDrop(&is_over);
         for name in &names {
             ann.iter().for_each(check_private_access);
-            terminate(&mut installation, name);
-            installation.restart(name, &[]);
-            installation.wait_until_healthy();
+            upgrade(&mut installation, name);
         }
-        until("the groups to reach the new release's feature level", || {
-            let is_raised = |name: &String| {
-                let level = installation.metric(name, LEVEL);
-                level > 0.0 && level == installation.metric(name, LEVEL_KNOWN)
-            };
-            names.iter().all(is_raised).then_some(())
-        });
+        wait_for_new_levels(&installation, &names);
         drop(ending);
         assert!(redis_load.join().unwrap() > 0);
         load.map(|load| load.join().unwrap())
@@ -76,6 +68,27 @@ fn rolling_upgrade_succeeds_under_load() {
     for name in ["supernode-2", "alpha-2"] {
         check_downgrade(&mut installation, name, &previous, known);
     }
+}
+
+pub(crate) fn previous_release() -> PathBuf {
+    PathBuf::from(std::env::var_os(PREVIOUS).expect("`cargo xtask soak upgrade` sets DBFS_PREVIOUS"))
+}
+
+/// Restarts the process `name` with this build.
+pub(crate) fn upgrade(installation: &mut Installation, name: &str) {
+    terminate(installation, name);
+    installation.restart(name, &[]);
+    installation.wait_until_healthy();
+}
+
+pub(crate) fn wait_for_new_levels(installation: &Installation, names: &[String]) {
+    until("the groups to reach the new release's feature level", || {
+        let is_raised = |name: &String| {
+            let level = installation.metric(name, LEVEL);
+            level > 0.0 && level == installation.metric(name, LEVEL_KNOWN)
+        };
+        names.iter().all(is_raised).then_some(())
+    });
 }
 
 /// Uploads files of several sizes with the previous release's binary. Returns their paths and digests.

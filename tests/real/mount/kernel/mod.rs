@@ -3,6 +3,7 @@
 //! Each test runs in its own mount namespace, so its mounts end with it, and no other test's namespace keeps them busy.
 //! Only scripts open files in a mount: a test that held one open would flush it whenever it starts a process.
 
+mod appenders;
 mod command;
 mod containers;
 mod faults;
@@ -10,6 +11,8 @@ mod in_place;
 mod links;
 mod pauses;
 mod programs;
+mod records;
+mod rolling_upgrade;
 mod snapshots;
 
 use std::os::unix::fs::PermissionsExt;
@@ -100,7 +103,18 @@ impl Mounted {
 
     /// `wrapper` is a command that runs its arguments.
     fn with_wrapper(installation: &Installation, name: &str, flags: &[&str], wrapper: &str) -> Self {
-        let (point, mut mount) = (MountPoint::new(installation, name), installation.command());
+        Self::with_command(installation, installation.command(), name, flags, wrapper)
+    }
+
+    /// `mount` is a `dbfs` command without arguments.
+    fn with_command(
+        installation: &Installation,
+        mut mount: Command,
+        name: &str,
+        flags: &[&str],
+        wrapper: &str,
+    ) -> Self {
+        let point = MountPoint::new(installation, name);
         mount.args(["mount", "/admin"]).arg(&point.0).args(flags);
         let mut mount = started_by(&format!("exec setpriv --pdeathsig KILL {wrapper}"), &mount);
         let mut process = Foreground(mount.stdout(Stdio::inherit()).stderr(Stdio::inherit()).spawn().unwrap());

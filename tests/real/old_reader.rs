@@ -1,0 +1,49 @@
+//! Forces folds, by resolving files like a client that does not support patches.
+
+use common::tls::Role;
+use dbfs_tests::{Installation, until};
+use proto::names::v1::names_client::NamesClient;
+use proto::names::v1::{Entry, ResolveRequest};
+
+use crate::mount::driver::block_on;
+use crate::rights::callers::Caller;
+use crate::rights::calls::login;
+
+/// Has the rights of the administrator.
+#[derive(Clone)]
+pub(crate) struct OldReader {
+    caller: Caller,
+    supernodes: Vec<String>,
+}
+
+impl OldReader {
+    pub(crate) fn new(installation: &Installation) -> Self {
+        let supernodes = installation.processes.iter().filter(|it| it.role == dbfs_tests::Role::Supernode);
+        let supernodes: Vec<_> = supernodes.map(|it| it.control.clone()).collect();
+        let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
+        let mut caller = Caller::client(installation, "admin", &[]);
+        let reply = until("a login", || {
+            block_on(async {
+                let mut names = NamesClient::new(caller.channel(&supernodes[0], &Role::Supernode));
+                names.login(login("admin", password.trim())).await
+            })
+        });
+        caller.token = reply.into_inner().token;
+        Self { caller, supernodes }
+    }
+
+    /// Waits until the current version of `path` has no patches, and returns it.
+    pub(crate) fn fold(&self, path: &str) -> Entry {
+        let request =
+            ResolveRequest { path: path.to_owned(), takes_content: true, part_offset: Some(0), ..Default::default() };
+        let mut supernodes = self.supernodes.iter().cycle();
+        let reply = until(&format!("the fold of {path}"), || {
+            block_on(async {
+                let mut names = NamesClient::new(self.caller.channel(supernodes.next().unwrap(), &Role::Supernode));
+                names.resolve(self.caller.request(request.clone())).await.map(tonic::Response::into_inner)
+            })
+        });
+        assert_eq!(reply.patches, None, "{path}");
+        reply.entry.unwrap()
+    }
+}
