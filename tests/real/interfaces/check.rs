@@ -57,6 +57,16 @@ impl Bucket {
         assert_eq!(elements(&xml, "DeleteMarker").len(), listed.iter().filter(|it| it.delete_marker).count());
     }
 
+    /// Later patches and folds must not have changed them.
+    pub(super) fn check_earlier_versions(&self) {
+        for (key, versions) in &self.model.keys {
+            for file in versions[1..].iter().flatten() {
+                let target = format!("{key}?versionId={}", file.version.unwrap());
+                assert!(self.s3.get(&target).body == file.content(), "{target}");
+            }
+        }
+    }
+
     pub(super) fn check_listings(&self) {
         let keys: Vec<_> = self.model.files().map(|(key, _)| key.clone()).collect();
         assert_eq!(elements(&self.s3.get("").text(), "Key"), keys);
@@ -82,6 +92,14 @@ impl Bucket {
         let mut listed = self.list_mount("");
         listed.sort();
         assert_eq!(listed, self.model.tree().into_keys().collect::<Vec<_>>());
+        let keys = self.model.files().map(|(key, _)| key).filter(|key| !self.model.is_marker(key));
+        let files: Vec<_> = keys.map(|key| (key, self.mount.stat(&self.model.path(key)).unwrap())).collect();
+        for (key, file) in &files {
+            let names: Vec<_> =
+                files.iter().filter(|(_, it)| it.number == file.number).map(|(key, _)| key.as_str()).collect();
+            assert_eq!(names, self.model.names_of(key), "the names with one inode number");
+            assert_eq!(file.links as usize, names.len(), "{key}");
+        }
     }
 
     /// The paths below `directory` in the mount. `directory` is empty, or ends in a slash.
@@ -148,7 +166,9 @@ impl Bucket {
 fn check_entry(entry: &Entry, file: Option<&File>) {
     assert_eq!(entry.version().map(|id| id.get()), file.and_then(|file| file.version), "{entry:?}");
     let Some(file) = file else { return };
-    assert_eq!(entry.digest().unwrap().bytes(), blake3::hash(&file.content()).as_bytes(), "{entry:?}");
+    if !(file.is_edited() && entry.has_patches()) {
+        assert_eq!(entry.digest().unwrap().bytes(), blake3::hash(&file.content()).as_bytes(), "{entry:?}");
+    }
     assert_eq!(Some(entry.modified.as_millis()), file.written_millis, "{entry:?}");
     for (key, expected) in [
         (CONTENT_TYPE, text(file.content_type, "test/", "")),

@@ -2,6 +2,7 @@
 //! four must agree with a simple model (P13). A snapshot must agree with a clone of that model.
 
 mod check;
+mod in_place;
 mod model;
 pub(crate) mod s3;
 mod snapshots;
@@ -16,16 +17,18 @@ use common::random::Random;
 use crate::gateway::web::Web;
 use crate::mount::Mode;
 use crate::mount::driver::{Driver, block_on};
+use crate::old_reader::OldReader;
 use crate::tenant::Tenant;
 use model::Model;
 use s3::S3;
 
-const STEPS: usize = 100;
+const STEPS: usize = 140;
 /// A mount needs one request per directory.
 const STEPS_PER_MOUNT_LISTING: usize = 4;
-const STEPS_PER_SNAPSHOT_STEP: usize = 6;
+const STEPS_PER_SNAPSHOT_STEP: usize = 9;
+const STEPS_PER_IN_PLACE_STEP: usize = 3;
 /// Snapshots stop the purging of the trash, so a bucket with a quota gets none before this step.
-const FIRST_SNAPSHOT_WITH_QUOTA: usize = 70;
+const FIRST_SNAPSHOT_WITH_QUOTA: usize = 95;
 /// Has room for about three files that are not stored inline.
 const QUOTA_BYTES: usize = 64 << 10;
 
@@ -35,6 +38,7 @@ struct Bucket {
     s3: S3,
     rest: Web,
     mount: Driver,
+    old_reader: OldReader,
     random: Random,
     model: Model,
     snapshots: BTreeMap<String, Model>,
@@ -59,6 +63,7 @@ fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
         name: name.to_owned(),
         mount: Driver::attach(&client, format!("/{name}").parse().unwrap(), Mode::Shared, |_| {}).unwrap(),
         client,
+        old_reader: OldReader::new(installation),
         s3: S3::new(&installation.s3_url(0), name, &key),
         rest: Web::new(&installation.gateway_url(1)).with_key(&key),
         random: Random::seeded(dbfs_tests::seed(1) + name.len() as u64),
@@ -69,6 +74,8 @@ fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
         let before = bucket.model.keys.clone();
         if step.is_multiple_of(STEPS_PER_SNAPSHOT_STEP) && (quota.is_none() || step >= FIRST_SNAPSHOT_WITH_QUOTA) {
             bucket.snapshot_step(step / STEPS_PER_SNAPSHOT_STEP);
+        } else if step % STEPS_PER_IN_PLACE_STEP == 1 {
+            bucket.in_place_step(step / STEPS_PER_IN_PLACE_STEP);
         } else {
             bucket.step();
         }
@@ -80,6 +87,7 @@ fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
         }
     }
     bucket.check(|_, _| true);
+    bucket.check_earlier_versions();
 }
 
 #[test]

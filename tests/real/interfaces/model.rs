@@ -1,14 +1,17 @@
 //! The expected state of a bucket: a map of keys, and a set of directories.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use proto::objects::{alias, is_name, split_key};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct File {
-    /// The content is this byte, repeated.
-    pub(super) fill: u8,
+    /// Each write fills its range with one byte. The rest of the content is zeros.
+    pub(super) writes: Vec<(Range<usize>, u8)>,
     pub(super) size: usize,
+    /// The last write began at or after the end.
+    pub(super) has_grown: bool,
     /// Identifies the declared content type, the user metadata, the Cache-Control header and the tag.
     pub(super) content_type: Option<u64>,
     pub(super) metadata: Option<u64>,
@@ -21,7 +24,13 @@ pub(super) struct File {
 
 impl File {
     pub(super) fn content(&self) -> Vec<u8> {
-        vec![self.fill; self.size]
+        let mut content = vec![0; self.size];
+        self.writes.iter().for_each(|(range, fill)| content[range.start..range.end.min(self.size)].fill(*fill));
+        content
+    }
+
+    pub(super) const fn is_edited(&self) -> bool {
+        self.writes.len() > 1
     }
 
     pub(super) fn without_version(&self) -> Self {
@@ -43,6 +52,8 @@ pub(super) struct Model {
     /// From the first snapshot on, the trash and the snapshots may fill the quota.
     pub(super) had_snapshots: bool,
     pub(super) keys: BTreeMap<String, Versions>,
+    /// The current files with the same number are hard links of each other.
+    pub(super) links: BTreeMap<String, u64>,
     /// Each directory, and whether a user has created it explicitly.
     pub(super) directories: BTreeMap<String, bool>,
     /// The key and the file of each version that went to the trash by itself.
@@ -61,6 +72,16 @@ impl Model {
 
     pub(super) fn files(&self) -> impl Iterator<Item = (&String, &File)> {
         self.keys.iter().filter_map(|(key, versions)| Some((key, versions[0].as_ref()?)))
+    }
+
+    /// All hard links of the file at `key`.
+    pub(super) fn names_of(&self, key: &str) -> Vec<String> {
+        let Some(group) = self.links.get(key) else { return vec![key.to_owned()] };
+        self.links.iter().filter(|(_, other)| *other == group).map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(super) fn has_parent(&self, path: &str) -> bool {
+        path.rsplit_once('/').is_none_or(|(parent, _)| self.directories.contains_key(parent))
     }
 
     pub(super) fn is_marker(&self, key: &str) -> bool {
@@ -105,6 +126,7 @@ impl Model {
 
     /// Writes a file, or deletes it if `new` is `None`.
     pub(super) fn write(&mut self, key: &str, new: Option<File>) {
+        self.links.remove(key);
         if new.is_some() {
             self.create_parents(key, false);
         }
@@ -117,6 +139,9 @@ impl Model {
     }
 
     pub(super) fn delete_version(&mut self, key: &str, index: usize) {
+        if index == 0 {
+            self.links.remove(key);
+        }
         let versions = self.keys.get_mut(key).unwrap();
         if let Some(file) = versions.remove(index) {
             self.trash.insert(file.version.unwrap(), (key.to_owned(), file));
@@ -128,8 +153,15 @@ impl Model {
         }
     }
 
+    pub(super) fn move_file(&mut self, from: &str, to: &str) {
+        let group = self.links.remove(from);
+        let file = self.take(from);
+        self.write(to, Some(file));
+        self.links.extend(group.map(|group| (to.to_owned(), group)));
+    }
+
     /// Removes a file that is about to move. A key with a history keeps the version, and a copy moves.
-    pub(super) fn take(&mut self, key: &str) -> File {
+    fn take(&mut self, key: &str) -> File {
         if self.keys[key].len() == 1 {
             return self.keys.remove(key).unwrap().remove(0).unwrap();
         }

@@ -54,6 +54,7 @@ impl Bucket {
             mount: Driver::attach(&self.client, format!("/{bucket}").parse().unwrap(), Mode::Shared, |_| {}).unwrap(),
             name: bucket,
             client: self.client.clone(),
+            old_reader: self.old_reader.clone(),
             s3: self.s3.at(name),
             rest: self.rest.clone(),
             random: self.random.clone(),

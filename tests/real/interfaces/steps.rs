@@ -7,7 +7,7 @@ use client::copy::CopyOptions;
 use client::names::DeleteOptions;
 use client::upload::{Source, UploadOptions};
 use common::ids::VersionId;
-use mount::{AttributeChange, Errno, Time};
+use mount::{AttributeChange, Errno, OpenMode, Time};
 use proto::error::ErrorCode;
 use proto::metadata::{CONTENT_TYPE, MODIFIED_NANOS};
 use proto::objects::{key_of_path, split_key};
@@ -16,10 +16,10 @@ use serde_json::{Value, json};
 use super::Bucket;
 use super::model::File;
 use crate::gateway::web::Reply;
-use crate::mount::driver::{REPLACE, block_on};
+use crate::mount::driver::{OpenFile, REPLACE, block_on};
 
 /// Some keys collide with a directory, and some are not valid paths.
-const KEYS: [&str; 10] = ["a", "d/", "d//b", "d/k", "d/k/x", "d/k/y.txt", "e/", "e/a", "e/k", "e/k/x"];
+pub(super) const KEYS: [&str; 10] = ["a", "d/", "d//b", "d/k", "d/k/x", "d/k/y.txt", "e/", "e/a", "e/k", "e/k/x"];
 const DIRECTORIES: [&str; 4] = ["d", "e", "d/k", "e/k"];
 const SIZES: [usize; 4] = [0, 10, 5000, 20_000];
 
@@ -38,6 +38,17 @@ fn accepted(reply: &Reply) -> bool {
         reply.status >= 400 && ["QuotaExceeded", "E_QUOTA"].iter().any(|code| reply.text().contains(code));
     assert!(reply.status < 300 || is_over_quota, "{} {}", reply.status, reply.text());
     !is_over_quota
+}
+
+/// Like [`accepted`], for a call in the mount.
+pub(super) fn is_within_quota(outcome: Result<(), Errno>) -> bool {
+    outcome.inspect_err(|errno| assert_eq!(*errno, Errno::DQUOT)).is_ok()
+}
+
+/// The change that sets the modification time of `file`.
+pub(super) fn time_of(file: &File) -> AttributeChange {
+    let modified = file.modified_seconds.map(|seconds| Time::At(seconds.cast_signed() * 1_000_000_000));
+    AttributeChange { modified, ..AttributeChange::default() }
 }
 
 impl Bucket {
@@ -68,7 +79,7 @@ impl Bucket {
         (!choices.is_empty()).then(|| choices.swap_remove(self.random.below(choices.len() as u64) as usize))
     }
 
-    fn library<T: Debug>(&self, call: impl Future<Output = Result<T, client::Error>>) -> bool {
+    pub(super) fn library<T: Debug>(&self, call: impl Future<Output = Result<T, client::Error>>) -> bool {
         let result = block_on(call);
         assert!(result.as_ref().err().is_none_or(|error| error.error_code() == ErrorCode::Quota), "{result:?}");
         result.is_ok()
@@ -83,22 +94,31 @@ impl Bucket {
         format!("/api/v1/files{}", self.path(&self.model.path(key)).as_str().replace('%', "%25"))
     }
 
-    /// Records a write. Without snapshots, the trash must never make it fail.
-    fn record(&mut self, key: &str, file: File, is_accepted: bool) {
-        let (needed, quota) = (self.model.held_bytes() + file.size, self.model.quota.unwrap_or(usize::MAX));
-        let replaced = self.model.current(key).filter(|_| !self.model.is_versioned).map_or(0, |old| old.size);
-        let may_be_full = self.model.had_snapshots && self.model.quota.is_some();
-        assert!(is_accepted || needed > quota || may_be_full, "a write that fits was refused");
-        assert!(!is_accepted || file.size == 0 || needed - replaced <= quota, "the quota was exceeded");
-        if is_accepted {
-            self.model.write(key, Some(file));
+    pub(super) fn record(&mut self, key: &str, file: File, is_accepted: bool) {
+        let size = file.size;
+        if !is_accepted {
+            return self.check_refusal(size);
         }
+        self.model.write(key, Some(file));
+        assert!(size == 0 || self.model.quota.is_none_or(|it| self.model.held_bytes() <= it), "the quota was exceeded");
     }
 
-    fn new_file(&self) -> File {
+    /// Without snapshots, the trash must never make a write of `size` bytes fail.
+    pub(super) fn check_refusal(&self, size: usize) {
+        let is_full = |quota| self.model.had_snapshots || self.model.held_bytes() + size > quota;
+        assert!(self.model.quota.is_some_and(is_full), "a write that fits was refused");
+    }
+
+    pub(super) fn new_file(&self) -> File {
         let (number, size) = (self.random.below(1_000_000), self.pick(SIZES).unwrap());
         let modified_seconds = Some(1_600_000_000 + number);
-        File { fill: number as u8, size, content_type: Some(number), modified_seconds, ..File::default() }
+        File {
+            writes: vec![(0..size, number as u8)],
+            size,
+            content_type: Some(number),
+            modified_seconds,
+            ..File::default()
+        }
     }
 
     fn put(&mut self, interface: Interface, key: &str) {
@@ -140,12 +160,13 @@ impl Bucket {
         if self.model.is_marker(key) {
             return;
         }
-        let File { fill, size, modified_seconds, .. } = self.new_file();
-        let file = File { fill, size, modified_seconds, ..self.model.current(key).unwrap().copy() };
+        let File { writes, size, modified_seconds, .. } = self.new_file();
+        let file = File { writes, size, has_grown: false, modified_seconds, ..self.model.current(key).unwrap().copy() };
         // Truncating an empty file makes no new version.
         if interface == Interface::Mount && file.size + self.model.current(key).unwrap().size > 0 {
-            let is_accepted = self.write_in_mount(&self.model.path(key), &file);
-            return self.record(key, file, is_accepted);
+            let is_accepted =
+                self.write_in_mount(&self.model.path(key), REPLACE, &file, |open| open.write_at(0, &file.content()));
+            return self.record_at_all_names(key, &file, is_accepted);
         }
         let path = self.path(&self.model.path(key));
         let mut metadata = block_on(self.client.stat(&path)).unwrap().metadata;
@@ -156,16 +177,20 @@ impl Bucket {
     }
 
     /// Returns false if the quota refused the content.
-    fn write_in_mount(&self, path: &str, file: &File) -> bool {
-        let open = self.mount.open(path, REPLACE).unwrap();
-        if let Err(errno) = open.write_at(0, &file.content()) {
-            assert_eq!(errno, Errno::DQUOT);
+    pub(super) fn write_in_mount(
+        &self,
+        path: &str,
+        mode: OpenMode,
+        file: &File,
+        write: impl Fn(&OpenFile) -> Result<(), Errno>,
+    ) -> bool {
+        let open = self.mount.open(path, mode).unwrap();
+        if !is_within_quota(write(&open)) {
             open.close().ok();
             return false;
         }
-        let modified = file.modified_seconds.map(|seconds| Time::At(seconds.cast_signed() * 1_000_000_000));
-        open.set_attributes(AttributeChange { modified, ..AttributeChange::default() }).unwrap();
-        open.close().inspect_err(|errno| assert_eq!(*errno, Errno::DQUOT)).is_ok()
+        open.set_attributes(time_of(file)).unwrap();
+        is_within_quota(open.close())
     }
 
     /// The key and the path of a copy by path. A file with an alias keeps that name, and any other becomes `key`.
@@ -194,7 +219,7 @@ impl Bucket {
 
     fn rename(&self, interface: Interface, from: &str, to: &str) {
         // A mount creates no missing directories.
-        let has_parent = to.rsplit_once('/').is_none_or(|(parent, _)| self.model.directories.contains_key(parent));
+        let has_parent = self.model.has_parent(to);
         if interface == Interface::Mount && has_parent {
             return self.mount.rename(from, to).unwrap();
         }
@@ -211,9 +236,12 @@ impl Bucket {
 
     fn move_file(&mut self, interface: Interface, from: &str, key: &str, directory: &str) {
         let Some((key, to)) = self.target(from, key, directory) else { return };
+        // POSIX leaves two names of one file as they are.
+        if interface == Interface::Mount && self.model.names_of(from).contains(&key) {
+            return;
+        }
         self.rename(interface, &self.model.path(from), &to);
-        let file = self.model.take(from);
-        self.model.write(&key, Some(file));
+        self.model.move_file(from, &key);
     }
 
     fn move_directory(&mut self, interface: Interface, from: &str) {
@@ -228,8 +256,7 @@ impl Bucket {
             .directories
             .extend(directories.into_iter().map(|(rest, is_explicit)| (format!("{to}{rest}"), is_explicit)));
         for key in self.model.keys_below(from) {
-            let file = self.model.take(&key);
-            self.model.write(&key.replacen(from, to, 1), Some(file));
+            self.model.move_file(&key, &key.replacen(from, to, 1));
         }
     }
 
@@ -250,6 +277,10 @@ impl Bucket {
             Interface::Mount => self.mount.remove(&self.model.path(key)).map(|()| true).unwrap(),
             _ => self.library(self.client.delete(&self.path(&self.model.path(key)), DeleteOptions::default())),
         });
+        // Like a rename, the removal of one of several names begins no history.
+        if interface == Interface::Mount && self.model.names_of(key).len() > 1 && self.model.keys[key].len() == 1 {
+            return self.model.delete_version(key, 0);
+        }
         self.model.write(key, None);
         if is_s3 {
             self.model.prune(key);

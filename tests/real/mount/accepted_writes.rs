@@ -1,7 +1,8 @@
-//! Two mounts change the same files at random, with refusals and pauses (P15).
+//! Two mounts change the same files at random, through two hard links each, with refusals, pauses and folds (P15).
 //!
 //! Each write is a record with a unique number. A record may disappear only if a program that could read it has
-//! overwritten or truncated it. All others must end in a file, a conflict copy or a recovery directory.
+//! overwritten, punched out or truncated it. All others must end in a file, a conflict copy or a recovery directory,
+//! and no file may have a record twice.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use mount::{AttributeChange, Errno};
 
 use super::Mode;
 use super::driver::{APPEND, Driver, OpenFile, UPDATE, block_on};
+use crate::old_reader::OldReader;
 
 const STEPS: usize = 300;
 const RECORD_BYTES: usize = 64;
@@ -39,6 +41,7 @@ struct Run<'a> {
     mounts: [Driver; 2],
     installation: &'a Installation,
     client: Client,
+    old_reader: OldReader,
     random: Random,
     /// The records that must survive.
     accepted: BTreeSet<u64>,
@@ -65,36 +68,48 @@ impl Run<'_> {
         self.random.below(bound as u64) as usize
     }
 
+    fn any_name(&self) -> String {
+        format!("{}{}", FILES[self.below(FILES.len())], ["", "-link"][self.below(2)])
+    }
+
     fn step(&mut self, record: u64) {
         if self.programs.len() < 2 + self.below(5) {
             let appends = self.below(2) == 0;
-            let name = FILES[self.below(FILES.len())].to_string();
+            let name = self.any_name();
             let file = self.mounts[self.below(2)].open(&name, if appends { APPEND } else { UPDATE }).unwrap();
             return self.programs.push(Program { file, appends, is_storing: false });
         }
         let index = self.below(self.programs.len());
-        match self.below(20) {
+        match self.below(21) {
             0..10 => self.write(index, record),
             10..14 => _ = is_accepted(self.programs.swap_remove(index).file.close()),
             14 => _ = is_accepted(self.programs[index].file.fsync()),
             15 => self.pause(index),
             16..18 => self.change_access(),
             18 if self.refusal.is_none() => self.begin_refusals(),
+            19 => drop(self.old_reader.fold(&format!("/admin/{}", self.any_name()))),
             _ => self.end_refusals(),
         }
     }
 
-    /// Appends a record, or overwrites or truncates the last ones.
+    /// Appends a record, or overwrites, punches out or truncates the last ones.
     fn write(&mut self, index: usize, record: u64) {
         let Program { file, appends, .. } = &self.programs[index];
         let bytes = record.to_le_bytes().repeat(RECORD_BYTES / 8);
         if *appends {
             return self.accepted.extend(is_accepted(file.append(&bytes)).then_some(record));
         }
-        let offset = (file.stat().unwrap().size as usize).saturating_sub(self.below(3) * RECORD_BYTES);
-        let Ok(mut replaced) = file.read_at(offset, 2 * RECORD_BYTES) else { return };
+        // A store can merge the records of the other mount, so none may run between the read and the write. Reading
+        // the end stores this mount's appends.
+        self.finish_stores();
+        let file = &self.programs[index].file;
+        file.read_at((file.stat().unwrap().size as usize).saturating_sub(1), 1).ok();
+        let offset = (file.stat().unwrap().size as usize).saturating_sub(self.below(5) * RECORD_BYTES);
+        let Ok(mut replaced) = file.read_at(offset, 4 * RECORD_BYTES) else { return };
         if self.below(6) == 0 {
             file.set_attributes(AttributeChange { size: Some(offset as u64), ..Default::default() }).unwrap();
+        } else if self.below(6) == 0 && is_accepted(file.punch_hole(offset, RECORD_BYTES)) {
+            replaced.truncate(RECORD_BYTES);
         } else if is_accepted(file.write_at(offset, &bytes)) {
             replaced.truncate(RECORD_BYTES);
             self.accepted.insert(record);
@@ -113,12 +128,16 @@ impl Run<'_> {
         servers.for_each(|pid| signal(pid, "CONT"));
     }
 
-    fn change_access(&mut self) {
-        // During a publication, the change could go to the conflict copy.
+    fn finish_stores(&mut self) {
         for program in self.programs.iter_mut().filter(|program| program.is_storing) {
             is_accepted(program.file.fsync());
             program.is_storing = false;
         }
+    }
+
+    fn change_access(&mut self) {
+        // During a publication, the change could go to the conflict copy.
+        self.finish_stores();
         self.check_access();
         let index = self.below(FILES.len());
         let mode = 0o600 + self.below(0o200) as u32;
@@ -168,12 +187,14 @@ fn every_accepted_write_reaches_a_file_a_conflict_copy_or_the_recovery_directory
         mounts: [Mode::Shared; 2].map(|mode| attach(&client, mode)),
         installation: &installation,
         client,
+        old_reader: OldReader::new(&installation),
         random: Random::seeded(dbfs_tests::seed(1)),
         accepted: BTreeSet::new(),
         access: [(0o644, 0); 3],
     };
     for size in FILES {
         run.mounts[0].write(&size.to_string(), &vec![0; size]).unwrap();
+        run.mounts[0].link(&size.to_string(), &format!("{size}-link")).unwrap();
     }
     (1..=STEPS as u64).for_each(|record| run.step(record));
     run.end_refusals();
@@ -184,7 +205,14 @@ fn every_accepted_write_reaches_a_file_a_conflict_copy_or_the_recovery_directory
     let reader = attach(&run.client, Mode::Shared);
     let stored: Vec<_> = reader.list("").unwrap().iter().map(|name| reader.read(name).unwrap()).collect();
     println!("{} records, {} stored files, {} rescued files", run.accepted.len(), stored.len(), rescued.len());
-    assert!(stored.len() > FILES.len(), "the run had no conflict");
+    assert!(stored.len() > 2 * FILES.len(), "the run had no conflict");
+    for size in FILES {
+        assert!(reader.read(&size.to_string()) == reader.read(&format!("{size}-link")), "the links of {size} differ");
+    }
+    for content in &stored {
+        let mut seen = BTreeSet::new();
+        assert_eq!(records(content).find(|record| !seen.insert(*record)), None, "a record is repeated");
+    }
     assert_eq!(rescued.iter().map(|(name, _)| name).find(|name| name.ends_with(".partial")), None);
     let found: BTreeSet<u64> =
         stored.iter().chain(rescued.iter().map(|(_, it)| it)).flat_map(|it| records(it)).collect();

@@ -1,8 +1,9 @@
 //! What saves through a mount leave in the trash and the history, and what they keep of a file.
 
-use super::driver::{Driver, block_on};
-use super::{SIZES, User, random_bytes};
+use super::driver::{Driver, UPDATE, block_on};
+use super::{SIZES, User, assert_same, random_bytes};
 use crate::interfaces::s3::elements;
+use crate::old_reader::OldReader;
 
 /// Saves `in-place` and `by-rename` once for each of [`SIZES`], and uses a temporary file as often.
 fn save_repeatedly(user: &User, mount: Driver) {
@@ -63,6 +64,40 @@ fn object_lock_keeps_every_version() {
         for key in ["in-place", "by-rename", "temporary"] {
             assert!(SIZES.iter().all(|size| versions.contains(&(key.to_owned(), *size))), "{key}: {versions:?}");
         }
+    });
+}
+
+#[test]
+fn locked_versions_of_both_links_keep_their_bytes_through_later_patches_and_folds() {
+    User::in_each_mode("locked-patches", |user, mode| {
+        user.set_bucket("--object-lock");
+        let old_reader = OldReader::new(user.tenant.installation());
+        let mut content = random_bytes(SIZES[1], 1);
+        user.upload("f", &content);
+        let mount = user.mount(mode);
+        mount.link("f", "link").unwrap();
+        let file = mount.open("f", UPDATE).unwrap();
+        let mut versions = Vec::new();
+        for step in 1..=9 {
+            let bytes = [step as u8; 300];
+            let range = step * 50..step * 50 + bytes.len();
+            match step % 3 {
+                0 => file.write_at(range.start, &bytes).map(|()| content[range].copy_from_slice(&bytes)),
+                1 => file.punch_hole(range.start, range.len()).map(|()| content[range].fill(0)),
+                _ => file.append(&bytes).map(|()| content.extend(bytes)),
+            }
+            .unwrap();
+            file.fsync().unwrap();
+            for key in ["f", "link"] {
+                versions
+                    .push((format!("{key}?versionId={}", user.stat(key).version().unwrap().get()), content.clone()));
+            }
+            if step % 4 == 0 {
+                old_reader.fold(user.path("link").as_str());
+            }
+        }
+        let s3 = user.s3();
+        versions.iter().for_each(|(target, content)| assert_same(&s3.get(target).body, content, target));
     });
 }
 

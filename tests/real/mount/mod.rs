@@ -19,6 +19,7 @@ mod read_locks;
 mod refusals;
 mod sharing;
 mod snapshots;
+mod two_mounts;
 
 use client::Client;
 use client::names::{Entry, ListOptions};

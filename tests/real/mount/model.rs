@@ -8,6 +8,7 @@ use mount::{AttributeChange, Errno, Kind, Time};
 
 use super::driver::{APPEND, Driver, OpenFile, READ, REPLACE, UPDATE};
 use super::{Mode, User, assert_same, random_bytes};
+use crate::old_reader::OldReader;
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 const OPEN_FILES_MAX: usize = 4;
@@ -35,6 +36,7 @@ struct Run<'a> {
     /// Each with the index of its inode, and whether it may write.
     open: Vec<(OpenFile, usize, bool)>,
     driver: Driver,
+    old_reader: OldReader,
     has_spilled: bool,
 }
 
@@ -83,7 +85,7 @@ impl Run<'_> {
 
     fn step(&mut self) {
         let (path, existing) = (self.any_path(), self.pick(self.paths.keys().cloned()));
-        let (action, handle) = (self.random.below(40), self.pick(0..self.open.len()));
+        let (action, handle) = (self.random.below(49), self.pick(0..self.open.len()));
         println!("action {action}: {path}, {existing:?}, inode {:?}", handle.map(|it| self.open[it].1));
         match (action, existing, handle) {
             (0..9, _, Some(handle)) => self.write(handle),
@@ -97,6 +99,13 @@ impl Run<'_> {
             (30..32, ..) => self.make_directory_or_link(&path),
             (32, ..) => self.driver.drop_caches(),
             (33, ..) => self.driver.sync().unwrap(),
+            (34..37, Some(from), _) => self.link(&from, &path),
+            (37..39, _, Some(handle)) => self.punch_hole(handle),
+            (39..42, _, Some(handle)) => {
+                self.write(handle);
+                self.open[handle].0.fsync().unwrap();
+            }
+            (42, ..) => self.fold(),
             _ => self.open(&path),
         }
         self.has_spilled |= self.driver.filesystem.statistics().staging_bytes > 0;
@@ -155,10 +164,45 @@ impl Run<'_> {
         self.inodes[index].content[offset..][..bytes.len()].copy_from_slice(&bytes);
     }
 
+    fn punch_hole(&mut self, handle: usize) {
+        let (file, index, true) = &self.open[handle] else { return };
+        let size = self.inodes[*index].content.len();
+        if size == 0 {
+            return;
+        }
+        let offset = self.offset() % size;
+        let length = self.offset() + 1;
+        println!("punch {length} at {offset}");
+        file.punch_hole(offset, length).unwrap();
+        self.inodes[*index].content[offset..size.min(offset + length)].fill(0);
+        self.inodes[*index].modified = None;
+    }
+
+    fn fold(&self) {
+        self.driver.sync().unwrap();
+        for path in self.user.paths().iter().filter(|path| self.kind(path) == Some(Kind::File)) {
+            self.old_reader.fold(self.user.path(path).as_str());
+        }
+    }
+
+    fn link(&mut self, from: &str, to: &str) {
+        // The kernel refuses these by itself.
+        if self.kind(from) == Some(Kind::Directory) || self.kind(to).is_some() {
+            return;
+        }
+        self.driver.link(from, to).unwrap();
+        self.paths.insert(to.to_owned(), self.paths[from]);
+        self.touch_parent(to);
+    }
+
+    fn count_links(&self, index: usize) -> u32 {
+        self.paths.values().filter(|other| **other == index).count() as u32
+    }
+
     fn read(&self, handle: usize) {
         let (file, index, _) = &self.open[handle];
         assert_same(&file.read_all().unwrap(), &self.inodes[*index].content, "the open file");
-        assert_eq!(file.stat().unwrap().links > 0, self.paths.values().any(|other| other == index));
+        assert_eq!(file.stat().unwrap().links, self.count_links(*index));
     }
 
     fn make_directory_or_link(&mut self, path: &str) {
@@ -188,9 +232,9 @@ impl Run<'_> {
 
     fn rename(&mut self, from: &str, to: &str) {
         let is_directory = |path| self.kind(path).map(|kind| kind == Kind::Directory);
-        // The kernel refuses these by itself.
+        // The kernel handles these by itself.
         let mixes_kinds = is_directory(to).is_some_and(|it| Some(it) != is_directory(from));
-        if mixes_kinds || from == to || is_below(to, from) || is_below(from, to) {
+        if mixes_kinds || self.paths.get(from) == self.paths.get(to) || is_below(to, from) || is_below(from, to) {
             return;
         }
         if self.has_children(to) {
@@ -243,6 +287,7 @@ impl Run<'_> {
     fn check_path(&self, path: &str) {
         let (inode, found) = (&self.inodes[self.paths[path]], self.driver.stat(path).unwrap());
         assert_eq!((found.kind, found.number, found.mode), (inode.kind, inode.number, inode.mode), "{path}");
+        assert_eq!(found.links, self.count_links(self.paths[path]), "{path}");
         match inode.modified {
             Some(modified) => assert_eq!(found.modified, modified, "{path}"),
             None => {
@@ -281,9 +326,11 @@ impl Run<'_> {
 fn run(name: &str, mode: Mode, mounts: usize) {
     let (user, random) = (&User::new(name), Random::seeded(dbfs_tests::seed(1)));
     let (inodes, paths, open) = Default::default();
-    let mut run = Run { user, mode, random, inodes, paths, open, driver: mount(user, mode), has_spilled: false };
+    let old_reader = OldReader::new(user.tenant.installation());
+    let mut run =
+        Run { user, mode, random, inodes, paths, open, driver: mount(user, mode), old_reader, has_spilled: false };
     for _ in 0..mounts {
-        (0..150).for_each(|_| run.step());
+        (0..180).for_each(|_| run.step());
         run.remount();
     }
     assert!(run.has_spilled);

@@ -27,7 +27,7 @@ struct Run {
     repeats: bool,
 }
 
-const RUNS: [Run; 12] = [
+const RUNS: [Run; 13] = [
     // The runs `upgrade` and `torture` have the tests that this run skips, except for the one that writes a fixture.
     Run::once(
         "long",
@@ -39,6 +39,12 @@ const RUNS: [Run; 12] = [
     Run::repeated("fuzz", "--lib --bins", "fuzz::", &[("DBFS_FUZZ_SECONDS", "10")]),
     Run::repeated("properties", "--lib", "", &[]),
     Run::repeated("interfaces", "--test real", "interfaces_agree", &[]),
+    Run::repeated(
+        "mounts",
+        "--test real",
+        "mount::model mount::two_mounts mount::accepted_writes kernel::records",
+        &[],
+    ),
     Run::repeated("logs", "--test whole_group", "replay::random_log", &[]),
     Run::repeated("linearizability", "--test whole_group", "histories_under_partitions", &[]),
     Run::repeated(

@@ -71,6 +71,8 @@ fn restored_cluster_reports_its_lost_files_until_they_are_replaced_or_written_of
 fn assert_every_interface_shows_the_loss(site: &Site) {
     for line in [
         "stat /admin/after/copy",
+        "stat /admin/after/link",
+        "list -l /admin/after/appended",
         "list -l /admin/after/multipart",
         "search -l /admin/after plain",
         "versions list /vault/after/versioned",
@@ -237,7 +239,7 @@ fn damaged_chunk_loses_every_version_that_shares_it() {
     let Some(mut site) = Site::start(ONE_NODE, &[SMALL_SEGMENTS, SCRUB_SOON].concat()) else { return };
     site.fill("all");
     site.installation.process("alpha-1").kill();
-    for name in ["plain", "updated", "multipart"] {
+    for name in ["plain", "updated", "multipart", "folded"] {
         let content = std::fs::read(site.source(&format!("/admin/all/{name}"))).unwrap();
         crate::repair::damage(&site.installation, "alpha-1", &content[..4096]);
     }

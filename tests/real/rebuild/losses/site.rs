@@ -1,11 +1,15 @@
 //! An installation with every kind of content, and the comparison of its reports with what can be read.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::FileExt;
 
 use dbfs_tests::{Installation, Ran, S3Server, Shape, digest_of, reserve, until, write_generated};
 use serde_json::Value;
 
 use crate::interfaces::s3::{S3, elements};
+use crate::mount::Mode;
+use crate::mount::driver::{Driver, UPDATE, block_on};
+use crate::old_reader::OldReader;
 
 const CHUNKED: u64 = 100_000;
 const PART: usize = 5 << 20;
@@ -53,6 +57,8 @@ impl Site {
         let tier = S3Server::start()?;
         let own = [
             ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms"),
+            // A fold changes where the content of a file is.
+            ("DBFS__SUPERNODE__TIMINGS__FOLD_AFTER", "1h"),
             ("DBFS__CHUNKSERVER__TIER__PERIOD", "200ms"),
             ("DBFS__CHUNKSERVER__CACHE__BYTES_MAX", "0"),
         ];
@@ -126,8 +132,40 @@ impl Site {
         self.run(&format!("versions restore {versioned}")).ok();
         self.record(&versioned, &self.source("/first"), Stored::OnDisks);
 
+        self.fill_in_place(top);
         self.fill_through_s3(top);
         self.run("tier status cold --wait").ok();
+    }
+
+    /// Changes copies of the files `plain` and `inline` through a mount.
+    fn fill_in_place(&mut self, top: &str) {
+        let at = |name: &str| format!("/admin/{top}/{name}");
+        let client = block_on(crate::clients::connect(&self.installation));
+        let mount = Driver::attach(&client, format!("/admin/{top}").parse().unwrap(), Mode::Shared, |_| {}).unwrap();
+        for (name, original, offset, stored) in [
+            ("patched", "plain", 5000, Stored::OnDisks),
+            ("appended", "plain", CHUNKED, Stored::OnDisks),
+            ("sparse", "plain", 10 * CHUNKED, Stored::OnDisks),
+            ("folded", "plain", 0, Stored::OnDisks),
+            ("patched-inline", "inline", 100, Stored::Inline),
+        ] {
+            let source = self.source(&at(name));
+            std::fs::copy(self.source(&at(original)), &source).unwrap();
+            self.run(&format!("cp {} {}", at(original), at(name))).ok();
+            self.record(&at(name), &source, stored);
+            let bytes = name.repeat(20).into_bytes();
+            let file = mount.open(name, UPDATE).unwrap();
+            file.write_at(offset as usize, &bytes).unwrap();
+            file.close().unwrap();
+            std::fs::File::options().write(true).open(&source).unwrap().write_all_at(&bytes, offset).unwrap();
+            self.record(&at(name), &source, stored);
+        }
+        mount.link("patched", "link").unwrap();
+        std::fs::copy(self.source(&at("patched")), self.source(&at("link"))).unwrap();
+        self.record(&at("link"), &self.source(&at("link")), Stored::OnDisks);
+        mount.unmount();
+        let folded = OldReader::new(&self.installation).fold(&at("folded"));
+        assert!(!folded.patch_digest.is_empty(), "the mount has written no patch");
     }
 
     fn fill_through_s3(&mut self, top: &str) {
