@@ -78,5 +78,16 @@ fn sparse_file_sends_only_its_data() {
         let mut content = vec![0; 40 * MIB];
         offsets.into_iter().for_each(|offset| content[offset..][..data.len()].copy_from_slice(&data));
         user.assert_stored("image", &content);
+
+        // An upload would have to send the holes that are not folded yet.
+        let file = mount.open("image", UPDATE).unwrap();
+        truncate(&file, 64 * MIB);
+        file.fsync().unwrap();
+        offsets.into_iter().for_each(|offset| file.write_at(offset + 5, &data).unwrap());
+        file.fsync().unwrap();
+        assert_eq!(mount.filesystem.statistics().uploaded_bytes, 1_800_000);
+        for offset in offsets {
+            assert_same(&file.read_at(offset + 5, data.len()).unwrap(), &data, "the image");
+        }
     });
 }

@@ -1,7 +1,7 @@
 //! `open`, `close` and `fsync`: the points at which a shared mount meets the other clients.
 //!
-//! Invariant: a change of existing bytes is never published in the background, so a killed mount leaves no such change
-//! half-written. For files that only grow, see `publish/interim.rs`.
+//! Invariant: a change of existing bytes is never published in the background, while the program may still be making
+//! it. For files that only grow, see `publish/interim.rs`.
 
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use client::download::Reader;
 use parking_lot::Mutex;
-use proto::mounts::v1::Inode;
+use proto::mounts::v1::{Inode, Patched};
 use proto::names::v1::Entry;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -18,6 +18,8 @@ pub(crate) struct Base {
     pub(crate) lineage: u64,
     /// See `Inode.generation`.
     pub(crate) generation: u64,
+    /// The version had patches that were not folded, so an upload may not be able to keep its chunks.
+    pub(crate) has_patches: bool,
     sources: Mutex<Sources>,
     /// Held while the reader is opened, so that concurrent reads share it.
     pub(crate) opening: tokio::sync::Mutex<()>,
@@ -45,7 +47,13 @@ impl Base {
 
     pub(crate) fn of_entry(entry: &Entry, inode: Inode) -> Self {
         // The copy frees the buffer of the reply.
-        Self::new(entry.version, Bytes::copy_from_slice(lasting_digest(entry)), entry.size, inode)
+        let digest = Bytes::copy_from_slice(lasting_digest(entry));
+        Self { has_patches: entry.patch_digest == entry.digest, ..Self::new(entry.version, digest, entry.size, inode) }
+    }
+
+    pub(crate) fn of_patch(version: u64, patched: &Patched) -> Self {
+        let digest = Bytes::copy_from_slice(&patched.digest);
+        Self { has_patches: true, ..Self::new(version, digest, patched.size, patched.inode.unwrap_or_default()) }
     }
 
     /// Whether a version with this lineage and size begins with the bytes of this one.

@@ -42,11 +42,11 @@ impl Filesystem {
         counts.patches += 1;
         counts.uploaded_bytes +=
             pieces.iter().filter(|it| !it.is_zeros).map(|it| it.range.end - it.range.start).sum::<u64>();
-        let wire::Patched { size, digest, inode, is_merged } = outcome
+        let patched = outcome
             .patched
             .ok_or(Error::new(Errno::IO, "the supernode did not describe the new version").in_doubt())?;
-        let base =
-            Arc::new(Base::new(outcome.version, Bytes::copy_from_slice(&digest), size, inode.unwrap_or_default()));
+        let base = Arc::new(Base::of_patch(outcome.version, &patched));
+        let is_merged = patched.is_merged;
         Ok(Some(Published { bytes: bytes.filter(|_| !is_merged), ..Progress { base, rest: None, is_merged }.into() }))
     }
 

@@ -1,21 +1,25 @@
 //! Chooses the next request of a publication.
 //!
-//! A change of existing bytes is one request, so that it is atomic. Growth may take several, each of which leaves a
-//! prefix of the content. So may a change that keeps losing the race against smaller ones.
+//! Growth may take several requests, each of which leaves a prefix of the content. A change of existing bytes is one
+//! atomic request, unless its upload would be many times larger, or keeps losing the race against smaller changes.
 
 use std::ops::Range;
 
 use proto::mounts::{PATCH_BYTES_MAX, PATCH_RANGES_MAX};
 
 use super::job::Job;
-use crate::data::content::{Content, Data};
+use crate::data::content::{Content, Data, Extent};
 
 /// Up to this much growth is sent as patches.
 pub(super) const FAST_GROWTH_BYTES: u64 = 2 << 20;
 /// A content with this many zeros is sparse. An upload would have to send them.
 const SPARSE_ZERO_BYTES: u64 = 16 << 20;
-/// Up to this much data of a sparse content is sent as patches. The supernodes hold little more for one file.
-const SPARSE_DATA_BYTES: u64 = 12 << 20;
+/// The limit on sparse or scattered data that is sent as patches. The supernodes hold little more for one file.
+const SERIES_BYTES_MAX: u64 = 12 << 20;
+/// An upload of this size is worth a series of patches.
+const COSTLY_UPLOAD_BYTES: u64 = 64 << 20;
+/// The chunk size for estimating an upload.
+const TYPICAL_CHUNK_BYTES: u64 = 4 << 20;
 /// The limit on an upload of records that competes with other clients. A longer one would lose more often.
 const CONTENDED_UPLOAD_BYTES: u64 = 8 << 20;
 
@@ -26,7 +30,7 @@ pub(super) struct Conditions {
     pub(super) takes_zeros: bool,
     /// They also take patches with data.
     pub(super) takes_data: bool,
-    /// Uploads lose against other clients, or would each leave a locked version.
+    /// Uploads are costly, lose against other clients, or would each leave a locked version.
     pub(super) avoids_uploads: bool,
 }
 
@@ -43,19 +47,33 @@ pub(super) struct Step {
     pub(super) patch: Option<Vec<Piece>>,
 }
 
+/// Whether the changes need several patches, and an upload might send many times as much.
+pub(super) fn is_scattered(content: &Content) -> bool {
+    if content.size < COSTLY_UPLOAD_BYTES || content.extends_base() || content.is_cut() {
+        return false;
+    }
+    let touched_bytes = content.chunks_with(TYPICAL_CHUNK_BYTES, |_| true).len() as u64 * TYPICAL_CHUNK_BYTES;
+    (content.base.has_patches || touched_bytes >= COSTLY_UPLOAD_BYTES)
+        && changed_data(content).map(|extent| extent.length).sum::<u64>() <= SERIES_BYTES_MAX
+        && first_patch(content).end < content.size
+}
+
+fn changed_data(content: &Content) -> impl Iterator<Item = Extent> {
+    content.changed_extents().filter(|extent| extent.data != Data::Zeros)
+}
+
 pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
     let content = &job.content;
     let upload = |end| Step { end, patch: None };
     if content.relies_on_draft() {
         return upload(content.size);
     }
-    let data = || content.changed_extents().filter(|extent| extent.data != Data::Zeros);
-    let data_bytes: u64 = data().map(|extent| extent.length).sum();
+    let data_bytes: u64 = changed_data(content).map(|extent| extent.length).sum();
     let is_sparse = content.size - content.base_bytes() >= data_bytes + SPARSE_ZERO_BYTES;
     let can_patch = if data_bytes == 0 { conditions.takes_zeros } else { conditions.takes_data };
     let grows = content.extends_base() && !content.is_cut();
     let is_log = content.has_only_records() || job.is_interim;
-    let is_little = (is_log && data_bytes <= FAST_GROWTH_BYTES) || (is_sparse && data_bytes <= SPARSE_DATA_BYTES);
+    let is_little = (is_log && data_bytes <= FAST_GROWTH_BYTES) || (is_sparse && data_bytes <= SERIES_BYTES_MAX);
     if can_patch && content.base.version != 0 {
         let step = first_patch(content);
         let is_whole = step.end == content.size && (content.uses_base() || is_log || is_sparse);
@@ -70,7 +88,7 @@ pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
     if can_patch && grows && is_sparse && is_little && !job.stored.exists() {
         return upload(0);
     }
-    let data_end = data().last().map_or(0, |extent| extent.range().end);
+    let data_end = changed_data(content).last().map_or(0, |extent| extent.range().end);
     let ends_in_hole = grows && data_end > 0 && content.size - data_end >= SPARSE_ZERO_BYTES;
     upload(if ends_in_hole && conditions.takes_zeros { data_end } else { content.size })
 }

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 
 use super::job::{Job, Published, discard};
 use super::merge::Comparison;
-use super::plan::{Conditions, Step, next_step};
+use super::plan::{Conditions, Step, is_scattered, next_step};
 use crate::data::base::Base;
 use crate::data::content::Progress;
 use crate::error::{Errno, Error, Result};
@@ -73,8 +73,13 @@ impl Filesystem {
 
 impl Publication<'_> {
     async fn run(&mut self) -> Result<Published> {
-        // A refusal would end the draft. A merge beforehand keeps its chunks.
-        if self.job.is_shared() && self.job.content.draft().is_some() && !self.job.content.is_cut() {
+        let content = &self.job.content;
+        self.conditions.avoids_uploads =
+            is_scattered(content) && !self.filesystem.keeps_versions(&self.job.target).await?;
+        // A late conflict would leave a part of the changes in the file. A refusal would end the draft, whose chunks a
+        // merge can keep.
+        let is_series = !content.has_only_records() && next_step(&self.job, self.conditions).end < content.size;
+        if self.job.is_shared() && (is_series || content.draft().is_some()) && !content.is_cut() {
             match self.compare().await? {
                 Comparison::Unchanged => {}
                 Comparison::Compatible(current) => self.move_to(&current)?,
@@ -174,8 +179,8 @@ impl Publication<'_> {
     fn count_lost_race(&mut self) {
         self.lost_races += 1;
         let races_max = if self.job.content.has_only_records() { RECORD_RACES_MAX } else { ATOMIC_RACES_MAX };
-        self.conditions =
-            Conditions { avoids_uploads: self.lost_races >= races_max, ..self.filesystem.first_conditions() };
+        let avoids_uploads = self.conditions.avoids_uploads || self.lost_races >= races_max;
+        self.conditions = Conditions { avoids_uploads, ..self.filesystem.first_conditions() };
     }
 
     /// Drops the changes below `end`.
