@@ -25,7 +25,7 @@ const RACES: Schedule =
 const ATOMIC_RACES_MAX: u32 = 4;
 /// The same for records. The first loss may only mean that the base was old.
 const RECORD_RACES_MAX: u32 = 2;
-/// How often a comparison is repeated because the current version has disappeared.
+/// How often a comparison is repeated if it has no result, or does not explain a refusal.
 const COMPARISONS_MAX: u32 = 5;
 
 const POSTPONED: Error = Error::new(Errno::AGAIN, "the changes wait until the file is closed");
@@ -87,6 +87,7 @@ impl Publication<'_> {
             }
         }
         let mut pauses = RACES.start();
+        let mut repeats = 0..COMPARISONS_MAX;
         loop {
             let step = next_step(&self.job, self.conditions);
             match self.send(&step).await {
@@ -96,8 +97,12 @@ impl Publication<'_> {
                 Err(error) if error.is_outdated() && self.job.is_shared() => {
                     let pause = pauses.next(&self.filesystem.random, Duration::ZERO).unwrap_or(RACES.longest);
                     self.filesystem.clock.sleep(pause).await;
-                    let Comparison::Compatible(current) = self.compare().await? else { break };
-                    self.move_to(&current)?;
+                    match self.compare().await? {
+                        Comparison::Compatible(current) => self.move_to(&current)?,
+                        // The file may have changed back, as an empty log does when it is rotated.
+                        Comparison::Unchanged if self.job.content.has_only_records() && repeats.next().is_some() => {}
+                        Comparison::Unchanged | Comparison::Conflicting => break,
+                    }
                     self.count_lost_race();
                 }
                 Err(error) if error.is_outdated() && step.patch.is_some() => break,
