@@ -161,3 +161,15 @@ fn fsync_after_a_partial_refusal_repeats_no_record() {
     log.fsync().unwrap();
     user.assert_stored("log", &content);
 }
+
+/// The servers check the login first, so its refusal says nothing about an earlier attempt with the same key.
+#[test]
+fn record_with_an_unknown_outcome_is_rescued_and_not_sent_again() {
+    let user = User::new("append-in-doubt");
+    let mount = user.mount(Mode::Shared);
+    let log = mount.create("log", APPEND).unwrap();
+    log.append(b"record").unwrap();
+    user.tenant.installation().run(["user", "disable", &user.name]).ok();
+    assert_eq!([log.fsync(), log.fsync(), log.close()], [Err(Errno::ACCESS), Ok(()), Ok(())]);
+    assert_eq!(mount.unmount_and_read_unsaved(), [("log".to_owned(), b"record".to_vec())]);
+}
