@@ -34,6 +34,21 @@ fn writer_and_reader_follow_a_rotated_log() {
 }
 
 #[test]
+fn call_by_path_does_not_follow_a_cached_name() {
+    let user = User::new("cached-name");
+    let mount = user.mount_with(Mode::Shared, |options| options.cache_ttl = Duration::from_secs(3600));
+    let other = uncached_mount(&user);
+    for name in ["a", "b"] {
+        mount.write(name, b"rotated").unwrap();
+        other.rename(name, &format!("{name}.1")).unwrap();
+        other.write(name, b"next").unwrap();
+        if name == "a" { mount.set_xattr("a", "user.x", Some(b"1")) } else { mount.link("b", "c") }.unwrap();
+    }
+    assert_eq!(["a", "a.1"].map(|name| other.xattr_names(name).unwrap().len()), [1, 0]);
+    user.assert_stored("c", b"next");
+}
+
+#[test]
 fn open_file_keeps_writing_to_a_name_that_the_mount_has_never_seen() {
     User::in_each_mode("unseen-name", |user, mode| {
         for size in SIZES {

@@ -30,6 +30,7 @@ impl Filesystem {
                 return self.queue_link(state, id, to);
             }
         }
+        self.check_cached_name(id).await?;
         self.save(id).await?;
         let _turn = self.take_turn(Some(id)).await;
         let change = {

@@ -40,6 +40,7 @@ impl Filesystem {
         }
         while !self.try_queue_removal(id, &EntryName::new(parent, name), is_directory)? {
             self.drain().await?;
+            drop(self.take_turn(Some(id)).await);
         }
         Ok(())
     }

@@ -23,10 +23,7 @@ impl Filesystem {
         if let Some(size) = change.size {
             self.store_records(id).await?;
             if !is_through_handle {
-                self.revalidate(id, false).await.map_err(|error| match error.errno {
-                    Errno::STALE => self.refuse_node_as_stale(&mut self.state.lock(), id, error),
-                    _ => error,
-                })?;
+                self.require_current_name(id).await?;
             }
             if std::mem::take(&mut change.drops_privileges) {
                 self.drop_privileges(id)?;
@@ -46,6 +43,7 @@ impl Filesystem {
 
     /// Changes the metadata of a node. `build` gets the time of the change.
     pub(super) async fn edit(&self, id: NodeId, build: impl FnOnce(&mut State, i64) -> Result<Edit>) -> Result<()> {
+        self.check_cached_name(id).await?;
         let policy = self.policy(id);
         let _turn = if policy.queues_changes() { None } else { self.take_turn(Some(id)).await };
         let (edit, change) = {

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use crate::error::{Errno, Error};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::node::{EntryName, NodeId};
@@ -34,6 +34,26 @@ impl Filesystem {
             self.mark_contended(state, *former);
         }
         self.refuse_as_stale(state, entry, cause)
+    }
+
+    /// Like [`Filesystem::revalidate`], but makes the kernel repeat the call if the name is out of date.
+    pub(super) async fn require_current_name(&self, id: NodeId) -> Result<()> {
+        self.revalidate(id, false).await.map_err(|error| match error.errno {
+            Errno::STALE => self.refuse_node_as_stale(&mut self.state.lock(), id, error),
+            _ => error,
+        })
+    }
+
+    /// Call this before a change that follows its file. For a closed file, the program means the file that has the
+    /// name now, which may not be the one that the kernel has cached.
+    pub(super) async fn check_cached_name(&self, id: NodeId) -> Result<()> {
+        let is_cached = {
+            let mut state = self.working_state()?;
+            let is_shared = !state.tree.policy(id).trusts_cache();
+            let node = state.tree.node(id)?;
+            is_shared && !node.is_uncached && node.file().is_ok_and(|file| file.users == 0)
+        };
+        if is_cached && self.in_place() { self.require_current_name(id).await } else { Ok(()) }
     }
 
     pub(super) fn mark_contended(&self, state: &mut State, entry: EntryName) {
