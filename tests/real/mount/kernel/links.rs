@@ -10,6 +10,7 @@ const WORK: &str = r#"
     ln -P source/{file,symlink,pipe} source/sub
     mkdir -p $top/tar
     tar -cf - -C source . | tar -xf - -C $top/tar
+    ln -f $top/tar/pipe $top/tar/sub # tar does not record the links of a pipe.
     rsync -aH source/ $top/first
     rsync -aH --link-dest=../first source/ $top/second
     cp -al $top/first $top/third
