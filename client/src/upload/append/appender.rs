@@ -83,8 +83,8 @@ impl<'a> Appender<'a> {
             let before = self.done.appended.get();
             let result = self.store_head(&rest, is_contended, shutdown).boxed().await;
             self.progress.set_bytes_done(self.done.appended.get());
+            rest.advance(self.done.appended.get() - before);
             let Err(error) = result else {
-                rest.advance(self.done.appended.get() - before);
                 backoff.record_progress();
                 misses = 0;
                 continue;
@@ -140,7 +140,8 @@ impl<'a> Appender<'a> {
             Err(Error::UploadFailed { source, .. }) => return Err(self.record_refusal(*source)),
             Err(error) => return Err(error),
         }
-        Ok(())
+        // The rest of the input may arrive after the file has been renamed.
+        if batch.growth() == Growth::Interim { self.look_up().await } else { Ok(()) }
     }
 
     async fn patch(&mut self, file: &Destination, batch: &Batch) -> Result<(), Error> {
