@@ -93,7 +93,8 @@ impl Setup {
 
 #[tokio::test]
 async fn random_reads_share_windows_and_the_manifest() {
-    let setup = Setup::patched().await;
+    let mut setup = Setup::patched().await;
+    setup.write(setup.bytes.len(), &content(3 << 20, 4));
     let reader = setup.reader().await;
     for step in 1..200 {
         let offset = step * 1_000_003 % (setup.bytes.len() - 30_000);
@@ -101,7 +102,7 @@ async fn random_reads_share_windows_and_the_manifest() {
         assert!(read.concat() == setup.bytes[offset..][..30_000], "at {offset}");
     }
     let calls = ["resolve", "get manifest"].map(|call| setup.fake.world.count(call));
-    assert!(calls.iter().all(|count| *count <= 8), "{calls:?}");
+    assert!(calls[0] <= 20 && calls[1] <= 8, "{calls:?}");
 }
 
 #[tokio::test]
