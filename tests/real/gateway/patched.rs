@@ -44,7 +44,8 @@ fn read_everywhere(site: &Site<Tenant>, bucket: &str, link: &str) -> Vec<Vec<u8>
         all.extend(["cli", "s3", "dav"].map(|way| get(format!("/api/v1/files/{target}/by-{way}"))));
     }
     let archive = get(format!("/api/v1/zip/{bucket}/d"));
-    assert!(archive.windows(all[0].len()).any(|member| member == all[0]));
+    // An archive consists of uncompressed blocks of this length.
+    assert!(all[0].chunks(u16::MAX.into()).all(|block| archive.windows(block.len()).any(|found| found == block)));
     all
 }
 

@@ -208,6 +208,7 @@ pub(super) const FAILURES: &[(&[&str], &str)] = &[
     (&["upload", "-r", "TREE", "/admin/f"], "/admin/f"),
     (&["upload", "FILE"], ""),
     (&["update", "FILE", "/admin/none"], "/admin/none"),
+    (&["append", "FILE", "/admin"], "/admin"),
     (&["download", "/admin/none", "TO"], "/admin/none"),
     (&["cat", "/admin/none"], "/admin/none"),
     (&["list", "/admin/none"], "/admin/none"),

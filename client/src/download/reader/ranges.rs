@@ -203,6 +203,7 @@ impl RangeReader {
             let latest = Arc::clone(&self.layout.lock().latest);
             let version = latest.resolve_at(start, request.patch_bytes_max).await?;
             let view = self.layout.lock().insert(version);
+            latest.router.throttle.acquire(view.window.memory_bytes() as u64).await;
             if view.window.extent.contains(wanted.start) {
                 return Ok(view);
             }

@@ -153,6 +153,7 @@ impl<'a> Appender<'a> {
             ..Patch::default()
         };
         let request = request_of(patch, time_nanos);
+        self.client.0.throttle.acquire(batch.length()).await;
         let key = self.client.upload_key().await?;
         self.in_doubt = batch.length();
         let outcome = self.client.mounts().change(key, request).await?.pop();
