@@ -26,6 +26,7 @@ mod faults;
 mod file_moves;
 mod files;
 mod floods;
+mod folds;
 mod foreground;
 mod full_disk;
 mod gateway;
