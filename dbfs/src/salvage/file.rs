@@ -46,7 +46,8 @@ impl FileContent {
 
     /// The file of `size` bytes that `patches` make of this one.
     pub(super) fn with_patches(self, patches: Patches, size: u64) -> Self {
-        Self { overlay: Some(Arc::new(Overlay { patches, size })), ..self }
+        let is_changed = !patches.is_empty() || size != self.size();
+        Self { overlay: is_changed.then(|| Arc::new(Overlay { patches, size })), ..self }
     }
 
     pub(super) const fn has_patches(&self) -> bool {

@@ -40,6 +40,10 @@ pub(super) fn read(tables: &Connection, chain: u64, sequence: u64) -> rusqlite::
 }
 
 impl Patches {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Replaces the bytes from `start` to `end` with `content`, or with zeros if that is empty.
     pub(super) fn add(&mut self, start: u64, end: u64, content: Bytes) {
         if start < end {
