@@ -30,7 +30,8 @@ impl<O> Jobs<O> {
     where
         F: Future<Output = Result<(), RpcError>> + Send + 'static,
     {
-        self.0.retain(|id, _| orders.contains_key(id));
+        // The supernodes may learn of a failure before the next poll. Its error must still be collected.
+        self.0.retain(|id, job| orders.contains_key(id) || job.task.is_finished());
         for (id, latest) in orders {
             if let Some(job) = self.0.get(&id) {
                 job.order.send_replace(latest);
