@@ -22,8 +22,9 @@ const WORK: &str = r#"
 const VERIFY: &str = r#"
     for name in file symlink pipe; do
         [[ $(stat -c %h $top/{tar,first,second}/$name | xargs) == '2 4 4' ]]
-        [[ $(find $top -samefile $top/first/$name | wc -l) == 4 ]]
+        [[ $(find $top -inum $(stat -c %i $top/first/$name) | wc -l) == 4 ]]
     done
+    [[ $(find $top -samefile $top/first/file | wc -l) == 4 ]]
     for copy in tar first second; do
         [[ -z $(rsync -rlpDHcni source/ $top/$copy) ]]
     done
