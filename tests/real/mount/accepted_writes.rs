@@ -107,7 +107,9 @@ impl Run<'_> {
         let offset = (file.stat().unwrap().size as usize).saturating_sub(self.below(5) * RECORD_BYTES);
         let Ok(mut replaced) = file.read_at(offset, 4 * RECORD_BYTES) else { return };
         if self.below(6) == 0 {
-            file.set_attributes(AttributeChange { size: Some(offset as u64), ..Default::default() }).unwrap();
+            if !is_accepted(file.set_attributes(AttributeChange { size: Some(offset as u64), ..Default::default() })) {
+                return;
+            }
         } else if self.below(6) == 0 && is_accepted(file.punch_hole(offset, RECORD_BYTES)) {
             replaced.truncate(RECORD_BYTES);
         } else if is_accepted(file.write_at(offset, &bytes)) {
