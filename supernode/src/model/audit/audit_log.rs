@@ -44,9 +44,8 @@ impl Class {
         match record.action.as_str() {
             _ if record.denied => DENIALS,
             "login" | "logout" | "download" | "share.open" | "share.download" | "mount.begin" | "mount.end" => READS,
-            "upload" | "mkdir" | "move" | "delete" | "attributes" | "trash.restore" | "trash.empty" | "trash.purge" => {
-                DATA
-            }
+            "upload" | "mkdir" | "link" | "move" | "delete" | "attributes" | "trash.restore" | "trash.empty"
+            | "trash.purge" => DATA,
             _ => PERMISSIONS,
         }
     }
