@@ -199,7 +199,9 @@ pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
     }
     registration::by_id(tables, HOLDER.1)?;
     registration::by_id(tables, 9)?;
-    file_name::with_number(tables, CHOSEN + 1)?;
+    for number in row::all::<u64>(tables, "SELECT number FROM file_names", [])? {
+        file_name::with_number(tables, number)?;
+    }
     lock::of_mount(tables, HOLDER.1, 10).map(drop)
 }
 
