@@ -1,8 +1,11 @@
-//! Fuzz targets for opaque values that clients send back.
+//! Fuzz targets for opaque values that clients send back, and for patches.
 
 use dbfs_tests::fuzz::{Target, run};
-use proto::names::v1::ListOrder;
+use prost::Message;
+use proto::mounts::v1::Patch;
+use proto::names::v1::{ListOrder, PatchRange};
 
+use crate::core::edit::{Edit, TRUNCATION_END, overlay};
 use crate::core::page;
 use crate::files::read::sorted::Order;
 
@@ -25,4 +28,24 @@ fn positions_of_sorted_listings_are_refused_or_have_one_meaning() {
         move |place| order.position(place).into_bytes(),
         move |bytes| order.parse_position(std::str::from_utf8(bytes).ok()?),
     )]);
+}
+
+#[test]
+fn patches_are_refused_or_fit_the_tables_and_append_only_if_they_say_so() {
+    let read = |bytes: &[u8]| {
+        let patch = Patch::decode(bytes).ok()?;
+        let mut content = [1; 50];
+        let edit = Edit::new(&patch, 50).ok()?;
+        assert!(edit.ranges.iter().all(|range| range.length > 0 && range.offset + range.length <= TRUNCATION_END));
+        overlay(&mut content, &edit.ranges);
+        assert!(!edit.only_appends || (content == [1; 50] && edit.size_bytes >= 50));
+        Some(patch)
+    };
+    let written = PatchRange { offset: 7, length: 2, content: "ab".into() };
+    let ranges = vec![written, PatchRange { offset: 60, length: 20, ..PatchRange::default() }];
+    let examples = [
+        Patch { truncated_to: Some(30), ranges, size: 90, ..Patch::default() },
+        Patch { appended: "line".into(), ..Patch::default() },
+    ];
+    run(&[Target::new("patch", examples, Patch::encode_to_vec, read)]);
 }

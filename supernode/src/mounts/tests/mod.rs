@@ -24,7 +24,7 @@ use service::row;
 use super::read::nodes;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
 use crate::model::error::ApplyError;
-use crate::model::mounts::{lock, registration};
+use crate::model::mounts::{lock, read_lock, registration};
 use crate::model::names::{file_name, inode};
 use crate::model::versions::version;
 
@@ -202,7 +202,10 @@ pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
     for number in row::all::<u64>(tables, "SELECT number FROM file_names", [])? {
         file_name::with_number(tables, number)?;
     }
-    lock::of_mount(tables, HOLDER.1, 10).map(drop)
+    for lock in lock::of_mount(tables, HOLDER.1, 10)? {
+        read_lock::conflicting_with_lease(tables, lock.bucket, &"/ada".parse().unwrap())?;
+    }
+    Ok(())
 }
 
 /// Checks that no row of this feature has outlived its subject, and that no two files share a number.
