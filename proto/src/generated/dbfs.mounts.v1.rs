@@ -291,7 +291,7 @@ pub struct Patch {
     #[prost(bytes = "bytes", tag = "3")]
     pub appended: ::prost::bytes::Bytes,
     /// The version that the writer has changed, whose digest is `target.if_digest`. If only patches of other bytes have
-    /// followed it, and nobody has truncated the file, the changes are merged.
+    /// followed it, and nobody has truncated the file, the changes are merged. 0: never merge.
     #[prost(uint64, tag = "4")]
     pub base_version: u64,
     /// The file is cut to this size before the ranges are written.
