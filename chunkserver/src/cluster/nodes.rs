@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use proto::names::v1::{DiskStatus, Load};
 
 use super::core::balance::{DiskUse, allow_for_holes};
-use super::core::placement::Candidate;
+use super::core::placement::{Candidate, estimate_unmeasured_load};
 use super::core::presence::LastHeartbeat;
 use super::core::redundancy::ReplicaAvailability;
 use super::store::disk::DiskRow;
@@ -174,7 +174,7 @@ impl Nodes {
     pub(crate) fn candidates(&self, topology: &ClusterTopology) -> Vec<Candidate> {
         let reports = &self.0.lock().reports;
         let chosen = topology.nodes.values().filter(|row| row.state.may_be_chosen());
-        chosen
+        let mut candidates: Vec<Candidate> = chosen
             .filter_map(|row| {
                 let said = reports.get(&row.node)?;
                 let writable = said.disks.iter().filter(|disk| disk.refuses_because.is_empty());
@@ -191,7 +191,9 @@ impl Nodes {
                     in_flight_bytes: said.load.in_flight_bytes.saturating_add(said.planned_bytes),
                 })
             })
-            .collect()
+            .collect();
+        estimate_unmeasured_load(&mut candidates);
+        candidates
     }
 
     /// The number of nodes that would be [`Nodes::candidates`] if their disks were not full.

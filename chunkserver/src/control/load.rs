@@ -57,8 +57,10 @@ pub(crate) async fn run(view: LoadView, clock: Clock, pace: PeriodicLoop) {
     .await;
 }
 
-/// Updates `view`. The first sample has no earlier one to compare with, so the processors read as idle.
+/// Updates `view`. The first sample has no earlier one to compare with, so it leaves the CPU load at 0, which means
+/// "not measured". A measured load is at least 1.
 fn sample(system: &mut Option<(System, Cgroups, NetworkLoad)>, now: Instant, view: &LoadView) -> Result<(), String> {
+    let is_first = system.is_none();
     let (system, cgroups, network) = match system {
         Some(system) => system,
         None => {
@@ -70,7 +72,7 @@ fn sample(system: &mut Option<(System, Cgroups, NetworkLoad)>, now: Instant, vie
     system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
     let cpu = load_permille(machine_cpu(system, cgroups.allowed_cpus()), &cgroups.sample_cpu(now));
     let memory = Usage { used: system.used_memory() as f64, limit: system.total_memory() as f64 };
-    view.0.cpu_permille.store(cpu, Ordering::Relaxed);
+    view.0.cpu_permille.store(if is_first { 0 } else { cpu.max(1) }, Ordering::Relaxed);
     view.0.memory_permille.store(load_permille(memory, &cgroups.memory()), Ordering::Relaxed);
     view.0.network_permille.store(network.sample(PERIOD), Ordering::Relaxed);
     Ok(())

@@ -18,7 +18,7 @@ async fn assert_survives_disk_fault(faults: Faults, disk_hang_after: Span) {
     .await;
     let sent = content(1, 30 * CHUNK);
     // With these short deadlines, nodes on a busy machine may become suspect, and their chunks are then sent again.
-    let mut request = installation.send(1, &sent).await;
+    let mut request = installation.send_to_all_nodes(1, &sent).await;
     assert!(matches!(installation.seal_from_copies(1, &mut request).await, Outcome::Published(_)));
     // Use the disks of the leader's node, which must remain the leader.
     let (leader, id) = (installation.leader(), installation.leader_id());

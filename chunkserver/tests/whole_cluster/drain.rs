@@ -30,11 +30,11 @@ async fn order(installation: &Installation, node_id: u64, verb: NodeVerb, disk_i
 async fn the_leader_is_drained_switched_off_and_retired() {
     let mut installation = Installation::start_with(shorten_drop_delay).await;
     let sent = content(1, 12 * CHUNK + 9);
-    let request = installation.send(1, &sent).await;
+    let request = installation.send_to_all_nodes(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
     // This upload has begun before the drain and ends after it.
     let late = content(2, 6 * CHUNK);
-    let mut late_request = installation.send(2, &late).await;
+    let mut late_request = installation.send_to_all_nodes(2, &late).await;
 
     let (leader, id) = (installation.leader(), installation.leader_id());
     order(&installation, id, NodeVerb::Drain, Bytes::new()).await;

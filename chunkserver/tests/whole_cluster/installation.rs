@@ -374,9 +374,27 @@ impl Installation {
 
     /// Plans and sends every chunk. A chunk that fails gets a new plan, without the node that failed last.
     pub(crate) async fn send(&self, upload: u64, content: &[u8]) -> wire::SealRequest {
+        self.send_avoiding(upload, content, std::iter::empty()).await
+    }
+
+    /// Like [`Self::send`], but gives every node an equal share. Otherwise a node may get no chunk, because placement
+    /// is random and depends on the machine's load.
+    pub(crate) async fn send_to_all_nodes(&self, upload: u64, content: &[u8]) -> wire::SealRequest {
+        let nodes = self.names.received(|received| received.status.clone().unwrap().nodes);
+        let ids = nodes.iter().map(|node| node.member.as_ref().unwrap().node_id);
+        self.send_avoiding(upload, content, ids.cycle()).await
+    }
+
+    /// The first plan of each chunk leaves out the next node of `avoided`.
+    async fn send_avoiding(
+        &self,
+        upload: u64,
+        content: &[u8],
+        mut avoided: impl Iterator<Item = u64>,
+    ) -> wire::SealRequest {
         let mut receipts = Vec::new();
         for (index, bytes) in (0..).zip(content.chunks(CHUNK)) {
-            receipts.push(self.send_chunk(upload, index, bytes).await);
+            receipts.push(self.send_chunk(upload, index, bytes, avoided.next()).await);
         }
         wire::SealRequest {
             ticket: self.names.upload_ticket(self.cluster_id(), upload, CHUNK as u64),
@@ -389,13 +407,18 @@ impl Installation {
         }
     }
 
-    pub(crate) async fn send_chunk(&self, upload: u64, index: u32, bytes: &[u8]) -> wire::ChunkReceipt {
-        let mut avoid = Vec::new();
+    pub(crate) async fn send_chunk(
+        &self,
+        upload: u64,
+        index: u32,
+        bytes: &[u8],
+        mut avoid: Option<u64>,
+    ) -> wire::ChunkReceipt {
         for _ in 0..100 {
-            let plan = self.plan(upload, index, &avoid).await;
+            let plan = self.plan(upload, index, avoid.as_slice()).await;
             match self.put(&plan, bytes).await {
                 Ok(receipt) => return receipt,
-                Err(error) => avoid = vec![error.node().get()],
+                Err(error) => avoid = Some(error.node().get()),
             }
         }
         panic!("chunk {index} of upload {upload} was never stored");
@@ -443,7 +466,7 @@ impl Installation {
             for index in need.indices {
                 let receipt = &mut request.receipts[index as usize];
                 let bytes = self.read_back(upload, receipt).await;
-                *receipt = self.send_chunk(upload, index, &bytes).await;
+                *receipt = self.send_chunk(upload, index, &bytes, None).await;
             }
         }
         panic!("upload {upload} needs chunks after they were sent ten times");

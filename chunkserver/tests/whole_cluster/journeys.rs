@@ -124,7 +124,7 @@ async fn deposed_leader_gives_no_definite_answers() {
 async fn chunks_on_a_lost_node_are_sent_again_from_their_other_copy() {
     let mut installation = Installation::start().await;
     let sent = content(1, 6 * CHUNK);
-    let mut request = installation.send(1, &sent).await;
+    let mut request = installation.send_to_all_nodes(1, &sent).await;
     let lost = (installation.leader() + 1) % 3;
     installation.stop_node(lost).await;
     installation.wait_for_live_nodes(2).await;
@@ -194,7 +194,7 @@ async fn new_leader_finds_orphans_of_an_unfinished_upload() {
     let sent = content(1, 2 * CHUNK);
     let request = installation.send(1, &sent).await;
     published(installation.seal(&request).await);
-    installation.send_chunk(2, 0, &content(2, 100)).await;
+    installation.send_chunk(2, 0, &content(2, 100), None).await;
     let leader = installation.leader();
     installation.stop_node(leader).await;
     installation

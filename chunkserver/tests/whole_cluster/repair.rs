@@ -40,7 +40,7 @@ async fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return
     })
     .await;
     let sent = content(1, 20 * CHUNK + 99);
-    let request = installation.send(1, &sent).await;
+    let request = installation.send_to_all_nodes(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
     let leader = installation.leader();
     let (dead, alive) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -193,7 +193,7 @@ async fn an_empty_disk_gets_its_share() {
 async fn inventory_detects_lost_records_and_repairs_them() {
     let mut installation = Installation::start_with(|timings| timings.inventory_delay = Span::millis(50)).await;
     let sent = content(1, 9 * CHUNK);
-    let request = installation.send(1, &sent).await;
+    let request = installation.send_to_all_nodes(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
     let node = (installation.leader() + 1) % 3;
     lose_records(&mut installation, node).await;
@@ -206,7 +206,7 @@ async fn inventory_detects_lost_records_and_repairs_them() {
 async fn missing_copy_reported_by_a_reader_is_repaired() {
     let mut installation = Installation::start_with(|timings| timings.inventory_delay = Span::seconds(3600)).await;
     let sent = content(1, 9 * CHUNK);
-    let request = installation.send(1, &sent).await;
+    let request = installation.send_to_all_nodes(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
     let node = (installation.leader() + 1) % 3;
     lose_records(&mut installation, node).await;

@@ -76,7 +76,7 @@ async fn emptied_disks_are_counted_before_repair_begins() {
     .await;
     let leader = installation.leader();
     let sent = content(1, 40 * CHUNK);
-    let request = installation.send(1, &sent).await;
+    let request = installation.send_to_all_nodes(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
     let (survivor, chunks) = (installation.leader_id(), installation.manifest(leader, 1).await.unwrap().chunks);
     let lost = chunks.iter().filter(|chunk| chunk.replicas.iter().all(|replica| replica.node_id != survivor)).count();

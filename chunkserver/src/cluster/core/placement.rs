@@ -28,7 +28,7 @@ const SLOW_WEIGHT: f64 = 0.005;
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Candidate {
     pub(crate) domain: Domain,
-    /// Busy CPU in thousandths.
+    /// Busy CPU in thousandths; 0 if the node has not measured it yet.
     pub(crate) cpu_permille: u32,
     /// Used memory in thousandths.
     pub(crate) memory_permille: u32,
@@ -103,6 +103,16 @@ pub(crate) fn place(
         primary: primary.domain.node,
         delegate: choose(&delegates, random).map(|candidate| candidate.domain.node),
     })
+}
+
+/// Gives nodes that have just started the mean CPU load of the others. On busy machines they would otherwise look idle,
+/// and receive nearly every chunk.
+pub(crate) fn estimate_unmeasured_load(candidates: &mut [Candidate]) {
+    let measured = candidates.iter().map(|candidate| candidate.cpu_permille.min(1000)).filter(|load| *load > 0);
+    let mean = measured.clone().sum::<u32>().checked_div(measured.count() as u32).unwrap_or(0);
+    for candidate in candidates.iter_mut().filter(|candidate| candidate.cpu_permille == 0) {
+        candidate.cpu_permille = mean;
+    }
 }
 
 /// Picks one of `candidates` at random by weight, or returns `None` if there are none.

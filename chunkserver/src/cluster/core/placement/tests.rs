@@ -68,6 +68,17 @@ proptest! {
 }
 
 #[test]
+fn nodes_that_have_just_started_get_an_equal_share() {
+    for loads in [[1000, 0, 0], [1000, 1000, 0], [1, 0, 1], [0, 0, 0]] {
+        let with_load = |(node, cpu_permille)| Candidate { cpu_permille, ..candidate(node, node, node) };
+        let mut candidates: Vec<Candidate> = (1..).zip(loads).map(with_load).collect();
+        estimate_unmeasured_load(&mut candidates);
+        let counts = primaries(&candidates, 3_000);
+        assert!(counts.values().all(|count| (850..1_150).contains(count)), "{loads:?}: {counts:?}");
+    }
+}
+
+#[test]
 fn load_moves_chunks_elsewhere() {
     let mut candidates = vec![candidate(1, 1, 1), candidate(2, 2, 2), candidate(3, 3, 3)];
     let even = primaries(&candidates, 3_000);
