@@ -54,6 +54,7 @@ pub mod metadata;
 
 pub mod no_key;
 pub mod no_space;
+pub mod patches;
 pub mod rights;
 
 pub mod trace;

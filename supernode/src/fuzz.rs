@@ -4,8 +4,9 @@ use dbfs_tests::fuzz::{Target, run};
 use prost::Message;
 use proto::mounts::v1::Patch;
 use proto::names::v1::{ListOrder, PatchRange};
+use proto::patches::overlay;
 
-use crate::core::edit::{Edit, TRUNCATION_END, overlay};
+use crate::core::edit::{Edit, TRUNCATION_END};
 use crate::core::page;
 use crate::files::read::sorted::Order;
 
@@ -37,7 +38,7 @@ fn patches_are_refused_or_fit_the_tables_and_append_only_if_they_say_so() {
         let mut content = [1; 50];
         let edit = Edit::new(&patch, 50).ok()?;
         assert!(edit.ranges.iter().all(|range| range.length > 0 && range.offset + range.length <= TRUNCATION_END));
-        overlay(&mut content, &edit.ranges);
+        overlay(&mut content, 0, &edit.ranges);
         assert!(!edit.only_appends || (content == [1; 50] && edit.size_bytes >= 50));
         Some(patch)
     };

@@ -6,7 +6,6 @@ use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
 use common::units::BLOCK_BYTES;
-use proto::mounts::WINDOW_BYTES_MAX;
 use proto::names::v1::{PatchRange, PatchWindow};
 
 use super::range::Extent;
@@ -44,7 +43,7 @@ impl Window {
 
     /// Validates a window of a file of `size` bytes, whose stored content is at `part`.
     pub(crate) fn parse(wire: &PatchWindow, part: Extent, size: u64) -> Result<Self, Error> {
-        if !is_valid(wire, size) {
+        if !wire.is_valid() || wire.end > size {
             return Err(Error::protocol("an invalid window of patches"));
         }
         let mut window = Self::empty_at(wire.start);
@@ -128,15 +127,6 @@ impl Window {
         }
         frames
     }
-}
-
-fn is_valid(wire: &PatchWindow, size: u64) -> bool {
-    let end = wire.ranges.iter().try_fold(wire.start, |previous_end, range| {
-        let has_length = range.length > 0 && (range.content.is_empty() || range.content.len() as u64 == range.length);
-        range.offset.checked_add(range.length).filter(|_| has_length && range.offset >= previous_end)
-    });
-    let content_bytes: usize = wire.ranges.iter().map(|range| range.content.len()).sum();
-    end.is_some_and(|end| end <= wire.end) && wire.end <= size && content_bytes <= WINDOW_BYTES_MAX as usize
 }
 
 #[cfg(test)]

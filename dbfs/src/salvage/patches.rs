@@ -3,22 +3,16 @@
 //! Invariant (P3): a version is salvaged with all its patches or not at all. They are verified by the checksums of the
 //! database's pages.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use common::ids::VersionId;
+use proto::names::v1::PatchRange;
+use rangemap::RangeMap;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-/// Disjoint ranges of a file, by their starts.
+/// The latest patch of each patched range of a file.
 #[derive(Default)]
-pub(super) struct Patches(BTreeMap<u64, Patch>);
-
-struct Patch {
-    end: u64,
-    /// Empty for zeros. May continue beyond `end`.
-    content: Bytes,
-}
+pub(super) struct Patches(RangeMap<u64, PatchRange>);
 
 /// The chain and the sequence of `version`; `None` if it has no patches, or the table is damaged.
 pub(super) fn position(tables: &Connection, version: VersionId) -> Option<(u64, u64)> {
@@ -47,31 +41,17 @@ impl Patches {
     /// Replaces the bytes from `start` to `end` with `content`, or with zeros if that is empty.
     pub(super) fn add(&mut self, start: u64, end: u64, content: Bytes) {
         if start < end {
-            self.split_at(start);
-            self.split_at(end);
-            self.0.extract_if(start..end, |_, _| true).for_each(drop);
-            self.0.insert(start, Patch { end, content });
-        }
-    }
-
-    fn split_at(&mut self, offset: u64) {
-        if let Some((start, patch)) = self.0.range_mut(..offset).next_back().filter(|(_, patch)| patch.end > offset) {
-            let content = patch.content.slice(patch.content.len().min((offset - start) as usize)..);
-            let end = std::mem::replace(&mut patch.end, offset);
-            self.0.insert(offset, Patch { end, content });
+            self.0.insert(start..end, PatchRange { offset: start, length: end - start, content });
         }
     }
 
     /// Applies the patches to `bytes`, which begin at `offset` in the file.
     pub(super) fn overlay(&self, bytes: &mut [u8], offset: u64) {
         let end = offset + bytes.len() as u64;
-        for (start, patch) in self.0.range(..end).rev().take_while(|(_, patch)| patch.end > offset) {
-            let relative = |origin: u64| (offset.max(*start) - origin) as usize..(end.min(patch.end) - origin) as usize;
-            let covered = bytes.get_mut(relative(offset)).unwrap_or_default();
-            match patch.content.get(relative(*start)) {
-                Some(content) => covered.copy_from_slice(content),
-                None => covered.fill(0),
-            }
+        for (range, patch) in self.0.overlapping(offset..end) {
+            let start = range.start.max(offset);
+            let covered = bytes.get_mut((start - offset) as usize..(range.end.min(end) - offset) as usize);
+            proto::patches::overlay(covered.unwrap_or_default(), start, [patch]);
         }
     }
 }

@@ -5,6 +5,7 @@ use proto::error::ErrorCode;
 use proto::mounts::v1::Patch;
 use proto::mounts::{PATCH_BYTES_MAX, PATCH_RANGES_MAX};
 use proto::names::v1::PatchRange;
+use proto::patches;
 
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::refusal::Refusal;
@@ -72,27 +73,9 @@ fn check_ranges(patch: &Patch) -> Result<(), Refusal> {
     if patch.ranges.len() > PATCH_RANGES_MAX {
         return Err(Refusal::invalid(ErrorCode::Invalid, format!("a patch has at most {PATCH_RANGES_MAX} ranges")));
     }
-    let mut previous_end = 0;
-    for range in &patch.ranges {
-        let end = range.offset.saturating_add(range.length);
-        let has_length = range.length > 0 && (range.content.is_empty() || range.content.len() as u64 == range.length);
-        if !has_length || range.offset < previous_end || end > patch.size {
-            let message = "the ranges of a patch must be ascending, disjoint, complete and within its size";
-            return Err(Refusal::invalid(ErrorCode::Invalid, message));
-        }
-        previous_end = end;
+    if !patches::are_valid(&patch.ranges, 0..patch.size) {
+        let message = "the ranges of a patch must be ascending, disjoint, complete and within its size";
+        return Err(Refusal::invalid(ErrorCode::Invalid, message));
     }
     Ok(())
-}
-
-/// Writes `ranges` into `bytes`, which begin at offset 0. Ignores everything beyond their end.
-pub(crate) fn overlay(bytes: &mut [u8], ranges: &[PatchRange]) {
-    for range in ranges {
-        let end = (range.offset + range.length).min(bytes.len() as u64);
-        let Some(target) = bytes.get_mut(range.offset.min(end) as usize..end as usize) else { continue };
-        match range.content.get(..target.len()) {
-            Some(content) => target.copy_from_slice(content),
-            None => target.fill(0),
-        }
-    }
 }

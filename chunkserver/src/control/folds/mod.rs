@@ -7,6 +7,8 @@
 mod base;
 mod chunk;
 mod file;
+#[cfg(test)]
+mod fuzz;
 mod source;
 mod window;
 

@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use proto::error::RpcError;
 use proto::names::v1::{ClusterLocation, PatchRange, ResolveReply, ResolvedPart};
+use proto::patches;
 
 use crate::peers::transfer_error;
 
@@ -24,13 +25,8 @@ impl Window {
     /// Validates the reply to a request for `offset`.
     pub(super) fn parse(reply: ResolveReply, offset: u64) -> Result<Self, RpcError> {
         let malformed = || transfer_error("the supernodes sent a malformed window of patches");
-        let window = reply.patches.filter(|it| it.start == offset && offset < it.end).ok_or_else(malformed)?;
-        let mut end = offset;
-        for patch in &window.ranges {
-            let is_valid = patch.offset >= end && [0, patch.length].contains(&(patch.content.len() as u64));
-            let next = patch.offset.checked_add(patch.length).filter(|next| is_valid && *next <= window.end);
-            end = next.ok_or_else(malformed)?;
-        }
+        let window = reply.patches.filter(|it| it.start == offset && offset < it.end && it.is_valid());
+        let window = window.ok_or_else(malformed)?;
         let part = reply.part.filter(|it| it.offset.checked_add(it.size).is_some()).ok_or_else(malformed)?;
         let is_intact = |content: &Bytes| content.len() as u64 == part.size && blake3::hash(content) == *part.digest;
         if part.size > 0 && !reply.content.as_ref().is_none_or(is_intact) {
@@ -59,14 +55,7 @@ impl Window {
     /// Applies the patches to `bytes`, which begin at `offset` in the file.
     pub(super) fn overlay(&self, bytes: &mut [u8], offset: u64) {
         let range = offset..offset + bytes.len() as u64;
-        for patch in self.patches_in(&range) {
-            if patch.content.is_empty() {
-                let zeros = overlap(&range, patch.offset, patch.length);
-                bytes.get_mut(relative(&zeros, offset)).unwrap_or_default().fill(0);
-            } else {
-                copy_overlap(bytes, offset, &patch.content, patch.offset);
-            }
-        }
+        patches::overlay(bytes, offset, self.patches_in(&range));
     }
 
     fn patches_in(&self, range: &Range<u64>) -> impl Iterator<Item = &PatchRange> {

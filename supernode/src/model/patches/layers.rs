@@ -1,6 +1,7 @@
 //! The content at a position of a chain: its base, and the patches on top.
 
 use common::path::RemotePath;
+use proto::patches::overlay;
 use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::unreadable;
@@ -8,7 +9,6 @@ use service::row::unreadable;
 use super::base;
 use super::chain::{self, Position};
 use super::ranges::Span;
-use crate::core::edit::overlay;
 use crate::core::permission::Caller;
 use crate::model::access::rules;
 use crate::model::versions::content;
@@ -39,7 +39,7 @@ impl Layers {
         };
         let Some(mut bytes) = stored else { return Ok(None) };
         bytes.resize(size_bytes as usize, 0);
-        overlay(&mut bytes, &self.patches.window(tables, 0..size_bytes, u64::MAX)?.ranges);
+        overlay(&mut bytes, 0, &self.patches.window(tables, 0..size_bytes, u64::MAX)?.ranges);
         Ok(Some(bytes))
     }
 

@@ -5,10 +5,11 @@
 use common::ids::{Digest, VersionId};
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
+use proto::patches::overlay;
 use rusqlite::Connection;
 use service::row::{Encoded, NUMBER_MAX, TableRow};
 
-use crate::core::edit::{Edit, TRUNCATION_END, overlay};
+use crate::core::edit::{Edit, TRUNCATION_END};
 use crate::core::refusal::Refusal;
 use crate::model::counter;
 use crate::model::error::ApplyError;
@@ -45,7 +46,7 @@ impl<'a> Patch<'a> {
             None => Layers { base: stored_content(tables, current)?, patches: Span { chain: 0, after: 0, last: 0 } },
         };
         let exact = layers.read_small(tables, edit.size_bytes)?.map(|mut bytes| {
-            overlay(&mut bytes, &edit.ranges);
+            overlay(&mut bytes, 0, &edit.ranges);
             Digest::new(*blake3::hash(&bytes).as_bytes())
         });
         let digest = exact.unwrap_or_else(|| edit.patch_digest(current.digest));
