@@ -14,7 +14,7 @@ use crate::model::patches::chain::{self, Position};
 use crate::model::patches::fold::{self, Fold};
 use crate::model::patches::{base, member};
 use crate::model::uploads::session::{self, UploadSession};
-use crate::model::versions::{references, version};
+use crate::model::versions::{extents, version};
 
 /// The folds that one cluster runs at a time. As many again may run for waiting readers.
 const RUNNING_MAX: usize = 16;
@@ -83,11 +83,10 @@ impl Planner {
     /// Prefers a cluster that stores the base, because only that one can keep its chunks. If all clusters are full, one
     /// still tries for a waiting reader.
     fn is_responsible(&self, tables: &Connection, position: Position) -> rusqlite::Result<bool> {
-        let mut holders = BTreeSet::new();
-        if let Some(&blob) = references::blobs_of(tables, base::below(tables, position)?.version)?.first() {
-            let locations = location::of(tables, blob, version::referenced(tables, blob)?.cluster)?;
-            holders.extend(locations.iter().filter(|it| !it.damaged).map(|it| it.cluster));
-        }
+        let base = base::below(tables, position)?.version;
+        let blob = extents::after(tables, base, 0, 1)?.first().map_or(base, |extent| extent.blob);
+        let locations = location::of(tables, blob, version::referenced(tables, blob)?.cluster)?;
+        let holders: BTreeSet<_> = locations.iter().filter(|it| !it.damaged).map(|it| it.cluster).collect();
         let choices = [&(&holders & &self.accepting), &self.accepting, &holders];
         Ok(choices.iter().find(|clusters| !clusters.is_empty()).is_none_or(|it| it.contains(&self.cluster)))
     }

@@ -67,7 +67,7 @@ impl<'a> Author<'a> {
             Address::File { place, number } if at.mount.in_place => {
                 let moved_to = follow::find_moved(at.tables, caller, place::require(place)?, number)?;
                 let found = self.authorize(Address::Place(moved_to.as_ref().or(place)), needs)?;
-                return Ok(Authorized { number: Some(number), moved_to, ..found });
+                return Ok(found.for_file(number, moved_to));
             }
             Address::Place(place) | Address::File { place, .. } => place::authorize(at.tables, caller, place, needs)?,
             Address::Entry { directory, name } => directory.authorize(at.tables, caller, name, needs)?,
@@ -100,6 +100,11 @@ impl<'a> Deref for Authorized<'a> {
 }
 
 impl<'a> Authorized<'a> {
+    /// Addresses the file `number` with all its names. `moved_to` is the result of [`follow::find_moved`].
+    pub(crate) fn for_file(self, number: u64, moved_to: Option<Place>) -> Self {
+        Self { number: Some(number), moved_to, ..self }
+    }
+
     /// Checks the rights `needs` at another path of the same bucket.
     pub(super) fn authorize_other(&self, path: RemotePath, needs: Rights) -> Result<Self, ApplyError> {
         let caller = self.caller;

@@ -48,15 +48,12 @@ fn find<'a>(
     let directory = Directory::find(tables, caller, place.directory)?;
     let held = rules::rights(tables, caller, &directory.join(&place.name)?)?.intersection(wanted);
     let needs = if held.is_empty() { wanted } else { held };
-    let address = match in_place && is_file {
-        true => Address::File { place: Some(last), number },
-        false => Address::Entry { directory: &directory, name: &place.name },
-    };
-    let target = request.author().authorize(address, needs)?;
+    let target = request.author().authorize(Address::Entry { directory: &directory, name: &place.name }, needs)?;
     let file = tree::file(tables, directory.id, &place.name)?.map(|id| version::referenced(tables, id)).transpose()?;
     if is_file && file.as_ref().is_none_or(|row| inode::of_version(row).number != number) {
         return Err(place::absent(&target.path).into());
     }
+    let target = if in_place && is_file { target.for_file(number, moved_to) } else { target };
     Ok(Subject { target, directory: directory.id, file })
 }
 
