@@ -16,6 +16,7 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
+use proto::registry::v1::Affiliation;
 use proto::ticket::Principal;
 use proto::{AUTHORIZATION_HEADER, IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER};
 use rusqlite::Connection;
@@ -28,7 +29,7 @@ use tonic::metadata::MetadataMap;
 
 use crate::context::names_group::reply_body;
 use crate::context::trail::Trail;
-use crate::context::{Context, affiliation};
+use crate::context::{Context, affiliation, convert};
 use crate::core::fingerprint;
 use crate::core::key_id::scope_idempotency_key;
 use crate::core::refusal::Refusal;
@@ -172,16 +173,23 @@ impl Call {
         }
     }
 
-    /// Checks that this supernode leads, and that the peer is the leader of cluster `id` in `epoch`. Returns the
-    /// supernode's epoch.
-    pub(crate) async fn require_cluster_leader(&self, id: ClusterId, epoch: Epoch) -> Result<Epoch, RpcError> {
+    /// Checks that this supernode leads, and that the peer leads the cluster `id` of this names group in `epoch`.
+    /// Returns the cluster's id and the supernode's epoch.
+    pub(crate) async fn require_cluster_leader(
+        &self,
+        said: Option<&Affiliation>,
+        id: &[u8],
+        epoch: u64,
+    ) -> Result<(ClusterId, Epoch), RpcError> {
+        affiliation::require_group(&self.context, said)?;
+        let id = convert::parse_cluster_id(id)?;
         let ours = self.context.require_leader()?;
         let cluster = self.context.registered_cluster(ours, id).await?;
         self.require_cluster(&cluster.name)?;
         self.require_member(ours, &cluster)?;
-        affiliation::check_cluster_timeline(&self.context, &cluster, epoch.get()).await?;
-        self.context.reports.check_epoch(ours, id, epoch)?;
-        Ok(ours)
+        affiliation::check_cluster_timeline(&self.context, &cluster, epoch).await?;
+        self.context.reports.check_epoch(ours, id, Epoch::new(epoch))?;
+        Ok((id, ours))
     }
 
     /// Checks that the peer's certificate belongs to a chunkserver of the cluster named `cluster`.

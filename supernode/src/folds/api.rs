@@ -17,7 +17,7 @@ use rusqlite::Connection;
 
 use super::plan::{Planner, open_session};
 use crate::context::call::Call;
-use crate::context::{Context, affiliation, content_reply, convert};
+use crate::context::{Context, content_reply, convert};
 use crate::core::refusal::Refusal;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
@@ -34,9 +34,8 @@ const RUNNING_MAX: usize = 1000;
 
 pub(crate) async fn poll(call: Call, request: wire::PollFoldsRequest) -> Result<wire::PollFoldsReply, RpcError> {
     let context = &call.context;
-    affiliation::require_group(context, request.affiliation.as_ref())?;
-    let id = convert::parse_cluster_id(&request.cluster_id)?;
-    let ours = call.require_cluster_leader(id, Epoch::new(request.epoch)).await?;
+    let (id, ours) =
+        call.require_cluster_leader(request.affiliation.as_ref(), &request.cluster_id, request.epoch).await?;
     if request.running.len() > RUNNING_MAX {
         let message = format!("at most {RUNNING_MAX} running folds in one request");
         return Err(RpcError::new(Kind::Invalid, ErrorCode::TooMany, message));
@@ -114,9 +113,8 @@ fn open_folds(tables: &Connection, cluster: ClusterNumber) -> rusqlite::Result<V
 
 pub(crate) async fn read(call: Call, request: wire::ReadFoldRequest) -> Result<ResolveReply, RpcError> {
     let context = &call.context;
-    affiliation::require_group(context, request.affiliation.as_ref())?;
-    let id = convert::parse_cluster_id(&request.cluster_id)?;
-    let ours = call.require_cluster_leader(id, Epoch::new(request.epoch)).await?;
+    let (id, ours) =
+        call.require_cluster_leader(request.affiliation.as_ref(), &request.cluster_id, request.epoch).await?;
     let cluster = context.registered_cluster(ours, id).await?.number;
     let upload = UploadId::new(convert::check_number(request.upload_id)?);
     let reading = Reading { offset: Some(request.offset), patch_bytes_max: WINDOW_BYTES_MAX, awaited: None };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::{Epoch, VersionId};
+use common::ids::VersionId;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -17,9 +17,9 @@ use tier::deletion::Retained;
 
 use super::apply::validate as validate_tier_change;
 use super::{secrets, takeover, tier_status};
+use crate::context::Context;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
-use crate::context::{Context, affiliation, convert};
 use crate::model::buckets::settings;
 use crate::model::buckets::tier_ownership::{self, GroupTimeline};
 use crate::model::buckets::tier_table::{self, Tier};
@@ -199,8 +199,7 @@ pub(crate) async fn rules(
     call: Call,
     request: registry::TierRulesRequest,
 ) -> Result<registry::TierRulesReply, RpcError> {
-    affiliation::require_group(&call.context, request.affiliation.as_ref())?;
-    call.require_cluster_leader(convert::parse_cluster_id(&request.cluster_id)?, Epoch::new(request.epoch)).await?;
+    call.require_cluster_leader(request.affiliation.as_ref(), &request.cluster_id, request.epoch).await?;
     if request.versions.len() > VERSIONS_MAX {
         let message = format!("at most {VERSIONS_MAX} versions in one request");
         return Err(RpcError::new(Kind::Invalid, ErrorCode::TooMany, message));

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::{Epoch, VersionId};
+use common::ids::VersionId;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -15,7 +15,7 @@ use proto::ticket::{Principal, Purpose};
 use rusqlite::Connection;
 
 use crate::context::call::Call;
-use crate::context::{Context, affiliation, convert};
+use crate::context::{Context, convert};
 use crate::model::buckets::bucket;
 use crate::model::clusters::backlog;
 use crate::model::clusters::cluster::ClusterNumber;
@@ -34,9 +34,8 @@ const RUNNING_MAX: usize = 1000;
 
 pub(crate) async fn handle(call: Call, request: wire::PollCopiesRequest) -> Result<wire::PollCopiesReply, RpcError> {
     let context = &call.context;
-    affiliation::require_group(context, request.affiliation.as_ref())?;
-    let id = convert::parse_cluster_id(&request.cluster_id)?;
-    let ours = call.require_cluster_leader(id, Epoch::new(request.epoch)).await?;
+    let (id, ours) =
+        call.require_cluster_leader(request.affiliation.as_ref(), &request.cluster_id, request.epoch).await?;
     if request.running.len() > RUNNING_MAX {
         let message = format!("at most {RUNNING_MAX} running copies in one request");
         return Err(RpcError::new(Kind::Invalid, ErrorCode::TooMany, message));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use common::ids::{Epoch, VersionId};
+use common::ids::VersionId;
 use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -11,7 +11,6 @@ use proto::registry::v1 as wire;
 
 use crate::context::call::Call;
 use crate::context::names_group::unexpected_reply;
-use crate::context::{affiliation, convert};
 use crate::model::versions::content;
 
 /// After this time a file is assigned to a cluster again, in case the reply was lost or the cluster's leader failed.
@@ -19,9 +18,7 @@ const LEASE: Duration = Duration::from_secs(10);
 
 pub(crate) async fn handle(call: Call, request: wire::BeginMovesRequest) -> Result<wire::BeginMovesReply, RpcError> {
     let context = &call.context;
-    affiliation::require_group(context, request.affiliation.as_ref())?;
-    let id = convert::parse_cluster_id(&request.cluster_id)?;
-    call.require_cluster_leader(id, Epoch::new(request.epoch)).await?;
+    let (id, _) = call.require_cluster_leader(request.affiliation.as_ref(), &request.cluster_id, request.epoch).await?;
     if !context.has_moves_for(id).await? {
         return Ok(wire::BeginMovesReply::default());
     }

@@ -15,9 +15,9 @@ use rusqlite::Connection;
 use service::transition::{after, before};
 use tracing::Span;
 
+use crate::context::Context;
 use crate::context::call::Call;
 use crate::context::names_group::unexpected_reply;
-use crate::context::{Context, affiliation, convert};
 use crate::model::backups::origin;
 
 /// Maximum number of uploads in one request.
@@ -27,9 +27,8 @@ const RECORDED_MAX: usize = 10_000;
 
 pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<wire::PublishReply, RpcError> {
     let context = &call.context;
-    affiliation::require_group(context, request.affiliation.as_ref())?;
-    let id = convert::parse_cluster_id(&request.cluster_id)?;
-    let ours = call.require_cluster_leader(id, Epoch::new(request.epoch)).await?;
+    let (_, ours) =
+        call.require_cluster_leader(request.affiliation.as_ref(), &request.cluster_id, request.epoch).await?;
     if request.items.len() > ITEMS_MAX || request.outcomes_recorded.len() > RECORDED_MAX {
         return Err(RpcError::new(
             Kind::Invalid,
