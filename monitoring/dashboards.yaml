@@ -99,6 +99,11 @@
         - {title: Accepts new files, unit: bool, queries: {'{{cluster}}': 'dbfs_cluster_accepts_files{@namespace}'}}
         - {title: Open uploads, unit: short, queries: {uploads: 'sum(max by (namespace) (dbfs_uploads_open{@namespace}))'}}
         - {title: Versions released from the trash, unit: ops, queries: {versions: 'sum(rate(dbfs_versions_released_total{@namespace}[5m]))'}}
+    - row: Appends and small writes
+      panels:
+        - {title: Space for patches, unit: bytes, queries: {used: 'sum(max by (namespace) (dbfs_patch_bytes{@namespace}))'}}
+        - {title: Patched files, unit: short, queries: {all: 'sum(max by (namespace) (dbfs_patched_files{@namespace}))', fold failed: 'sum(max by (namespace) (dbfs_failing_folds{@namespace}))'}}
+        - {title: Written by folds, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_fold_written_bytes_total{@namespace}[5m]))'}}
     - row: Requests
       panels: &requests
         - {title: Requests by call, unit: reqps, queries: {'{{call}}': 'sum by (call) (rate(dbfs_requests_total{@}[5m]))'}}
