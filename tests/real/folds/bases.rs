@@ -1,10 +1,14 @@
 //! Folds over each kind of stored content.
 
-use dbfs_tests::{S3Server, reserve};
+use std::time::Duration;
+
+use dbfs_tests::{S3Server, own_ports, reserve};
 use serde_json::Value;
 
 use super::*;
+use crate::clients::connect_with;
 use crate::settings::{DROP_SOON, Overrides};
+use crate::shared_cache::Redis;
 
 const CONVERT_SOON: Overrides =
     &[("DBFS__CHUNKSERVER__TIER__PERIOD", "200ms"), ("DBFS__CHUNKSERVER__CACHE__BYTES_MAX", "0")];
@@ -27,7 +31,9 @@ impl FoldFixture {
             self.write(path, MIB + 5, 4096).await;
             assert_eq!(self.fold(path).await, written);
         }
-        self.run("trash empty --yes /admin");
+        self.wait_for_conversion();
+        let link = self.replace_with_link("/admin/stream").await;
+        self.fold(&link).await;
         self.wait_for_conversion();
         for path in self.files.keys() {
             self.assert_readable(path).await;
@@ -73,6 +79,26 @@ async fn fold_writes_only_the_changed_chunks_of_any_base() {
         fixture.write(path, 50, 10).await;
         fixture.write(path, fixture.files[path].len() + 20_000, 10).await;
         assert_eq!(fixture.fold(path).await, fixture.files[path].len());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "soak"]
+async fn shared_cache_never_hides_a_patch() {
+    let Some(redis) = Redis::start(own_ports(1).to_string()) else { return };
+    let mut fixture = FoldFixture::start(shape(1, 1), &[]).await;
+    fixture.client = connect_with(&fixture.installation, redis.settings(Duration::from_secs(1))).await;
+    fixture.upload(FILE, 50_000).await;
+    for offset in [5, 50_000] {
+        let hits = fixture.client.cache_counts().unwrap().hits;
+        eventually("a read from the cache", async || {
+            fixture.assert_readable(FILE).await;
+            fixture.client.cache_counts().unwrap().hits > hits
+        })
+        .await;
+        fixture.write(FILE, offset, 10).await;
+        fixture.assert_readable(FILE).await;
+        fixture.fold(FILE).await;
     }
 }
 

@@ -18,10 +18,10 @@ async fn sync_bucket_copies_only_new_chunks_and_survives_a_lost_cluster() {
         assert_eq!(fixture.fold(FILE).await, MIB);
         assert_eq!(fixture.metric_sum("dbfs_replication_received_bytes_total"), LENGTH + round * MIB);
     }
-    fixture.write(FILE, 5, 10).await;
+    let link = fixture.replace_with_link(FILE).await;
     let has_folded = fixture.installation.metric("alpha-1", "dbfs_fold_written_bytes_total") > 0.0;
     kill_cluster(&mut fixture.installation, if has_folded { "alpha" } else { "beta" });
-    fixture.assert_readable(FILE).await;
+    fixture.assert_readable(&link).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

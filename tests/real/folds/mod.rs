@@ -106,8 +106,26 @@ impl FoldFixture {
         self.files.insert(to.to_owned(), content);
     }
 
-    /// Applies `patch` to the current version of `path`.
-    async fn send(&self, path: &str, patch: mounts::Patch) {
+    /// Changes `path` through a new hard link, with a fold between two patches, and then removes `path`. Returns the
+    /// path of the link.
+    async fn replace_with_link(&mut self, path: &str) -> String {
+        let (from, node) = self.look_up(path).await;
+        let to = mounts::Place { directory: from.directory, name: format!("{}.link", from.name) };
+        let request = mounts::Link { from: Some(from), number: node.inode.unwrap().number, to: Some(to) };
+        self.change(mounts::change::Action::Link(request)).await;
+        let link = format!("{path}.link");
+        let content = self.files.remove(path).unwrap();
+        self.files.insert(link.clone(), content);
+        self.write(&link, 7, 10).await;
+        assert_eq!(self.fold(&link).await, MIB, "one fold serves both names");
+        self.write(&link, MIB + 7, 10).await;
+        assert!(read_whole(&self.client, &remote(path)).await == self.files[&link], "{path}");
+        self.run(&format!("rm --yes {path}"));
+        self.run("trash empty --yes /admin");
+        link
+    }
+
+    async fn look_up(&self, path: &str) -> (mounts::Place, mounts::Node) {
         let mut place = mounts::Place::default();
         let mut node = mounts::Node::default();
         for name in path.split('/').skip(1) {
@@ -115,11 +133,21 @@ impl FoldFixture {
             let request = mounts::LookupRequest { place: Some(place.clone()), in_place: true, ..Default::default() };
             node = self.client.mounts().lookup(request).await.unwrap().node.unwrap();
         }
+        (place, node)
+    }
+
+    /// Applies `patch` to the current version of `path`.
+    async fn send(&self, path: &str, patch: mounts::Patch) {
+        let (place, node) = self.look_up(path).await;
         let entry = node.entry.unwrap();
         let target =
             mounts::Target { place: Some(place), inode: node.inode, if_digest: entry.digest, ..Default::default() };
         let patch = mounts::Patch { target: Some(target), base_version: entry.version, ..patch };
-        let change = mounts::Change { action: Some(mounts::change::Action::Patch(patch)), ..Default::default() };
+        self.change(mounts::change::Action::Patch(patch)).await;
+    }
+
+    async fn change(&self, action: mounts::change::Action) {
+        let change = mounts::Change { action: Some(action), ..Default::default() };
         let request = mounts::ChangeFilesRequest { changes: vec![change], in_place: true, ..Default::default() };
         let key = self.client.upload_key().await.unwrap();
         self.client.mounts().change(key, request).await.unwrap().remove(0).unwrap();

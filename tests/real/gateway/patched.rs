@@ -15,9 +15,10 @@ fn s3(site: &Site<Tenant>, bucket: &str) -> S3 {
     S3::new(&site.installation.installation().s3_url(0), bucket, &site.key)
 }
 
-/// Creates `/BUCKET-copies`, and returns the path of a share link to `/BUCKET/d/log`.
+/// Creates `/BUCKET-copies`, makes `/BUCKET/d` public, and returns the path of a share link to `/BUCKET/d/log`.
 fn prepare(site: &Site<Tenant>, bucket: &str) -> String {
     site.run(&format!("bucket create {bucket}-copies")).ok();
+    site.run(&format!("grant add /{bucket}/d --everyone --rights read")).ok();
     let link = site.run(&format!("share --json /{bucket}/d/log")).ok().json();
     let url = link["url"].as_str().unwrap();
     url[url.find("/s/").unwrap()..].to_owned()
@@ -32,6 +33,7 @@ fn read_everywhere(site: &Site<Tenant>, bucket: &str, link: &str) -> Vec<Vec<u8>
         get(format!("/api/v1/files{path}")),
         get(format!("/dav{path}")),
         site.anonymous(0).get(link).expect(200).body,
+        site.anonymous(0).get(&format!("/public{path}")).expect(200).body,
         s3(site, bucket).get("d/log").body,
         s3(site, bucket).get("d/log?partNumber=1").body,
     ];
