@@ -1,6 +1,6 @@
 //! All processes are killed at once. Acknowledged data survives, in whatever order they restart.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -68,15 +68,28 @@ pub(crate) fn move_to_own_ports(data: &Path) {
     let text = std::fs::read_to_string(&plan).unwrap();
     let ports: BTreeSet<u16> = text.split("127.0.0.1:").skip(1).map(leading_number).collect();
     let first = own_ports(ports.len() as u32);
-    let moved: Vec<(u16, u16)> = ports.into_iter().zip(first..).collect();
+    let moved: BTreeMap<u16, u16> = ports.into_iter().zip(first..).collect();
     let configs = std::fs::read_dir(data).unwrap().map(|entry| entry.unwrap().path().join("config.yaml"));
-    for path in configs.filter(|path| path.exists()).chain([plan]) {
-        let mut text = std::fs::read_to_string(&path).unwrap();
-        for (old, new) in &moved {
-            text = text.replace(&format!("127.0.0.1:{old}"), &format!("127.0.0.1:{new}"));
-        }
-        std::fs::write(&path, text).unwrap();
+    for path in configs.chain([plan, data.join("installation.copy.json")]).filter(|path| path.exists()) {
+        std::fs::write(&path, replace_ports(&std::fs::read_to_string(&path).unwrap(), &moved)).unwrap();
     }
+}
+
+/// Works in one pass, because the old and the new ports may overlap.
+fn replace_ports(text: &str, moved: &BTreeMap<u16, u16>) -> String {
+    let mut parts: Vec<String> = text.split("127.0.0.1:").map(str::to_owned).collect();
+    for part in &mut parts[1..] {
+        if let Some((old, new)) = moved.get_key_value(&leading_number(part)) {
+            part.replace_range(..old.to_string().len(), &new.to_string());
+        }
+    }
+    parts.join("127.0.0.1:")
+}
+
+#[test]
+fn each_port_is_replaced_once() {
+    let replaced = replace_ports("[127.0.0.1:1, 127.0.0.1:2, 127.0.0.1:10]", &[(1, 2), (2, 3)].into());
+    assert_eq!(replaced, "[127.0.0.1:2, 127.0.0.1:3, 127.0.0.1:10]");
 }
 
 /// Every process is restarted in turn under client load, as for an upgrade. No command fails.
