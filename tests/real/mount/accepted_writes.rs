@@ -16,7 +16,9 @@ use super::Mode;
 use super::driver::{APPEND, Driver, OpenFile, UPDATE, block_on};
 use crate::old_reader::OldReader;
 
-const STEPS: usize = 300;
+const STEPS_PER_ROUND: u64 = 300;
+/// Rounds follow each other until one has had a conflict.
+const ROUNDS_MAX: u64 = 10;
 const RECORD_BYTES: usize = 64;
 /// The first sizes of files that are stored inline, in one request, and in chunks. These are also their names.
 const FILES: [usize; 3] = [64, 40_000, 1_200_000];
@@ -198,7 +200,12 @@ fn every_accepted_write_reaches_a_file_a_conflict_copy_or_the_recovery_directory
         run.mounts[0].write(&size.to_string(), &vec![0; size]).unwrap();
         run.mounts[0].link(&size.to_string(), &format!("{size}-link")).unwrap();
     }
-    (1..=STEPS as u64).for_each(|record| run.step(record));
+    for round in 0..ROUNDS_MAX {
+        (1..=STEPS_PER_ROUND).for_each(|step| run.step(round * STEPS_PER_ROUND + step));
+        if installation.run(["list", "/admin"]).ok().out.contains(".conflict-") {
+            break;
+        }
+    }
     run.end_refusals();
     run.check_access();
 
