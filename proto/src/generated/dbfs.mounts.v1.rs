@@ -80,6 +80,9 @@ pub struct LookupRequest {
     /// With `in_place`. If not empty, replaces `place`.
     #[prost(string, tag = "7")]
     pub path: ::prost::alloc::string::String,
+    /// The delegations of this mount are not recalled.
+    #[prost(uint64, tag = "8")]
+    pub mount_id: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LookupReply {
@@ -121,6 +124,13 @@ pub struct ReadDirectoryRequest {
     pub after: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub in_place: bool,
+    /// As in LookupRequest.
+    #[prost(uint64, tag = "4")]
+    pub mount_id: u64,
+    /// If not empty, replaces `after`: the reply has those of these entries that exist, or the first few of them, and no
+    /// `next`. At most 1000. Needs feature level 20.
+    #[prost(string, repeated, tag = "5")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadDirectoryReply {
@@ -232,6 +242,20 @@ pub struct Target {
     /// Needs feature level 20.
     #[prost(enumeration = "Growth", tag = "9")]
     pub growth: i32,
+    /// For a new file. If another file or a directory is at `place`, or the directory is gone, there is a conflict.
+    #[prost(message, optional, tag = "10")]
+    pub expected: ::core::option::Option<ExpectedFile>,
+}
+/// The only file that a delayed change may replace or remove. An unused name always meets the condition, and with the
+/// default value nothing else does. A mount that has lost its delegation thus destroys no work of others. Needs feature
+/// level 20.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpectedFile {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// As `Target.if_digest`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
 }
 /// What becomes of a version that is replaced or deleted. By default it goes to the trash or the history.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -337,6 +361,9 @@ pub struct Rename {
     pub if_absent: bool,
     #[prost(message, optional, tag = "4")]
     pub replaced: ::core::option::Option<Disposal>,
+    /// Another file at `to` is refused with E_VERSION.
+    #[prost(message, optional, tag = "5")]
+    pub expected: ::core::option::Option<ExpectedFile>,
 }
 /// As unlink(2), or with `is_directory` as rmdir(2).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -347,6 +374,9 @@ pub struct Remove {
     pub is_directory: bool,
     #[prost(message, optional, tag = "3")]
     pub disposal: ::core::option::Option<Disposal>,
+    /// Another file at `place` is refused with E_VERSION.
+    #[prost(message, optional, tag = "4")]
+    pub expected: ::core::option::Option<ExpectedFile>,
 }
 /// Changes metadata in place, without a new version. For a directory, setting `dbfs.modified-nanos` also sets its time.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -468,6 +498,9 @@ pub struct MountDescription {
     /// Absent if the recovery directory is empty. Needs feature level 20.
     #[prost(message, optional, tag = "8")]
     pub unsaved: ::core::option::Option<UnsavedFiles>,
+    /// For display. Needs feature level 20.
+    #[prost(bool, tag = "9")]
+    pub write_back: bool,
 }
 /// The files that a mount could not store, and has copied to its recovery directory.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -539,6 +572,65 @@ pub struct BreakLeaseRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BreakLeaseReply {}
+/// A lease that other clients recall. The delegations of one mount may overlap.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Delegation {
+    /// Never used twice.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(enumeration = "DelegationKind", tag = "2")]
+    pub kind: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DelegateRequest {
+    #[prost(uint64, tag = "1")]
+    pub mount_id: u64,
+    /// The directory's inode number.
+    #[prost(uint64, tag = "2")]
+    pub directory: u64,
+    #[prost(enumeration = "DelegationKind", tag = "3")]
+    pub kind: i32,
+    /// Grants READ if `kind` is not available.
+    #[prost(bool, tag = "4")]
+    pub accepts_read: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DelegateReply {
+    /// Absent if the directory cannot be delegated now.
+    #[prost(message, optional, tag = "1")]
+    pub delegation: ::core::option::Option<Delegation>,
+    /// The mount may rely on the delegation for this long after it sent the request.
+    #[prost(uint64, tag = "2")]
+    pub trust_millis: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PollDelegationsRequest {
+    #[prost(uint64, tag = "1")]
+    pub mount_id: u64,
+    /// The kinds that the mount believes it may keep. The reply comes at once if one of them is too high, or if another
+    /// delegation of the mount is recalled, and otherwise within a third of `trust_millis`.
+    #[prost(message, repeated, tag = "2")]
+    pub known: ::prost::alloc::vec::Vec<Delegation>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PollDelegationsReply {
+    /// All delegations of the mount, each with the kind that it may keep.
+    #[prost(message, repeated, tag = "1")]
+    pub delegations: ::prost::alloc::vec::Vec<Delegation>,
+    /// As in DelegateReply, for these kinds.
+    #[prost(uint64, tag = "2")]
+    pub trust_millis: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReturnDelegationsRequest {
+    #[prost(uint64, tag = "1")]
+    pub mount_id: u64,
+    /// Each with the kind that the mount keeps.
+    #[prost(message, repeated, tag = "2")]
+    pub delegations: ::prost::alloc::vec::Vec<Delegation>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReturnDelegationsReply {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum LockMode {
@@ -634,6 +726,43 @@ impl Step {
         }
     }
 }
+/// What a shared mount may do at and below a directory without asking. Each kind includes the lower ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DelegationKind {
+    None = 0,
+    /// Trust its cache. Any change by another client recalls the delegation. Several mounts may have this kind.
+    Read = 1,
+    /// Store a new file only with its first content. Another client's listing, or lookup of an unused name, lowers the
+    /// delegation to READ. No other mount has a delegation above or below it.
+    Create = 2,
+    /// Queue all changes. Any read or lock by another client lowers the delegation to READ.
+    WriteBack = 3,
+}
+impl DelegationKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "DELEGATION_KIND_NONE",
+            Self::Read => "DELEGATION_KIND_READ",
+            Self::Create => "DELEGATION_KIND_CREATE",
+            Self::WriteBack => "DELEGATION_KIND_WRITE_BACK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DELEGATION_KIND_NONE" => Some(Self::None),
+            "DELEGATION_KIND_READ" => Some(Self::Read),
+            "DELEGATION_KIND_CREATE" => Some(Self::Create),
+            "DELEGATION_KIND_WRITE_BACK" => Some(Self::WriteBack),
+            _ => None,
+        }
+    }
+}
 crate::control::unary_service! {
     "dbfs.mounts.v1.Mounts", mounts_client::MountsClient, mounts_server::{Mounts, MountsServer};
     lookup "/dbfs.mounts.v1.Mounts/Lookup" (crate::mounts::v1::LookupRequest) -> crate::mounts::v1::LookupReply, is_idempotent: true;
@@ -643,4 +772,7 @@ crate::control::unary_service! {
     register "/dbfs.mounts.v1.Mounts/Register" (crate::mounts::v1::RegisterRequest) -> crate::mounts::v1::RegisterReply, is_idempotent: false;
     list_mounts "/dbfs.mounts.v1.Mounts/ListMounts" (crate::mounts::v1::ListMountsRequest) -> crate::mounts::v1::ListMountsReply, is_idempotent: true;
     break_lease "/dbfs.mounts.v1.Mounts/BreakLease" (crate::mounts::v1::BreakLeaseRequest) -> crate::mounts::v1::BreakLeaseReply, is_idempotent: false;
+    delegate "/dbfs.mounts.v1.Mounts/Delegate" (crate::mounts::v1::DelegateRequest) -> crate::mounts::v1::DelegateReply, is_idempotent: false;
+    poll_delegations "/dbfs.mounts.v1.Mounts/PollDelegations" (crate::mounts::v1::PollDelegationsRequest) -> crate::mounts::v1::PollDelegationsReply, is_idempotent: false;
+    return_delegations "/dbfs.mounts.v1.Mounts/ReturnDelegations" (crate::mounts::v1::ReturnDelegationsRequest) -> crate::mounts::v1::ReturnDelegationsReply, is_idempotent: false;
 }
