@@ -28,6 +28,7 @@ pub mod random;
 pub mod time;
 
 pub mod address;
+pub mod cache;
 pub mod disk;
 pub mod encryption;
 pub mod net;

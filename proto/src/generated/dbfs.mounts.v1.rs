@@ -501,6 +501,23 @@ pub struct MountDescription {
     /// For display. Needs feature level 20.
     #[prost(bool, tag = "9")]
     pub write_back: bool,
+    /// Absent if the mount has no disk cache. Needs feature level 20.
+    #[prost(message, optional, tag = "10")]
+    pub disk_cache: ::core::option::Option<DiskCacheUse>,
+}
+/// The state of a mount's disk cache, for display.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiskCacheUse {
+    /// The disk space that the cache takes, and its configured limit.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub bytes_max: u64,
+    /// The bytes that were read from the cache, and from chunkservers, since the mount began.
+    #[prost(uint64, tag = "3")]
+    pub hit_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub miss_bytes: u64,
 }
 /// The files that a mount could not store, and has copied to its recovery directory.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
