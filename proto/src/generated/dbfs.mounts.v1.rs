@@ -562,7 +562,7 @@ pub struct ListMountsReply {
     #[prost(message, repeated, tag = "1")]
     pub mounts: ::prost::alloc::vec::Vec<MountStatus>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MountStatus {
     #[prost(uint64, tag = "1")]
     pub mount_id: u64,
@@ -581,6 +581,19 @@ pub struct MountStatus {
     /// The paths at which the files were locked, at most 100.
     #[prost(string, repeated, tag = "7")]
     pub locked_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// In order of path.
+    #[prost(message, repeated, tag = "8")]
+    pub delegations: ::prost::alloc::vec::Vec<DelegationStatus>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DelegationStatus {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(enumeration = "DelegationKind", tag = "2")]
+    pub kind: i32,
+    /// The mount has been asked to lower or return it.
+    #[prost(bool, tag = "3")]
+    pub is_recalled: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BreakLeaseRequest {

@@ -16,7 +16,7 @@ pub struct Command {
     pub buckets_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -146,6 +146,8 @@ pub mod command {
         LeaseFolds(super::LeaseFolds),
         #[prost(message, tag = "201")]
         TrimPatches(super::TrimPatches),
+        #[prost(message, tag = "202")]
+        ChangeDelegations(super::ChangeDelegations),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -157,9 +159,13 @@ pub struct Reply {
     /// The refusal was recorded as a denial in the audit log. Not part of a stored reply.
     #[prost(bool, tag = "2")]
     pub denied: bool,
+    /// The delegations that the command has recalled. With `refusal`, it had no other effect, and can be proposed again
+    /// once they are returned. Not part of a stored reply.
+    #[prost(message, optional, tag = "3")]
+    pub recall: ::core::option::Option<Recall>,
     #[prost(
         oneof = "reply::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110, 150, 180"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110, 150, 151, 180"
     )]
     pub body: ::core::option::Option<reply::Body>,
 }
@@ -197,6 +203,8 @@ pub mod reply {
         Adopted(super::super::super::backup::v1::ConfirmRecoveryReply),
         #[prost(message, tag = "150")]
         FilesChanged(super::super::super::mounts::v1::ChangeFilesReply),
+        #[prost(message, tag = "151")]
+        Delegated(super::super::super::mounts::v1::DelegateReply),
         #[prost(message, tag = "180")]
         SnapshotChanged(super::super::super::buckets::v1::ChangeSnapshotReply),
     }
@@ -1507,5 +1515,108 @@ pub mod change_mounts {
         /// Removes a bounded number of the mounts that have not been renewed for this long.
         #[prost(uint64, tag = "12")]
         ForgetSilentMillis(u64),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeDelegations {
+    /// Only for `grant` and `give_back`.
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    /// Only for `grant`. No leader promises a longer time for the new delegation.
+    #[prost(uint64, tag = "2")]
+    pub trust_millis: u64,
+    #[prost(oneof = "change_delegations::Change", tags = "10, 11, 12, 13")]
+    pub change: ::core::option::Option<change_delegations::Change>,
+}
+/// Nested message and enum types in `ChangeDelegations`.
+pub mod change_delegations {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "10")]
+        Grant(super::super::super::mounts::v1::DelegateRequest),
+        #[prost(message, tag = "11")]
+        GiveBack(super::super::super::mounts::v1::ReturnDelegationsRequest),
+        /// Lowers the kinds that the holders may keep.
+        #[prost(message, tag = "12")]
+        Recall(super::Recall),
+        /// Lowers recalled delegations without the consent of their holders.
+        #[prost(message, tag = "13")]
+        Revoke(super::Recall),
+    }
+}
+/// The delegations that conflict with a request.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Recall {
+    /// Each with the kind that its holder may keep.
+    #[prost(message, repeated, tag = "1")]
+    pub delegations: ::prost::alloc::vec::Vec<super::super::mounts::v1::Delegation>,
+    /// For a while, the leader grants no delegation that conflicts with these. Empty in a command.
+    #[prost(message, repeated, tag = "2")]
+    pub demands: ::prost::alloc::vec::Vec<Demand>,
+    /// The holders get no extra time to store queued changes.
+    #[prost(bool, tag = "3")]
+    pub is_urgent: bool,
+}
+/// A part of the namespace that a request reads or changes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Demand {
+    /// A path with a trailing slash.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    #[prost(enumeration = "demand::Reach", tag = "2")]
+    pub reach: i32,
+    /// The highest kind that does not conflict.
+    #[prost(enumeration = "super::super::mounts::v1::DelegationKind", tag = "3")]
+    pub tolerated: i32,
+    /// The mount that sent the request, or 0.
+    #[prost(uint64, tag = "4")]
+    pub mount_id: u64,
+    /// If set, only the delegations of this user conflict.
+    #[prost(uint64, optional, tag = "5")]
+    pub user_id: ::core::option::Option<u64>,
+}
+/// Nested message and enum types in `Demand`.
+pub mod demand {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Reach {
+        /// Concerns the delegations at and above the path.
+        Entry = 0,
+        /// Also those below it.
+        Tree = 1,
+        /// Only those of `mount_id` at and below the path.
+        Own = 2,
+    }
+    impl Reach {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Entry => "REACH_ENTRY",
+                Self::Tree => "REACH_TREE",
+                Self::Own => "REACH_OWN",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "REACH_ENTRY" => Some(Self::Entry),
+                "REACH_TREE" => Some(Self::Tree),
+                "REACH_OWN" => Some(Self::Own),
+                _ => None,
+            }
+        }
     }
 }
