@@ -131,11 +131,13 @@ impl Inner {
             |source: io::Error| Error::Connect { node: target.node, address: target.address.clone(), source };
         let stream = self.network.connect(&target.address).await.map_err(unreachable)?;
         let connector = TlsConnector::from(self.tls.current());
-        let stream = connector.connect(self.name.clone(), stream).await.map_err(unreachable)?;
+        let mut stream = connector.connect(self.name.clone(), stream).await.map_err(unreachable)?;
         if !tls::peer_has_role(stream.get_ref().1.peer_certificates(), &self.role) {
             let reason = "the peer's certificate has a different role";
             return Err(unreachable(io::Error::new(io::ErrorKind::PermissionDenied, reason)));
         }
+        let (socket, session) = stream.get_mut();
+        transport::enlarge_tls_buffers(socket, session);
         let stream: Box<dyn Duplex> = Box::new(stream);
         let (reading, writing) = tokio::io::split(stream);
         let activity = Activity::default();

@@ -9,7 +9,9 @@ use std::io::{self, IoSlice};
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use common::net::Connection;
+use rustls::ConnectionCommon;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 use super::activity::Activity;
 use super::frame::{DataHead, FrameType, HEADER_BYTES, Header, Malformed, PREFACE, RequestNumber};
@@ -18,6 +20,18 @@ use super::message::Body;
 const READ_BUFFER_BYTES: usize = 32 << 10;
 /// Data up to this length is buffered with the frames around it; longer data is written directly.
 const GATHERED_BYTES_MAX: usize = 16 << 10;
+/// The most encrypted bytes that one system call receives.
+const SOCKET_READ_BYTES_MAX: usize = 64 << 10;
+/// The most encrypted bytes that wait for the socket, and that one system call sends.
+const SOCKET_WRITE_BYTES_MAX: usize = 256 << 10;
+
+/// Prepares an established TLS connection for bulk data. By default, rustls needs a system call for each record that it
+/// receives, and for every four that it sends.
+pub fn enlarge_tls_buffers<Side>(socket: &mut Connection, session: &mut ConnectionCommon<Side>) {
+    let unbuffered = std::mem::replace(socket, Box::new(tokio::io::empty()));
+    *socket = Box::new(BufReader::with_capacity(SOCKET_READ_BYTES_MAX, unbuffered));
+    session.set_buffer_limit(Some(SOCKET_WRITE_BYTES_MAX));
+}
 
 /// A frame could not be read or written. The stream cannot be used any more.
 #[derive(Debug, thiserror::Error)]
