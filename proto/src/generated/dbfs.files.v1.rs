@@ -174,6 +174,9 @@ pub struct Published {
     /// Node, host and zone names of the copies, without duplicates.
     #[prost(message, repeated, tag = "4")]
     pub places: ::prost::alloc::vec::Vec<CopyPlace>,
+    /// A mount's version is known not to have become a conflict copy.
+    #[prost(bool, tag = "5")]
+    pub is_at_target: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyPlace {

@@ -275,6 +275,9 @@ pub struct MetadataList {
     /// Only for versions. Since feature level 20.
     #[prost(enumeration = "super::super::mounts::v1::Growth", tag = "6")]
     pub growth: i32,
+    /// Only for versions. Since feature level 20.
+    #[prost(message, optional, tag = "7")]
+    pub replica: ::core::option::Option<super::super::ticket::v1::ReplicaHint>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUser {
@@ -538,6 +541,9 @@ pub struct PublishItem {
     /// Set if the session exists only in the leader's memory.
     #[prost(message, optional, tag = "5")]
     pub opening: ::core::option::Option<Opening>,
+    /// Since feature level 20.
+    #[prost(message, optional, tag = "6")]
+    pub replica: ::core::option::Option<super::super::ticket::v1::ReplicaHint>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Publish {

@@ -90,6 +90,9 @@ pub struct CacheRead {
     /// asked node has stored for it: 8 bytes each, big-endian, then zeros. The other fields are then unused.
     #[prost(bytes = "bytes", tag = "6")]
     pub checksums_grant: ::prost::bytes::Bytes,
+    /// A read ticket whose ReplicaHint names the asked node, which serves its own replica. The other fields are then unused.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub replica_ticket: ::prost::bytes::Bytes,
 }
 crate::control::unary_service! {
     "dbfs.overlay.v1.Overlay", overlay_client::OverlayClient, overlay_server::{Overlay, OverlayServer};

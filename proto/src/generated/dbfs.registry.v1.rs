@@ -316,6 +316,9 @@ pub struct PublishItem {
     /// The trace of the client's seal request, as in the header `traceparent`; empty if unknown.
     #[prost(string, tag = "5")]
     pub trace_parent: ::prost::alloc::string::String,
+    /// Only for a small version, and only if all nodes can serve it by its ticket.
+    #[prost(message, optional, tag = "6")]
+    pub replica: ::core::option::Option<super::super::ticket::v1::ReplicaHint>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishRequest {
@@ -352,6 +355,9 @@ pub struct PublishOutcome {
     /// When published: an Origin of backup.proto, which the cluster stores with the version. May be empty.
     #[prost(bytes = "bytes", tag = "110")]
     pub origin: ::prost::bytes::Bytes,
+    /// As in dbfs.files.v1.Published.
+    #[prost(bool, tag = "6")]
+    pub is_at_target: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishReply {

@@ -103,6 +103,18 @@ pub struct Read {
     /// As in Upload.
     #[prost(string, tag = "8")]
     pub bucket: ::prost::alloc::string::String,
+    /// At the cluster `cluster_id`.
+    #[prost(message, optional, tag = "9")]
+    pub replica: ::core::option::Option<ReplicaHint>,
+}
+/// Where the only chunk of a small version was stored when it was sealed. The replica may have moved since.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicaHint {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub attempt: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Location {

@@ -195,6 +195,7 @@ impl TestGroup {
                 digest: vec![id.get() as u8; 32].into(),
                 modified_wall_millis: self.now,
                 opening: None,
+                replica: None,
             }],
             outcomes_recorded: Vec::new(),
             trash_keep_millis: KEEP_MILLIS,

@@ -81,7 +81,8 @@ impl LargestNumber {
         self.observe(None, &[*generation]);
         for item in items {
             // `publish.rs` checks the integer fields of each item.
-            let log::PublishItem { upload_id: _, size: _, digest: _, modified_wall_millis: _, opening } = item;
+            let log::PublishItem { upload_id: _, size: _, digest: _, modified_wall_millis: _, replica: _, opening } =
+                item;
             self.visit_opening(opening.as_ref());
         }
     }

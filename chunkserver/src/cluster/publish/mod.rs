@@ -248,6 +248,7 @@ async fn request_publish(
         digest: row.digest.bytes().to_vec().into(),
         modified_wall_millis: row.modified.as_millis(),
         trace_parent: row.trace.map(|trace| trace.to_string()).unwrap_or_default(),
+        replica: None,
     });
     let request = wire::PublishRequest {
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),

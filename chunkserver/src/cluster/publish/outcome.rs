@@ -128,5 +128,6 @@ async fn published_reply(
             zones: least.zones,
         }),
         places: places.collect(),
+        is_at_target: false,
     })))
 }

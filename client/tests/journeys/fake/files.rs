@@ -142,6 +142,7 @@ fn outcome_of(state: &State, id: u64) -> SealReply {
     };
     reply(match upload.state {
         UploadState::Published => Outcome::Published(Published {
+            is_at_target: false,
             version: id,
             modified_wall_millis: 1_000,
             durability: Some(Durability { copies: 2, ..Durability::default() }),

@@ -110,6 +110,7 @@ fn to_log_items(
             digest: item.digest,
             modified_wall_millis: item.modified_wall_millis,
             opening: session.map(|session| session.opening.clone()),
+            replica: None,
         }
     };
     items.into_iter().map(item).collect()
@@ -124,5 +125,6 @@ fn outcome_to_wire(tables: &Connection, outcome: log::PublishOutcome) -> rusqlit
         refused_code: outcome.refused_code,
         refused_message: outcome.refused_message,
         undecided: outcome.undecided,
+        is_at_target: false,
     })
 }

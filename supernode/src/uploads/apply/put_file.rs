@@ -38,6 +38,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log:
         digest: command.digest.clone(),
         modified_wall_millis: command.modified_wall_millis,
         opening: None,
+        replica: None,
     };
     let plan = plan(at, &session, &item, command.trash_keep_millis)?;
     let Bucket { copies, owner, .. } = *plan.bucket();

@@ -437,6 +437,7 @@ impl Cluster {
             digest: vec![*upload as u8; 32].into(),
             modified_wall_millis: 1_000,
             trace_parent: String::new(),
+            replica: None,
         };
         registry::PublishRequest {
             cluster_id: self.id.to_vec().into(),

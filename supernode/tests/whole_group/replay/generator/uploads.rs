@@ -101,7 +101,14 @@ pub fn publish(draw: &Draw) -> Body {
             draw.row::<(u64, Vec<u8>)>(&query, [upload_id as i64])
         });
         let (size, digest) = original.filter(|_| !draw.fault()).unwrap_or_else(|| (size(draw), draw.digest().into()));
-        log::PublishItem { upload_id, size, digest: digest.into(), modified_wall_millis: draw.wall_millis(), opening }
+        log::PublishItem {
+            upload_id,
+            size,
+            digest: digest.into(),
+            modified_wall_millis: draw.wall_millis(),
+            opening,
+            replica: None,
+        }
     };
     Body::Publish(log::Publish {
         cluster_id,
