@@ -3,6 +3,8 @@
 //! They take and return protocol messages, to which later releases add fields. Build each message with
 //! `..Default::default()`.
 
+use std::time::Duration;
+
 use common::path::RemotePath;
 use futures::future::BoxFuture;
 use proto::error::ErrorCode;
@@ -55,7 +57,7 @@ impl<'a> Mounts<'a> {
                 self.0.0.require_level(levels::BROWSING, PATH_LOCKS).await?;
             }
             if !self.0.0.has_level(levels::SAFEGUARDS).await? {
-                request.mount.iter_mut().for_each(|mount| mount.unsaved = None);
+                request.mount = request.mount.map(|it| wire::MountDescription { unsaved: None, write_back: false, ..it });
             }
             match request.step() {
                 // A renewal is idempotent. With a key, the supernodes would store a reply for each one.
@@ -88,6 +90,27 @@ impl<'a> Mounts<'a> {
     /// Ends the lease and the locks of a mount.
     pub fn break_lease(self, mount_id: u64) -> Reply<'a, ()> {
         Box::pin(async move { self.0.change("break lease", wire::BreakLeaseRequest { mount_id }).await.map(drop) })
+    }
+
+    /// Asks for a delegation.
+    pub fn delegate(self, request: wire::DelegateRequest) -> Reply<'a, wire::DelegateReply> {
+        Box::pin(self.0.0.ask(CallSpec::leader("delegate", self.0.0.supernodes()), request))
+    }
+
+    /// Renews the delegations of a mount, and waits for a recall. `trust` is the period that the last reply has named.
+    pub fn poll_delegations(
+        self,
+        request: wire::PollDelegationsRequest,
+        trust: Duration,
+    ) -> Reply<'a, wire::PollDelegationsReply> {
+        let spec = CallSpec { server_wait: trust / 3, ..CallSpec::leader("poll delegations", self.0.0.supernodes()) };
+        Box::pin(self.0.0.ask(spec, request))
+    }
+
+    /// Lowers or ends delegations.
+    pub fn return_delegations(self, request: wire::ReturnDelegationsRequest) -> Reply<'a, ()> {
+        let spec = CallSpec::leader("return delegations", self.0.0.supernodes());
+        Box::pin(async move { self.0.0.ask(spec, request).await.map(drop) })
     }
 
     /// Applies the changes in order, and returns the result of each. If the call as a whole fails, they may have been

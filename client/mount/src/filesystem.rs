@@ -29,6 +29,9 @@ use crate::state::policy::Policy;
 const RETRIES: Schedule =
     Schedule { first: Duration::from_millis(50), longest: Duration::from_secs(1), tries_max: u32::MAX };
 
+/// Longer than the supernodes work on a request.
+const LATE_EFFECT_PERIOD: Duration = Duration::from_secs(60);
+
 const MISSING_OUTCOMES: Error = Error::new(Errno::IO, "the supernode did not return one outcome per change");
 
 /// The caches of the kernel. Both methods may block until other calls have been answered.
@@ -69,6 +72,12 @@ pub struct Shared {
     pub(crate) tasks: watch::Sender<usize>,
     /// Wakes the programs that wait for a lock.
     pub(crate) unlocked: Notify,
+    /// Held while the mount asks for a delegation, so that a poll can tell which grants the mount has missed.
+    pub(crate) requesting: tokio::sync::Mutex<()>,
+    /// Wakes the calls and loops that wait for a delegation, or for the end of a pause of the queue.
+    pub(crate) delegations_changed: Notify,
+    /// Wakes the task that stores deferred creations.
+    pub(crate) deferred: Notify,
     pub(crate) shutdown: Shutdown,
 }
 
@@ -115,6 +124,11 @@ impl Filesystem {
     /// `Tree::policy`, for a caller that has not locked the state.
     pub(crate) fn policy(&self, id: NodeId) -> Policy {
         self.state.lock().tree.policy(id)
+    }
+
+    /// `Tree::common_policy`, for a caller that has not locked the state.
+    pub(crate) fn common_policy(&self, first: NodeId, others: impl IntoIterator<Item = NodeId>) -> Policy {
+        self.state.lock().tree.common_policy(first, others)
     }
 
     /// Whether the supernodes support hard links, and find files by their numbers.
@@ -179,7 +193,7 @@ impl Filesystem {
 
     /// Asks for the entry at `place`. With a `number` other than 0, asks for that file, wherever it is now.
     pub(crate) fn lookup_request(&self, place: &wire::Place, number: u64) -> wire::LookupRequest {
-        wire::LookupRequest { place: Some(place.clone()), number, in_place: self.in_place(), ..Default::default() }
+        wire::LookupRequest { place: Some(place.clone()), number, in_place: self.in_place(), mount_id: self.id, ..Default::default() }
     }
 
     pub(crate) async fn ask(&self, place: &wire::Place, with_content: bool) -> Result<wire::LookupReply> {
@@ -212,7 +226,8 @@ impl Filesystem {
                     Ok(_) => Err(MISSING_OUTCOMES),
                 }
             };
-            self.retry(attempt).await
+            let mut unknown = UnknownOutcome(Some(self));
+            self.retry(attempt).await.inspect(|_| unknown.0 = None)
         })
     }
 
@@ -311,10 +326,27 @@ pub(crate) struct ChangeInFlight {
 
 impl Drop for ChangeInFlight {
     fn drop(&mut self) {
-        let tree = &mut self.filesystem.state.lock().tree;
+        let state = &mut *self.filesystem.state.lock();
+        if state.tree.is_disowned(self.id) {
+            self.filesystem.give_up_delegations(state);
+        }
+        let tree = &mut state.tree;
         tree.node(self.id).map(|node| node.changes_in_flight -= 1).ok();
         tree.mark_changed(self.id);
         tree.release_to_cache(self.id);
+    }
+}
+
+/// Stops the use of delegations while a change that has had no answer may still take effect.
+struct UnknownOutcome<'a>(Option<&'a Filesystem>);
+
+impl Drop for UnknownOutcome<'_> {
+    fn drop(&mut self) {
+        if let Some(filesystem) = self.0 {
+            let state = &mut *filesystem.state.lock();
+            state.tree.delegations.blocked_until = filesystem.now() + LATE_EFFECT_PERIOD;
+            filesystem.give_up_delegations(state);
+        }
     }
 }
 

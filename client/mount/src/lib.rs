@@ -1,6 +1,6 @@
 //! Presents a directory of DBFS as a POSIX file system.
 //!
-//! **Owns**: the table of inodes, data that is written but not yet published, the rules of shared and exclusive mode,
+//! **Owns**: the table of inodes, data that is written but not yet published, the mount's lease or delegations,
 //! file locks, and the FUSE session.
 //!
 //! **Never knows**: how servers are found or how chunks travel, which is the client library's job. Only `fuse/` knows
@@ -19,8 +19,10 @@ mod filesystem;
 mod state;
 
 mod calls;
+mod delegation;
 mod lifecycle;
 mod publish;
+mod space;
 
 mod fuse;
 

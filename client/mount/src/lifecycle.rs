@@ -24,7 +24,6 @@ use crate::publish::rescue::list_unsaved;
 use crate::report::{Report, Space, Statistics, printable};
 use crate::state::State;
 use crate::state::absorb::Found;
-use crate::state::node::NodeId;
 use crate::state::policy::Policy;
 use crate::state::tree::Tree;
 
@@ -50,15 +49,12 @@ impl Filesystem {
             let unsaved = list_unsaved(options.recovery_directory.clone()).await;
             let reply = client.mounts().register(registration(id, &options, wire::Step::Begin, 0, unsaved)).await?;
             let root = Found::from(reply.root.unwrap_or_default()).into_node(clock.now());
-            let policy = match options.exclusive {
-                false => Policy::Shared,
-                true if reply.has_rules => Policy::WriteThrough,
-                true => Policy::WriteBack,
-            };
+            let lease = options.exclusive.then_some(if reply.has_rules { Policy::WriteThrough } else { Policy::WriteBack });
             let state = State {
-                tree: Tree::new(root, options.path.clone(), options.owner, policy, options.cache_ttl),
+                tree: Tree::new(root, options.path.clone(), options.owner, lease, options.cache_ttl),
                 handles: Default::default(),
                 queue: Default::default(),
+                new_files: HashMap::new(),
                 locks: HashMap::new(),
                 contended: HashMap::new(),
                 refused: Vec::new(),
@@ -89,6 +85,9 @@ impl Filesystem {
                 queued: Notify::new(),
                 rounds: watch::Sender::new(0),
                 tasks: watch::Sender::new(0),
+                requesting: tokio::sync::Mutex::default(),
+                delegations_changed: Notify::new(),
+                deferred: Notify::new(),
                 unlocked: Notify::new(),
                 shutdown: Default::default(),
             }));
@@ -105,6 +104,7 @@ impl Filesystem {
                 self.prune(),
                 self.repeat_rescues(),
                 self.send_rounds(),
+                self.keep_delegations(),
                 self.store_growing_files()
             )
         };
@@ -119,6 +119,7 @@ impl Filesystem {
             let request = || registration(self.id, &self.options, wire::Step::Renew, staged_bytes, unsaved.clone());
             if self.call(|| self.client.mounts().register(request())).await.is_ok() {
                 self.refresh_space().await;
+                drop(self.release_kept_locks());
             }
         }
     }
@@ -145,29 +146,13 @@ impl Filesystem {
         }
     }
 
-    /// The answer to `statfs`.
-    pub async fn space(&self) -> Result<Space> {
-        let directory = self.working_state()?.tree.node(NodeId::ROOT)?.number;
-        let mut space = self.call(|| self.client.mounts().space(directory)).await?;
-        let mut state = self.state.lock();
-        state.space = space;
-        space.free_bytes = space.free_bytes.saturating_sub(state.queue.bytes);
-        Ok(space)
-    }
-
-    /// Reads the space that queued changes may use.
-    pub(crate) async fn refresh_space(&self) {
-        if self.policy(NodeId::ROOT).queues_changes() {
-            self.space().await.ok();
-        }
-    }
-
     pub fn statistics(&self) -> Statistics {
         let state = self.state.lock();
         Statistics {
             memory_bytes: self.staging.memory_bytes(),
             staging_bytes: self.staging.disk_bytes(),
             queued_changes: (state.queue.len() + state.queue.changes_in_flight) as u64,
+            delegations: state.tree.delegations.in_use().count() as u64,
             inodes: state.tree.len() as u64,
             open_files: state.handles.files.len() as u64,
             has_failed: state.failure.is_some(),
@@ -178,6 +163,7 @@ impl Filesystem {
     /// `fsync` of a directory: waits until all names and all closed files are published. Fails if a file was refused
     /// after it had been closed, and no such call has reported that.
     pub async fn sync_directory(&self) -> Result<()> {
+        self.store_deferred_creations().await?;
         self.drain().await?;
         self.working_state()?.unreported.take().map_or(Ok(()), Err)
     }
@@ -210,6 +196,7 @@ impl Filesystem {
     pub fn close(&self) -> BoxFuture<'_, Report> {
         Box::pin(async move {
             let flush = async {
+                self.store_deferred_creations().await?;
                 self.wait_for_tasks().await;
                 self.drain().await?;
                 self.wait_for_tasks().await;
@@ -224,6 +211,7 @@ impl Filesystem {
             // After a lazy unmount, programs may still be writing.
             self.state.lock().is_closed = true;
             self.rescue_all().await;
+            self.forget_delegations();
             self.shutdown.trigger();
             let request = registration(self.id, &self.options, wire::Step::End, 0, None);
             self.clock.timeout(END_WAIT, self.client.mounts().register(request)).await;
@@ -233,8 +221,10 @@ impl Filesystem {
             let recovery_directory = (unsaved_files > 0).then(|| self.options.recovery_directory.clone());
             let lost = (!state.refused.is_empty())
                 .then(|| format!("{} of them could not be written to that directory either", state.refused.len()));
+            let refused = (state.counts.refused_changes > 0)
+                .then(|| format!("the servers refused {} of the queued changes of names", state.counts.refused_changes));
             Report {
-                failure: lost.or_else(|| state.failure.clone()),
+                failure: lost.or_else(|| state.failure.clone()).or(refused),
                 has_lost_lease: state.has_lost_lease,
                 unsaved_files,
                 recovery_directory,
@@ -256,6 +246,7 @@ impl Filesystem {
             drop(state);
             self.rounds.send_replace(u64::MAX);
             self.unlocked.notify_waiters();
+            self.delegations_changed.notify_waiters();
             drop(self.spawn(|filesystem| async move {
                 filesystem.rescue_all().await;
                 Ok(())
@@ -274,6 +265,7 @@ fn registration(
     let mount = wire::MountDescription {
         path: options.path.to_string(),
         exclusive: options.exclusive,
+        write_back: options.write_back,
         read_only: options.read_only,
         host: printable(&options.host),
         directory: printable(&options.directory.to_string_lossy()),

@@ -24,6 +24,10 @@ pub struct Options {
     pub host: String,
     /// Leases the directory, and queues changes.
     pub exclusive: bool,
+    /// Queues the changes in delegated directories.
+    pub write_back: bool,
+    /// Lets a shared mount ask for delegations.
+    pub delegations: bool,
     pub read_only: bool,
     /// Lets other local users use the mount, subject to the files' modes.
     pub allow_other: bool,
@@ -53,6 +57,8 @@ impl Options {
             staging_directory: state_directory,
             host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
             exclusive: false,
+            write_back: false,
+            delegations: true,
             allow_other: false,
             owner: Owner { uid: rustix::process::geteuid().as_raw(), gid: rustix::process::getegid().as_raw() },
             cache_ttl: Duration::from_secs(1),

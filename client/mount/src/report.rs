@@ -42,6 +42,13 @@ pub struct Statistics {
     /// Unpublished data in the staging file.
     pub staging_bytes: u64,
     pub queued_changes: u64,
+    /// Queued changes of names that the supernodes refused.
+    pub refused_changes: u64,
+    /// The delegations that the mount holds now.
+    pub delegations: u64,
+    pub recalls: u64,
+    /// Delegations that expired or were ended without a recall.
+    pub lost_delegations: u64,
     pub inodes: u64,
     pub open_files: u64,
     /// Whether all calls fail, for example because the lease was lost.

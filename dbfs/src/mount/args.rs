@@ -20,6 +20,13 @@ pub(crate) struct Args {
     /// durable only after `fsync` or a short delay
     #[arg(long, conflicts_with = "read_only")]
     pub(super) exclusive: bool,
+    /// Send changes in batches until another client needs their directory. Faster, but a change is durable only after
+    /// `fsync` or a short delay
+    #[arg(long, conflicts_with_all = ["exclusive", "read_only", "no_delegations"])]
+    pub(super) write_back: bool,
+    /// Ask the servers at every open and listing. Slower, but no other client ever waits for this mount
+    #[arg(long, conflicts_with = "exclusive")]
+    pub(super) no_delegations: bool,
     /// Refuse all changes
     #[arg(long)]
     pub(super) read_only: bool,

@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-const SWITCHES: [&str; 3] = ["exclusive", "read-only", "allow-other"];
+const SWITCHES: [&str; 5] = ["exclusive", "write-back", "no-delegations", "read-only", "allow-other"];
 const WITH_VALUE: [&str; 12] = [
     "cache-ttl",
     "outage-timeout",

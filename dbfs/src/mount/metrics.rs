@@ -34,6 +34,14 @@ server::metrics! {
         staging_bytes: ReadGauge = "dbfs_mount_staging_bytes",
         /// Changes that the servers have not acknowledged yet.
         queued_changes: ReadGauge = "dbfs_mount_queued_changes",
+        /// Queued changes of names that the servers refused, for example after the loss of a delegation.
+        refused_changes: ReadCounter = "dbfs_mount_refused_changes_total",
+        /// Delegations that the mount holds.
+        delegations: ReadGauge = "dbfs_mount_delegations",
+        /// Delegations that the supernodes have recalled.
+        recalls: ReadCounter = "dbfs_mount_recalls_total",
+        /// Delegations that expired, or were ended without a recall.
+        lost_delegations: ReadCounter = "dbfs_mount_lost_delegations_total",
         /// Files and directories that the mount keeps in memory.
         inodes: ReadGauge = "dbfs_mount_inodes",
         /// Open files.
@@ -60,6 +68,10 @@ pub(super) fn register(registry: &prometheus::Registry, filesystem: Filesystem) 
         metrics.memory_bytes.set([], now.memory_bytes as f64);
         metrics.staging_bytes.set([], now.staging_bytes as f64);
         metrics.queued_changes.set([], now.queued_changes as f64);
+        metrics.refused_changes.set([], now.refused_changes as f64);
+        metrics.delegations.set([], now.delegations as f64);
+        metrics.recalls.set([], now.recalls as f64);
+        metrics.lost_delegations.set([], now.lost_delegations as f64);
         metrics.inodes.set([], now.inodes as f64);
         metrics.open_files.set([], now.open_files as f64);
         metrics.failed.set([], f64::from(u8::from(now.has_failed)));

@@ -80,6 +80,8 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
     let defaults = Options::new(remote.path.clone(), directory.clone(), state_directory.clone());
     let options = Options {
         exclusive: args.exclusive,
+        write_back: args.write_back,
+        delegations: !args.no_delegations,
         read_only: args.read_only || defaults.read_only,
         allow_other: args.allow_other,
         cache_ttl: args.cache_ttl.get(),

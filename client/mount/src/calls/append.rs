@@ -35,7 +35,7 @@ impl Placement {
 }
 
 fn is_shared(state: &mut State, id: NodeId) -> Result<bool> {
-    Ok(!state.tree.policy(id).trusts_cache() && state.tree.node(id)?.link != Link::Removed)
+    Ok(!state.tree.is_leased() && !state.new_files.contains_key(&id) && state.tree.node(id)?.link != Link::Removed)
 }
 
 fn has_unplaced_records(state: &mut State, id: NodeId) -> Result<bool> {

@@ -1,12 +1,14 @@
 //! Creates files, directories, symbolic links and special files.
 //!
 //! In a queue, a new file stays local until it is closed. Its writes, attribute changes and renames, and often its
-//! removal, then cost no request at all.
+//! removal, then cost no request at all. Below other delegations, a new file waits briefly for its first content.
 
 use proto::mounts::CHOSEN_NUMBER_MIN;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
+use crate::state::policy::Policy;
+use crate::delegation::request::Intent;
 use super::lookup::check_name;
 use crate::attributes::{Kind, LINK_BYTES_MAX, NewEntry, Properties};
 use crate::error::{Errno, Error, Result};
@@ -19,13 +21,12 @@ use crate::state::node::{Entry, EntryName, Link, Location, Node, NodeId};
 
 /// Queued changes must leave this many entries of the owner's limit, because directories and metadata count too.
 const SPARE_ENTRIES: u64 = 64;
+const ENTRIES_PER_CHANGE: u64 = 2;
 
 impl Filesystem {
     /// Creates the entry `name`, which must be unused.
     pub async fn create(&self, parent: NodeId, name: &str, new: NewEntry) -> Result<Entry> {
-        let entry = self.create_node(parent, name, &new).await?;
-        self.submit(&mut self.state.lock(), entry.id);
-        Ok(entry)
+        self.create_node(parent, name, &new, None).await
     }
 
     /// Creates a regular file and opens it.
@@ -36,19 +37,27 @@ impl Filesystem {
         new: NewEntry,
         mode: OpenMode,
     ) -> Result<CreatedFile> {
-        let entry = self.create_node(parent, name, &new).await?;
+        let entry = self.create_node(parent, name, &new, Some(mode)).await?;
         let handle = self.add_handle(&mut self.state.lock(), entry.id, OpenMode { truncates: false, ..mode })?;
         Ok(CreatedFile { entry, handle })
     }
 
-    async fn create_node(&self, parent: NodeId, name: &str, new: &NewEntry) -> Result<Entry> {
+    /// `opened`: the mode in which the caller opens the new file.
+    async fn create_node(&self, parent: NodeId, name: &str, new: &NewEntry, opened: Option<OpenMode>) -> Result<Entry> {
         check_name(name)?;
         if new.link.len() as u64 > LINK_BYTES_MAX {
             return Err(Error::new(Errno::NAMETOOLONG, "the link's target is too long"));
         }
-        let policy = self.policy(parent);
-        if policy.queues_changes() {
-            self.wait_for_room_in_queue().await?;
+        drop(self.state_to_change(parent)?);
+        self.note_call(parent, Intent::Create).await;
+        // Appends of several machines must meet in one file, so they cannot risk a conflict.
+        let may_wait = |policy: Policy| {
+            policy.queues_changes() || (policy.defers_creation() && opened.is_some_and(OpenMode::overwrites))
+        };
+        let delegation = self.state.lock().tree.delegation_of(parent);
+        let is_checked = may_wait(self.policy(parent));
+        if is_checked {
+            self.wait_for_room_in_queue(parent).await?;
             if self.find(parent, name).await?.is_some() {
                 return Err(Error::EXISTS);
             }
@@ -56,9 +65,14 @@ impl Filesystem {
         let (mut node, location) = {
             let state = &mut *self.state_to_change(parent)?;
             let (node, location) = self.new_node(state, parent, name, new)?;
-            if policy.queues_changes() && has_spare_entries(state) {
+            let is_unused = is_checked && node.delegation == delegation;
+            if is_unused && may_wait(state.tree.policy(parent)) && has_spare_entries(state) {
                 state.queue.log.extend(make_directory(&node, &location.place));
                 let entry = self.add_node(state, node, parent, name)?;
+                match opened {
+                    Some(_) => self.defer_creation(state, entry.id)?,
+                    None => self.submit(state, entry.id),
+                }
                 self.enqueue(state, entry.id);
                 self.enqueue(state, parent);
                 return Ok(entry);
@@ -87,6 +101,7 @@ impl Filesystem {
         let above = state.tree.attributes(parent, self.now())?;
         let properties = Properties::of_new(new, &above, self.options.owner, self.next_time(state));
         let mut node = Node::new(number, new.kind, properties, self.now() + self.options.cache_ttl);
+        node.delegation = state.tree.delegation_of(parent);
         match node.file() {
             Ok(file) => {
                 file.write(0, &new.link, &self.staging);
@@ -115,6 +130,9 @@ impl Filesystem {
 
     fn add_node(&self, state: &mut State, node: Node, parent: NodeId, name: &str) -> Result<Entry> {
         self.touch_directory(state, parent, node.properties.changed);
+        if !state.tree.policy(parent).queues_changes() {
+            state.space.free_entries = state.space.free_entries.saturating_sub(ENTRIES_PER_CHANGE);
+        }
         let id = state.tree.insert(node, parent, name)?;
         state.tree.mark_changed(id);
         state.tree.hold(id);
@@ -132,7 +150,7 @@ impl Filesystem {
 /// Whether the limit on entries cannot refuse one more queued change.
 pub(super) fn has_spare_entries(state: &State) -> bool {
     let queued = (state.queue.len() + state.queue.changes_in_flight) as u64;
-    state.space.free_entries > 2 * queued + SPARE_ENTRIES
+    state.space.free_entries > ENTRIES_PER_CHANGE * queued + SPARE_ENTRIES
 }
 
 /// The change that creates `node`, if it is a directory.

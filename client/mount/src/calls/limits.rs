@@ -8,6 +8,7 @@ use std::time::Duration;
 use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::v1 as wire;
 
+use crate::state::tree::Tree;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::job::discard;
@@ -58,8 +59,12 @@ impl Filesystem {
             Some(Err(error)) if matches!(error.errno, Errno::ACCESS | Errno::PERM | Errno::BUSY) => Err(error),
             Some(Err(_)) | None => Ok(wire::SizeLimits::default()),
         };
+        // The refused file stays empty, as it does without a delegation.
+        if limits.is_err() && !self.policy(id).queues_changes() {
+            Box::pin(self.store_creations([id])).await?;
+        }
         let tree = &mut self.writable_state()?.tree;
-        let parent = tree.node(id)?.parent;
+        let parent = allowance_holder(tree, id)?;
         let limits = match limits {
             Ok(limits) => limits,
             Err(error) => {
@@ -88,8 +93,8 @@ impl Filesystem {
         if fits_into_queue || node.link == Link::Removed || node.changes_in_flight > 0 {
             return Ok(true);
         }
-        let parent = node.parent;
         let growth = growth.saturating_mul(node.name_count().into());
+        let parent = allowance_holder(&mut state.tree, id)?;
         let Ok(allowance) = state.tree.directory(parent).map(|it| &mut it.allowance) else { return Ok(true) };
         let fits = self.now() < allowance.until && size <= allowance.file_bytes_max && growth <= allowance.growth_bytes;
         allowance.growth_bytes = allowance.growth_bytes.saturating_sub(growth);
@@ -110,9 +115,16 @@ impl Filesystem {
     pub(crate) async fn ask_for_limits(&self, target: wire::Target) -> Result<wire::SizeLimits> {
         let place = target.place.clone();
         let request =
-            wire::LookupRequest { place, write: Some(self.describe_write(Some(target))), ..Default::default() };
+            wire::LookupRequest { place, mount_id: self.id, write: Some(self.describe_write(Some(target))), ..Default::default() };
         Ok(self.call(|| self.client.mounts().lookup(request.clone())).await?.limits.unwrap_or_default())
     }
+}
+
+/// The directory whose allowance applies to the file. Rights and rules are the same wherever creations are deferred.
+fn allowance_holder(tree: &mut Tree, id: NodeId) -> Result<NodeId> {
+    let delegation = tree.delegation_of(id).and_then(|it| tree.delegations.get(it));
+    let root = delegation.filter(|it| it.policy.defers_creation()).map(|it| it.root);
+    Ok(root.unwrap_or(tree.node(id)?.parent))
 }
 
 fn check_size(size: u64, limits: &wire::SizeLimits) -> Result<()> {

@@ -4,6 +4,7 @@
 
 use proto::mounts::LINKS_MAX;
 
+use crate::delegation::request::Intent;
 use super::create::has_spare_entries;
 use super::lookup::check_name;
 use crate::attributes::Kind;
@@ -20,18 +21,21 @@ impl Filesystem {
     pub async fn link(&self, id: NodeId, to: &EntryName) -> Result<Entry> {
         check_name(&to.name)?;
         self.check_link(id, to)?;
-        if self.policy(to.parent).queues_changes() {
+        self.note_call(to.parent, Intent::Change).await;
+        if self.common_policy(id, [to.parent]).queues_changes() {
             self.commit(id).await?;
             if self.find(to.parent, &to.name).await?.is_some() {
                 return Err(Error::EXISTS);
             }
             let state = &mut *self.writable_state()?;
-            if may_queue_link(state, id)? {
+            if may_queue_link(state, id, to.parent)? {
                 return self.queue_link(state, id, to);
             }
         }
         self.check_cached_name(id).await?;
         self.save(id).await?;
+        self.drain().await?;
+        let _leaving = self.leave_delegation(id, &[to.parent]).await?;
         let _turn = self.take_turn(Some(id)).await;
         let change = {
             let state = &mut *self.writable_state()?;
@@ -101,9 +105,9 @@ impl Filesystem {
 }
 
 /// Whether the mount knows of no reason for the supernodes to refuse a link to the file.
-fn may_queue_link(state: &mut State, id: NodeId) -> Result<bool> {
+fn may_queue_link(state: &mut State, id: NodeId, parent: NodeId) -> Result<bool> {
     let room = room_in_quota(state);
-    let may_queue = state.tree.policy(id).queues_changes() && has_spare_entries(state);
+    let may_queue = state.tree.common_policy(id, [parent]).queues_changes() && has_spare_entries(state);
     let node = state.tree.node(id)?;
     let may_have_name = node.link == Link::Linked && node.name_count() < LINKS_MAX;
     let file = node.file()?;

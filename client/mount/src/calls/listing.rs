@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use proto::mounts::v1 as wire;
 
+use crate::delegation::request::Intent;
 use crate::attributes::Attributes;
 use crate::error::Result;
 use crate::filesystem::Filesystem;
@@ -58,6 +59,11 @@ impl Filesystem {
         position: u64,
         mut add: impl FnMut(u64, &str, NodeId, &Attributes) -> bool,
     ) -> Result<()> {
+        let directory = self.working_state()?.handles.listing(handle)?.directory;
+        if !self.confirm_policy(directory).await?.trusts_cache() && position == 0 {
+            self.note_call_in_parent(directory, Intent::Read).await;
+            self.note_call(directory, Intent::Read).await;
+        }
         self.rewind_if_before(handle, position)?;
         loop {
             let cursor = {
@@ -82,8 +88,12 @@ impl Filesystem {
                 let Some(after) = listing.next.clone().filter(|_| !has_entries) else { return Ok(()) };
                 Cursor { directory: listing.directory, after, evictions: listing.evictions }
             };
+            if !cursor.after.is_empty() {
+                self.note_call(directory, Intent::Read).await;
+            }
             let Page { entries, next } = self.next_page(cursor).await?;
             let mut state = self.state.lock();
+            state.tree.directory(directory)?.was_listed = true;
             let listing = state.handles.listing(handle)?;
             listing.position += listing.page.len() as u64;
             listing.next = next;
@@ -107,12 +117,27 @@ impl Filesystem {
         Ok(())
     }
 
-    /// Loads the first page of a directory.
+    /// Loads one more page of a directory into a trusted cache.
     pub(super) async fn probe(&self, directory: NodeId) -> Result<()> {
-        let evictions = self.working_state()?.tree.directory(directory)?.evictions;
-        let page = self.next_page(Cursor { directory, after: String::new(), evictions }).await?;
-        release_page(&mut self.state.lock(), page.entries);
+        let cursor = {
+            let tree = &mut self.working_state()?.tree;
+            let entries = tree.directory(directory)?;
+            let after = std::mem::take(&mut entries.probe.after);
+            let evictions = if after.is_empty() { entries.evictions } else { entries.probe.evictions };
+            Cursor { directory, after, evictions }
+        };
+        let evictions = cursor.evictions;
+        let page = self.next_page(cursor).await?;
+        let state = &mut *self.state.lock();
+        release_page(state, page.entries);
+        let probe = &mut state.tree.directory(directory)?.probe;
+        probe.after = page.next.unwrap_or_default();
+        probe.evictions = evictions;
         Ok(())
+    }
+
+    pub(super) fn listing_request(&self, directory: u64) -> wire::ReadDirectoryRequest {
+        wire::ReadDirectoryRequest { directory, in_place: self.in_place(), mount_id: self.id, ..Default::default() }
     }
 
     pub(super) async fn is_empty_directory(&self, directory: NodeId) -> Result<bool> {
@@ -132,20 +157,16 @@ impl Filesystem {
     async fn next_page(&self, cursor: Cursor) -> Result<Page> {
         let Cursor { directory, ref after, evictions } = cursor;
         let loading = Arc::clone(&self.working_state()?.tree.directory(directory)?.loading);
-        let policy = self.policy(directory);
-        let _loading = if policy.trusts_cache() { Some(loading.lock().await) } else { None };
+        let _loading = if self.policy(directory).trusts_cache() { Some(loading.lock().await) } else { None };
         loop {
             let (request, asked) = {
                 let mut state = self.working_state()?;
+                let is_trusted = state.tree.policy(directory).trusts_cache();
                 let node = state.tree.node(directory)?;
-                if node.link == Link::Removed || node.directory()?.is_complete {
+                if node.link == Link::Removed || (is_trusted && node.directory()?.is_complete) {
                     return take_page(&mut state, directory, after, None);
                 }
-                let request = wire::ReadDirectoryRequest {
-                    directory: node.number,
-                    after: after.to_owned(),
-                    in_place: self.in_place(),
-                };
+                let request = wire::ReadDirectoryRequest { after: after.clone(), ..self.listing_request(node.number) };
                 (request, state.tree.begin_request(self.now()))
             };
             let reply = self.call(|| self.client.mounts().read_directory(request.clone())).await?;
@@ -164,7 +185,7 @@ impl Filesystem {
                 state.tree.absorb(directory, &found.name.clone(), Some(found), asked)?;
             }
             let entries = state.tree.directory(directory)?;
-            entries.is_complete |= policy.trusts_cache() && last.is_none() && entries.evictions == evictions;
+            entries.is_complete |= last.is_none() && entries.evictions == evictions;
             return take_page(&mut state, directory, after, last);
         }
     }

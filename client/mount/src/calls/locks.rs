@@ -7,22 +7,26 @@
 //! A read lock below the lease of another mount excludes no writes. It *pins* the file to one version instead, and
 //! becomes a write lock only if that version is still current.
 //!
+//! Where changes are queued, the mount keeps its lock after the last program has released it, until a recall.
+//!
 //! Byte ranges at the supernodes were rejected. Each lock call would cost a commit, and SQLite's WAL mode would seem to
 //! work across machines although it needs shared memory.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use common::retry::Schedule;
 use proto::error::ErrorCode;
 use proto::mounts::v1::change::Action;
 use proto::mounts::v1::{self as wire, LockMode};
 use tokio::sync::oneshot;
 
+use crate::state::tree::Tree;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
-use crate::state::lock_table::{HeldLocks, Lock, LockKind};
+use crate::state::lock_table::{HeldLocks, Lock, LockKind, LockTable};
 use crate::state::node::{Link, NodeId};
 
 /// How often a waiting program asks whether another mount still has the lock.
@@ -35,6 +39,8 @@ const FLOCK_GRACE: Duration = Duration::from_millis(100);
 /// programs then release and retry in step. Each mount tries a random number of times, so that one outlasts the other.
 const CONVERSION_TRIES_MAX: u64 = 4;
 const RANGES_PER_FILE_MAX: usize = 10_000;
+/// While this many files have locks, the mount keeps no further ones.
+const KEPT_LOCKS_MAX: usize = 64;
 const OUTDATED: &str = "the file has changed under a read lock, which must be released first";
 
 /// Why a lock was not granted.
@@ -50,13 +56,14 @@ impl Filesystem {
     /// A lock that excludes `request`. A lock of another mount covers the whole file, and has the process id 0.
     pub async fn test_lock(&self, id: NodeId, request: Lock) -> Result<Option<Lock>> {
         let number = self.lock_number(id)?;
+        let is_alone = self.confirm_policy(id).await?.queues_changes();
         let place = {
             let state = &mut *self.working_state()?;
             let node = state.tree.node(id)?;
             let table = state.locks.get(&number);
             let conflict = table.and_then(|table| table.held.conflict(&request));
             let granted = table.map_or(LockMode::None, |table| table.granted);
-            if conflict.is_some() || node.is_in_snapshot || granted >= request.mode() {
+            if conflict.is_some() || is_alone || node.is_in_snapshot || granted >= request.mode() {
                 return Ok(conflict);
             }
             node.place.clone()
@@ -144,10 +151,7 @@ impl Filesystem {
             let held = if is_granted || request.kind == LockKind::Unlock { before.with(&request) } else { before };
             let released = filesystem.store_locks(id, number, held).await;
             drop(turn);
-            let locks = &mut filesystem.state.lock().locks;
-            if locks.get(&number).is_some_and(|table| table.held.len() == 0 && Arc::strong_count(&table.turn) == 1) {
-                locks.remove(&number);
-            }
+            remove_if_unused(&mut filesystem.state.lock(), number);
             sender.send(released.and(outcome)).map_err(|_| Error::new(Errno::INTR, "the caller stopped waiting"))
         }));
         outcome.await.unwrap_or(Err(Error::STOPPED))
@@ -168,6 +172,7 @@ impl Filesystem {
         if before.len() >= RANGES_PER_FILE_MAX {
             return Err(Error::new(Errno::NOLCK, "the file has too many locked ranges"));
         }
+        let is_alone = self.confirm_policy(id).await?.queues_changes();
         let (upgrade, is_conversion, is_validated) = {
             let state = &mut *self.working_state()?;
             let table = state.locks.entry(number).or_default();
@@ -176,10 +181,14 @@ impl Filesystem {
                 return Ok(None);
             }
             let lock = wire::SetLock { place: Some(node.place.clone()), number, mode: request.mode().into() };
-            let upgrade = (request.mode() > table.granted).then_some(Action::SetLock(lock));
+            // A kept lock may have expired with its delegation.
+            let granted = if table.kept_for.is_some() && !is_alone { before.mode() } else { table.granted };
+            let upgrade = (request.mode() > granted).then_some(Action::SetLock(lock));
             (upgrade, table.granted == LockMode::Shared, table.validated.contains(&id))
         };
         if let Some(action) = upgrade {
+            self.store_creations([id]).await?;
+            self.drain().await?;
             let attempt = || async {
                 match self.send_one(0, action.clone()).await? {
                     Ok(outcome) => Ok(Some(outcome)),
@@ -209,18 +218,44 @@ impl Filesystem {
             return Ok(Some(Holder::OutdatedReader));
         }
         if !is_validated {
-            let turn = self.take_turn(Some(id)).await;
-            self.refresh_in_place(id).await?;
-            drop(turn);
-            let state = &mut *self.state.lock();
-            let table = state.locks.entry(number).or_default();
-            table.validated.push(id);
-            if let Some(pinned) = &mut table.pinned {
-                pinned.push(id);
-                state.tree.file(id)?.is_pinned = true;
-            }
+            self.validate(id, number).await?;
         }
         self.refresh_kernel(id).await.map(|()| None)
+    }
+
+    /// Gives a node that has just been locked the current content.
+    async fn validate(&self, id: NodeId, number: u64) -> Result<()> {
+        if !self.confirm_policy(id).await?.trusts_cache() {
+            let _turn = self.take_turn(Some(id)).await;
+            self.refresh_in_place(id).await?;
+        }
+        let state = &mut *self.state.lock();
+        let table = state.locks.entry(number).or_default();
+        table.validated.push(id);
+        if let Some(pinned) = &mut table.pinned {
+            pinned.push(id);
+            state.tree.file(id)?.is_pinned = true;
+        }
+        Ok(())
+    }
+
+    /// Gives back the kept locks of files that have left the queue. The returned future need not be polled.
+    pub(crate) fn release_kept_locks(&self) -> impl Future<Output = ()> + use<> {
+        let State { locks, tree, .. } = &mut *self.state.lock();
+        let mut tasks = Vec::new();
+        for (&number, table) in locks.iter() {
+            let Some(id) = table.kept_for.filter(|id| !may_keep_lock(tree, *id)) else { continue };
+            let turn = Arc::clone(&table.turn);
+            tasks.push(self.spawn(|filesystem| async move {
+                let turn = turn.lock_owned().await;
+                let held = filesystem.state.lock().locks.entry(number).or_default().held.clone();
+                let released = filesystem.store_locks(id, number, held).await;
+                drop(turn);
+                remove_if_unused(&mut filesystem.state.lock(), number);
+                released
+            }));
+        }
+        futures::future::join_all(tasks).map(drop)
     }
 
     /// Returns false if an open node is pinned to an earlier version. The mount must hold the write lock.
@@ -249,25 +284,46 @@ impl Filesystem {
             if mode == LockMode::None {
                 unpin(&mut state, number);
             }
+            let may_keep = state.locks.len() <= KEPT_LOCKS_MAX && may_keep_lock(&mut state.tree, id);
             let table = state.locks.entry(number).or_default();
             table.held = held;
             if mode == LockMode::None {
                 table.validated.clear();
             }
             let has_more = table.granted > mode;
-            table.granted = table.granted.min(mode);
-            state.tree.node(id).ok().filter(|_| has_more).map(|node| node.place.clone())
+            // A recall waits for the release of a kept lock.
+            table.kept_for = may_keep.then_some(id).or(table.kept_for).filter(|_| has_more);
+            if has_more && !may_keep {
+                table.granted = mode;
+                Some(state.tree.node(id).map(|node| node.place.clone()).unwrap_or_default())
+            } else {
+                None
+            }
         };
         self.unlocked.notify_waiters();
         let Some(place) = place else { return Ok(()) };
+        // Queued content may rely on the lock.
+        self.drain().await?;
         let changed =
             self.change(0, Action::SetLock(wire::SetLock { place: Some(place), number, mode: mode.into() })).await;
+        self.state.lock().locks.entry(number).or_default().kept_for = None;
         if changed.is_err() && mode == LockMode::Shared {
             // The file has lost its name. Keep the stronger lock until the last one is released.
             self.state.lock().locks.entry(number).or_default().granted = LockMode::Exclusive;
             return Ok(());
         }
         changed
+    }
+}
+
+fn may_keep_lock(tree: &mut Tree, id: NodeId) -> bool {
+    tree.policy(id).queues_changes() && tree.node(id).is_ok_and(|node| node.link == Link::Linked)
+}
+
+fn remove_if_unused(state: &mut State, number: u64) {
+    let is_unused = |it: &LockTable| it.held.len() == 0 && it.kept_for.is_none() && Arc::strong_count(&it.turn) == 1;
+    if state.locks.get(&number).is_some_and(is_unused) {
+        state.locks.remove(&number);
     }
 }
 

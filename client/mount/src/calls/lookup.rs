@@ -1,6 +1,6 @@
 //! `lookup`, `forget` and `stat`.
 //!
-//! A shared mount never remembers that a name is absent. The first `open` after another machine has created a file
+//! Only a trusted cache remembers that a name is absent. The first `open` after another machine has created a file
 //! therefore finds it.
 
 use std::time::Duration;
@@ -8,14 +8,19 @@ use std::time::Duration;
 use common::path::COMPONENT_BYTES_MAX;
 use proto::names::v1::ResolveReply;
 
+use crate::delegation::request::Intent;
 use crate::attributes::Attributes;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::absorb::Found;
 use crate::state::node::{Body, Entry, EntryName, Link, NodeId};
 
+/// A trusted cache loads a page of the directory at its first miss, and then once per this many misses.
+const MISSES_PER_PAGE: u32 = 16;
+const PROBED_PAGES_MAX: u32 = 64;
+
 /// The supernodes' answer about a name.
-pub(super) struct FetchedEntry {
+pub(crate) struct FetchedEntry {
     pub(super) id: Option<NodeId>,
     pub(super) content: Option<ResolveReply>,
 }
@@ -77,31 +82,56 @@ impl Filesystem {
 
     /// The node that `name` has now.
     pub(super) async fn find(&self, parent: NodeId, name: &str) -> Result<Option<NodeId>> {
-        if self.policy(parent).trusts_cache() {
-            if let Some(known) = self.find_in_memory(parent, name)? {
-                return Ok(known);
-            }
-            // Most directories fit into one page, which then answers all later lookups.
-            if !std::mem::replace(&mut self.working_state()?.tree.directory(parent)?.was_probed, true) {
-                self.probe(parent).await?;
-                if let Some(known) = self.find_in_memory(parent, name)? {
-                    return Ok(known);
-                }
-            }
+        self.confirm_policy(parent).await?;
+        if let Some(known) = self.find_in_memory(parent, name)? {
+            return Ok(known);
         }
-        Ok(self.fetch_entry(parent, name, false).await?.id)
+        Box::pin(self.find_after_miss(parent, name)).await
     }
 
-    /// With a trusted cache: the answer to a lookup, if it needs no request.
+    async fn find_after_miss(&self, parent: NodeId, name: &str) -> Result<Option<NodeId>> {
+        self.note_call(parent, Intent::Read).await;
+        self.probe_if_due(parent).await?;
+        if let Some(known) = self.find_in_memory(parent, name)? {
+            return Ok(known);
+        }
+        match self.refresh_in_batch(parent, name).await? {
+            Some(id) => Ok(Some(id)),
+            None => Ok(self.fetch_entry(parent, name, false).await?.id),
+        }
+    }
+
+    /// Counts a miss of the cache. Most directories fit into one page, which then answers all later lookups.
+    pub(super) async fn probe_if_due(&self, parent: NodeId) -> Result<()> {
+        if self.confirm_policy(parent).await?.trusts_cache() && self.is_probe_due(parent)? {
+            // The caller's own request reports a failure.
+            self.probe(parent).await.ok();
+        }
+        Ok(())
+    }
+
+    fn is_probe_due(&self, parent: NodeId) -> Result<bool> {
+        let tree = &mut self.working_state()?.tree;
+        let directory = tree.directory(parent)?;
+        let misses = directory.probe.misses;
+        if directory.is_complete || misses == MISSES_PER_PAGE * PROBED_PAGES_MAX {
+            return Ok(false);
+        }
+        directory.probe.misses += 1;
+        Ok(misses.is_multiple_of(MISSES_PER_PAGE))
+    }
+
+    /// The answer to a lookup, if a trusted cache has it.
     fn find_in_memory(&self, parent: NodeId, name: &str) -> Result<Option<Option<NodeId>>> {
-        let mut state = self.working_state()?;
-        let directory = state.tree.directory(parent)?;
+        let tree = &mut self.working_state()?.tree;
+        let directory = tree.directory(parent)?;
         let child = directory.children.get(name).copied();
-        Ok((child.is_some() || directory.is_complete || directory.removed.contains_key(name)).then_some(child))
+        let is_known = child.is_some() || directory.is_complete || directory.removed.contains_key(name);
+        Ok((is_known && tree.common_policy(parent, child).trusts_cache()).then_some(child))
     }
 
     /// Asks the supernodes for an entry.
-    pub(super) async fn fetch_entry(&self, parent: NodeId, name: &str, with_content: bool) -> Result<FetchedEntry> {
+    pub(crate) async fn fetch_entry(&self, parent: NodeId, name: &str, with_content: bool) -> Result<FetchedEntry> {
         loop {
             let (place, asked) = {
                 let tree = &mut self.working_state()?.tree;
@@ -116,8 +146,8 @@ impl Filesystem {
         }
     }
 
-    /// Updates a node from the supernodes, even if it is open.
-    pub(super) async fn refresh_in_place(&self, id: NodeId) -> Result<()> {
+    /// Updates a node from the supernodes, even if it is open. Returns false if a local change has overtaken the reply.
+    pub(crate) async fn refresh_in_place(&self, id: NodeId) -> Result<bool> {
         let (request, asked) = {
             let tree = &mut self.working_state()?.tree;
             let node = tree.node(id)?;
@@ -144,6 +174,9 @@ impl Filesystem {
 
     /// The attributes of a node. Fails with `ESTALE` if it is no longer at its name, and nobody has it open.
     pub async fn attributes(&self, id: NodeId) -> Result<Attributes> {
+        if !self.working_state()?.tree.node(id)?.has_unpublished_content() {
+            self.confirm_policy(id).await?;
+        }
         let refresh = {
             let mut state = self.working_state()?;
             let policy = state.tree.policy(id);
@@ -158,9 +191,9 @@ impl Filesystem {
             }
         };
         match refresh {
-            Some(Refresh::Directory) => self.refresh_in_place(id).await?,
+            Some(Refresh::Directory) => drop(self.refresh_in_place(id).await?),
             Some(Refresh::OpenFile) => self.refresh_file(id).await?,
-            Some(Refresh::File(entry)) => match self.fetch_entry(entry.parent, &entry.name, false).await {
+            Some(Refresh::File(entry)) => match self.find(entry.parent, &entry.name).await {
                 // The directory is gone.
                 Err(Error { errno: Errno::STALE, .. }) => self.state.lock().tree.drop_name(entry.parent, &entry.name),
                 fetched => drop(fetched?),

@@ -14,6 +14,7 @@ mod locks;
 pub(crate) mod open;
 mod prefetch;
 mod read;
+mod refresh;
 mod remove;
 mod rename;
 mod set_attributes;

@@ -3,6 +3,7 @@
 //! Invariant: a change of existing bytes is never published in the background, while the program may still be making
 //! it. For files that only grow, see `publish/interim.rs`.
 
+use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
@@ -19,6 +20,12 @@ const OUTDATED_IN_KERNEL: Error =
 pub(crate) struct FileInUse {
     filesystem: Filesystem,
     id: NodeId,
+}
+
+impl FileInUse {
+    pub(crate) const fn id(&self) -> NodeId {
+        self.id
+    }
 }
 
 impl Drop for FileInUse {
@@ -42,11 +49,18 @@ impl Filesystem {
         if mode.truncates {
             self.store_records(id).await?;
         }
+        if mode.writes {
+            self.note_call_in_parent(id, Intent::Change).await;
+        }
         // A writer asks for the content too. An inline file then stays complete, whatever becomes of its version.
         let checked = match self.revalidate(id, !mode.truncates).await {
             Err(error) if error.errno != Errno::STALE && !mode.reads => self.revalidate(id, false).await,
             checked => checked,
         };
+        let policy = self.policy(id);
+        if mode.writes && !mode.truncates && policy.trusts_cache() && !policy.queues_changes() {
+            Box::pin(self.open_reader(id)).await.ok();
+        }
         let _in_use = {
             let state = &mut *self.working_state()?;
             match checked {
@@ -72,6 +86,12 @@ impl Filesystem {
 
     /// Checks that the node is still the file at its name, and updates it.
     pub(super) async fn revalidate(&self, id: NodeId, with_content: bool) -> Result<()> {
+        if !self.confirm_policy(id).await?.trusts_cache() {
+            self.note_call_in_parent(id, Intent::Read).await;
+            // One page covers the other files of the directory too.
+            let parent = self.working_state()?.tree.node(id)?.parent;
+            Box::pin(self.probe_if_due(parent)).await?;
+        }
         let entry = {
             let mut state = self.working_state()?;
             let policy = state.tree.policy(id);
@@ -206,10 +226,12 @@ impl Filesystem {
             let is_tried = matches!(file.state(), WriteState::Submitted | WriteState::Failed(_));
             needs_saving && !is_tried && (mode.writes || mode.truncates || file.users == 1)
         };
-        let is_queued = publishes && self.policy(id).queues_changes();
+        let mut state = self.state.lock();
+        let is_queued = publishes && state.tree.policy(id).queues_changes();
         if is_queued {
-            self.submit(&mut self.state.lock(), id);
+            self.submit(&mut state, id);
         }
+        drop(state);
         if unlock.is_some() || (publishes && !is_queued) {
             drop(self.spawn(|filesystem| async move {
                 let _in_use = in_use;

@@ -1,7 +1,7 @@
 //! Reads small files and directories ahead, while a program walks a tree in order of name.
 //!
-//! The client sends concurrent lookups in one request, which costs much less than one request per file. A shared mount
-//! does not read ahead, because each `open` has to ask the supernodes anyway.
+//! The client sends concurrent lookups in one request, which costs much less than one request per file. This needs a
+//! trusted cache, because each `open` has to ask the supernodes otherwise.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -30,8 +30,7 @@ impl Filesystem {
         let node = state.tree.node(id)?;
         let parent = node.parent;
         let name = node.place.name.clone();
-        node.directory()?.was_opened = true;
-        if id == NodeId::ROOT || !state.tree.directory(parent)?.was_opened {
+        if id == NodeId::ROOT || !state.tree.directory(parent)?.was_listed {
             return Ok(());
         }
         for (directory, from) in [(id, Bound::Unbounded), (parent, Bound::Excluded(&*name))] {
@@ -40,7 +39,8 @@ impl Filesystem {
             next.retain(|id| state.tree.directory(*id).is_ok());
             for id in next.into_iter().take(STEP_DIRECTORIES) {
                 let directory = state.tree.directory(id)?;
-                if !directory.is_complete && !std::mem::replace(&mut directory.was_probed, true) {
+                if !directory.is_complete && directory.probe.misses == 0 {
+                    directory.probe.misses = 1;
                     let filesystem = self.clone();
                     tokio::spawn(async move { filesystem.shutdown.guard(Box::pin(filesystem.probe(id))).await });
                 }

@@ -3,6 +3,7 @@
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
+use crate::delegation::request::Intent;
 use crate::attributes::Kind;
 use crate::error::{Error, Result};
 use crate::filesystem::{Filesystem, PreparedChange};
@@ -12,14 +13,16 @@ use crate::state::node::{EntryName, Link, NodeId};
 impl Filesystem {
     /// Removes the file `name`, or with `is_directory` the empty directory.
     pub async fn remove(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<()> {
-        if self.policy(parent).queues_changes() {
-            return self.queue_removal(parent, name, is_directory).await;
+        self.note_call(parent, Intent::Change).await;
+        if self.policy(parent).queues_changes() && self.queue_removal(parent, name, is_directory).await? {
+            return Ok(());
         }
         let id = self.state_to_change(parent)?.tree.child(parent, name)?;
+        if is_directory { self.with_all_sent(|_| ()).await? } else { self.store_creations(id).await? }
         let _turn = self.take_turn(id).await;
         let change = {
             let state = &mut *self.writable_state()?;
-            let action = self.removal(state, parent, name, is_directory)?;
+            let action = Action::Remove(self.removal(state, parent, name, is_directory)?);
             let changes: Vec<_> = id.into_iter().chain([parent]).map(|id| self.begin_change(state, id)).collect();
             PreparedChange { time: self.next_time(state), action, _in_flight: changes }
         };
@@ -32,17 +35,21 @@ impl Filesystem {
         Ok(())
     }
 
-    async fn queue_removal(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<()> {
-        self.wait_for_room_in_queue().await?;
+    /// Returns false if the removal must be sent at once.
+    async fn queue_removal(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<bool> {
+        self.wait_for_room_in_queue(parent).await?;
         let id = self.find(parent, name).await?.ok_or(Error::ABSENT)?;
         if is_directory && !self.is_empty_directory(id).await? {
             return Err(Error::NOT_EMPTY);
         }
-        while !self.try_queue_removal(id, &EntryName::new(parent, name), is_directory)? {
+        while self.common_policy(parent, [id]).queues_changes() {
+            if self.try_queue_removal(id, &EntryName::new(parent, name), is_directory)? {
+                return Ok(true);
+            }
             self.drain().await?;
             drop(self.take_turn(Some(id)).await);
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Returns false if the queue must be sent first.
@@ -52,6 +59,9 @@ impl Filesystem {
         // A refusal may have taken the name.
         if state.tree.child(parent, name)? != Some(id) {
             return Err(Error::DISPLACED);
+        }
+        if !state.tree.common_policy(parent, [id]).queues_changes() || is_version_unknown(state, id) {
+            return Ok(false);
         }
         let node = state.tree.node(id)?;
         if !is_directory && node.kind == Kind::Directory {
@@ -76,9 +86,13 @@ impl Filesystem {
                 Some(to) => Action::Rename(wire::Rename {
                     from: Some(state.tree.place(parent, name)?),
                     to: Some(state.tree.place(to.parent, &to.name)?),
+                    expected: queued_condition(state, None),
                     ..wire::Rename::default()
                 }),
-                None => self.removal(state, parent, name, is_directory)?,
+                None => Action::Remove(wire::Remove {
+                    expected: queued_condition(state, Some(id)),
+                    ..self.removal(state, parent, name, is_directory)?
+                }),
             };
             self.log_departure(state, parent, name, wire::Change { time_nanos: time, action: Some(action) })?;
         }
@@ -88,10 +102,10 @@ impl Filesystem {
         Ok(true)
     }
 
-    fn removal(&self, state: &mut State, parent: NodeId, name: &str, is_directory: bool) -> Result<Action> {
+    fn removal(&self, state: &mut State, parent: NodeId, name: &str, is_directory: bool) -> Result<wire::Remove> {
         let file = state.tree.child(parent, name)?.and_then(|id| state.tree.file(id).ok());
         let disposal = file.map(|file| file.disposal(false, self.now()));
-        Ok(Action::Remove(wire::Remove { place: Some(state.tree.place(parent, name)?), is_directory, disposal }))
+        Ok(wire::Remove { place: Some(state.tree.place(parent, name)?), is_directory, disposal, expected: None })
     }
 
     /// Queues `change`, which frees the name `name`. Until it is sent, the servers still list that name.
@@ -119,6 +133,7 @@ impl Filesystem {
     }
 
     fn mark_removed(&self, state: &mut State, id: NodeId, time: i64) {
+        state.new_files.remove(&id);
         state.tree.hold(id);
         state.tree.unlink(id, Link::Removed);
         state.tree.mark_changed(id);
@@ -133,4 +148,18 @@ impl Filesystem {
         }
         state.tree.release(id, 1);
     }
+}
+
+/// The condition of a queued change that takes its name from `file`, or that needs an unused name. A lease needs none.
+pub(super) fn queued_condition(state: &mut State, file: Option<NodeId>) -> Option<wire::ExpectedFile> {
+    match file {
+        _ if state.tree.is_leased() => None,
+        Some(id) => state.tree.node(id).ok()?.expected_file(),
+        None => Some(wire::ExpectedFile::default()),
+    }
+}
+
+/// Whether [`queued_condition`] must wait for the end of a publication.
+pub(super) fn is_version_unknown(state: &mut State, id: NodeId) -> bool {
+    !state.tree.is_leased() && state.tree.node(id).is_ok_and(|it| it.changes_in_flight > 0 && it.file().is_ok())
 }

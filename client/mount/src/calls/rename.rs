@@ -6,6 +6,8 @@
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
+use super::remove::{is_version_unknown, queued_condition};
+use crate::delegation::request::Intent;
 use super::lookup::check_name;
 use crate::attributes::Kind;
 use crate::error::{Errno, Error, Result};
@@ -28,7 +30,9 @@ impl Filesystem {
     pub async fn rename(&self, from: &EntryName, to: &EntryName, may_replace: bool) -> Result<()> {
         check_name(&to.name)?;
         self.state_to_change(to.parent)?.tree.path(to.parent, &to.name)?;
+        self.note_call(from.parent, Intent::Change).await;
         let known = self.state_to_change(from.parent)?.tree.child(from.parent, &from.name)?;
+        let known = known.filter(|_| !self.policy(from.parent).trusts_cache());
         let id =
             if known.is_some() { known } else { self.find(from.parent, &from.name).await? }.ok_or(Error::ABSENT)?;
         let target_queues = self.policy(to.parent).queues_changes();
@@ -42,26 +46,28 @@ impl Filesystem {
         }
         let it = Move { id, from, to, replaced, may_replace };
         let is_file = self.state.lock().tree.node(id)?.kind != Kind::Directory;
-        if is_file && target_queues && self.policy(from.parent).queues_changes() {
-            return self.queue_move(it).await;
+        if is_file && target_queues && self.queue_move(it).await? {
+            return Ok(());
         }
         // The supernodes do not know of new files that are still open.
-        if let Some(replaced) = replaced.filter(|_| target_queues)
+        if let Some(replaced) = replaced.filter(|_| target_queues && !is_file)
             && !self.is_empty_directory(replaced).await?
         {
             return Err(Error::NOT_EMPTY);
         }
         // The supernodes may refuse to move a directory for reasons that the mount cannot foresee.
         self.drain().await?;
-        if is_file && replaced.is_some() {
-            self.save(id).await?;
+        if replaced.is_some() {
+            if is_file { self.save(id).await? } else { self.with_all_sent(|_| ()).await? }
         }
+        self.store_creations(replaced.into_iter().chain([id])).await?;
+        let _leaving = self.leave_delegation(id, &[from.parent, to.parent]).await?;
         // The turns are taken in order of id, so that two renames cannot wait for each other.
         let _first_turn = self.take_turn(replaced.min(Some(id))).await;
         let _second_turn = self.take_turn(replaced.max(Some(id))).await;
         let change = {
             let state = &mut *self.writable_state()?;
-            let action = self.move_action(state, it)?;
+            let action = Action::Rename(self.move_request(state, it)?);
             let changes: Vec<_> = replaced
                 .into_iter()
                 .chain([id, from.parent, to.parent])
@@ -73,8 +79,12 @@ impl Filesystem {
         self.move_node(&mut self.state.lock(), it, outcome.other_names, change.time)
     }
 
-    async fn queue_move(&self, it: Move<'_>) -> Result<()> {
-        self.wait_for_room_in_queue().await?;
+    /// Returns false if the move must be sent at once.
+    async fn queue_move(&self, it: Move<'_>) -> Result<bool> {
+        self.wait_for_room_in_queue(it.to.parent).await?;
+        if !may_queue(&mut self.state.lock(), it) {
+            return Ok(false);
+        }
         if self.has_queued_links(it) {
             self.drain().await?;
         }
@@ -86,21 +96,27 @@ impl Filesystem {
             return Err(Error::new(Errno::STALE, "the file has lost its name, because its content was refused"));
         }
         let it = Move { replaced: it.replaced.and(state.tree.child(it.to.parent, &it.to.name)?), ..it };
+        if !may_queue(state, it) {
+            return Ok(false);
+        }
         let replaced = it.replaced.and_then(|id| state.tree.node(id).ok());
         let names_left = replaced.map_or(0, |node| node.name_count().saturating_sub(1));
         let time = self.next_time(state);
-        let action = self.move_action(state, it)?;
+        let expected = queued_condition(state, it.replaced);
         if state.tree.file(it.id)?.stored.exists() {
+            let action = Action::Rename(wire::Rename { expected, ..self.move_request(state, it)? });
             self.log_departure(
                 state,
                 it.from.parent,
                 &it.from.name,
                 wire::Change { time_nanos: time, action: Some(action) },
             )?;
+        } else {
+            state.tree.file(it.id)?.replaced = expected.map(Box::new);
         }
         self.move_node(state, it, names_left, time)?;
         [it.id, it.from.parent, it.to.parent].into_iter().for_each(|id| self.enqueue(state, id));
-        Ok(())
+        Ok(true)
     }
 
     /// A round sends links after moves, so a move cannot name a link that is still queued.
@@ -139,11 +155,11 @@ impl Filesystem {
         })
     }
 
-    fn move_action(&self, state: &mut State, it: Move<'_>) -> Result<Action> {
+    fn move_request(&self, state: &mut State, it: Move<'_>) -> Result<wire::Rename> {
         let replaced = it.replaced.and_then(|id| state.tree.file(id).ok()).map(|file| file.disposal(true, self.now()));
         let from = state.tree.place(it.from.parent, &it.from.name)?;
         let to = state.tree.place(it.to.parent, &it.to.name)?;
-        Ok(Action::Rename(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced }))
+        Ok(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced, expected: None })
     }
 
     /// `names_left`: the number of names that the replaced file still has.
@@ -175,4 +191,10 @@ impl Filesystem {
         }
         Ok(())
     }
+}
+
+fn may_queue(state: &mut State, it: Move<'_>) -> bool {
+    let others = it.replaced.into_iter().chain([it.from.parent, it.to.parent]);
+    state.tree.common_policy(it.id, others).queues_changes()
+        && !it.replaced.is_some_and(|id| is_version_unknown(state, id))
 }

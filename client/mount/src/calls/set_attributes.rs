@@ -3,6 +3,7 @@
 //! The times of a file that has unpublished content travel with that content, and so do all changes of a file that is
 //! being created. A shared mount sends other changes at once, so that they are ordered with those of other clients.
 
+use crate::delegation::request::Intent;
 use crate::attributes::{AttributeChange, Attributes, Edit, sets_only_times};
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::{Filesystem, PreparedChange};
@@ -43,18 +44,23 @@ impl Filesystem {
 
     /// Changes the metadata of a node. `build` gets the time of the change.
     pub(super) async fn edit(&self, id: NodeId, build: impl FnOnce(&mut State, i64) -> Result<Edit>) -> Result<()> {
+        self.note_call_in_parent(id, Intent::Change).await;
         self.check_cached_name(id).await?;
-        let policy = self.policy(id);
-        let _turn = if policy.queues_changes() { None } else { self.take_turn(Some(id)).await };
+        if self.policy(id).queues_changes() {
+            self.wait_for_room_in_queue(id).await?;
+        }
+        let _turn = if self.policy(id).queues_changes() { None } else { self.take_turn(Some(id)).await };
         let (edit, change) = {
             let state = &mut *self.state_to_change(id)?;
+            let policy = state.tree.policy(id);
+            let is_private = state.tree.is_leased() || state.new_files.contains_key(&id);
             let time = self.next_time(state);
             let edit = build(state, time)?;
             let node = state.tree.node(id)?;
             let is_new =
                 node.file().is_ok_and(|it| it.overwriters > 0 && it.stored.own().is_some_and(|it| it.since.is_none()));
             let belongs_to_content =
-                node.has_unpublished_content() && (policy.trusts_cache() || sets_only_times(&edit));
+                node.has_unpublished_content() && (is_private || sets_only_times(&edit));
             if policy.queues_changes() || node.link == Link::Removed || belongs_to_content || is_new {
                 node.defer(edit, time);
                 self.enqueue(state, id);

@@ -49,7 +49,7 @@ impl Filesystem {
     pub(super) async fn check_cached_name(&self, id: NodeId) -> Result<()> {
         let is_cached = {
             let mut state = self.working_state()?;
-            let is_shared = !state.tree.policy(id).trusts_cache();
+            let is_shared = !state.tree.is_leased();
             let node = state.tree.node(id)?;
             is_shared && !node.is_uncached && node.file().is_ok_and(|file| file.users == 0)
         };

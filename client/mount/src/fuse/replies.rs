@@ -13,8 +13,7 @@ use crate::report::Space;
 use crate::state::handles::{CreatedFile, HandleId};
 use crate::state::lock_table::Lock;
 use crate::state::node::Entry;
-use crate::state::policy::Policy;
-use crate::state::tree::TRUSTED_TTL;
+use crate::state::tree::LEASED_TTL;
 
 /// No two files share an inode number, so no node needs a generation.
 pub(super) const GENERATION: Generation = Generation(0);
@@ -41,11 +40,11 @@ pub(super) fn entry(reply: ReplyEntry) -> impl FnOnce(Result<Entry>) {
     })
 }
 
-/// Like [`entry`], but the kernel remembers an absent name if the directory's `policy` allows that.
-pub(super) fn lookup(reply: ReplyEntry, policy: Policy) -> impl FnOnce(Result<Entry>) {
+/// Like [`entry`], but the kernel remembers an absent name below a lease.
+pub(super) fn lookup(reply: ReplyEntry, is_leased: bool) -> impl FnOnce(Result<Entry>) {
     move |outcome| match outcome {
-        Err(error) if policy.trusts_cache() && error == Error::ABSENT => {
-            reply.entry(&TRUSTED_TTL, &convert::placeholder(0), GENERATION)
+        Err(error) if is_leased && error == Error::ABSENT => {
+            reply.entry(&LEASED_TTL, &convert::placeholder(0), GENERATION)
         }
         outcome => entry(reply)(outcome),
     }

@@ -128,7 +128,7 @@ impl fuser::Filesystem for Dispatcher {
         let name = convert::name(name).map_err(|error| error.with_errno(Errno::NOENT));
         let parent = NodeId(parent.0);
         let work = |it: Filesystem| async move { it.lookup(parent, &name?).await?.ok_or(Error::ABSENT) };
-        self.run(call, Patience::Read, work, replies::lookup(reply, self.filesystem.policy(parent)));
+        self.run(call, Patience::Read, work, replies::lookup(reply, self.filesystem.options.exclusive));
     }
 
     fn forget(&self, request: &Request, node: INodeNo, count: u64) {

@@ -1,6 +1,6 @@
 //! One publication of a file: its description, and its effect on the node.
 //!
-//! Invariant: in a shared directory, a version replaces only the content on which it is based. Changes that cannot be
+//! Invariant: without a lease, a version replaces only the content on which it is based. Changes that cannot be
 //! merged with those of another client become a conflict copy, so that neither writer's data is lost.
 
 use std::sync::Arc;
@@ -69,6 +69,7 @@ impl Job {
         let base = &self.content.base;
         if self.is_shared() {
             self.target.if_digest = base.digest.clone();
+            self.target.expected.take_if(|_| base.version != 0);
         }
         let extends = self.content.extends_base();
         let inode = self.target.inode.get_or_insert_default();
@@ -118,19 +119,23 @@ impl Filesystem {
     pub(crate) fn take_job(&self, state: &mut State, id: NodeId) -> Result<Option<Job>> {
         let Some(Snapshot { content, is_interim, .. }) = state.tree.file(id)?.take_ready() else { return Ok(None) };
         let location = state.tree.location(id)?;
-        let policy = state.tree.policy(id);
+        let is_leased = state.tree.is_leased();
         let node = state.tree.node(id)?;
         node.pending.clear();
         let stored = node.file()?.stored;
         let mut job = Job { is_interim, stored, in_place: self.in_place(), ..Job::new(node, location, content) };
         // The remaining names of a detached file may lie outside the lease, where others can remove them.
-        if !policy.trusts_cache() || node.link == Link::Detached {
+        if !is_leased || node.link == Link::Detached {
             let name = conflict_name(&node.place.name, &self.options.host, self.random.number() as u32);
             let path = job.location.path.parent().and_then(|parent| parent.join(&name).ok());
             job.target.conflict_path = path.map_or_else(|| format!("/{name}"), |path| path.to_string());
-            job.target.seen = self.client.mounts().merges_metadata().then(|| node.properties.to_seen());
-            job.target.if_locked = !job.content.has_only_records()
-                && state.locks.get(&node.number).is_some_and(|it| it.granted != wire::LockMode::None);
+            if job.content.base.version == 0 && !is_leased {
+                job.target.expected = node.expected_file();
+            } else {
+                job.target.seen = self.client.mounts().merges_metadata().then(|| node.properties.to_seen());
+                job.target.if_locked = !job.content.has_only_records()
+                    && state.locks.get(&node.number).is_some_and(|it| it.granted != wire::LockMode::None);
+            }
         }
         let file = node.file()?;
         job.target.replaced = file.superseded_version(&job.content, self.now()).map(|own| discard(own.id));
@@ -144,6 +149,7 @@ impl Filesystem {
     /// Records the outcome of a publication.
     pub(crate) fn finish_job(&self, id: NodeId, job: &Job, outcome: Result<Published>) -> Result<()> {
         let state = &mut *self.state.lock();
+        state.new_files.remove(&id);
         let number = state.tree.node(id)?.number;
         let file = state.tree.file(id)?;
         let Published { progress, bytes, conflict, failure } = match outcome {
@@ -191,9 +197,10 @@ impl Filesystem {
         let discarded = file.stored.own().filter(|_| !keeps_earlier_version);
         let has_grown = job.target.growth() != wire::Growth::None && job.content.extends_base();
         let was_worth_keeping = keeps_earlier_version || discarded.is_some_and(|own| own.has_earlier_bytes);
+        let is_creation = job.content.size == 0 && !job.stored.exists();
         let own = OwnVersion {
             id: progress.base.version,
-            since: discarded.and_then(|own| own.since).or(Some(self.now())),
+            since: discarded.and_then(|own| own.since).or((!is_creation).then(|| self.now())),
             is_interim: job.is_interim,
             has_earlier_bytes: has_grown && (was_worth_keeping || progress.is_merged),
         };

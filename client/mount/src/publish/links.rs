@@ -1,14 +1,13 @@
-//! Sends the hard links that an exclusive mount has queued. They follow the content of their round.
+//! Sends the hard links that the mount has queued. They follow the content of their round.
 //!
 //! Invariant (P15): a refused link goes to the recovery directory as a copy. Its program believes that the link exists,
 //! and may remove the file's other name next.
 
-use proto::error::ErrorCode;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
-use crate::error::Result;
-use crate::filesystem::{ChangeInFlight, Filesystem, Outcome};
+use crate::error::{Errno, Result};
+use crate::filesystem::{ChangeInFlight, Filesystem};
 use crate::state::State;
 use crate::state::node::{EntryName, Location, NodeId};
 
@@ -44,20 +43,19 @@ impl Filesystem {
     }
 
     pub(super) async fn send_links(&self, batch: &[QueuedLink]) -> Result<()> {
-        let outcomes = self.send(batch.iter().map(|link| link.change.clone()).collect()).await?;
+        let outcomes = self.send_queued(batch.iter().map(|link| link.change.clone()).collect()).await?;
         for (link, outcome) in batch.iter().zip(outcomes) {
             self.finish_link(link, outcome).ok();
         }
         Ok(())
     }
 
-    fn finish_link(&self, link: &QueuedLink, outcome: Outcome) -> Result<()> {
+    fn finish_link(&self, link: &QueuedLink, outcome: Result<wire::Outcome>) -> Result<()> {
         let QueuedLink { id, ref entry, .. } = *link;
-        let refusal = match outcome {
+        let error = match outcome {
             Ok(outcome) => return self.state.lock().tree.node(id).map(|node| node.record_link(entry, outcome.version)),
             Err(refusal) => refusal,
         };
-        let error = self.to_error(&refusal);
         let state = &mut *self.state.lock();
         self.forget_name_in_kernel(entry.clone());
         if state.tree.child(entry.parent, &entry.name)? != Some(id) {
@@ -67,7 +65,7 @@ impl Filesystem {
         let node = state.tree.node(id)?;
         node.set_other_names(node.name_count().saturating_sub(2));
         // A file is absent if its content was refused, which has its own report and its own copy.
-        if refusal.error_code() != ErrorCode::Absent {
+        if error.errno != Errno::NOENT {
             let file = node.file()?;
             file.is_temporary = false;
             let content = file.content().clone();

@@ -2,8 +2,8 @@
 //!
 //! `save.rs` and `interim.rs` decide when a file is published, and `job.rs` describes one publication. `steps.rs`
 //! carries it out: `plan.rs` chooses each request, `patch.rs`, `upload.rs` and `chunks.rs` send it, and `merge.rs`
-//! compares it with the changes of other clients. `rounds.rs` sends the queue of an exclusive mount. `rescue.rs` keeps
-//! what cannot be published.
+//! compares it with the changes of other clients. `rounds.rs` sends the queue. `rescue.rs` keeps what cannot be
+//! published.
 
 mod interim;
 pub(crate) mod job;

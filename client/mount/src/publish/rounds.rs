@@ -1,24 +1,23 @@
-//! Sends the queue of an exclusive mount, in rounds.
+//! Sends the queue in rounds.
 //!
 //! A round takes everything that is queued, and sends it in four steps: the log of names in order, the content of
 //! files in parallel, hard links, and then attributes. Invariant: rounds do not overlap, so after a round the servers
 //! have the names that the tree had when the round began.
 //!
 //! A refused file, link or attribute affects only itself. Any other refusal leaves the tree different from the
-//! servers', so the mount fails.
+//! servers'. An exclusive mount then fails, and any other one gives up its delegations.
 
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
 use prost::Message;
 use proto::ITEMS_PER_REQUEST_MAX;
-use proto::error::ErrorCode;
 use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::{REQUEST_BYTES_MAX, v1 as wire};
 
 use super::job::{Job, attribute_action};
 use super::links::QueuedLink;
-use crate::error::{Error, Result};
+use crate::error::{Errno, Error, Result};
 use crate::filesystem::{ChangeInFlight, Filesystem};
 use crate::state::State;
 use crate::state::node::{Body, NodeId};
@@ -85,7 +84,10 @@ impl Filesystem {
         self.working_state().map(drop)
     }
 
-    pub(crate) async fn wait_for_room_in_queue(&self) -> Result<()> {
+    /// Call this before a change of the node is queued.
+    pub(crate) async fn wait_for_room_in_queue(&self, id: NodeId) -> Result<()> {
+        self.confirm_policy(id).await?;
+        self.wait_for_state(|state| state.queue.pauses == 0).await?;
         if self.working_state()?.queue.len() >= CHANGES_MAX { self.drain().await } else { Ok(()) }
     }
 
@@ -154,9 +156,11 @@ impl Filesystem {
     async fn send_round(&self, round: Round) -> Result<(), String> {
         let Round { number, log, files, links, attributes, nodes } = round;
         let adds_entries = !log.is_empty() || !links.is_empty() || files.iter().any(|file| !file.job.stored.exists());
-        let fail = |refusal| Err(format!("a queued change was refused: {}", common::error::chain(&refusal)));
-        self.send_in_order(log, fail).await?;
-        let (inline, uploaded): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| self.fits_inline(&file.job));
+        self.send_in_order(log, |error| self.record_refused_name(error)).await?;
+        // A `Put` cannot merge with the changes that follow the loss of a delegation.
+        let may_merge = |job: &Job| job.is_shared() && (job.content.uses_base() || job.content.has_only_records());
+        let (inline, uploaded): (Vec<_>, Vec<_>) =
+            files.into_iter().partition(|file| self.fits_inline(&file.job) && !may_merge(&file.job));
         let inline = stream::iter(batches(inline, |file| put_bytes_max(&file.job)));
         tokio::join!(
             FutureExt::boxed(inline.for_each_concurrent(BATCHES_IN_FLIGHT_MAX, |batch| self.send_inline(batch))),
@@ -167,8 +171,7 @@ impl Filesystem {
         for batch in batches(links, |link| link.change.encoded_len()) {
             self.send_links(&batch).await.map_err(|error| format!("cannot send queued links: {error}"))?;
         }
-        let report = |refusal| {
-            let error = self.to_error(&refusal);
+        let report = |error| {
             self.state.lock().unreported = Some(error);
             Ok(())
         };
@@ -203,16 +206,38 @@ impl Filesystem {
         is_ample
     }
 
+    fn record_refused_name(&self, error: Error) -> Result<(), String> {
+        let state = &mut *self.state.lock();
+        if state.tree.is_leased() {
+            return Err(format!("a queued change was refused: {}", error.reason()));
+        }
+        tracing::warn!(error = error.reason(), "a queued change was refused");
+        state.counts.refused_changes += 1;
+        state.unreported = Some(error);
+        self.give_up_delegations(state);
+        Ok(())
+    }
+
+    /// Without a lease, the failure of the whole request counts as a refusal of each change.
+    pub(super) async fn send_queued(&self, changes: Vec<wire::Change>) -> Result<Vec<Result<wire::Outcome>>> {
+        let count = changes.len();
+        match self.send(changes).await {
+            Ok(outcomes) => Ok(outcomes.into_iter().map(|it| it.map_err(|error| self.to_error(&error))).collect()),
+            Err(error) if self.options.exclusive => Err(error),
+            Err(error) => Ok(vec![Err(error); count]),
+        }
+    }
+
     async fn send_in_order(
         &self,
         changes: Vec<wire::Change>,
-        on_refusal: impl Fn(client::Error) -> Result<(), String>,
+        on_refusal: impl Fn(Error) -> Result<(), String>,
     ) -> Result<(), String> {
         for batch in batches(changes, Message::encoded_len) {
-            let outcomes = self.send(batch).await.map_err(|error| format!("cannot send queued changes: {error}"))?;
+            let outcomes = self.send_queued(batch).await.map_err(|error| format!("cannot send queued changes: {error}"))?;
             // A file is absent if its content was refused.
             let refusals = outcomes.into_iter().filter_map(Result::err);
-            refusals.filter(|refusal| refusal.error_code() != ErrorCode::Absent).try_for_each(&on_refusal)?;
+            refusals.filter(|refusal| refusal.errno != Errno::NOENT).try_for_each(&on_refusal)?;
         }
         Ok(())
     }

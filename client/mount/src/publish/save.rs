@@ -6,8 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::OwnedMutexGuard;
 
+use crate::calls::open::FileInUse;
 use super::job::attribute_action;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
@@ -43,7 +45,7 @@ impl Filesystem {
     /// What `close` does: publishes the file, or queues it if nothing speaks against that.
     pub(crate) async fn commit(&self, id: NodeId) -> Result<()> {
         if self.policy(id).queues_changes() {
-            self.wait_for_room_in_queue().await?;
+            self.wait_for_room_in_queue(id).await?;
             let state = &mut *self.working_state()?;
             let room = room_for_file(state, id);
             let file = state.tree.file(id)?;
@@ -51,7 +53,7 @@ impl Filesystem {
             let is_streamed = file.stream.draft.is_some() || file.content().draft().is_some();
             let is_safe = !is_streamed && file.state().failure().is_none() && file.refused_write.is_none();
             let may_queue = !file.has_unpublished_changes() || (is_safe && file.content().size <= room);
-            if may_queue && !file.has_interim_version() {
+            if may_queue && !file.has_interim_version() && state.tree.policy(id).queues_changes() {
                 self.submit(state, id);
                 return Ok(());
             }
@@ -69,6 +71,9 @@ impl Filesystem {
 
     /// Like [`Filesystem::save`], but leaves a refusal in the file's state.
     pub(crate) async fn save_unreported(&self, id: NodeId, occasion: Occasion) -> Result<()> {
+        if self.policy(id).queues_changes() {
+            self.wait_for_room_in_queue(id).await?;
+        }
         // The files of a round compete for the quota. Those whose `close` has succeeded must get it first.
         let may_displace = {
             let state = &mut *self.working_state()?;
@@ -85,7 +90,7 @@ impl Filesystem {
                 let policy = state.tree.policy(id);
                 let is_unfinished = state.tree.file(id)?.growth.unfinished_until.is_some_and(|it| self.now() < it);
                 // No other client can append between the parts of a record below a lease.
-                if !is_unfinished || (policy.trusts_cache() && occasion == Occasion::Requested) {
+                if !is_unfinished || (state.tree.is_leased() && occasion == Occasion::Requested) {
                     self.submit_for(state, id, occasion);
                     let node = state.tree.node(id)?;
                     let is_sent_now = !policy.queues_changes() && (node.needs_saving() || node.changes_in_flight > 0);
@@ -95,11 +100,12 @@ impl Filesystem {
             self.clock.sleep(RECORD_POLL_PERIOD).await;
         };
         let Some(in_use) = in_use else { return self.drain().await };
-        self.spawn(|filesystem| async move {
-            let _in_use = in_use;
-            filesystem.publish_ready(id).await
-        })
-        .await
+        self.begin_publication(in_use).await
+    }
+
+    /// Publishes the submitted changes of a file outside the queue.
+    pub(crate) fn begin_publication(&self, file: FileInUse) -> BoxFuture<'static, Result<()>> {
+        self.spawn(|filesystem| async move { filesystem.publish_ready(file.id()).await })
     }
 
     /// Takes a snapshot of a file for the next publication.
@@ -132,6 +138,10 @@ impl Filesystem {
     /// Publishes the ready content, or else the pending attributes.
     async fn publish_ready(&self, id: NodeId) -> Result<()> {
         let _turn = self.take_turn(Some(id)).await;
+        // A file joins the queue only when it has nothing to publish.
+        if self.policy(id).queues_changes() {
+            return Ok(());
+        }
         let _change = self.begin_change(&mut self.state.lock(), id);
         let job = self.take_job(&mut *self.working_state()?, id)?;
         if let Some(job) = job {
@@ -159,6 +169,7 @@ impl Filesystem {
         let Ok(node) = state.tree.node(id) else { return };
         let abandoned = node.file().ok().and_then(File::settle_failure).filter(|_| node.link != Link::Removed);
         let Some(AbandonedContent { content, failure }) = abandoned else { return };
+        state.new_files.remove(&id);
         node.pending.clear();
         node.is_uncached = false;
         self.forget_name_in_kernel(node.entry_name());

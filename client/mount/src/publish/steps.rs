@@ -79,7 +79,8 @@ impl Publication<'_> {
         // A late conflict would leave a part of the changes in the file. A refusal would end the draft, whose chunks a
         // merge can keep.
         let is_series = !content.has_only_records() && next_step(&self.job, self.conditions).end < content.size;
-        if self.job.is_shared() && (is_series || content.draft().is_some()) && !content.is_cut() {
+        let may_merge = self.job.is_shared() && self.job.target.expected.is_none() && !content.is_cut();
+        if may_merge && (is_series || content.draft().is_some()) {
             match self.compare().await? {
                 Comparison::Unchanged => {}
                 Comparison::Compatible(current) => self.move_to(&current)?,

@@ -97,6 +97,7 @@ impl Node {
     /// Takes over the content and the attributes of `found`, except where this mount has changed them.
     fn follow(&mut self, found: Found, asked: Asked) {
         self.fresh_until = asked.fresh_until;
+        self.is_refreshed_ahead = false;
         self.set_other_names(found.other_names);
         if !self.needs_saving() {
             self.properties = found.properties;
@@ -133,10 +134,33 @@ impl Tree {
         asked: Asked,
     ) -> Result<Option<NodeId>> {
         let local = self.child(parent, name)?;
-        if self.policy(parent).trusts_cache() && (local.is_some() || self.directory(parent)?.removed.contains_key(name))
+        if self.common_policy(parent, local).trusts_cache()
+            && (local.is_some() || self.directory(parent)?.removed.contains_key(name))
         {
             return Ok(local);
         }
+        let delegation = if self.is_outdated(parent, asked)? { None } else { self.delegation_of(parent) };
+        // Another delegation covers the node, so only its name was in doubt.
+        if let Some(id) = local.filter(|id| self.policy(*id).trusts_cache())
+            && Some(self.node(id)?.number) == found.as_ref().map(|found| found.number)
+        {
+            delegation.into_iter().for_each(|delegation| self.cover(id, delegation));
+            return Ok(local);
+        }
+        let digest = found.as_ref().map(|found| found.base.digest.clone());
+        let Some(id) = self.merge(parent, name, found, asked)? else { return Ok(None) };
+        let node = self.node(id)?;
+        let has_content = node.file().ok().is_none_or(|file| Some(&file.content().base.digest) == digest.as_ref());
+        let has_followed = node.fresh_until == asked.fresh_until && !node.is_newer_than(asked.tick) && has_content;
+        if let Some(delegation) = delegation.filter(|_| has_followed && node.name_count() == 1) {
+            self.cover(id, delegation);
+        }
+        Ok(Some(id))
+    }
+
+    /// Like [`Tree::absorb`], for a name that the cache cannot decide.
+    fn merge(&mut self, parent: NodeId, name: &str, found: Option<Found>, asked: Asked) -> Result<Option<NodeId>> {
+        let local = self.child(parent, name)?;
         // Replies overtake each other, and an earlier one must not bring back an earlier version.
         if local.and_then(|id| self.nodes.get(&id)).is_some_and(|node| node.is_ahead_of(asked)) {
             return Ok(local);
@@ -158,7 +182,13 @@ impl Tree {
         let has_links = found.other_names > 0 || node.links.is_some();
         let is_ahead = node.is_ahead_of(asked);
         let can_follow = node.can_follow(&found);
-        if is_same_file && has_links && (is_ahead || self.policy(parent).trusts_cache()) {
+        let only_parent = (node.link == Link::Linked && node.name_count() == 1).then_some(node.parent);
+        // The reply is older than the delegation under which the node has another name.
+        if !self.is_leased() && only_parent.is_some_and(|it| self.common_policy(it, [id]).trusts_cache()) {
+            self.drop_name(parent, name);
+            return Ok(None);
+        }
+        if is_same_file && has_links && (is_ahead || self.policy(id).trusts_cache()) {
             // The node is current, and lacks only this name.
             let node = self.node(id)?;
             if node.links.as_ref().is_none_or(|links| links.queued_round.is_none() && !is_ahead) {
@@ -189,6 +219,11 @@ impl Tree {
             return Ok(());
         }
         node.file().map(|file| file.is_stale_in_kernel = true).ok();
+        if node.link == Link::Linked {
+            // The reply may be older than the listing of that directory.
+            let former = node.entry_name();
+            self.forget_entry(former.parent, &former.name);
+        }
         self.link(id, entry.parent, &entry.name)
     }
 
@@ -207,8 +242,9 @@ impl Tree {
 
     /// Records the reply to a lookup of the file `id` by its number.
     pub(crate) fn absorb_by_number(&mut self, id: NodeId, reply: wire::LookupReply, asked: Asked) -> Result<()> {
+        let is_covered = self.policy(id).trusts_cache();
         let node = self.node(id)?;
-        if node.link == Link::Removed || node.is_ahead_of(asked) {
+        if is_covered || node.link == Link::Removed || node.is_ahead_of(asked) {
             return Ok(());
         }
         let path = reply.node.as_ref().and_then(|node| node.entry.as_ref()?.path.parse::<RemotePath>().ok());
@@ -235,13 +271,18 @@ impl Tree {
         Ok(())
     }
 
-    /// Updates the node itself, even if it is open: for a directory, or for a file that has just been locked.
-    pub(crate) fn absorb_in_place(&mut self, id: NodeId, found: Found, asked: Asked) -> Result<()> {
+    /// Updates the node itself, even if it is open: for a directory, or for a file that has just been locked. Returns
+    /// whether the node is at least as recent as the reply.
+    pub(crate) fn absorb_in_place(&mut self, id: NodeId, found: Found, asked: Asked) -> Result<bool> {
+        if self.policy(id).trusts_cache() {
+            return Ok(true);
+        }
         let node = self.node(id)?;
-        if (node.number, node.kind) == (found.number, found.kind) && !node.is_newer_than(asked.tick) {
+        let follows = (node.number, node.kind) == (found.number, found.kind) && !node.is_newer_than(asked.tick);
+        if follows {
             node.follow(found, asked);
         }
-        Ok(())
+        Ok(follows)
     }
 }
 
@@ -258,7 +299,7 @@ mod tests {
 
     fn tree() -> Tree {
         let root = Node::new(2, Kind::Directory, Properties::default(), NOW);
-        Tree::new(root, "/b".parse().unwrap(), Owner { uid: 0, gid: 0 }, Policy::Shared, Duration::from_secs(1))
+        Tree::new(root, "/b".parse().unwrap(), Owner { uid: 0, gid: 0 }, None, Duration::from_secs(1))
     }
 
     /// A version of the file with the inode number 9.
@@ -295,29 +336,62 @@ mod tests {
     #[test]
     fn exclusive_tree_follows_a_rename_whose_reply_was_lost() {
         let mut tree = tree();
-        tree.directory(ROOT).unwrap().policy = Policy::WriteBack;
+        tree.lease = Some(Policy::WriteBack);
         let id = absorb(&mut tree, "old", version(1, 10, 0)).unwrap();
         assert_eq!(absorb(&mut tree, "old", None), Some(id));
         tree.forget_entry(ROOT, "old");
         assert_eq!([absorb(&mut tree, "old", None), absorb(&mut tree, "new", version(1, 10, 0))], [None, Some(id)]);
     }
 
-    #[test]
-    fn policy_of_a_directory_applies_only_to_its_subtree() {
-        let mut tree = tree();
-        let new = |number, kind| Node::new(number, kind, Properties::default(), NOW);
-        let leased = tree.insert(new(3, Kind::Directory), ROOT, "leased").unwrap();
-        tree.directory(leased).unwrap().policy = Policy::WriteBack;
-        let below = tree.insert(new(4, Kind::Directory), leased, "below").unwrap();
-        let inside = tree.insert(new(5, Kind::File), below, "f").unwrap();
-        let outside = tree.insert(new(6, Kind::File), ROOT, "f").unwrap();
-        assert_eq!([inside, outside].map(|id| tree.policy(id)), [Policy::WriteBack, Policy::Shared]);
+    fn delegate(tree: &mut Tree, root: NodeId, id: u64, policy: Policy) {
+        let new = wire::Delegation { id, kind: wire::DelegationKind::from(policy).into() };
+        let new = tree.delegations.insert(new, root, Default::default());
+        tree.cover(root, new);
+    }
 
-        let asked = tree.begin_request(NOW);
-        assert_eq!(tree.absorb(below, "f", None, asked), Ok(Some(inside)));
-        assert_eq!(tree.absorb(ROOT, "f", None, asked), Ok(None));
-        tree.link(inside, ROOT, "moved").unwrap();
-        assert_eq!(tree.policy(inside), Policy::Shared);
+    fn directory() -> Option<Found> {
+        version(0, 0, 0).map(|it| Found { number: 3, kind: Kind::Directory, ..it })
+    }
+
+    #[test]
+    fn delegation_covers_only_entries_that_were_asked_for_after_its_grant() {
+        let mut tree = tree();
+        let file = absorb(&mut tree, "f", version(1, 10, 0)).unwrap();
+        for id in [1, 2] {
+            let before = tree.begin_request(NOW);
+            tree.directory(ROOT).unwrap().is_complete = true;
+            delegate(&mut tree, ROOT, id, Policy::WriteThrough);
+            assert!(!tree.directory(ROOT).unwrap().is_complete);
+            tree.absorb(ROOT, "f", version(1, 10, 0), before).unwrap();
+            assert_eq!(tree.policy(file), Policy::Shared);
+            absorb(&mut tree, "f", version(2, 20, 0));
+            assert_eq!(tree.policy(file), Policy::WriteThrough);
+            tree.delegations.give_up_all();
+        }
+        assert_eq!(absorb(&mut tree, "f", None), None);
+    }
+
+    #[test]
+    fn name_of_a_delegated_directory_is_trusted_only_once_its_parent_has_reported_it() {
+        let mut tree = tree();
+        let inner = absorb(&mut tree, "old", directory()).unwrap();
+        delegate(&mut tree, inner, 1, Policy::WriteBack);
+        let file = tree.absorb(inner, "f", version(1, 10, 0), tree.begin_request(NOW)).unwrap().unwrap();
+        delegate(&mut tree, ROOT, 2, Policy::WriteBack);
+        assert_eq!(absorb(&mut tree, "old", None), None);
+        assert_eq!(absorb(&mut tree, "new", directory()), Some(inner));
+        assert_eq!(tree.common_policy(ROOT, [inner, file]), Policy::WriteBack);
+    }
+
+    #[test]
+    fn late_reply_about_another_directory_takes_no_name_from_a_delegated_one() {
+        let mut tree = tree();
+        let inner = absorb(&mut tree, "d", directory()).unwrap();
+        let before = tree.begin_request(NOW);
+        delegate(&mut tree, inner, 1, Policy::WriteThrough);
+        let file = tree.absorb(inner, "f", version(1, 10, 0), tree.begin_request(NOW)).unwrap();
+        assert_eq!(tree.absorb(ROOT, "f", version(1, 10, 0), before), Ok(None));
+        assert_eq!(tree.child(inner, "f"), Ok(file));
     }
 
     #[test]

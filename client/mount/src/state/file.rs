@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use client::upload::{Draft, DraftChunk};
 use common::time::Instant;
-use proto::mounts::v1::Disposal;
+use proto::mounts::v1::{Disposal, ExpectedFile};
 use tokio::sync::Mutex;
 
 use super::growth::Growth;
@@ -35,6 +35,8 @@ pub(crate) struct File {
     unreported: Option<Error>,
     pub(crate) refused_write: Option<RefusedWrite>,
     pub(crate) stored: StoredVersion,
+    /// The stored file that the first publication replaces, because this one was renamed over it.
+    pub(crate) replaced: Option<Box<ExpectedFile>>,
     /// Created by this mount, and has no earlier version that was worth keeping.
     pub(crate) is_temporary: bool,
     /// Open handles, and calls that wait for a publication.
@@ -209,6 +211,18 @@ impl File {
         }
         // The snapshot's publication seals the draft.
         self.stream.restart();
+    }
+
+    /// A snapshot of a new file, for [`File::submit_creation`].
+    pub(crate) fn snapshot_creation(&mut self) -> Content {
+        self.content.snapshot()
+    }
+
+    /// Publishes the file as `empty`, unless some content of it is stored or about to be.
+    pub(crate) fn submit_creation(&mut self, empty: &Content, now: Instant) {
+        if !self.stored.exists() && self.ready.is_none() {
+            self.ready = Some(Snapshot { content: empty.clone(), taken_at: now, is_interim: false });
+        }
     }
 
     /// Whether the file has only grown since its last snapshot, or since it was emptied.

@@ -140,6 +140,8 @@ pub(crate) struct LockTable {
     pub(crate) held: HeldLocks,
     /// The lock that the supernodes have granted to the mount.
     pub(crate) granted: LockMode,
+    /// The node for whose next lock the mount keeps more than its programs hold.
+    pub(crate) kept_for: Option<NodeId>,
     /// The nodes of the file that are known to have its current content.
     pub(crate) validated: Vec<NodeId>,
     /// The nodes that keep their version, if the lock is a read lock below the lease of another mount.

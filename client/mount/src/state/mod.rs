@@ -1,5 +1,8 @@
 //! Everything that a mount remembers. One mutex guards it, and is never held across an await.
 
+mod coverage;
+pub(crate) mod delegations;
+pub(crate) mod demand;
 pub(crate) mod file;
 pub(crate) mod growth;
 pub(crate) mod handles;
@@ -32,6 +35,8 @@ pub(crate) struct State {
     pub(crate) tree: Tree,
     pub(crate) handles: Handles,
     pub(crate) queue: Queue,
+    /// The files that were created and opened below a delegation, until their first publication has ended.
+    pub(crate) new_files: HashMap<NodeId, NewFile>,
     /// By inode number.
     pub(crate) locks: HashMap<u64, LockTable>,
     /// The names for which a call was refused with `ESTALE`, and until when the kernel may not cache them.
@@ -57,4 +62,11 @@ pub(crate) struct State {
 pub(crate) struct RefusedFile {
     pub(crate) content: Content,
     pub(crate) location: Location,
+}
+
+pub(crate) struct NewFile {
+    /// The snapshot from its creation.
+    pub(crate) empty: Content,
+    /// When it is stored as empty. `None` if only a recall does that.
+    pub(crate) due: Option<Instant>,
 }

@@ -8,7 +8,8 @@ use common::time::Instant;
 use proto::mounts::v1 as wire;
 
 use super::file::File;
-use super::policy::Policy;
+use super::delegations::DelegationId;
+use super::demand::{Demand, Scan};
 use crate::attributes::{Attributes, Edit, Kind, Properties};
 use crate::error::{Errno, Error, Result};
 
@@ -81,6 +82,10 @@ pub(crate) struct Node {
     pub(crate) fresh_until: Instant,
     /// The kernel was last told not to cache the name, so it looks the name up for every call.
     pub(crate) is_uncached: bool,
+    /// A batch has refreshed the node for a lookup that has not come yet.
+    pub(crate) is_refreshed_ahead: bool,
+    /// It may have ended, so read it through `Tree::delegation_of`.
+    pub(crate) delegation: Option<DelegationId>,
     pub(crate) body: Body,
 }
 
@@ -116,15 +121,13 @@ pub(crate) enum Body {
 
 #[derive(Default)]
 pub(crate) struct Directory {
-    /// Read it through `Tree::policy`.
-    pub(super) policy: Policy,
     pub(crate) children: BTreeMap<String, NodeId>,
     /// With a trusted cache: `children` has every entry.
     pub(crate) is_complete: bool,
-    /// With a trusted cache: the first page has been asked for without a listing.
-    pub(crate) was_probed: bool,
-    /// With a trusted cache: a program has listed the directory.
-    pub(crate) was_opened: bool,
+    /// With a trusted cache: the pages that were loaded without a listing.
+    pub(crate) probe: Probe,
+    /// A program has listed the directory.
+    pub(crate) was_listed: bool,
     /// With a trusted cache: held while a page is loaded, so that no two calls ask for the same one.
     pub(crate) loading: Arc<tokio::sync::Mutex<()>>,
     /// With a trusted cache: the file that was last read from its start.
@@ -136,6 +139,30 @@ pub(crate) struct Directory {
     /// Counts the children that were dropped from memory.
     pub(crate) evictions: u64,
     pub(crate) allowance: Allowance,
+    pub(crate) read_demand: Demand,
+    pub(crate) write_demand: Demand,
+    pub(crate) scan: Scan,
+}
+
+impl Directory {
+    /// Call this when the cache becomes trusted at `tick`. Earlier replies and pages say nothing about the present.
+    pub(super) fn distrust_entries(&mut self, tick: u64) {
+        self.is_complete = false;
+        self.probe = Probe::default();
+        self.forgotten_at = tick;
+        self.evictions += 1;
+        self.allowance = Allowance::default();
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Probe {
+    /// Counts the lookups that the cache could not answer.
+    pub(crate) misses: u32,
+    /// The name after which the next page begins.
+    pub(crate) after: String,
+    /// The directory's count of evictions at the first page.
+    pub(crate) evictions: u64,
 }
 
 /// The writes to the files of a directory that need not ask the supernodes for their limits.
@@ -177,6 +204,8 @@ impl Node {
             renamed_at: 0,
             fresh_until,
             is_uncached: false,
+            is_refreshed_ahead: false,
+            delegation: None,
             body: if kind == Kind::Directory { Body::Directory(Box::default()) } else { Body::File(Box::default()) },
         }
     }
@@ -203,6 +232,16 @@ impl Node {
             Body::Directory(_) => wire::Place { directory: self.number, name: String::new() },
             Body::File(_) => self.place.clone(),
         }
+    }
+
+    /// The stored file under this file's name, unless a publication is in flight.
+    pub(crate) fn expected_file(&self) -> Option<wire::ExpectedFile> {
+        let Body::File(file) = &self.body else { return None };
+        let base = &file.content().base;
+        Some(match base.version {
+            0 => file.replaced.as_deref().cloned().unwrap_or_default(),
+            _ => wire::ExpectedFile { number: self.number, digest: base.digest.clone() },
+        })
     }
 
     /// Applies `edit`, and leaves it to the next publication.

@@ -1,4 +1,4 @@
-//! The changes that an exclusive mount has accepted but not yet sent.
+//! The changes that the mount has accepted but not yet sent.
 
 use std::collections::BTreeSet;
 
@@ -22,6 +22,8 @@ pub(crate) struct Queue {
     pub(crate) round: u64,
     /// Whether a call waits for the next round.
     pub(crate) is_awaited: bool,
+    /// The number of tasks that wait for an empty queue. New changes wait for them.
+    pub(crate) pauses: u32,
 }
 
 impl Queue {

@@ -10,6 +10,7 @@ use common::path::RemotePath;
 use common::time::Instant;
 use proto::mounts::v1 as wire;
 
+use super::delegations::Delegations;
 use super::file::File;
 use super::node::{Body, Directory, EntryName, Link, Location, Node, NodeId};
 use super::policy::Policy;
@@ -18,8 +19,8 @@ use crate::error::{Errno, Error, Result};
 
 /// The supernodes' limit on the components of a path.
 const DEPTH_MAX: usize = 255;
-/// How long the kernel keeps the entries of a trusted cache. It bounds how long a failed mount seems to work.
-pub(crate) const TRUSTED_TTL: Duration = Duration::from_secs(60);
+/// How long the kernel keeps the entries below a lease. It bounds how long a failed mount seems to work.
+pub(crate) const LEASED_TTL: Duration = Duration::from_secs(60);
 const DIRECTORY_BYTES: u64 = 4096;
 const UNKNOWN_NODE: Error = Error::new(Errno::STALE, "the mount no longer has this inode");
 
@@ -31,6 +32,9 @@ pub(crate) struct Tree {
     pub(super) further_names: usize,
     /// How long a reply about a shared directory stays fresh.
     pub(super) ttl: Duration,
+    /// The policy of all nodes, if the mount is exclusive.
+    pub(super) lease: Option<Policy>,
+    pub(crate) delegations: Delegations,
     root_path: RemotePath,
     owner: Owner,
     /// Orders local changes and requests.
@@ -42,16 +46,15 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    pub(crate) fn new(mut root: Node, root_path: RemotePath, owner: Owner, policy: Policy, ttl: Duration) -> Self {
-        if let Ok(directory) = root.directory() {
-            directory.policy = policy;
-        }
+    pub(crate) fn new(root: Node, root_path: RemotePath, owner: Owner, lease: Option<Policy>, ttl: Duration) -> Self {
         let nodes = HashMap::from([(NodeId::ROOT, Node { references: 1, link: Link::Linked, ..root })]);
         Self {
             nodes,
             numbers: HashMap::new(),
             further_names: 0,
             ttl,
+            lease,
+            delegations: Delegations::default(),
             root_path,
             owner,
             tick: 0,
@@ -69,8 +72,22 @@ impl Tree {
         self.tick
     }
 
+    pub(super) const fn next_tick(&mut self) -> u64 {
+        self.tick += 1;
+        self.tick
+    }
+
     pub(crate) fn node(&mut self, id: NodeId) -> Result<&mut Node> {
         self.nodes.get_mut(&id).ok_or(UNKNOWN_NODE)
+    }
+
+    /// The entries of the directory `id` that are in memory, in order of name.
+    pub(crate) fn children(&self, id: NodeId) -> impl Iterator<Item = (&String, &Node)> {
+        let children = match self.nodes.get(&id) {
+            Some(Node { body: Body::Directory(directory), .. }) => Some(&directory.children),
+            _ => None,
+        };
+        children.into_iter().flatten().filter_map(|(name, id)| Some((name, self.nodes.get(id)?)))
     }
 
     pub(crate) fn file(&mut self, id: NodeId) -> Result<&mut File> {
@@ -79,19 +96,6 @@ impl Tree {
 
     pub(crate) fn directory(&mut self, id: NodeId) -> Result<&mut Directory> {
         self.node(id)?.directory()
-    }
-
-    /// The policy of the directory `id`, or of the directory that has the file `id`. An open file can outlast its
-    /// directory, and then follows the root.
-    pub(crate) fn policy(&self, id: NodeId) -> Policy {
-        let of_directory = |id| match &self.nodes.get(&id)?.body {
-            Body::Directory(directory) => Some(directory.policy),
-            Body::File(_) => None,
-        };
-        of_directory(id)
-            .or_else(|| of_directory(self.nodes.get(&id)?.parent))
-            .or_else(|| of_directory(NodeId::ROOT))
-            .unwrap_or_default()
     }
 
     pub(crate) fn child(&mut self, parent: NodeId, name: &str) -> Result<Option<NodeId>> {
@@ -110,13 +114,15 @@ impl Tree {
 
     pub(crate) fn attributes(&mut self, id: NodeId, now: Instant) -> Result<Attributes> {
         let owner = self.owner;
-        let policy = self.policy(id);
+        let is_leased = self.is_leased();
+        let delegated_ttl = self.policy(id).trusts_cache().then_some(self.ttl);
         let node = self.node(id)?;
         let valid_for = match node.name_count() {
-            _ if policy.trusts_cache() => TRUSTED_TTL,
+            _ if is_leased => LEASED_TTL,
             // `open` revalidates only a node's first name, so the kernel must look the others up for every call.
             2.. => Duration::ZERO,
-            _ => node.fresh_until.since(now),
+            // A recall does not notify the kernel, because that can deadlock.
+            _ => delegated_ttl.unwrap_or(node.fresh_until.since(now)),
         };
         Ok(Attributes {
             number: if id == NodeId::ROOT { id.0 } else { node.number },
@@ -151,10 +157,7 @@ impl Tree {
     }
 
     /// Adds `node` as the entry `name` of `parent`.
-    pub(crate) fn insert(&mut self, mut node: Node, parent: NodeId, name: &str) -> Result<NodeId> {
-        if let Ok(directory) = node.directory() {
-            directory.policy = self.policy(parent);
-        }
+    pub(crate) fn insert(&mut self, node: Node, parent: NodeId, name: &str) -> Result<NodeId> {
         let mut id = NodeId(node.number);
         if self.nodes.contains_key(&id) {
             self.last_alias += 1;
@@ -221,8 +224,7 @@ impl Tree {
 
     /// Records that this mount has changed the node, so that replies to earlier requests are ignored.
     pub(crate) fn mark_changed(&mut self, id: NodeId) {
-        self.tick += 1;
-        let tick = self.tick;
+        let tick = self.next_tick();
         self.node(id).map(|node| node.changed_at = tick).ok();
     }
 

@@ -1,0 +1,146 @@
+//! Asks for the delegation of a directory in which programs are busy, and for that of its parent after several.
+
+use std::time::Duration;
+
+use proto::mounts::v1 as wire;
+
+use crate::error::{Errno, Error, Result};
+use crate::filesystem::Filesystem;
+use crate::state::State;
+use crate::state::demand::{Demand, FULL_WEIGHT};
+use crate::state::node::{Link, NodeId};
+use crate::state::policy::Policy;
+
+/// The share of a subdirectory's delegation in the demand for its parent.
+const CHILD_WEIGHT: u32 = FULL_WEIGHT / 3;
+/// After this time, the call continues without a delegation.
+const GRANT_WAIT: Duration = Duration::from_secs(5);
+/// How long the mount does not ask supernodes that have delegations turned off.
+const TURNED_OFF_PERIOD: Duration = Duration::from_secs(60);
+/// How often the attributes of a delegated directory are read while local changes overtake the replies.
+const REFRESHES_MAX: u32 = 3;
+
+/// What a call does in a directory.
+#[derive(Clone, Copy)]
+pub(crate) enum Intent {
+    Read,
+    Create,
+    Change,
+}
+
+impl Filesystem {
+    /// Counts a call in `directory`, and gets a delegation if one is due.
+    pub(crate) async fn note_call(&self, directory: NodeId, intent: Intent) {
+        let (wanted, weight) = match intent {
+            Intent::Read => (Policy::WriteThrough, FULL_WEIGHT / 4),
+            Intent::Create | Intent::Change if self.options.write_back => (Policy::WriteBack, FULL_WEIGHT),
+            Intent::Create => (Policy::DeferCreation, FULL_WEIGHT / 3),
+            Intent::Change => return,
+        };
+        if self.is_due(directory, wanted, weight) {
+            self.spawn(|filesystem| async move { filesystem.request_upwards(directory, wanted).await }).await.ok();
+        }
+    }
+
+    /// Like [`Filesystem::note_call`], for the directory that has the node.
+    pub(crate) async fn note_call_in_parent(&self, id: NodeId, intent: Intent) {
+        if let Some(parent) = self.parent_of(id) {
+            self.note_call(parent, intent).await;
+        }
+    }
+
+    fn parent_of(&self, id: NodeId) -> Option<NodeId> {
+        let tree = &mut self.state.lock().tree;
+        tree.node(id).ok().filter(|node| node.link == Link::Linked && id != NodeId::ROOT).map(|node| node.parent)
+    }
+
+    fn is_due(&self, directory: NodeId, wanted: Policy, weight: u32) -> bool {
+        let state = &mut *self.state.lock();
+        if !self.options.delegations || state.tree.is_leased() || state.tree.policy(directory) >= wanted {
+            return false;
+        }
+        let now = self.now();
+        let memory = state.tree.delegations.trust;
+        self.in_place()
+            && now >= state.tree.delegations.blocked_until
+            && state.tree.node(directory).is_ok_and(|node| !node.is_in_snapshot && node.link != Link::Removed)
+            && demand(state, directory, wanted).is_ok_and(|demand| demand.add(weight, now, memory))
+    }
+
+    async fn request_upwards(&self, directory: NodeId, wanted: Policy) -> Result<()> {
+        let _requesting = self.requesting.lock().await;
+        // Another call may have asked meanwhile.
+        let mut next = Some(directory).filter(|id| self.is_due(*id, wanted, 0));
+        while let Some(directory) = next {
+            let outcome = self.clock.timeout(GRANT_WAIT, self.request(directory, wanted)).await;
+            let is_granted = self.finish_request(directory, wanted, outcome == Some(Ok(())))?;
+            next = self.parent_of(directory).filter(|id| is_granted && self.is_due(*id, wanted, CHILD_WEIGHT));
+        }
+        Ok(())
+    }
+
+    async fn request(&self, directory: NodeId, wanted: Policy) -> Result<()> {
+        // A lookup is cheaper, and brings the directory under the delegation of its parent.
+        if self.parent_of(directory).is_some_and(|parent| self.policy(parent) >= wanted) {
+            let entry = self.working_state()?.tree.node(directory)?.entry_name();
+            self.fetch_entry(entry.parent, &entry.name, false).await?;
+        }
+        let policy = self.policy(directory);
+        if policy >= wanted {
+            return Ok(());
+        }
+        let request = wire::DelegateRequest {
+            mount_id: self.id,
+            directory: self.working_state()?.tree.node(directory)?.number,
+            kind: wire::DelegationKind::from(wanted).into(),
+            accepts_read: !policy.trusts_cache(),
+        };
+        let sent = self.moment();
+        let reply = self.client.mounts().delegate(request).await.map_err(|error| Error::from(&error))?;
+        if reply.trust_millis == 0 {
+            self.state.lock().tree.delegations.blocked_until = self.now() + TURNED_OFF_PERIOD;
+            return Ok(());
+        }
+        self.state.lock().tree.delegations.trust = Duration::from_millis(reply.trust_millis);
+        let Some(new) = reply.delegation else { return Ok(()) };
+        if Policy::from(new.kind()).defers_creation() {
+            self.include_space_of(directory).await?;
+        }
+        self.refresh_root(directory).await?;
+        let tree = &mut self.working_state()?.tree;
+        // An expired delegation must not pass its nodes on.
+        if tree.delegations.has_expired(self.moment()) {
+            tree.delegations.give_up_all();
+        }
+        let new = tree.delegations.insert(new, directory, sent);
+        tree.cover(directory, new);
+        Ok(())
+    }
+
+    /// Reads the attributes of a directory after its grant.
+    async fn refresh_root(&self, directory: NodeId) -> Result<()> {
+        for _ in 0..REFRESHES_MAX {
+            if self.policy(directory).trusts_cache() || self.refresh_in_place(directory).await? {
+                return Ok(());
+            }
+        }
+        Err(Error::new(Errno::AGAIN, "the directory changes too often"))
+    }
+
+    /// Returns whether the directory has the `wanted` policy.
+    fn finish_request(&self, directory: NodeId, wanted: Policy, is_answered: bool) -> Result<bool> {
+        let state = &mut *self.state.lock();
+        state.tree.delegations.may_lack_one |= !is_answered;
+        state.tree.delegations.give_up_unused(self.now());
+        self.delegations_changed.notify_waiters();
+        let is_granted = state.tree.policy(directory) >= wanted;
+        let pause = if is_granted { Duration::ZERO } else { state.tree.delegations.trust };
+        demand(state, directory, wanted)?.restart(self.now() + pause);
+        Ok(is_granted)
+    }
+}
+
+fn demand(state: &mut State, directory: NodeId, wanted: Policy) -> Result<&mut Demand> {
+    let directory = state.tree.directory(directory)?;
+    Ok(if wanted.defers_creation() { &mut directory.write_demand } else { &mut directory.read_demand })
+}

@@ -1,0 +1,63 @@
+//! The free space: for `statfs`, and to decide whether a change can be held back without risking a late refusal.
+
+use std::collections::BTreeMap;
+
+use crate::error::Result;
+use crate::filesystem::Filesystem;
+use crate::report::Space;
+use crate::state::node::NodeId;
+
+impl Filesystem {
+    /// The answer to `statfs`.
+    pub async fn space(&self) -> Result<Space> {
+        let mut space = self.ask_for_space(NodeId::ROOT).await?;
+        let mut state = self.state.lock();
+        if !self.options.path.is_root() {
+            state.space = space;
+        }
+        space.free_bytes = space.free_bytes.saturating_sub(state.queue.bytes);
+        Ok(space)
+    }
+
+    /// Reads the space that deferred and queued changes may use. With several buckets, the fullest one counts.
+    pub(crate) async fn refresh_space(&self) {
+        let mut spaces = Vec::new();
+        for directory in self.deferring_buckets().into_values() {
+            spaces.extend(self.ask_for_space(directory).await);
+        }
+        if let Some(space) = spaces.into_iter().reduce(tighter) {
+            self.state.lock().space = space;
+        }
+    }
+
+    /// Call this before changes in `directory` are held back.
+    pub(crate) async fn include_space_of(&self, directory: NodeId) -> Result<()> {
+        let is_first = self.deferring_buckets().is_empty();
+        let space = self.ask_for_space(directory).await?;
+        let state = &mut *self.state.lock();
+        state.space = if is_first { space } else { tighter(space, state.space) };
+        Ok(())
+    }
+
+    async fn ask_for_space(&self, directory: NodeId) -> Result<Space> {
+        let number = self.working_state()?.tree.node(directory)?.number;
+        self.call(|| self.client.mounts().space(number)).await
+    }
+
+    /// One directory of each bucket in which changes may be held back.
+    fn deferring_buckets(&self) -> BTreeMap<String, NodeId> {
+        let tree = &self.state.lock().tree;
+        let roots = tree.delegations.in_use().map(|it| it.root).chain([NodeId::ROOT]);
+        // Any name in the directory has a path in its bucket.
+        let with_bucket = |id| Some((tree.path(id, "name").ok()?.bucket()?.to_owned(), id));
+        roots.filter(|id| tree.policy(*id).defers_creation()).filter_map(with_bucket).collect()
+    }
+}
+
+fn tighter(one: Space, other: Space) -> Space {
+    Space {
+        free_bytes: one.free_bytes.min(other.free_bytes),
+        free_entries: one.free_entries.min(other.free_entries),
+        ..one
+    }
+}

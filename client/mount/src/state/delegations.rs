@@ -1,0 +1,277 @@
+//! The delegations that the mount holds, and for how long it may rely on them.
+//!
+//! A delegation is lowered in three steps: a recall lowers `allowed`, the mount stores what it has held back and lowers
+//! `policy`, and the supernodes learn of that, which lowers `granted`. Invariant: `allowed <= policy <= granted`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::time::{Instant, WallTime};
+use proto::mounts::v1 as wire;
+
+use super::node::NodeId;
+use super::policy::Policy;
+
+/// Applies until the supernodes have reported their setting.
+const DEFAULT_TRUST: Duration = Duration::from_secs(5);
+/// Beyond this number, the least recently used delegation is returned. The supernodes allow twice as many.
+const HELD_MAX: usize = 64;
+/// An unused delegation is returned after this many periods of trust.
+const IDLE_PERIODS: u32 = 12;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DelegationId(u64);
+
+impl DelegationId {
+    /// The lease of an exclusive mount, which covers every node and is never recalled.
+    pub(super) const LEASE: Self = Self(0);
+}
+
+/// A reading of both clocks. The monotonic one stands still while the machine sleeps.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Moment {
+    pub(crate) monotonic: Instant,
+    pub(crate) wall: WallTime,
+}
+
+impl Moment {
+    fn since(self, earlier: Self) -> Duration {
+        let wall = Duration::from_millis(self.wall.as_millis().abs_diff(earlier.wall.as_millis()));
+        self.monotonic.since(earlier.monotonic).max(wall)
+    }
+}
+
+pub(crate) struct Delegation {
+    pub(crate) root: NodeId,
+    pub(crate) policy: Policy,
+    allowed: Policy,
+    granted: Policy,
+    used_at: Instant,
+}
+
+impl Delegation {
+    fn limit_to(&mut self, allowed: Policy) {
+        self.allowed = self.allowed.min(allowed);
+        if !self.policy.defers_creation() {
+            self.policy = self.allowed;
+        }
+    }
+}
+
+/// The delegations that a poll has lowered.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Recalls {
+    pub(crate) count: u64,
+    /// The roots of those that the supernodes have ended without waiting for the mount.
+    pub(crate) lost: Vec<NodeId>,
+}
+
+pub(crate) struct Delegations {
+    held: BTreeMap<DelegationId, Delegation>,
+    /// When the mount sent the last request that confirmed its delegations.
+    confirmed_at: Moment,
+    pub(crate) trust: Duration,
+    /// The mount asks for no delegation before this time.
+    pub(crate) blocked_until: Instant,
+    /// The supernodes may have granted a delegation that is not in the table.
+    pub(crate) may_lack_one: bool,
+}
+
+impl Default for Delegations {
+    fn default() -> Self {
+        Self {
+            held: BTreeMap::new(),
+            confirmed_at: Moment::default(),
+            trust: DEFAULT_TRUST,
+            blocked_until: Instant::default(),
+            may_lack_one: false,
+        }
+    }
+}
+
+impl Delegations {
+    pub(crate) fn get(&self, id: DelegationId) -> Option<&Delegation> {
+        self.held.get(&id).filter(|it| it.policy.trusts_cache())
+    }
+
+    pub(crate) fn in_use(&self) -> impl Iterator<Item = &Delegation> {
+        self.held.values().filter(|it| it.policy.trusts_cache())
+    }
+
+    /// Adds a delegation that was requested at `sent`.
+    pub(crate) fn insert(&mut self, new: wire::Delegation, root: NodeId, sent: Moment) -> DelegationId {
+        if self.in_use().next().is_none() {
+            self.confirmed_at = sent;
+        }
+        let policy = new.kind().into();
+        let id = DelegationId(new.id);
+        self.held.insert(id, Delegation { root, policy, allowed: policy, granted: policy, used_at: sent.monotonic });
+        id
+    }
+
+    pub(crate) fn record_use(&mut self, id: DelegationId, now: Instant) {
+        self.held.entry(id).and_modify(|it| it.used_at = now);
+    }
+
+    /// Whether calls must wait until the delegation is lowered.
+    pub(crate) fn is_recalled(&self, id: DelegationId) -> bool {
+        self.held.get(&id).is_some_and(|it| it.allowed < it.policy)
+    }
+
+    /// Whether the supernodes may have ended a delegation that the mount still wants to keep.
+    pub(crate) fn has_expired(&self, now: Moment) -> bool {
+        now.since(self.confirmed_at) >= self.trust && self.held.values().any(|it| it.allowed.trusts_cache())
+    }
+
+    pub(crate) fn give_up_all(&mut self) {
+        self.held.values_mut().for_each(|it| it.limit_to(Policy::Shared));
+    }
+
+    /// Gives up the delegations that are idle or too many.
+    pub(crate) fn give_up_unused(&mut self, now: Instant) {
+        let mut kept: Vec<_> = self.held.values_mut().filter(|it| it.allowed.trusts_cache()).collect();
+        kept.sort_by_key(|it| std::cmp::Reverse(it.used_at));
+        for (rank, delegation) in kept.into_iter().enumerate() {
+            if rank >= HELD_MAX || now.since(delegation.used_at) >= self.trust * IDLE_PERIODS {
+                delegation.limit_to(Policy::Shared);
+            }
+        }
+    }
+
+    /// Whether a delegation waits until the mount has stored its changes.
+    pub(crate) fn needs_drain(&self) -> bool {
+        self.held.values().any(|it| it.allowed < it.policy)
+    }
+
+    /// Call this only while the mount holds no change back.
+    pub(crate) fn finish_drain(&mut self) {
+        self.held.values_mut().for_each(|it| it.policy = it.allowed);
+    }
+
+    /// The delegations that were lowered without the supernodes' knowledge.
+    pub(crate) fn to_return(&self) -> Vec<wire::Delegation> {
+        self.held.iter().filter(|(_, it)| it.policy < it.granted).map(|(id, it)| to_wire(*id, it.policy)).collect()
+    }
+
+    pub(crate) fn record_return(&mut self, returned: &[wire::Delegation]) {
+        for returned in returned {
+            self.held.entry(DelegationId(returned.id)).and_modify(|it| it.granted = returned.kind().into());
+        }
+        self.held.retain(|_, it| it.granted.trusts_cache());
+    }
+
+    pub(crate) fn needs_poll(&self) -> bool {
+        self.may_lack_one || !self.held.is_empty()
+    }
+
+    /// Returns the `known` of the next poll.
+    pub(crate) fn begin_poll(&mut self) -> Vec<wire::Delegation> {
+        self.may_lack_one = false;
+        self.held.iter().map(|(id, it)| to_wire(*id, it.allowed)).collect()
+    }
+
+    /// Applies the reply to a poll that was sent at `sent`. No request for a delegation may be in flight.
+    pub(crate) fn finish_poll(
+        &mut self,
+        known: &[wire::Delegation],
+        reply: &wire::PollDelegationsReply,
+        sent: Moment,
+    ) -> Recalls {
+        let mut recalls = Recalls::default();
+        for current in &reply.delegations {
+            // The mount returns a delegation whose grant it has missed.
+            let missed = Delegation {
+                root: NodeId::ROOT,
+                policy: Policy::Shared,
+                allowed: Policy::Shared,
+                granted: Policy::WriteBack,
+                used_at: sent.monotonic,
+            };
+            let held = self.held.entry(DelegationId(current.id)).or_insert(missed);
+            recalls.count += u64::from(held.allowed > current.kind().into());
+            held.limit_to(current.kind().into());
+        }
+        for gone in known.iter().filter(|known| reply.delegations.iter().all(|it| it.id != known.id)) {
+            if let Some(held) = self.held.get_mut(&DelegationId(gone.id)).filter(|it| it.allowed.trusts_cache()) {
+                recalls.lost.push(held.root);
+                held.limit_to(Policy::Shared);
+            }
+        }
+        if sent.monotonic > self.confirmed_at.monotonic {
+            self.confirmed_at = sent;
+        }
+        self.trust = Duration::from_millis(reply.trust_millis);
+        recalls
+    }
+}
+
+fn to_wire(id: DelegationId, policy: Policy) -> wire::Delegation {
+    wire::Delegation { id: id.0, kind: wire::DelegationKind::from(policy).into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Moment {
+        Moment { monotonic: Instant::new(Duration::from_secs(seconds)), wall: WallTime::from_millis(seconds * 1000) }
+    }
+
+    fn grant(table: &mut Delegations, id: u64, policy: Policy, sent: Moment) -> DelegationId {
+        table.insert(to_wire(DelegationId(id), policy), NodeId(id), sent)
+    }
+
+    fn reply(delegations: &[wire::Delegation]) -> wire::PollDelegationsReply {
+        wire::PollDelegationsReply { delegations: delegations.to_vec(), trust_millis: 5000 }
+    }
+
+    #[test]
+    fn trust_runs_from_the_request_and_ends_while_the_machine_sleeps() {
+        let mut table = Delegations::default();
+        grant(&mut table, 1, Policy::WriteThrough, at(10));
+        grant(&mut table, 2, Policy::WriteThrough, at(14));
+        assert_eq!([14, 15].map(|now| table.has_expired(at(now))), [false, true], "a grant renews no other one");
+        let known = table.begin_poll();
+        table.finish_poll(&known, &reply(&known), at(14));
+        assert_eq!([18, 19].map(|now| table.has_expired(at(now))), [false, true]);
+        assert!(table.has_expired(Moment { wall: at(100).wall, ..at(15) }));
+    }
+
+    #[test]
+    fn delegation_with_changes_is_returned_only_after_the_drain() {
+        let mut table = Delegations::default();
+        let id = grant(&mut table, 1, Policy::WriteBack, at(0));
+        let lowered = [to_wire(id, Policy::WriteThrough)];
+        let known = table.begin_poll();
+        assert_eq!(table.finish_poll(&known, &reply(&lowered), at(1)).count, 1);
+        assert!(table.needs_drain() && table.is_recalled(id) && table.to_return().is_empty());
+        table.finish_drain();
+        assert_eq!(table.to_return(), lowered);
+        table.record_return(&lowered);
+        assert!(!table.is_recalled(id) && table.to_return().is_empty());
+    }
+
+    #[test]
+    fn poll_ends_a_lost_delegation_keeps_a_later_one_and_returns_a_missed_one() {
+        let mut table = Delegations::default();
+        let lost = grant(&mut table, 1, Policy::WriteThrough, at(0));
+        let known = table.begin_poll();
+        let later = grant(&mut table, 2, Policy::WriteThrough, at(1));
+        let missed = DelegationId(3);
+        let recalls = table.finish_poll(&known, &reply(&[to_wire(missed, Policy::WriteBack)]), at(0));
+        assert_eq!(recalls, Recalls { count: 0, lost: vec![NodeId(1)] });
+        assert_eq!([lost, later, missed].map(|id| table.get(id).is_some()), [false, true, false]);
+        assert_eq!(table.to_return(), [lost, missed].map(|id| to_wire(id, Policy::Shared)));
+    }
+
+    #[test]
+    fn idle_and_surplus_delegations_are_given_up() {
+        let mut table = Delegations::default();
+        let ids: Vec<_> = (0..100).map(|id| grant(&mut table, id, Policy::WriteThrough, at(0))).collect();
+        table.record_use(ids[99], at(1).monotonic);
+        table.give_up_unused(at(2).monotonic);
+        assert_eq!(table.in_use().count(), HELD_MAX);
+        table.give_up_unused(at(60).monotonic);
+        assert_eq!(table.in_use().map(|it| it.root).collect::<Vec<_>>(), [NodeId(99)]);
+    }
+}
