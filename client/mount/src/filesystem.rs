@@ -193,7 +193,13 @@ impl Filesystem {
 
     /// Asks for the entry at `place`. With a `number` other than 0, asks for that file, wherever it is now.
     pub(crate) fn lookup_request(&self, place: &wire::Place, number: u64) -> wire::LookupRequest {
-        wire::LookupRequest { place: Some(place.clone()), number, in_place: self.in_place(), mount_id: self.id, ..Default::default() }
+        wire::LookupRequest {
+            place: Some(place.clone()),
+            number,
+            in_place: self.in_place(),
+            mount_id: self.id,
+            ..Default::default()
+        }
     }
 
     pub(crate) async fn ask(&self, place: &wire::Place, with_content: bool) -> Result<wire::LookupReply> {

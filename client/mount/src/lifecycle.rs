@@ -49,7 +49,8 @@ impl Filesystem {
             let unsaved = list_unsaved(options.recovery_directory.clone()).await;
             let reply = client.mounts().register(registration(id, &options, wire::Step::Begin, 0, unsaved)).await?;
             let root = Found::from(reply.root.unwrap_or_default()).into_node(clock.now());
-            let lease = options.exclusive.then_some(if reply.has_rules { Policy::WriteThrough } else { Policy::WriteBack });
+            let lease =
+                options.exclusive.then_some(if reply.has_rules { Policy::WriteThrough } else { Policy::WriteBack });
             let state = State {
                 tree: Tree::new(root, options.path.clone(), options.owner, lease, options.cache_ttl),
                 handles: Default::default(),
@@ -221,8 +222,9 @@ impl Filesystem {
             let recovery_directory = (unsaved_files > 0).then(|| self.options.recovery_directory.clone());
             let lost = (!state.refused.is_empty())
                 .then(|| format!("{} of them could not be written to that directory either", state.refused.len()));
-            let refused = (state.counts.refused_changes > 0)
-                .then(|| format!("the servers refused {} of the queued changes of names", state.counts.refused_changes));
+            let refused = (state.counts.refused_changes > 0).then(|| {
+                format!("the servers refused {} of the queued changes of names", state.counts.refused_changes)
+            });
             Report {
                 failure: lost.or_else(|| state.failure.clone()).or(refused),
                 has_lost_lease: state.has_lost_lease,

@@ -7,10 +7,9 @@ use proto::mounts::CHOSEN_NUMBER_MIN;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
-use crate::state::policy::Policy;
-use crate::delegation::request::Intent;
 use super::lookup::check_name;
 use crate::attributes::{Kind, LINK_BYTES_MAX, NewEntry, Properties};
+use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::job::Job;
@@ -18,6 +17,7 @@ use crate::state::State;
 use crate::state::file::{OwnVersion, StoredVersion};
 use crate::state::handles::{CreatedFile, OpenMode};
 use crate::state::node::{Entry, EntryName, Link, Location, Node, NodeId};
+use crate::state::policy::Policy;
 
 /// Queued changes must leave this many entries of the owner's limit, because directories and metadata count too.
 const SPARE_ENTRIES: u64 = 64;

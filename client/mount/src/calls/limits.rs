@@ -8,7 +8,6 @@ use std::time::Duration;
 use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::v1 as wire;
 
-use crate::state::tree::Tree;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::job::discard;
@@ -17,6 +16,7 @@ use crate::state::State;
 use crate::state::file::RefusedWrite;
 use crate::state::handles::HandleId;
 use crate::state::node::{Allowance, Link, NodeId};
+use crate::state::tree::Tree;
 
 /// How long an answer admits further writes in the same directory.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(1);
@@ -114,8 +114,12 @@ impl Filesystem {
 
     pub(crate) async fn ask_for_limits(&self, target: wire::Target) -> Result<wire::SizeLimits> {
         let place = target.place.clone();
-        let request =
-            wire::LookupRequest { place, mount_id: self.id, write: Some(self.describe_write(Some(target))), ..Default::default() };
+        let request = wire::LookupRequest {
+            place,
+            mount_id: self.id,
+            write: Some(self.describe_write(Some(target))),
+            ..Default::default()
+        };
         Ok(self.call(|| self.client.mounts().lookup(request.clone())).await?.limits.unwrap_or_default())
     }
 }

@@ -4,10 +4,10 @@
 
 use proto::mounts::LINKS_MAX;
 
-use crate::delegation::request::Intent;
 use super::create::has_spare_entries;
 use super::lookup::check_name;
 use crate::attributes::Kind;
+use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::{Filesystem, PreparedChange};
 use crate::publish::links::link_action;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use proto::mounts::v1 as wire;
 
-use crate::delegation::request::Intent;
 use crate::attributes::Attributes;
+use crate::delegation::request::Intent;
 use crate::error::Result;
 use crate::filesystem::Filesystem;
 use crate::state::State;

@@ -15,19 +15,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use common::retry::Schedule;
+use futures::FutureExt;
 use proto::error::ErrorCode;
 use proto::mounts::v1::change::Action;
 use proto::mounts::v1::{self as wire, LockMode};
 use tokio::sync::oneshot;
 
-use crate::state::tree::Tree;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::lock_table::{HeldLocks, Lock, LockKind, LockTable};
 use crate::state::node::{Link, NodeId};
+use crate::state::tree::Tree;
 
 /// How often a waiting program asks whether another mount still has the lock.
 const POLLS: Schedule =

@@ -8,8 +8,8 @@ use std::time::Duration;
 use common::path::COMPONENT_BYTES_MAX;
 use proto::names::v1::ResolveReply;
 
-use crate::delegation::request::Intent;
 use crate::attributes::Attributes;
+use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::absorb::Found;

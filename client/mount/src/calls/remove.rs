@@ -3,8 +3,8 @@
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
-use crate::delegation::request::Intent;
 use crate::attributes::Kind;
+use crate::delegation::request::Intent;
 use crate::error::{Error, Result};
 use crate::filesystem::{Filesystem, PreparedChange};
 use crate::state::State;
@@ -18,7 +18,11 @@ impl Filesystem {
             return Ok(());
         }
         let id = self.state_to_change(parent)?.tree.child(parent, name)?;
-        if is_directory { self.with_all_sent(|_| ()).await? } else { self.store_creations(id).await? }
+        if is_directory {
+            self.with_all_sent(|_| ()).await?
+        } else {
+            self.store_creations(id).await?
+        }
         let _turn = self.take_turn(id).await;
         let change = {
             let state = &mut *self.writable_state()?;

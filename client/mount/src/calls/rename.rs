@@ -6,10 +6,10 @@
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
-use super::remove::{is_version_unknown, queued_condition};
-use crate::delegation::request::Intent;
 use super::lookup::check_name;
+use super::remove::{is_version_unknown, queued_condition};
 use crate::attributes::Kind;
+use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::{Filesystem, PreparedChange};
 use crate::state::State;

@@ -3,8 +3,8 @@
 //! The times of a file that has unpublished content travel with that content, and so do all changes of a file that is
 //! being created. A shared mount sends other changes at once, so that they are ordered with those of other clients.
 
-use crate::delegation::request::Intent;
 use crate::attributes::{AttributeChange, Attributes, Edit, sets_only_times};
+use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::{Filesystem, PreparedChange};
 use crate::publish::job::attribute_action;
@@ -59,8 +59,7 @@ impl Filesystem {
             let node = state.tree.node(id)?;
             let is_new =
                 node.file().is_ok_and(|it| it.overwriters > 0 && it.stored.own().is_some_and(|it| it.since.is_none()));
-            let belongs_to_content =
-                node.has_unpublished_content() && (is_private || sets_only_times(&edit));
+            let belongs_to_content = node.has_unpublished_content() && (is_private || sets_only_times(&edit));
             if policy.queues_changes() || node.link == Link::Removed || belongs_to_content || is_new {
                 node.defer(edit, time);
                 self.enqueue(state, id);

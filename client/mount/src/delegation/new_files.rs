@@ -58,7 +58,8 @@ impl Filesystem {
 
     /// Stores the new files that would exist already without a delegation. A queue makes no such promise.
     pub(crate) async fn store_deferred_creations(&self) -> Result<()> {
-        let deferred: Vec<_> = self.state.lock().new_files.iter().filter_map(|(id, it)| it.due.and(Some(*id))).collect();
+        let deferred: Vec<_> =
+            self.state.lock().new_files.iter().filter_map(|(id, it)| it.due.and(Some(*id))).collect();
         self.store_creations(deferred).await
     }
 

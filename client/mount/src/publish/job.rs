@@ -223,7 +223,13 @@ impl Filesystem {
         node.number = number;
         node.link = Link::Detached;
         let reason = format!("another client has changed the file; this version is saved as {copy}");
-        node.file()?.record_diversion(Error::formatted(Errno::STALE, reason));
+        let error = Error::formatted(Errno::STALE, reason);
+        let file = node.file()?;
+        // The `close` of a queued file has already returned.
+        if file.users == 0 {
+            state.unreported = Some(error.clone());
+        }
+        file.record_diversion(error);
         self.forget_name_in_kernel(entry);
         Ok(())
     }

@@ -234,7 +234,8 @@ impl Filesystem {
         on_refusal: impl Fn(Error) -> Result<(), String>,
     ) -> Result<(), String> {
         for batch in batches(changes, Message::encoded_len) {
-            let outcomes = self.send_queued(batch).await.map_err(|error| format!("cannot send queued changes: {error}"))?;
+            let outcomes =
+                self.send_queued(batch).await.map_err(|error| format!("cannot send queued changes: {error}"))?;
             // A file is absent if its content was refused.
             let refusals = outcomes.into_iter().filter_map(Result::err);
             refusals.filter(|refusal| refusal.errno != Errno::NOENT).try_for_each(&on_refusal)?;

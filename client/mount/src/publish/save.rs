@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::sync::OwnedMutexGuard;
 
-use crate::calls::open::FileInUse;
 use super::job::attribute_action;
+use crate::calls::open::FileInUse;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;

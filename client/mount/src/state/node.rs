@@ -7,9 +7,9 @@ use common::path::RemotePath;
 use common::time::Instant;
 use proto::mounts::v1 as wire;
 
-use super::file::File;
 use super::delegations::DelegationId;
 use super::demand::{Demand, Scan};
+use super::file::File;
 use crate::attributes::{Attributes, Edit, Kind, Properties};
 use crate::error::{Errno, Error, Result};
 
