@@ -126,6 +126,9 @@ supernode:
     new_identity_wait: 10m
     # The lease and the locks of a mount may be taken over if it is silent for this long.
     mount_lease: 30s
+    # A mount relies on a delegation for this long after it has renewed it. Other clients wait twice as long for a mount
+    # that has died, and give up after 35s. 0s turns delegations off.
+    delegation_trust: 5s
     # The patches of a file are folded into chunks once it has not changed for this long.
     fold_after: 5m
     # How often expired trash and idle sessions are cleaned up.

@@ -99,6 +99,11 @@
         - {title: Accepts new files, unit: bool, queries: {'{{cluster}}': 'dbfs_cluster_accepts_files{@namespace}'}}
         - {title: Open uploads, unit: short, queries: {uploads: 'sum(max by (namespace) (dbfs_uploads_open{@namespace}))'}}
         - {title: Versions released from the trash, unit: ops, queries: {versions: 'sum(rate(dbfs_versions_released_total{@namespace}[5m]))'}}
+    - row: Delegations
+      panels:
+        - {title: Delegations, unit: short, queries: {'{{kind}}': 'sum by (kind) (max by (namespace, kind) (dbfs_delegations{@namespace}))'}}
+        - {title: Grants and recalls, unit: ops, queries: {'{{event}}': 'sum by (event) (rate(dbfs_delegation_events_total{@namespace}[5m]))'}}
+        - {title: Requests that wait for a recall, unit: reqps, queries: {attempts: 'sum(rate(dbfs_parked_requests_total{@namespace}[5m]))'}}
     - row: Appends and small writes
       panels:
         - {title: Space for patches, unit: bytes, queries: {used: 'sum(max by (namespace) (dbfs_patch_bytes{@namespace}))'}}

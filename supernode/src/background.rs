@@ -15,7 +15,8 @@ use crate::model::levels;
 use crate::status::background::{census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
 use crate::{
-    audit, backups, clusters, folds, losses, mounts, objects, replication, search, snapshots, stores, tiers, trash,
+    audit, backups, clusters, delegations, folds, losses, mounts, objects, replication, search, snapshots, stores,
+    tiers, trash,
 };
 
 /// Starts every loop with its name, period, additional trigger and step function.
@@ -40,6 +41,11 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(tidy, "audit_commit").or_on_notify(&context.audit.pushed), audit::background::commit);
     loops.start(every(tidy, "audit_trim"), |it| run_as_leader(it, audit::background::trim));
     loops.start(every(tidy, "mount_expiry"), |it| run_as_leader(it, mounts::background::forget));
+    let recall_period = delegations::background::period(context);
+    let recalls = every(recall_period, "recalls").or_on_notify(&context.recalls.changed);
+    loops.start(recalls, |it| run_as_leader(it, delegations::background::follow_recalls));
+    let delegation_expiry = every(recall_period * 5, "delegation_expiry");
+    loops.start(delegation_expiry, |it| run_as_leader(it, delegations::background::recall_unused));
     loops.start(every(tidy, "store_expiry"), |it| run_as_leader(it, stores::dropped::background::expire));
     loops.start(every(tidy, "patch_trim"), |it| run_as_leader(it, folds::background::trim));
     let plan_copies = every(second, "plan_copies").or_on_notify(&context.copies.plan_due);

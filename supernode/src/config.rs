@@ -153,6 +153,9 @@ common::settings! {
         pub new_identity_wait: Span = Span::seconds(600),
         /// The lease and the locks of a mount may be taken over if it is silent for this long.
         pub mount_lease: Span = Span::seconds(30),
+        /// A mount relies on a delegation for this long after it has renewed it. Other clients wait twice as long for a
+        /// mount that has died. 0 turns delegations off.
+        pub delegation_trust: Span = Span::seconds(5),
         /// The patches of a file are folded into chunks once it has not changed for this long.
         pub fold_after: Span = Span::seconds(300),
         /// How often the leader expires trash and sessions.
@@ -315,6 +318,12 @@ impl Config {
             timings.shared_ticket_lifetime <= Span::seconds(600),
             "timings.shared_ticket_lifetime",
             "write at most 10m: a revoked grant stays usable for this long",
+        )?;
+        let trust = timings.delegation_trust;
+        SECTION.require(
+            trust.get().is_zero() || (Span::millis(50)..=Span::seconds(3600)).contains(&trust),
+            "timings.delegation_trust",
+            "write 50ms to 1h, or 0s to turn delegations off",
         )?;
         let longest = [timings.token_lifetime, timings.upload_ticket_lifetime, timings.read_ticket_lifetime];
         SECTION.require(

@@ -41,6 +41,7 @@ mod audit;
 mod backups;
 mod buckets;
 mod clusters;
+mod delegations;
 mod erasure;
 mod folds;
 mod losses;

@@ -21,6 +21,8 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
         ("client_changes", &context.changes),
         ("cluster_requests", &context.clusters),
         ("upload_waits", &context.waits),
+        ("parked_requests", &context.parked),
+        ("delegation_polls", &context.polls),
         ("scans", &context.scans),
     ];
     for (name, lane) in lanes {
@@ -78,6 +80,9 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
     metrics.uploads_open.set([], census.uploads_open as f64);
     metrics.mounts.set([], census.mounts as f64);
     metrics.leases.set([], census.leases as f64);
+    for (kind, count) in ["read", "create", "write-back"].into_iter().zip(census.delegations) {
+        metrics.delegations.set([kind], count as f64);
+    }
     metrics.users.set([], census.users as f64);
     metrics.near_quota.set([], census.users_near_quota as f64);
     if let Some(access) = census.access {

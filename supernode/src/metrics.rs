@@ -39,6 +39,11 @@ server::metrics! {
         versions_released: IntCounter = "dbfs_versions_released_total",
         /// Versions and delete markers that this process removed as leader, by history limits or lifecycle rules.
         versions_expired: IntCounter = "dbfs_versions_expired_total",
+        /// Delegations that this process has `granted`, `refused` or `recalled` as leader, or `revoked` because their
+        /// mounts did not return them.
+        delegation_events: IntCounterVec = "dbfs_delegation_events_total" ["event"],
+        /// Attempts of requests that waited for the return of a delegation. Each also counts as a busy request.
+        parked_requests: IntCounter = "dbfs_parked_requests_total",
         /// Scheduled backups that failed.
         backup_failures: IntCounter = "dbfs_backup_failures_total",
         /// Key-value stores that a scheduled backup could not copy.
@@ -93,6 +98,8 @@ server::metrics! {
         mounts: ReadGauge = "dbfs_mounts",
         /// Unexpired leases of exclusive mounts.
         leases: ReadGauge = "dbfs_leases",
+        /// Delegations of shared mounts, by kind: `read`, `create` or `write-back`.
+        delegations: ReadGauge = "dbfs_delegations" ["kind"],
         /// Users.
         users: ReadGauge = "dbfs_users",
         /// Buckets.

@@ -55,6 +55,7 @@ use crate::context::memory::open_sessions::OpenSessions;
 use crate::context::memory::passwords::Passwords;
 use crate::context::memory::watch_state::WatchState;
 use crate::context::names_group::{NamesGroup, NamesMachine};
+use crate::context::recalls::Recalls;
 use crate::metrics::Metrics;
 use crate::model::search::index::SearchIndex;
 use crate::{background, metric_sources};
@@ -65,6 +66,10 @@ const LOOKUPS_PER_PROCESSOR: u32 = 4;
 const CHANGES_MAX: u32 = 64;
 /// Concurrent calls that wait for the identity provider.
 const SSO_LOGINS_MAX: u32 = 16;
+/// Concurrent requests that wait for the return of a delegation.
+const PARKED_MAX: u32 = 1024;
+/// Concurrent polls for recalls: one for each mount that has a delegation.
+const POLLS_MAX: u32 = 16_384;
 /// Concurrent requests that read many rows. The state machine allows one more scan, for a background loop.
 const SCANS_MAX: u32 = 2;
 /// How long a request waits for its turn to read many rows.
@@ -188,6 +193,8 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         active_users: ActiveUsers::default(),
         clusters: Admission::shared(limits.cluster_requests_in_flight_max, queued, wait_max, clock.clone()),
         waits: Admission::new(limits.upload_waits_max, 0, wait_max, clock.clone()),
+        parked: Admission::halved(PARKED_MAX, 0, wait_max, clock.clone()),
+        polls: Admission::halved(POLLS_MAX, 0, wait_max, clock.clone()),
         scans: Admission::halved(SCANS_MAX, limits.requests_in_flight_max, SCAN_WAIT_MAX, clock.clone()),
         trash_due: Arc::default(),
         expiry_due: Arc::default(),
@@ -200,6 +207,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         tiers: parking_lot::Mutex::default(),
         names: NamesGroup {
             group,
+            recalls: Arc::new(Recalls::new(clock.clone(), config.timings.delegation_trust.get())),
             entries_per_user_max: limits.entries_per_user_max,
             buckets_per_user_max: limits.buckets_per_user_max,
         },

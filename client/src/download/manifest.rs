@@ -478,11 +478,15 @@ impl Version {
             true => self.router.resolve(request),
             false => self.router.ask(CallSpec::any("resolve", self.router.supernodes()), request).boxed(),
         };
-        let of_current = names::ResolveRequest { patch_bytes_max, ..resolve_request(&self.path, None, offset) };
+        // With `may_have_moved`, no delegation is recalled. The reader may be a mount that is storing its queue.
+        let of_current = names::ResolveRequest {
+            patch_bytes_max,
+            may_have_moved: true,
+            ..resolve_request(&self.path, None, offset)
+        };
         let version = self.entry.version().map(VersionId::get);
         let earlier_ticket = self.ticket.latest();
-        match send(names::ResolveRequest { version, may_have_moved: true, earlier_ticket, ..of_current.clone() }).await
-        {
+        match send(names::ResolveRequest { version, earlier_ticket, ..of_current.clone() }).await {
             Ok(reply) if reply.entry.as_ref().map(|entry| entry.version) != version => {
                 Err(Error::protocol("a different version than requested"))
             }

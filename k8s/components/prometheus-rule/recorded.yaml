@@ -18,7 +18,7 @@ spec:
             / (sum by (namespace, cluster) (rate(dbfs_requests_total[5m])) > 0)
         # Excludes long-polling calls.
         - record: cluster_le:dbfs_request_seconds_bucket:rate5m
-          expr: sum by (namespace, cluster, le) (rate(dbfs_request_seconds_bucket{call!~"ClusterMetadata|GetOutcome|GetUpload|PollCopies|PollFolds|ReadShard|ReadSnapshot|Seal"}[5m]))
+          expr: sum by (namespace, cluster, le) (rate(dbfs_request_seconds_bucket{call!~"ClusterMetadata|GetOutcome|GetUpload|PollCopies|PollDelegations|PollFolds|ReadShard|ReadSnapshot|Seal"}[5m]))
         # Bytes by plane (control: gRPC; data: chunks) and direction, as each process sees them.
         - record: node:dbfs_bytes:rate5m
           expr: |

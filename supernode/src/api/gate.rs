@@ -71,6 +71,7 @@ pub(super) const STORES: Need = Need::new(levels::KV_STORES, "key-value stores")
 pub(super) const CLUSTER_LINKS: Need = Need::new(levels::CLUSTER_LINKS, "links between clusters");
 pub(super) const OBJECTS: Need = Need::new(levels::OBJECTS, "the S3 API, versions and server-side copies");
 pub(super) const LINKS_BY_PATH: Need = Need::new(levels::SHARE_TARGETS, "listings of share links by path");
+pub(super) const DELEGATIONS: Need = Need::new(levels::SAFEGUARDS, "delegations");
 pub(super) const WRITE_OFF: Need = Need::new(levels::LOST_CONTENT, "write-offs");
 pub(super) const STORE_RECOVERY: Need = Need::new(levels::STORE_RECOVERY, "the recovery of key-value stores");
 pub(super) const MOUNTS: Need = Need::new(levels::MOUNTS, "mounts");

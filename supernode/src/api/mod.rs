@@ -56,8 +56,8 @@ use crate::status::api::gateways;
 use crate::trash::api::{empty_trash, list_trash, restore_trash};
 use crate::uploads::api::{abort_upload, batch_open_upload, begin_moves, get_upload, open_upload, publish, put_files};
 use crate::{
-    access, audit, backups, buckets, folds, mounts, objects, replication, search, snapshots, sso, status, stores,
-    tiers, uploads,
+    access, audit, backups, buckets, delegations, folds, mounts, objects, replication, search, snapshots, sso, status,
+    stores, tiers, uploads,
 };
 
 #[derive(Clone, Debug)]
@@ -316,6 +316,12 @@ calls! {
             = "ListMounts" mounts::api::read::mounts in clients, needs MOUNTS;
         break_lease(mount::BreakLeaseRequest) -> mount::BreakLeaseReply
             = "BreakLease" mounts::api::register::break_lease in clients, needs MOUNTS;
+        delegate(mount::DelegateRequest) -> mount::DelegateReply
+            = "Delegate" delegations::api::grant in changes, needs DELEGATIONS;
+        poll_delegations(mount::PollDelegationsRequest) -> mount::PollDelegationsReply
+            = "PollDelegations" delegations::api::poll in polls, needs DELEGATIONS;
+        return_delegations(mount::ReturnDelegationsRequest) -> mount::ReturnDelegationsReply
+            = "ReturnDelegations" delegations::api::give_back in clients, needs DELEGATIONS;
     }
 }
 

@@ -13,10 +13,17 @@ use service::backup::stored::parse_shard_group;
 use crate::context::Context;
 use crate::context::clusters::{PATIENCE, endpoints, remote_group};
 use crate::context::names_group::unexpected_reply;
+use crate::model::delegations::queries::recall_for_backup;
 
 impl Context {
     pub(crate) async fn read_snapshot(&self, request: ReadSnapshotRequest) -> Result<SnapshotPiece, RpcError> {
         if request.group == proto::SUPERNODES {
+            if request.offset == 0
+                && let Some(recall) = self.read_local(|tables| Ok(recall_for_backup(tables)?)).await?
+            {
+                // An empty piece makes the caller ask again.
+                return self.recall(&recall).await.map(|()| SnapshotPiece::default());
+            }
             return self.backups.exports.read(&self.group, &self.clock, &request).await;
         }
         if let Some((store, shard)) = parse_shard_group(&request.group) {

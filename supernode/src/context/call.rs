@@ -28,6 +28,7 @@ use tonic::Request;
 use tonic::metadata::MetadataMap;
 
 use crate::context::names_group::reply_body;
+use crate::context::parking::{self, Awaited};
 use crate::context::trail::Trail;
 use crate::context::{Context, affiliation, convert};
 use crate::core::fingerprint;
@@ -123,7 +124,10 @@ impl Call {
         if reply.denied {
             self.trail.count_denial();
         }
-        reply_body(reply)
+        match reply.recall {
+            Some(recall) if reply.refusal.is_some() => Err(self.trail.park(Awaited::Committed(recall))),
+            _ => reply_body(reply),
+        }
     }
 
     pub(crate) fn require_supernode(&self) -> Result<(), RpcError> {
@@ -142,7 +146,11 @@ impl Call {
 
     /// Waits for a permit to run a scan.
     pub(crate) async fn acquire_scan_permit(&self) -> Result<RequestPermit, RpcError> {
-        self.context.scans.admit_for(self.peer.as_ref().map(Peer::holder)).await
+        self.acquire_permit(&self.context.scans).await
+    }
+
+    pub(crate) async fn acquire_permit(&self, lane: &Admission) -> Result<RequestPermit, RpcError> {
+        lane.admit_for(self.peer.as_ref().map(Peer::holder)).await
     }
 
     /// The address of the caller (`ip:port`); empty if it is not known.
@@ -249,13 +257,18 @@ where
     let peer = Peer::of(&request).and_then(|peer| peer.address().parse().ok());
     let trail = Arc::new(Trail::new(context, name, peer));
     let call = fence.and_then(|()| Call::from_request(context, &trail, &request)).inspect(Call::attribute_forwarded);
+    let sender = Peer::of(&request).map(Peer::holder);
+    let arrived = context.clock.now();
     let of_handler = Arc::clone(&trail);
     let handler =
         |request| async move { handle(call?, request).await.inspect_err(|error| of_handler.record_if_denied(error)) };
     let answer = context.dispatcher.serve(lane, name, request, handler);
     Box::pin(async move {
         let answer = answer.await;
-        // The request holds no permit during this wait.
+        // The request holds no permit of its lane during these waits.
+        if let Some(awaited) = trail.take_awaited() {
+            parking::park(context, sender, arrived, awaited).await;
+        }
         trail.wait_for_commit().await;
         answer
     })

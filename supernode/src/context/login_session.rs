@@ -19,6 +19,7 @@ use rusqlite::Connection;
 use crate::context::call::Call;
 use crate::context::names_group::reply_body;
 use crate::context::{Context, convert};
+use crate::core::delegation::demand::Conflicts;
 use crate::core::key_id::{AccessKeyId, password_login};
 use crate::core::permission::{ANONYMOUS, ANONYMOUS_NAME, Action, Caller, check};
 use crate::core::refusal::Refusal;
@@ -99,7 +100,10 @@ impl LoginSession {
                 if call.is_unauthenticated() && context.read_lagging(move |tables| session.user(tables)).await.is_ok() {
                     call.mark_authenticated(session.user_id());
                 }
-                context.changes.set_contended(context.active_users.record(session.user_id(), context.clock.now()));
+                // An idle mount keeps polling.
+                if call.name != "PollDelegations" {
+                    context.changes.set_contended(context.active_users.record(session.user_id(), context.clock.now()));
+                }
                 Ok(session)
             }
             Some(Purpose::Upload(_) | Purpose::Read(_) | Purpose::Store(_)) | None => {
@@ -133,7 +137,8 @@ impl LoginSession {
         Ok(if self.is_anonymous() { Caller::anonymous().with_public(self.public) } else { self.user(tables)?.1 })
     }
 
-    /// A query that checks the login once, and runs `query` for each of `items`.
+    /// A query that checks the login once, and runs `query` for each of `items`. If some of them need a recall, it
+    /// fails as a whole.
     pub(crate) fn query_each<Q, R>(
         self,
         items: Vec<Q>,
@@ -141,11 +146,16 @@ impl LoginSession {
     ) -> impl FnOnce(&Connection) -> Result<ItemResults<Q, R>, ApplyError> {
         move |tables| {
             let caller = self.caller(tables)?;
-            let answer = |item| {
+            let mut results = Vec::with_capacity(items.len());
+            let mut conflicts = Conflicts::default();
+            for item in items {
                 let result = split_refusal(query(tables, caller, &item))?;
-                Ok((item, result))
-            };
-            items.into_iter().map(answer).collect()
+                if let Some(recall) = result.as_ref().err().and_then(Refusal::recall) {
+                    conflicts.merge(recall);
+                }
+                results.push((item, result));
+            }
+            conflicts.into_recall().map_or(Ok(results), |recall| Err(Refusal::needs_recall(recall).into()))
         }
     }
 

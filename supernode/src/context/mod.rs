@@ -16,6 +16,8 @@ pub(crate) mod login_session;
 pub(crate) mod master_key;
 pub(crate) mod memory;
 pub(crate) mod names_group;
+mod parking;
+pub(crate) mod recalls;
 pub(crate) mod trail;
 
 use std::ops::Deref;
@@ -106,6 +108,10 @@ pub(crate) struct Context {
     pub(crate) clusters: Admission,
     /// Limits concurrent calls that wait for an upload's outcome.
     pub(crate) waits: Admission,
+    /// Limits concurrent requests that wait for the return of a delegation. They hold no other permit.
+    pub(crate) parked: Admission,
+    /// Limits concurrent polls of mounts that have delegations.
+    pub(crate) polls: Admission,
     /// Limits concurrent requests that read many rows.
     pub(crate) scans: Admission,
     pub(crate) metrics: Metrics,

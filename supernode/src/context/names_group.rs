@@ -1,14 +1,17 @@
 //! Reads from the names group, proposes commands to it, and converts its errors for callers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::{ClusterId, Epoch};
 use common::time::ClusterTime;
 use consensus::{FeatureLevel, Group, Machine, level_of_tables};
+use futures::future::BoxFuture;
 use proto::audit::v1::Source;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
+use proto::names_log::v1::change_delegations::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::Write;
@@ -16,6 +19,7 @@ use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
 
 use crate::context::downgrade::downgrade;
+use crate::context::recalls::Recalls;
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::decode_refusal;
 use crate::model::clusters::cluster::{self, Cluster};
@@ -26,11 +30,13 @@ use crate::model::levels;
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Retry delay that callers get while no cluster accepts new files.
 const NO_CLUSTER_RETRY_AFTER: Duration = Duration::from_secs(1);
+pub(crate) const DELEGATIONS_PER_COMMAND_MAX: usize = 1000;
 
 /// A handle to the names group.
 #[derive(Clone, Debug)]
 pub(crate) struct NamesGroup {
     pub(crate) group: Group<NamesMachine>,
+    pub(crate) recalls: Arc<Recalls>,
     /// Maximum number of files and directories per user.
     pub(crate) entries_per_user_max: u64,
     pub(crate) buckets_per_user_max: u64,
@@ -175,16 +181,60 @@ impl NamesGroup {
         let entries_per_user_max = Some(self.entries_per_user_max);
         let buckets_per_user_max = Some(self.buckets_max()).filter(|max| *max != BUCKETS_PER_USER_MAX);
         let command = log::Command { dedupe, entries_per_user_max, source, body: Some(body), buckets_per_user_max };
-        self.group.propose(command).await.map_err(group_error)
+        let reply = self.group.propose(command).await.map_err(group_error)?;
+        self.announce_recall(&reply);
+        Ok(reply)
     }
 
     /// Like [`NamesGroup::propose`], but for work that belongs to one epoch: the command is refused if `epoch` has
-    /// ended before it is applied.
+    /// ended before it is applied. Waits for the delegations that conflict with it.
     /// Errors: the same as for [`NamesGroup::propose`], and `NotLeader` if `epoch` has ended.
     pub(crate) async fn propose_in(&self, epoch: Epoch, mut body: Command) -> Result<Reply, RpcError> {
         downgrade(&mut body, self.group.level());
         let command = log::Command { body: Some(body), ..log::Command::default() };
-        reply_body(self.group.propose_in(epoch, command).await.map_err(group_error)?)
+        loop {
+            let reply = self.group.propose_in(epoch, command.clone()).await.map_err(group_error)?;
+            self.announce_recall(&reply);
+            match &reply.recall {
+                Some(recall) if reply.refusal.is_some() => self.recalls.wait_for(recall).await,
+                _ => return reply_body(reply),
+            }
+        }
+    }
+
+    fn announce_recall(&self, reply: &log::Reply) {
+        if let Some(recall) = &reply.recall {
+            self.recalls.record_demands(recall);
+            self.recalls.changed.notify_one();
+        }
+    }
+
+    /// Commits the recall that a query needs, and waits a short time for it to end.
+    pub(crate) fn recall<'a>(&'a self, recall: &'a log::Recall) -> BoxFuture<'a, Result<(), RpcError>> {
+        Box::pin(async move {
+            self.recalls.record_demands(recall);
+            if !self.recalls.is_open(recall) {
+                self.lower_delegations(self.require_leader()?, Change::Recall, &recall.delegations).await?;
+            }
+            self.recalls.wait_for(recall).await;
+            Ok(())
+        })
+    }
+
+    /// Commits a recall or a revocation of `delegations`.
+    pub(crate) async fn lower_delegations(
+        &self,
+        epoch: Epoch,
+        change: fn(log::Recall) -> Change,
+        delegations: &[proto::mounts::v1::Delegation],
+    ) -> Result<(), RpcError> {
+        for some in delegations.chunks(DELEGATIONS_PER_COMMAND_MAX) {
+            let change = Some(change(log::Recall { delegations: some.to_vec(), ..Default::default() }));
+            let command = log::ChangeDelegations { change, ..Default::default() };
+            self.propose_in(epoch, Command::ChangeDelegations(command)).await?;
+            self.recalls.changed.notify_one();
+        }
+        Ok(())
     }
 }
 

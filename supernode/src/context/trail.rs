@@ -13,6 +13,7 @@ use proto::error::RpcError;
 use proto::trace::TraceParent;
 
 use crate::context::Context;
+use crate::context::parking::{self, Awaited};
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::ANONYMOUS_NAME;
 use crate::core::refusal::Refusal;
@@ -40,6 +41,7 @@ struct State {
     /// The sequence number of this request's latest record in the audit queue.
     latest: Option<u64>,
     has_denial: bool,
+    awaited: Option<Awaited>,
 }
 
 impl Trail {
@@ -98,13 +100,26 @@ impl Trail {
         self.state.lock().has_denial = true;
     }
 
-    /// Converts `refusal` for the caller, and records it if it is a denial.
+    /// Converts `refusal` for the caller, and records it if it is a denial. Only the leader can recall a delegation.
     pub(crate) fn refuse(&self, refusal: Refusal) -> RpcError {
+        if let Some(recall) = refusal.recall() {
+            return self.context.require_leader().err().unwrap_or_else(|| self.park(Awaited::Needed(recall.clone())));
+        }
         if let Some(path) = refusal.denied_path() {
             let detail = if refusal.kind() == Kind::Denied { refusal.message() } else { "" };
             self.record(Record { path: path.to_owned(), detail: detail.to_owned(), denied: true, ..Record::default() });
         }
         refusal.into()
+    }
+
+    /// Returns the error with which the handler must fail, and makes that answer wait for a recall.
+    pub(super) fn park(&self, awaited: Awaited) -> RpcError {
+        self.state.lock().awaited = Some(awaited);
+        parking::answer()
+    }
+
+    pub(super) fn take_awaited(&self) -> Option<Awaited> {
+        self.state.lock().awaited.take()
     }
 
     /// Records the error of the request, if it is a denial that has no record yet.
@@ -134,6 +149,7 @@ fn action(call: &str) -> String {
         "ChangeObjects" => "object.change",
         "ChangeFiles" => "mount.change",
         "Register" => "mount.begin",
+        "Delegate" | "PollDelegations" | "ReturnDelegations" => "mount.delegation",
         "ListMounts" => "lease.list",
         "BreakLease" => "lease.break",
         "BatchDelete" => "delete",

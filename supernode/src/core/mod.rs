@@ -4,6 +4,7 @@
 pub(crate) mod attributes;
 pub(crate) mod bound;
 pub(crate) mod dedupe;
+pub(crate) mod delegation;
 pub(crate) mod edit;
 pub(crate) mod fingerprint;
 pub(crate) mod folding;

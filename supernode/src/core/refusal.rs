@@ -7,6 +7,7 @@ use common::ids::{ClusterGeneration, UploadId, VersionId};
 use common::path::RemotePath;
 use common::units::ByteCount;
 use proto::error::ErrorCode;
+use proto::names_log::v1::Recall;
 use proto::rights::Rights;
 
 /// The rejection of a request. A refusal leaves the state unchanged.
@@ -19,6 +20,8 @@ pub(crate) struct Refusal {
     hint: String,
     /// Set if a missing permission caused the refusal. The path may be empty, and appears only in the audit log.
     denied_path: Option<String>,
+    /// The delegations that must be lowered before a query can be answered.
+    recall: Option<Box<Recall>>,
 }
 
 /// Refusals are equal if a caller cannot tell them apart.
@@ -37,7 +40,23 @@ impl Refusal {
             message: message.to_string(),
             hint: String::new(),
             denied_path: (kind == Kind::Denied).then(String::new),
+            recall: None,
         }
+    }
+
+    /// The request had no effect, and can be repeated once a mount has returned its delegation.
+    pub(crate) fn delegated() -> Self {
+        Self::new(Kind::Busy, ErrorCode::Busy, "a mount has not yet returned its delegation")
+            .hint("try again; `dbfs lease list` shows the delegations")
+    }
+
+    /// Like [`Refusal::delegated`], for a query, which cannot commit `recall` itself.
+    pub(crate) fn needs_recall(recall: Recall) -> Self {
+        Self { recall: Some(Box::new(recall)), ..Self::delegated() }
+    }
+
+    pub(crate) fn recall(&self) -> Option<&Recall> {
+        self.recall.as_deref()
     }
 
     /// Marks the refusal as a denial at `path` for the audit log, even if the caller gets "not found".

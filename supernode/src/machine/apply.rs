@@ -18,13 +18,14 @@
 //! | RestoreTrash | version.restored |
 
 use consensus::level_of_tables;
+use proto::audit::v1::Source;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use service::row::unreadable;
 
-use super::{change_access, numbers};
+use super::{change_access, numbers, recalls};
 use crate::access::apply::{
     create_user, logout, rotate_signing_key, set_password, set_quota, set_role, set_user_enabled,
 };
@@ -36,6 +37,8 @@ use crate::machine::describe;
 use crate::model::access::{key_use, review_shares};
 use crate::model::apply_context::{ApplyContext, reply};
 use crate::model::audit::audit_log;
+use crate::model::delegations::commands::{OnConflict, watch};
+use crate::model::delegations::terms;
 use crate::model::error::ApplyError;
 use crate::model::trash::expire_trash;
 use crate::model::{counter, requests};
@@ -45,7 +48,7 @@ use crate::uploads::apply::{
     abandoned_uploads, abort_upload, begin_moves, expire_sessions, forget, open_upload, opening, publish, put_file,
     save_progress,
 };
-use crate::{backups, buckets, folds, losses, mounts, objects, snapshots, sso, stores, tiers};
+use crate::{backups, buckets, delegations, folds, losses, mounts, objects, snapshots, sso, stores, tiers};
 
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
@@ -67,19 +70,40 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Re
         let message = format!("the command needs feature level {needed}, and the group is at level {level}");
         return reply(Err(Refusal::invalid(ErrorCode::FeatureLevel, message).into()));
     }
-    let cause = review_shares::Cause::of(&body, command.source.as_ref());
+    if recalls::is_exempt(at.tables, &body)? {
+        return apply_body(at, body, command.source, command.dedupe);
+    }
+    let on_conflict = recalls::on_conflict(&body);
+    let (mut answer, recall) = watch(at, on_conflict, |at| apply_body(at, body, command.source, command.dedupe))?;
+    if recall.is_some() && on_conflict == OnConflict::Undo {
+        answer = reply(Err(Refusal::delegated().into()))?;
+    }
+    Ok(log::Reply { recall, ..answer })
+}
+
+fn apply_body(
+    at: ApplyContext<'_>,
+    body: Command,
+    source: Option<Source>,
+    dedupe: Option<log::Dedupe>,
+) -> rusqlite::Result<log::Reply> {
+    let cause = review_shares::Cause::of(&body, source.as_ref());
     let mut denied = false;
     let run = || {
-        let record = describe::describe(at, command.source, &body)?;
+        let record = describe::describe(at, source, &body)?;
         let records_denial = record.is_some() || matches!(body, Command::ConfigureBucket(_));
+        let affected = if at.delegations.is_some() { recalls::affected_by(at.tables, &body)? } else { None };
         let outcome = dispatch(at, body);
+        if let Some(affected) = affected.filter(|_| outcome.is_ok()) {
+            terms::review(at, &affected)?;
+        }
         denied = records_denial && outcome.as_ref().is_err_and(ApplyError::is_denial);
         if let Some(record) = record {
             describe::finish(at, record, &outcome)?;
         }
         outcome
     };
-    let reply = match command.dedupe {
+    let reply = match dedupe {
         None => reply(run())?,
         Some(dedupe) => requests::apply_once(at, dedupe, run)?,
     };
@@ -127,6 +151,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ChangeObjects(command) => Reply::ObjectsChanged(objects::apply::apply(at, &command)?),
         Command::ChangeFiles(command) => Reply::FilesChanged(mounts::apply::change_files::apply(at, &command)?),
         Command::ChangeMounts(command) => Reply::Worked(mounts::apply::change_mounts::apply(at, &command)?),
+        Command::ChangeDelegations(command) => delegations::apply::apply(at, &command)?,
         Command::ExpireObjects(command) => Reply::Worked(objects::apply::expire::apply(at, &command)?),
         Command::ChangeSnapshot(command) => Reply::SnapshotChanged(snapshots::apply::change(at, command)?),
         Command::MaintainSnapshots(command) => Reply::Worked(snapshots::apply::maintain(at, &command)?),

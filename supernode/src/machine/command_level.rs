@@ -25,7 +25,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
             levels::SAFEGUARDS
         }
         Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
-            if it.mount.as_ref().is_some_and(|mount| mount.unsaved.is_some()) =>
+            if it.mount.as_ref().is_some_and(|mount| mount.unsaved.is_some() || mount.write_back) =>
         {
             levels::SAFEGUARDS
         }
@@ -68,7 +68,9 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
             levels::BACKUP_KEYS
         }
         Command::ForgetStores(_) => levels::KV_STORES,
-        Command::ExpireStores(_) | Command::LeaseFolds(_) | Command::TrimPatches(_) => levels::SAFEGUARDS,
+        Command::ExpireStores(_) | Command::LeaseFolds(_) | Command::TrimPatches(_) | Command::ChangeDelegations(_) => {
+            levels::SAFEGUARDS
+        }
         Command::SaveProgress(_) => levels::UPLOAD_PROGRESS,
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => levels::REPLICATION,
         Command::AppendAudit(_) | Command::TrimAudit(_) => levels::AUDIT_LOG,

@@ -102,6 +102,7 @@ pub(crate) fn describe(
         | Command::LeaseCopies(_)
         | Command::LeaseFolds(_)
         | Command::TrimPatches(_)
+        | Command::ChangeDelegations(_)
         | Command::ExpireTrash(_)
         | Command::ReleasesRecorded(_)
         | Command::RegisterCluster(_)

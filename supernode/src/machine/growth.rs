@@ -63,6 +63,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::SettleRetired(_)
         // These add a few rows per user, bucket, cluster or key. Ending a login must not wait for disk space.
         | Command::ChangeMounts(_)
+        | Command::ChangeDelegations(_)
         | Command::SetPassword(_)
         | Command::SetRole(_)
         | Command::SetUserEnabled(_)

@@ -14,6 +14,7 @@ pub(crate) mod command_level;
 mod describe;
 mod growth;
 mod numbers;
+mod recalls;
 
 pub(crate) mod apply;
 

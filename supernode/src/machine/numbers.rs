@@ -178,8 +178,9 @@ impl LargestNumber {
             // The ids in the changes are only compared, or clamped where they are looked up.
             Command::ChangeObjects(command) => self.observe(command.caller, &[command.wall_millis]),
             Command::ChangeFiles(command) => self.observe(command.caller, &[command.wall_millis]),
-            // `change_mounts.rs` checks the id, and clamps the times.
-            Command::ChangeMounts(log::ChangeMounts { caller, lease_millis: _, change: _ }) => {
+            // These commands check their ids, and clamp their times.
+            Command::ChangeMounts(log::ChangeMounts { caller, lease_millis: _, change: _ })
+            | Command::ChangeDelegations(log::ChangeDelegations { caller, trust_millis: _, change: _ }) => {
                 self.observe(*caller, &[])
             }
             Command::ExpireObjects(command) => self.observe(None, &[command.bucket_id, command.wall_millis]),

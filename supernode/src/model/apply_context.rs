@@ -1,11 +1,14 @@
 //! The context in which commands of the names log are applied, and the conversion of their outcomes to replies.
 
+use std::cell::RefCell;
+
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
 
+use crate::core::delegation::demand::Conflicts;
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 
@@ -21,16 +24,32 @@ pub(crate) struct ApplyContext<'a> {
     /// Maximum number of buckets per user.
     pub(crate) buckets_max: u64,
     pub(crate) mount: MountContext,
+    /// `None` if no delegation exists, or none can conflict.
+    pub(crate) delegations: Option<&'a DelegationWatch>,
 }
 
 impl<'a> ApplyContext<'a> {
     pub(crate) fn new(tables: &'a Connection, now: ClusterTime, entries_max: u64) -> Self {
-        Self { tables, now, entries_max, buckets_max: BUCKETS_PER_USER_MAX, mount: MountContext::default() }
+        Self {
+            tables,
+            now,
+            entries_max,
+            buckets_max: BUCKETS_PER_USER_MAX,
+            mount: MountContext::default(),
+            delegations: None,
+        }
     }
 
     pub(crate) const fn with_in_place(self, in_place: bool) -> Self {
         Self { mount: MountContext { in_place, ..self.mount }, ..self }
     }
+}
+
+/// Collects the delegations that conflict with a command (`delegations/commands.rs`).
+pub(crate) struct DelegationWatch {
+    /// Set if one mount has all delegations. Its changes then need no search.
+    pub(super) only_holder: Option<u64>,
+    pub(super) conflicts: RefCell<Conflicts>,
 }
 
 /// Describes a change that a mount makes. Other changes have the default.

@@ -61,6 +61,7 @@ pub(crate) const TIER_ADDED: Counter = Counter("tier_added_millis");
 /// Sequence numbers of the rows of the version history.
 pub(crate) const HISTORY: Counter = Counter("history");
 pub(crate) const SNAPSHOT: Counter = Counter("snapshot");
+pub(crate) const DELEGATION: Counter = Counter("delegation");
 
 /// Assigns the id of an upload whose row is inserted by this command, or of a version that needs no upload.
 pub(crate) fn next_upload_id(tables: &Connection) -> rusqlite::Result<UploadId> {

@@ -52,6 +52,8 @@ pub(crate) struct UsageStats {
     /// Live mounts, and those of them that have a lease.
     pub(crate) mounts: u64,
     pub(crate) leases: u64,
+    /// By kind, from the lowest.
+    pub(crate) delegations: [u64; 3],
     pub(crate) users: u64,
     /// Users who have used more than 90 % of their quota.
     pub(crate) users_near_quota: u64,

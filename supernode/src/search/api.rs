@@ -14,6 +14,7 @@ use crate::core::page;
 use crate::core::refusal::Refusal;
 use crate::files::read::details::add_details;
 use crate::files::read::list::Listing;
+use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::names::entry::add_clusters;
 use crate::model::names::walk::Budget;
 use crate::model::search::query::{Matching, Query};
@@ -47,6 +48,7 @@ pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
                 newer_wall_millis: request.newer_wall_millis,
             };
             let caller = session.caller(tables)?;
+            check_read(tables, caller, &path, Extent::Tree)?;
             let mut page =
                 search(tables, caller, &asked, &filter, |buckets, query| index.ranges(tables, buckets, query))?;
             add_clusters(tables, &mut page.entries)?;

@@ -101,6 +101,7 @@ fn take(
         );
         return Err(Refusal::access_limit(message).hint("delete one with `dbfs snapshot delete`").into());
     }
+    at.demand_snapshot(bucket)?;
     let new = NewSnapshot { bucket: bucket.id, user: Some(user), name, period: "", wall_millis };
     Ok(snapshot::insert(at.tables, &others, new)?)
 }
@@ -170,6 +171,7 @@ fn apply_schedule(at: ApplyContext<'_>, bucket: &Bucket, wall_millis: u64) -> ru
         if snapshots.len() < SLOT_MAX as usize {
             let name = format!("{}-{}", period.name(), schedule::stamp(wall_millis));
             let new = NewSnapshot { bucket: bucket.id, user: None, name: &name, period: period.name(), wall_millis };
+            at.demand_snapshot(bucket)?;
             snapshots.push(snapshot::insert(at.tables, &snapshots, new)?);
             taken += 1;
         }

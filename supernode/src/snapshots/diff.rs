@@ -14,6 +14,7 @@ use crate::core::node::Content;
 use crate::core::page;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::error::ApplyError;
 use crate::model::fields::path_in;
 use crate::model::snapshots::snapshot::View;
@@ -32,6 +33,9 @@ pub(super) fn page(
     let view =
         |name: &str| if name.is_empty() { Ok(View::LIVE) } else { find(tables, &bucket, name).map(|it| View::of(&it)) };
     let (old, new, top) = (view(&asked.from)?, view(&asked.to)?, path_in(&bucket, &asked.path)?);
+    if old.is_live() || new.is_live() {
+        check_read(tables, caller, &top, Extent::Tree)?;
+    }
     let pair =
         Pair { old: entry_at(tables, &bucket, old, &asked.path)?, new: entry_at(tables, &bucket, new, &asked.path)? };
     let position = page::position(&asked.page_token)?;

@@ -151,6 +151,7 @@ pub(super) fn step(
         Err(refusal) => refusal.message().clone_into(&mut progress.waits_for),
         Ok(editor) => {
             editor.end_leases()?;
+            at.demand_link_counts(bucket)?;
             let source = load(restore.source)?;
             let comparison = Comparison::new(at.tables, bucket.id, View::of(&undo), View::of(&source))?;
             let top = progress.to.splitn(3, '/').nth(2).unwrap_or_default().to_owned();

@@ -56,7 +56,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeTiers) -> Result<
         ValidatedChange::Verify(tier) => {
             tier_table::set(tables, &Tier { verify_order: TIER_VERIFY.next(tables)?, ..tier })?
         }
-        ValidatedChange::Policy(update) => update.write(tables)?,
+        ValidatedChange::Policy(update) => update.write(at)?,
     }
     Ok(log::Done {})
 }

@@ -2,6 +2,7 @@
 
 use crate::support::{Client, Cluster, Installation, ROOT_PASSWORD, Supernode, hello, small_with};
 use common::error::Kind;
+use common::units::Span;
 use dbfs_tests::partition::Cuts;
 use dbfs_tests::{eventually, own_ports};
 use proto::names::v1 as names;
@@ -27,13 +28,15 @@ async fn acknowledged_changes_survive_a_restart() {
     supernode.stop().await;
 }
 
-struct ThreeSupernodes {
+pub const DELEGATION_TRUST: Span = Span::seconds(2);
+
+pub struct ThreeSupernodes {
     installation: std::sync::Arc<Installation>,
-    supernodes: Vec<Supernode>,
+    pub supernodes: Vec<Supernode>,
 }
 
 impl ThreeSupernodes {
-    async fn start() -> Self {
+    pub async fn start() -> Self {
         Self::start_with(&Cuts::default()).await
     }
 
@@ -44,6 +47,7 @@ impl ThreeSupernodes {
             let mut config = installation.config(name);
             config.listen = format!("127.0.0.1:{}", own_ports(1));
             config.voters = 3;
+            config.timings.delegation_trust = DELEGATION_TRUST;
             config.found = supernodes.is_empty();
             config.join = supernodes.iter().map(|one| one.address.clone()).collect();
             supernodes.push(Supernode::start_on(cuts.network(&config.listen), config).await);
@@ -60,12 +64,12 @@ impl ThreeSupernodes {
         three
     }
 
-    fn client(&self, at: usize) -> Client {
+    pub fn client(&self, at: usize) -> Client {
         Client::new(&self.installation, &self.supernodes[at].address)
     }
 
     /// Index of the leader among the remaining supernodes.
-    async fn leader(&self) -> usize {
+    pub async fn leader(&self) -> usize {
         eventually("a leader", async || {
             let reply = self.client(0).hello(hello()).await.ok()?;
             let leader = reply.supernodes.into_iter().find(|one| one.leader)?;

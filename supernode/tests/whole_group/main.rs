@@ -7,6 +7,7 @@
 mod admin_key;
 mod affiliation;
 mod buckets;
+mod delegations;
 mod groups;
 mod hostile;
 mod old_clients;

@@ -6,7 +6,7 @@ use proto::mounts::ROOT_NUMBER;
 use proto::mounts::v1 as mounts;
 use proto::mounts::v1::change::Action;
 use proto::mounts::v1::mounts_client::MountsClient;
-use proto::mounts::v1::{Place, Step};
+use proto::mounts::v1::{DelegationKind, Place, Step};
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
 use tonic::Status;
@@ -64,8 +64,7 @@ impl Mounts {
         match method {
             "Lookup" | "Lookup with the content" => {
                 let reply = client.lookup(caller.request(lookup(self.place("file"), method != "Lookup"))).await?;
-                let hidden = RpcError::new(common::error::Kind::NotFound, proto::error::ErrorCode::NotFound, "hidden");
-                reply.into_inner().node.map(drop).ok_or_else(|| hidden.into())
+                reply.into_inner().node.map(drop).ok_or_else(hidden)
             }
             "ReadDirectory" => {
                 let request = mounts::ReadDirectoryRequest { directory, after: String::new(), ..Default::default() };
@@ -91,6 +90,16 @@ impl Mounts {
                 client.register(caller.request(register(OWN, Step::End, "/"))).await.unwrap();
                 Ok(())
             }
+            "Delegate" => self.delegate(caller, client).await,
+            "PollDelegations" => {
+                // The reply comes at once, because the delegation does not exist.
+                let known = vec![mounts::Delegation { id: 1, kind: DelegationKind::Read.into() }];
+                let request = mounts::PollDelegationsRequest { mount_id: OWN, known };
+                client.poll_delegations(caller.request(request)).await.map(drop)
+            }
+            "ReturnDelegations" => {
+                client.return_delegations(caller.request(mounts::ReturnDelegationsRequest::default())).await.map(drop)
+            }
             "BreakLease" => {
                 client.register(caller.request(register(OWN, Step::Begin, "/"))).await?;
                 client.break_lease(break_lease(OWN)).await.map(drop)
@@ -107,6 +116,21 @@ impl Mounts {
                 outcome.refusal.map_or(Ok(()), |refusal| Err(RpcError::from(refusal).into()))
             }
         }
+    }
+
+    async fn delegate(&self, caller: &Caller, mut client: MountsClient) -> Result<(), Status> {
+        let is_registered = client.register(caller.request(register(OWN, Step::Begin, "/"))).await.is_ok();
+        let request = mounts::DelegateRequest {
+            mount_id: OWN,
+            directory: self.directory,
+            kind: DelegationKind::Read.into(),
+            accepts_read: false,
+        };
+        let reply = client.delegate(caller.request(request)).await;
+        if is_registered {
+            client.register(caller.request(register(OWN, Step::End, "/"))).await.unwrap();
+        }
+        reply?.into_inner().delegation.map(drop).ok_or_else(hidden)
     }
 
     /// A change that has no effect, or fails after the permission check.
@@ -130,6 +154,11 @@ impl Mounts {
             other => panic!("no request to {other}"),
         }
     }
+}
+
+/// Stands for a reply that omits the requested item.
+fn hidden() -> Status {
+    RpcError::new(common::error::Kind::NotFound, proto::error::ErrorCode::NotFound, "hidden").into()
 }
 
 fn lookup(place: Option<Place>, with_content: bool) -> mounts::LookupRequest {

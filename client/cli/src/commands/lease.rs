@@ -6,7 +6,7 @@ use client::Client;
 use common::path::RemotePath;
 use common::units::ByteCount;
 use proto::error::ErrorCode;
-use proto::mounts::v1::MountStatus;
+use proto::mounts::v1::{DelegationKind, DelegationStatus, MountStatus};
 use serde::Serialize;
 use serde_json::json;
 
@@ -48,6 +48,10 @@ impl Args {
 
 /// The mode of a registration that is a WebDAV lock.
 const WEBDAV: &str = "webdav";
+/// The mode of a mount with `--write-back`, and the kind of its delegations.
+const WRITE_BACK: &str = "write-back";
+/// The delegated paths that the table shows for one mount.
+const DELEGATIONS_SHOWN_MAX: usize = 3;
 
 /// The name of a mount's mode.
 pub const fn mode(exclusive: bool, read_only: bool) -> &'static str {
@@ -71,12 +75,32 @@ pub(crate) struct Row {
     mode: &'static str,
     lock_count: u64,
     locked_paths: Vec<String>,
+    delegations: Vec<Delegation>,
     staged_bytes: u64,
     unsaved_files: u64,
     unsaved_paths: Vec<String>,
     recovery_directory: Option<String>,
     silent_millis: u64,
     live: bool,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct Delegation {
+    path: String,
+    kind: &'static str,
+    recalled: bool,
+}
+
+impl From<DelegationStatus> for Delegation {
+    fn from(status: DelegationStatus) -> Self {
+        let kind = match status.kind() {
+            DelegationKind::None => "unknown",
+            DelegationKind::Read => "read",
+            DelegationKind::Create => "create",
+            DelegationKind::WriteBack => WRITE_BACK,
+        };
+        Self { path: status.path, kind, recalled: status.is_recalled }
+    }
 }
 
 impl From<MountStatus> for Row {
@@ -90,9 +114,14 @@ impl From<MountStatus> for Row {
             host: mount.host,
             directory: mount.directory,
             path: mount.path,
-            mode: if mount.lock.is_some() { WEBDAV } else { mode(mount.exclusive, mount.read_only) },
+            mode: match mount.lock {
+                Some(_) => WEBDAV,
+                None if mount.write_back => WRITE_BACK,
+                None => mode(mount.exclusive, mount.read_only),
+            },
             lock_count: status.lock_count,
             locked_paths: status.locked_paths,
+            delegations: status.delegations.into_iter().map(Delegation::from).collect(),
             staged_bytes: mount.staged_bytes,
             unsaved_files: unsaved.count,
             unsaved_paths: unsaved.paths,
@@ -129,6 +158,16 @@ impl Row {
         format!("{held} of mount {id} ({user} at {host}:{directory}, {})", self.last_seen())
     }
 
+    /// Recalled delegations come first, because other clients wait for them.
+    fn describe_delegations(&self) -> String {
+        let mut sorted = Vec::from_iter(&self.delegations);
+        sorted.sort_by_key(|delegation| !delegation.recalled);
+        let (shown, rest) = sorted.split_at(sorted.len().min(DELEGATIONS_SHOWN_MAX));
+        let paths = shown.iter().map(|it| format!("{} ({})", it.path, if it.recalled { "recalled" } else { it.kind }));
+        let more = (!rest.is_empty()).then(|| format!("and {} more", rest.len()));
+        paths.chain(more).collect::<Vec<_>>().join(", ")
+    }
+
     fn last_seen(&self) -> String {
         format!("seen {} ago", human::span(Duration::from_millis(self.silent_millis)))
     }
@@ -154,10 +193,12 @@ pub(crate) fn table(console: &Console, rows: &[Row], indent: &str) -> Vec<String
             human::count(row.lock_count, "lock"),
             format!("{} staged", ByteCount::new(row.staged_bytes)),
             if row.live { row.last_seen() } else { expired() },
+            console.name_out(&row.describe_delegations()),
         ]
     };
     let id = format!("{indent}ID");
-    let header = [id.as_str(), "USER", "HOST", "MOUNT POINT", "PATH", "MODE", "LOCKS", "STAGED", "LAST SEEN"];
+    let header =
+        [id.as_str(), "USER", "HOST", "MOUNT POINT", "PATH", "MODE", "LOCKS", "STAGED", "LAST SEEN", "DELEGATIONS"];
     console.format_table(&header, &rows.iter().map(cells).collect::<Vec<_>>(), &[])
 }
 
@@ -261,6 +302,17 @@ mod tests {
         assert_eq!(holds(row(true, &[])), [true, true, true, true, false]);
         assert_eq!(holds(row(false, &["/ann/work/db"])), [true, true, true, false, false]);
         assert_eq!(holds(row(false, &[])), [false; 5]);
+    }
+
+    #[test]
+    fn table_shows_write_back_and_the_recalled_delegations_first() {
+        let kind = DelegationKind::Read.into();
+        let delegations = (1..=5).map(|at| DelegationStatus { path: format!("/b/{at}"), kind, is_recalled: at == 5 });
+        let mount = Some(MountDescription { write_back: true, ..Default::default() });
+        let row = MountStatus { mount, delegations: delegations.collect(), ..Default::default() }.into();
+        let line = table(&Console::discarding(false), &[row], "").concat();
+        assert!(line.contains("write-back"), "{line}");
+        assert!(line.ends_with("/b/5 (recalled), /b/1 (read), /b/2 (read), and 2 more"), "{line}");
     }
 
     #[test]

@@ -118,7 +118,7 @@ fn set_policy_text(at: ApplyContext<'_>, bucket: &Bucket, text: &str) -> Result<
     }
     let mut update = Update::of(bucket.clone());
     update.edit_settings(at.tables, |it| text.clone_into(&mut it.rules.0.policy))?;
-    Ok(update.write(at.tables)?)
+    Ok(update.write(at)?)
 }
 
 fn set(at: ApplyContext<'_>, bucket: &Bucket, prefix: &str, grantee: UserId, rights: Rights) -> rusqlite::Result<()> {

@@ -8,6 +8,7 @@ use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::user;
 use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket;
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 
@@ -16,6 +17,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::SetQuota) -> Result<log
     let Some(target) = user::by_id(at.tables, UserId::new(command.user_id))? else {
         return Err(Refusal::no_user("").into());
     };
+    bucket::of_owner(at.tables, target.id)?.iter().try_for_each(|bucket| at.demand_new_rules(bucket))?;
     row::execute(
         at.tables,
         "UPDATE users SET quota_bytes = ?2 WHERE user_id = ?1",

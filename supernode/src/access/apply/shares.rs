@@ -94,6 +94,7 @@ fn authorize(
             .into());
     }
     kv_store::require_file_bucket(at.tables, &bucket)?;
+    at.demand_lookup(&bucket, path)?;
     match (tree::lookup(at.tables, &bucket, path)?, command.upload) {
         (PathLookup::Directory(_) | PathLookup::Nothing { .. }, true) | (PathLookup::File { .. }, false) => {
             Ok((bucket, rights))

@@ -37,7 +37,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ConfigureBucket) -> Res
     if let Some(keep_millis) = trash_millis.filter(|_| !command.create) {
         reschedule::begin(at, update.bucket_id(), keep_millis)?;
     }
-    if command.create { update.create(at, command.wall_millis) } else { update.write(at.tables) }?;
+    if command.create { update.create(at, command.wall_millis) } else { update.write(at) }?;
     Ok(log::Done {})
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn create(
 }
 
 pub(crate) fn update(at: ApplyContext<'_>, caller: Caller, command: &log::UpdateBucket) -> Result<(), ApplyError> {
-    Ok(configure::validate(at, caller, &command.name, &mut config::of_update(command), false)?.write(at.tables)?)
+    Ok(configure::validate(at, caller, &command.name, &mut config::of_update(command), false)?.write(at)?)
 }
 
 pub(crate) fn set_copies(at: ApplyContext<'_>, command: &log::SetBucket) -> Result<log::Done, ApplyError> {
@@ -34,7 +34,7 @@ pub(crate) fn set_copies(at: ApplyContext<'_>, command: &log::SetBucket) -> Resu
     update::check_copies(command.copies)?;
     let mut update = begin(at.tables, &command.name)?;
     update.set_copies(at.tables, command.copies)?;
-    update.write(at.tables)?;
+    update.write(at)?;
     Ok(log::Done {})
 }
 

@@ -14,7 +14,7 @@ pub(crate) async fn handle(call: Call, request: wire::BatchStatRequest) -> Resul
     let now = call.context.now();
     let query = session.query_each(request.items.into_iter().map(|item| (item, now)).collect(), stat::find);
     let mut outcomes = Vec::new();
-    for (_, found) in call.context.read(query).await? {
+    for (_, found) in call.read(query).await? {
         let (reply, refusal) =
             batch::split_outcome(found.map(|entry| session.show(entry)).map_err(|refusal| call.trail.refuse(refusal)))?;
         outcomes.push(wire::StatOutcome { reply, refusal });

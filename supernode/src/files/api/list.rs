@@ -12,6 +12,7 @@ use crate::core::refusal::Refusal;
 use crate::files::read::details::add_details;
 use crate::files::read::list::{Listing, flat, recursive};
 use crate::files::read::sorted::{Order, sorted};
+use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::names::entry::add_clusters;
 use crate::model::names::walk::Budget;
 
@@ -26,6 +27,13 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
     let page = call
         .scan(move |tables| {
             let caller = session.caller(tables)?;
+            let needs_totals = request.details || request.order() == wire::ListOrder::Size;
+            check_read(
+                tables,
+                caller,
+                &path,
+                if request.recursive || needs_totals { Extent::Tree } else { Extent::Children },
+            )?;
             let asked = Listing {
                 path: &path,
                 prefix: &request.prefix,

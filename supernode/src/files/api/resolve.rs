@@ -16,6 +16,7 @@ use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::error::ApplyError;
 use crate::model::versions::locate::{ContentLocation, Reading};
 use crate::model::versions::resolve::{Resolved, resolve, resolve_moved};
@@ -69,6 +70,10 @@ pub(super) fn find(
         Reading { offset: request.part_offset, patch_bytes_max: request.patch_bytes_max, awaited: attempt.awaited };
     let wanted = request.version.map(convert::check_number).transpose()?.map(VersionId::new);
     let path = convert::parse_path(&request.path)?;
+    // A reader that already has its version never waits, because it may be the holder itself.
+    if wanted.is_none() && !request.may_have_moved {
+        check_read(tables, caller, &path, Extent::Entry)?;
+    }
     let mut found = match wanted {
         Some(id) if request.may_have_moved => resolve_moved(tables, caller, &path, id, *is_proven, reading)?,
         wanted => resolve(tables, caller, &path, wanted, reading)?,

@@ -10,6 +10,7 @@ use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::permission::Caller;
 use crate::files::read::details::add_details;
+use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::error::ApplyError;
 use crate::model::names::entry::{self, Entry};
 
@@ -25,7 +26,9 @@ pub(super) fn find(
     caller: Caller,
     (request, now): &(wire::StatRequest, ClusterTime),
 ) -> Result<Entry, ApplyError> {
-    let mut found = entry::stat(tables, caller, &convert::parse_path(&request.path)?)?;
+    let path = convert::parse_path(&request.path)?;
+    check_read(tables, caller, &path, if request.details { Extent::Tree } else { Extent::Entry })?;
+    let mut found = entry::stat(tables, caller, &path)?;
     if request.details {
         add_details(tables, caller, *now, std::slice::from_mut(&mut found))?;
     }

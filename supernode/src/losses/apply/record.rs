@@ -6,10 +6,12 @@ use proto::names_log::v1 as log;
 use crate::model::apply_context::ApplyContext;
 use crate::model::clusters::cluster;
 use crate::model::clusters::reconcile::StoredFile;
+use crate::model::delegations;
 use crate::model::error::ApplyError;
 use crate::model::safeguard::successors;
 use crate::model::versions::loss::{self, Cause};
 use crate::model::versions::loss_check::{self, Check};
+use crate::model::versions::version;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RecordLosses) -> Result<log::Done, ApplyError> {
     let tables = at.tables;
@@ -19,7 +21,15 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RecordLosses) -> Result
             !file.held && file.locations.iter().map(|location| location.stored_as.get()).eq(finding.stored_as.clone())
         };
         let Some(file) = StoredFile::find(tables, id)?.filter(is_current) else { continue };
-        match Cause::next(loss::of_blob(tables, id)?, Cause::from_wire(finding.cause())) {
+        let before = loss::of_blob(tables, id)?;
+        let after = Cause::next(before, Cause::from_wire(finding.cause()));
+        // Entries show whether their content is lost.
+        if before.is_some() != after.is_some()
+            && let Some(row) = version::by_id(tables, id)?
+        {
+            delegations::table::recall_bucket(tables, row.bucket)?;
+        }
+        match after {
             Some(cause) => {
                 loss::set(tables, id, file.size_bytes, cause)?;
                 successors::record_unreadable(tables, id)?;

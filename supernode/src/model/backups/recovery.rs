@@ -49,6 +49,9 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
         // A mount may still use the number of a directory from the lost history.
         counter::DIRECTORY.raise(tables, first)?;
     }
+    if level_of_tables(tables)? >= levels::SAFEGUARDS {
+        counter::DELEGATION.raise(tables, first)?;
+    }
     lost::close(tables, u64::MAX, at.now)?;
     lost::add(tables, UPLOAD.get(tables)? + 1, first, at.now)?;
     let ids = [

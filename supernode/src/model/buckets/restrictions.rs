@@ -9,6 +9,7 @@ use service::row::{self, sql};
 use crate::core::refusal::Refusal;
 use crate::model::added::AddedAt;
 use crate::model::buckets::kv_store;
+use crate::model::buckets::settings;
 use crate::model::levels;
 
 const TABLES: AddedAt = AddedAt(levels::BUCKET_RESTRICTIONS);
@@ -63,4 +64,12 @@ pub(crate) fn set(tables: &Connection, bucket: BucketId, restrictions: &Restrict
         "INSERT OR REPLACE INTO bucket_restrictions (bucket_id, max_file_bytes, allowed_extensions) VALUES (?1, ?2, ?3)",
         (sql(bucket), sql(restrictions.max_file_bytes), restrictions.allowed_extensions.join(",")),
     )
+}
+
+/// Whether the bucket may refuse a change for a reason that a mount cannot see.
+pub(crate) fn has_rules(tables: &Connection, bucket: BucketId) -> rusqlite::Result<bool> {
+    let limits = of(tables, bucket)?;
+    Ok(limits.max_file_bytes.is_some()
+        || !limits.allowed_extensions.is_empty()
+        || settings::of_bucket(tables, bucket)?.object_lock.is_some())
 }

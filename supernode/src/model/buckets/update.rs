@@ -251,10 +251,12 @@ impl Update {
     /// Inserts the bucket of [`Update::of_new`] with its settings.
     pub(crate) fn create(mut self, at: ApplyContext<'_>, wall_millis: u64) -> rusqlite::Result<()> {
         self.bucket.id = create_delete::insert(at, &self.bucket.name, self.bucket.owner, wall_millis)?;
-        self.write(at.tables)
+        self.write(at)
     }
 
-    pub(crate) fn write(self, tables: &Connection) -> rusqlite::Result<()> {
+    pub(crate) fn write(self, at: ApplyContext<'_>) -> rusqlite::Result<()> {
+        at.demand_new_rules(&self.bucket)?;
+        let tables = at.tables;
         let id = self.bucket.id;
         if let Some(owner) = self.owner {
             let details = bucket::details(tables, id)?.unwrap_or_default();

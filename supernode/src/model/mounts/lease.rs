@@ -6,6 +6,7 @@
 //!
 //! Callers authorize a change before they check it here, because the refusal names the holder (P9).
 
+use proto::rights::Rights;
 use rusqlite::Connection;
 
 use crate::model::added::AddedAt;
@@ -16,7 +17,10 @@ use crate::model::mounts::registration::{self, Mount};
 
 const TABLES: AddedAt = AddedAt(levels::MOUNTS);
 
-/// The leases that conflict with a change.
+/// The rights that a lease needs.
+pub(crate) const RIGHTS: Rights = Rights::ALL.without(Rights::MANAGE);
+
+/// The leases and delegations that conflict with a change.
 #[derive(Clone, Copy)]
 pub(crate) enum Leases<'a> {
     /// The entry at this path changes.
@@ -73,7 +77,7 @@ pub(in crate::model) fn check(at: ApplyContext<'_>, leases: Leases<'_>) -> Resul
 }
 
 /// The leases at or below `path`, or else the lease of another mount above it.
-fn of_tree(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<Vec<Mount>> {
+pub(in crate::model) fn of_tree(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<Vec<Mount>> {
     let query = "SELECT * FROM mounts WHERE lease >= ?1 || '/' AND lease < ?1 || '0' ORDER BY lease";
     let below: Vec<Mount> = TABLES.all(at.tables, query, [path])?;
     Ok(if below.is_empty() { Vec::from_iter(of_another(at, path)?) } else { below })

@@ -63,6 +63,12 @@ pub(crate) fn other_paths(tables: &Connection, place: NameIn<'_>) -> rusqlite::R
     name.others(tables)?.iter().filter_map(|other| other.path(tables).transpose()).collect()
 }
 
+/// Returns false only if no file in `bucket` has several names.
+pub(in crate::model) fn may_have_links(tables: &Connection, bucket: BucketId) -> rusqlite::Result<bool> {
+    let query = "SELECT EXISTS (SELECT 1 FROM file_names WHERE bucket_id = ?1 AND own_number != number)";
+    TABLES.one(tables, query, [sql(bucket)])
+}
+
 impl FileName {
     /// The first row of the file whose version is `row`.
     pub(in crate::model) fn new(row: &Version, place: NameIn<'_>, caller: Caller) -> Self {

@@ -339,6 +339,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         levels::SAFEGUARDS => {
             connection.execute_batch(include_str!("file_names.sql"))?;
             connection.execute_batch(include_str!("read_locks.sql"))?;
+            connection.execute_batch(include_str!("delegations.sql"))?;
             connection.execute_batch(include_str!("safeguard.sql"))?;
             connection.execute_batch(include_str!("patches.sql"))?;
             connection.execute_batch(include_str!("dropped_stores.sql"))

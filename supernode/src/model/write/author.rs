@@ -72,6 +72,7 @@ impl<'a> Author<'a> {
             Address::Place(place) | Address::File { place, .. } => place::authorize(at.tables, caller, place, needs)?,
             Address::Entry { directory, name } => directory.authorize(at.tables, caller, name, needs)?,
         };
+        at.demand_lookup(&permit.bucket, &path)?;
         let mut writer = Writer::exempt_from_rights(at, permit.bucket.clone(), caller.id, timing)?;
         writer.rights_of = Some(caller);
         Ok(Authorized { writer, caller, path, permit, number: None, moved_to: None, found: OnceCell::new() })

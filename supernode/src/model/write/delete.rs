@@ -15,6 +15,7 @@ use proto::error::ErrorCode;
 
 use crate::core::node::Content;
 use crate::core::refusal::Refusal;
+use crate::model::delegations;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::names::history::SelectedVersion;
@@ -142,6 +143,12 @@ impl Editor<'_> {
         let files = subtree_totals::of(tables, id)?.files;
         if files > 0 && self.keeps_history() {
             self.end_histories(path, files, deletion)?;
+        }
+        if files > 0 {
+            self.at.demand_link_counts(&self.bucket)?;
+        }
+        if let Some(mount) = self.at.mount.id {
+            delegations::table::remove_at(tables, mount, path)?;
         }
         self.end_leases()?;
         let parent = tree::parent_of(tables, id)?;

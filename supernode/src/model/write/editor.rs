@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use common::ids::VersionId;
+use proto::names_log::v1::demand::Reach;
 
 use crate::core::attributes;
 use crate::core::refusal::Refusal;
@@ -54,6 +55,13 @@ impl<'a> Writer<'a> {
     /// Admits a write, unless one of `leases` conflicts with it. Writes nothing.
     pub(crate) fn admit(&self, leases: Leases<'_>, exemptions: &'static [Exemption]) -> Result<Editor<'a>, ApplyError> {
         let expired = lease::check(self.at, leases)?;
+        let demand = |path, reach| self.at.demand_change(&self.bucket, path, reach);
+        match leases {
+            Leases::Entry(path) | Leases::Avoided(path) => demand(path, Reach::Entry)?,
+            Leases::Tree(path) => demand(path, Reach::Tree)?,
+            Leases::Move { from, to } => [from, to].into_iter().try_for_each(|path| demand(path, Reach::Tree))?,
+            Leases::Exempt => {}
+        }
         Ok(Editor { writer: self.clone(), exemptions, expired, disposal: Disposal::default() })
     }
 }

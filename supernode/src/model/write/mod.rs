@@ -3,7 +3,7 @@
 //! A write takes three steps, and nothing is written before all of its checks have passed:
 //!
 //! 1. `Author::authorize` checks the caller's **rights**, and loads the bucket with its settings (`author.rs`).
-//! 2. `Writer::admit` checks the **leases**, and returns the editor (`editor.rs`).
+//! 2. `Writer::admit` checks the **leases** and **delegations**, and returns the editor (`editor.rs`).
 //! 3. Each operation of the editor checks the **restrictions**, **object locks** and **quotas** that concern it. A new
 //!    version gets steps 2 and 3 from `new_version.rs`, which also runs when an upload is opened.
 //!

@@ -110,6 +110,7 @@ impl Move<'_> {
         for slot in &slots {
             slot.current.map(|current| editor.close_history(slot, current)).transpose()?;
         }
+        at.demand_own_move(from)?;
         let old_parent = tree::parent_of(at.tables, id)?;
         let parent = destination.make_parents(at.tables, bucket, editor.wall_millis)?;
         tree::move_directory(at.tables, id, parent, &destination.name)?;

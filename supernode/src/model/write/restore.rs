@@ -51,6 +51,9 @@ impl Editor<'_> {
         }
         self.check_entries(slot.parents.len())?;
 
+        if matches!(content, Content::Directory(_)) {
+            self.at.demand_link_counts(&self.bucket)?;
+        }
         self.end_leases()?;
         for directory in part.iter().map(|part| part.parent).chain([slot.above]) {
             self.touch(directory)?;

@@ -11,6 +11,7 @@ use common::ids::{DirectoryId, VersionId};
 use common::lifecycle::VersionEvent;
 use common::path::{PATH_BYTES_MAX, RemotePath};
 use consensus::level_of_tables;
+use proto::names_log::v1::demand::Reach;
 use proto::objects::NULL_VERSION;
 use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
@@ -50,7 +51,9 @@ impl Editor<'_> {
     /// Creates the missing parents of `slot` and removes its current version. Returns the slot's directory. Ends the
     /// lease of another mount, so the caller must have checked that it has expired.
     pub(super) fn vacate(&self, slot: &Slot) -> rusqlite::Result<DirectoryId> {
-        lease::displace(self.at, &slot.path())?;
+        let path = slot.path();
+        lease::displace(self.at, &path)?;
+        self.at.demand_change(&self.bucket, &path, Reach::Entry)?;
         if !slot.keeps_name() {
             self.touch(slot.above)?;
         }

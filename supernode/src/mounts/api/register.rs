@@ -9,6 +9,7 @@ use proto::names_log::v1::command::Body as Command;
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
+use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::names::entry;
 use crate::mounts::read::nodes;
 
@@ -22,7 +23,12 @@ pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Re
     // The state machine counts grants to everyone, because it does not know that the installation forbids them.
     if step == wire::Step::Begin && !call.context.config.public_read {
         let (session, path) = (LoginSession::authenticate(&call).await?, convert::parse_path(&path)?);
-        call.read(move |tables| entry::stat(tables, session.caller(tables)?, &path)).await?;
+        call.read(move |tables| {
+            let caller = session.caller(tables)?;
+            check_read(tables, caller, &path, Extent::Entry)?;
+            entry::stat(tables, caller, &path)
+        })
+        .await?;
     }
     let session = commit(&call, Change::Register(request)).await?;
     let mut reply = wire::RegisterReply::default();
@@ -44,6 +50,11 @@ async fn commit(call: &Call, change: Change) -> Result<LoginSession, RpcError> {
     let session = LoginSession::authenticate(call).await?;
     call.context.require_leader()?;
     let lease_millis = call.context.config.timings.mount_lease.as_millis();
+    let may_remove = !matches!(&change, Change::Register(request) if request.step() == wire::Step::Renew);
     let command = log::ChangeMounts { caller: Some(session.to_log_caller()), lease_millis, change: Some(change) };
-    session.propose(call, Command::ChangeMounts(command)).await.map(|_| session)
+    session.propose(call, Command::ChangeMounts(command)).await?;
+    if may_remove {
+        call.context.recalls.changed.notify_one();
+    }
+    Ok(session)
 }

@@ -5,6 +5,7 @@ use proto::error::ErrorCode;
 use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::v1::{Inode, LockMode, Outcome, Pair, Place, SetAttributes, SetLock};
 use proto::names_log::v1 as log;
+use proto::names_log::v1::demand::Reach;
 use proto::rights::Rights;
 use service::row::TableRow;
 
@@ -112,6 +113,7 @@ pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied,
     let claim = Claim { path: &path, is_deep: false, is_shared: !is_exclusive };
     let name = path.name().filter(|_| file.is_some()).unwrap_or_default();
     let other_paths = file_name::other_paths(at.tables, NameIn { directory, name })?;
+    other_paths.iter().try_for_each(|other| at.demand_lock(other, Reach::Entry))?;
     let expired = path_lock::check_other_names(at, claim, &other_paths)?;
     let is_below_lease = !is_exclusive && read_lock::is_below_lease(at, other_paths.iter().chain([&path]))?;
     if is_below_lease {

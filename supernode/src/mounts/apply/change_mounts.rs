@@ -4,9 +4,10 @@ use common::error::Kind;
 use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::mounts::UNSAVED_PATHS_MAX;
-use proto::mounts::v1::{MountDescription, RegisterRequest, Step, UnsavedFiles};
+use proto::mounts::v1::{DelegationKind, MountDescription, RegisterRequest, Step, UnsavedFiles};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
+use proto::names_log::v1::demand::Reach;
 use proto::rights::Rights;
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
@@ -16,11 +17,12 @@ use crate::core::refusal::Refusal;
 use crate::model::access::rules;
 use crate::model::apply_context::{ApplyContext, MountContext};
 use crate::model::buckets::{bucket, kv_store};
+use crate::model::delegations;
 use crate::model::error::ApplyError;
 use crate::model::fields::{caller, parse_path};
 use crate::model::mounts::path_lock::{self, Claim};
-use crate::model::mounts::read_lock;
 use crate::model::mounts::registration::{self, Mount};
+use crate::model::mounts::{lease, read_lock};
 use crate::model::names::entry;
 
 const MOUNTS_PER_USER_MAX: usize = if cfg!(test) { 4 } else { 1000 };
@@ -28,7 +30,6 @@ const MOUNTS_PER_USER_MAX: usize = if cfg!(test) { 4 } else { 1000 };
 const FORGOTTEN_PER_COMMAND_MAX: u32 = 8;
 const HOST_BYTES_MAX: usize = 255;
 const DIRECTORY_BYTES_MAX: usize = 4096;
-const LEASE_RIGHTS: Rights = Rights::ALL.without(Rights::MANAGE);
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeMounts) -> Result<log::Worked, ApplyError> {
     let count = match &command.change {
@@ -77,8 +78,15 @@ fn register(
         return denied("the mount belongs to another user or access key");
     }
     if step == Step::End {
+        for own in delegations::table::of_mount(tables, id)?.iter().filter(|row| row.belongs_to(caller)) {
+            delegations::table::lower(tables, own.id, DelegationKind::None)?;
+        }
         known.as_ref().map(|mount| registration::remove(tables, mount.id)).transpose()?;
         return Ok(known.is_some());
+    }
+    // The delegations of a broken mount outlast its registration, and a mount with their id would not recall them.
+    if known.is_none() && delegations::table::of_mount(tables, id)?.iter().any(|row| !row.belongs_to(caller)) {
+        return denied("the mount belongs to another user or access key");
     }
     let description = request.mount.clone().unwrap_or_default();
     validate(id, &description)?;
@@ -133,7 +141,7 @@ fn validate(id: u64, description: &MountDescription) -> Result<(), Refusal> {
 fn renew(at: ApplyContext<'_>, caller: Caller, mount: Mount) -> Result<(), ApplyError> {
     // A user who has lost the rights must not keep the owner out.
     if mount.lease.is_some()
-        && !rules::rights(at.tables, caller, &parse_path(&mount.description.0.path)?)?.contains(LEASE_RIGHTS)
+        && !rules::rights(at.tables, caller, &parse_path(&mount.description.0.path)?)?.contains(lease::RIGHTS)
     {
         return Err(registration::lost(mount.id).into());
     }
@@ -155,16 +163,22 @@ fn insert(at: ApplyContext<'_>, caller: Caller, mount: &Mount, step: Step) -> Re
     // A renewal skips these checks, because the directory of a shared mount may have moved.
     if step == Step::Begin && !path.is_root() {
         let caller = caller.with_public(mount.lease.is_none());
+        if rules::has_any_below(tables, caller, &path, Rights::LIST.union(Rights::READ))?
+            && let Some(bucket) = bucket::resolve(tables, &path)?
+        {
+            at.demand_lookup(&bucket, &path)?;
+        }
         if entry::stat(tables, caller, &path)?.file.is_some() {
             return Err(Refusal::not_a_directory(path.as_str()).into());
         }
         if mount.lease.is_some() && bucket::resolve(tables, &path)?.is_some_and(|bucket| !bucket.view.is_live()) {
             return Err(Refusal::read_only(&path).hint("mount it without --exclusive").into());
         }
-        let needs = if mount.lease.is_some() { LEASE_RIGHTS } else { Rights::NONE };
+        let needs = if mount.lease.is_some() { lease::RIGHTS } else { Rights::NONE };
         let bucket = rules::authorize(tables, caller, &path, needs)?.bucket;
         kv_store::require_file_bucket(tables, &bucket)?;
         if mount.lease.is_some() {
+            at.demand_change(&bucket, path.as_str(), Reach::Tree)?;
             let claim = Claim { path: &path, is_deep: true, is_shared: false };
             let locks = read_lock::conflicting_with_lease(tables, bucket.id, &path)?;
             path_lock::take_over(at, claim, &format!("a file in {path}"), &locks)?;

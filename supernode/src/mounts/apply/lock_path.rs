@@ -6,6 +6,7 @@ use common::path::RemotePath;
 use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::mounts::v1::{PathLock, Step};
+use proto::names_log::v1::demand::Reach;
 use proto::rights::Rights;
 use service::row::{self, NUMBER_MAX, TableRow, sql};
 
@@ -61,6 +62,7 @@ pub(super) fn register(
     if live.len() >= LOCKS_PER_USER_MAX {
         return Err(Refusal::access_limit(format!("you already hold {LOCKS_PER_USER_MAX} WebDAV locks")).into());
     }
+    at.demand_lock(&path, if lock.deep { Reach::Tree } else { Reach::Entry })?;
     let claim = Claim { path: &path, is_deep: lock.deep, is_shared: lock.shared };
     // If a lease conflicts too, the refusal names the WebDAV lock.
     path_lock::check(at, claim)?;

@@ -3,12 +3,13 @@
 use common::path::RemotePath;
 use common::time::ClusterTime;
 use prost::Message;
-use proto::mounts::v1::MountStatus;
+use proto::mounts::v1::{DelegationStatus, MountStatus};
 use rusqlite::Connection;
 use service::row::{self, unreadable};
 
 use crate::core::permission::Caller;
 use crate::model::access::rules;
+use crate::model::delegations;
 use crate::model::mounts::lock;
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::registration::{self, Mount};
@@ -17,7 +18,7 @@ const MOUNTS_MAX: u32 = 10_000;
 /// More than one user may hold, so a writer always learns of a lock of another user.
 const PATH_LOCKS_MAX: usize = 2000;
 const LOCKED_PATHS_MAX: u32 = 100;
-/// Beyond this size, a reply omits the locked paths. At four times this size, it ends.
+/// Beyond this size, a reply omits the locked and delegated paths. At four times this size, it ends.
 const DETAILED_BYTES_MAX: usize = 4 << 20;
 
 /// The mounts that `caller` may break, in order of path. If there are too many, the longest silent ones are omitted.
@@ -38,10 +39,25 @@ pub(crate) fn mounts(tables: &Connection, caller: Caller, now: ClusterTime) -> r
         if let Some(unsaved) = status.mount.as_mut().and_then(|mount| mount.unsaved.as_mut()) {
             unsaved.paths.retain(|path| path.parse().is_ok_and(|path| scope.contains(&path)));
         }
+        if bytes <= DETAILED_BYTES_MAX {
+            status.delegations = delegations_within(tables, status.mount_id, &scope)?;
+        }
         bytes += status.encoded_len();
         listed.push(status);
     }
     listed.sort_by_cached_key(|status| (status.mount.as_ref().map(|mount| mount.path.clone()), status.mount_id));
+    Ok(listed)
+}
+
+fn delegations_within(tables: &Connection, mount: u64, scope: &RemotePath) -> rusqlite::Result<Vec<DelegationStatus>> {
+    let mut listed = Vec::new();
+    for row in delegations::table::of_mount(tables, mount)? {
+        let path = row.path()?;
+        if scope.contains(&path) {
+            let kind = row.kind.0.into();
+            listed.push(DelegationStatus { path: path.to_string(), kind, is_recalled: row.is_recalled() });
+        }
+    }
     Ok(listed)
 }
 
@@ -71,6 +87,7 @@ fn describe(tables: &Connection, mount: Mount, now: ClusterTime) -> rusqlite::Re
         live: mount.is_live(now),
         lock_count: mount.lock_count + u64::from(mount.is_path_lock()),
         locked_paths: mount.is_path_lock().then(|| mount.description.0.path.clone()).into_iter().collect(),
+        delegations: Vec::new(),
         mount: Some(mount.description.0),
     })
 }

@@ -15,7 +15,8 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::files::read::list::{Listing, flat};
 use crate::model::access::rules;
-use crate::model::buckets::{bucket, restrictions, settings};
+use crate::model::buckets::{bucket, restrictions};
+use crate::model::delegations::queries::{Extent, check_read_by_mount};
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_path;
 use crate::model::mounts::path_lock::{self, Claim};
@@ -89,7 +90,11 @@ fn add_links(
 /// The place that `request` asks for. Returns `None` for a path that does not exist or is hidden.
 fn find_place(tables: &Connection, caller: Caller, request: &wire::LookupRequest) -> Result<Option<Place>, ApplyError> {
     let place = match request.in_place && !request.path.is_empty() {
-        true => place_of_path(tables, caller, &parse_path(&request.path)?)?,
+        true => {
+            let path = parse_path(&request.path)?;
+            check_read_by_mount(tables, caller, request.mount_id, &path, Extent::Entry)?;
+            place_of_path(tables, caller, &path)?
+        }
         false => Some(place::require(request.place.as_ref())?.clone()),
     };
     match place {
@@ -124,6 +129,7 @@ pub(crate) fn lookup(
     let Some(place) = find_place(tables, caller, request)? else { return Ok((wire::LookupReply::default(), None)) };
     let directory = Directory::find(tables, caller, place.directory)?;
     let path = directory.join(&place.name)?;
+    check_read_by_mount(tables, caller, request.mount_id, &path, Extent::Entry)?;
     let entry = match entry::stat(tables, caller, &path) {
         Err(ApplyError::Refused(_)) => return Ok((wire::LookupReply::default(), None)),
         entry => entry?,
@@ -143,6 +149,7 @@ pub(crate) fn lookup(
     let mut lock = LockMode::None;
     if request.locks_except_mount != 0 && directory.view.is_live() {
         for path in file_name::other_paths(tables, name)?.iter().chain([&path]) {
+            check_read_by_mount(tables, caller, request.mount_id, path, Extent::Entry)?;
             lock = lock.max(strongest_lock(tables, path, number, request, now)?);
         }
     }
@@ -188,6 +195,12 @@ pub(crate) fn read_directory(
     (limit, budget): (usize, Budget),
 ) -> Result<wire::ReadDirectoryReply, ApplyError> {
     let Directory { id, view, path } = Directory::find(tables, caller, request.directory)?;
+    if request.names.is_empty() {
+        check_read_by_mount(tables, caller, request.mount_id, &path, Extent::Children)?;
+    }
+    for named in request.names.iter().take(limit).filter_map(|name| path.join(name).ok()) {
+        check_read_by_mount(tables, caller, request.mount_id, &named, Extent::Entry)?;
+    }
     let position = Some(request.after.as_str()).filter(|after| !after.is_empty());
     let asked = Listing { path: &path, prefix: "", directories: false, markers: false, position, limit, budget };
     let mut page = match flat(tables, caller, &asked) {
@@ -223,11 +236,8 @@ pub(crate) fn root(tables: &Connection, caller: Caller, path: &RemotePath) -> Re
         let PathLookup::Directory(found) = tree::lookup(tables, &bucket, path)? else {
             return Err(Refusal::not_a_directory(path.as_str()).into());
         };
-        let limits = restrictions::of(tables, bucket.id)?;
         (view, id) = (bucket.view, found);
-        has_rules = limits.max_file_bytes.is_some()
-            || !limits.allowed_extensions.is_empty()
-            || settings::of_bucket(tables, bucket.id)?.object_lock.is_some();
+        has_rules = restrictions::has_rules(tables, bucket.id)?;
     }
     Ok(wire::RegisterReply { root: Some(node(tables, caller, (view, id, ""), entry)?), lease_millis: 0, has_rules })
 }

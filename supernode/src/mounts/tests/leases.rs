@@ -15,12 +15,12 @@ use crate::trash::tests::trash_parts::restore;
 
 const OTHER: Writer<'_> = ("ada", 3, false);
 
-fn by_key(group: &mut TestGroup, key: &str, version: Option<u64>, action: ObjectAction) -> String {
+pub(super) fn by_key(group: &mut TestGroup, key: &str, version: Option<u64>, action: ObjectAction) -> String {
     group.change_object("ada", change(key, version, action)).err().unwrap_or("ok".into())
 }
 
 /// [`HOLDER`] leases `/ada/up/d`, which has upload 1, multipart upload 2 with part 3, version 5 and trash item 1.
-fn leased() -> TestGroup {
+pub(super) fn leased() -> TestGroup {
     let mut group = TestGroup::new();
     group.open("ada", "/ada/up/d/open");
     by_key(&mut group, "up/d/big", None, ObjectAction::CreateMultipart(Default::default()));
@@ -39,7 +39,7 @@ fn leased() -> TestGroup {
     group
 }
 
-const WRITERS: [fn(&mut TestGroup) -> String; 23] = [
+pub(super) const WRITERS: [fn(&mut TestGroup) -> String; 23] = [
     |it| it.publish(common::ids::UploadId::new(1), 5),
     |it| it.try_put("ada", "/ada/up/d/new", 1),
     |it| it.put_key("ada", "up/d/a//b", b"").err().unwrap_or("ok".into()),

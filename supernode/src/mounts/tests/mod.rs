@@ -1,6 +1,7 @@
 //! Tests of mounts, and the commands that they share.
 
 mod changes;
+mod delegations;
 mod inodes;
 mod leases;
 mod links;
@@ -68,6 +69,7 @@ impl TestGroup {
             place,
             with_content: false,
             locks_except_mount: own,
+            mount_id: self.last_holder(),
             write: None,
             ..Default::default()
         };
@@ -191,6 +193,9 @@ pub(crate) fn fill_tables(group: &mut TestGroup) {
     group.run(Command::ChangeFiles(group.files_command(HOLDER, actions))).unwrap();
     assert_eq!(group.count("locks"), 1);
     assert_eq!(group.lock_path(("ada", 9), Step::Begin, "/ada/locked", "deep"), "ok");
+    assert_eq!(group.make_directory("root", "/root/delegated"), "ok");
+    assert_eq!(group.mount(("root", 10, false), Step::Begin, "/root"), "ok");
+    assert!(group.delegate(("root", 10, false), "/root/delegated", wire::DelegationKind::Read).is_some());
 }
 
 pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
@@ -199,6 +204,7 @@ pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
     }
     registration::by_id(tables, HOLDER.1)?;
     registration::by_id(tables, 9)?;
+    crate::model::delegations::table::of_mount(tables, 10)?;
     for number in row::all::<u64>(tables, "SELECT number FROM file_names", [])? {
         file_name::with_number(tables, number)?;
     }

@@ -17,7 +17,12 @@ fn write((_, mount_id, exclusive): Writer<'_>, target: Option<Target>) -> Option
     })
 }
 
-fn opening(group: &mut TestGroup, writer: Writer<'_>, path: &str, target: Option<Target>) -> log::OpenUpload {
+pub(super) fn opening(
+    group: &mut TestGroup,
+    writer: Writer<'_>,
+    path: &str,
+    target: Option<Target>,
+) -> log::OpenUpload {
     log::OpenUpload { write: write(writer, target), ..group.open_command(writer.0, path) }
 }
 

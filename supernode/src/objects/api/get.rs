@@ -18,6 +18,7 @@ use crate::files::api::resolve;
 use crate::model::access::rules::{self, Permit};
 use crate::model::access::{by_key, public, user};
 use crate::model::buckets::settings;
+use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::error::ApplyError;
 use crate::model::names::history::{self, SelectedVersion};
 use crate::model::names::real_key;
@@ -65,9 +66,12 @@ fn find(tables: &Connection, caller: Caller, attempt: &Attempt<wire::GetObjectRe
     let wire::GetObjectRequest { ref bucket, ref key, version, read_offset, ref path, patch_bytes_max, request_id: _ } =
         attempt.request;
     let reading = Reading { offset: read_offset, patch_bytes_max, awaited: attempt.awaited };
+    let check_current =
+        |path: &_| if version.is_none() { check_read(tables, caller, path, Extent::Entry) } else { Ok(()) };
     if !path.is_empty() {
         let path = convert::parse_path(path)?;
         let permit = rules::authorize(tables, caller, &path, Rights::READ)?;
+        check_current(&path)?;
         let row = find_version(tables, caller, &permit, &path, version)?;
         let key = real_key::of_version(tables, &permit.bucket, &path, &row)?;
         let latest = Slot::of_key(tables, &permit.bucket, &key)?.current == Some(row.id);
@@ -77,6 +81,7 @@ fn find(tables: &Connection, caller: Caller, attempt: &Attempt<wire::GetObjectRe
     }
     let (path, key) = (by_key::key_path(bucket, key)?, key.clone());
     let permit = by_key::authorize(tables, caller, &path, Rights::READ)?;
+    check_current(&path)?;
     let (bucket, slot) = (&permit.bucket, Slot::of_key(tables, &permit.bucket, &key)?);
     let selected =
         by_key::select_version(tables, caller, &permit, &slot, version)?.ok_or_else(|| Refusal::no_path(&path))?;

@@ -49,7 +49,7 @@ pub(super) fn configure(request: Request<'_>, edit: impl FnOnce(&mut Configurati
     let Request { at, caller, change, .. } = request;
     let mut update = Update::of(by_key::authorize_manage(at.tables, caller, &change.bucket)?.bucket);
     update.edit_settings(at.tables, edit)?;
-    update.write(at.tables)?;
+    update.write(at)?;
     Ok(Outcome::default())
 }
 

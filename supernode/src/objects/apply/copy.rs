@@ -51,6 +51,9 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
             Refusal::invalid(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets")).into()
         );
     }
+    if copy.from_version.is_none() {
+        at.demand_lookup(&of_source.bucket, &from)?;
+    }
     let source = find_readable(at.tables, caller, &of_source, &from, copy.from_version)?;
     loss::require_content(at.tables, source.id, from.as_str())?;
     let candidate = target.offer(request.new_version(source.size_bytes))?;

@@ -14,6 +14,7 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::{by_key, rules};
 use crate::model::buckets::bucket::Bucket;
+use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::error::ApplyError;
 use crate::model::names::keys::Keys;
 use crate::model::names::slot::Slot;
@@ -42,10 +43,20 @@ pub(crate) fn objects(
         true => (visible_keys(tables, caller, &request.bucket, Rights::LIST)?, request.prefix.as_str()),
         false => (keys_at_path(tables, caller, &request.path)?, ""),
     };
+    check_read(tables, caller, &listed_path(request)?, Extent::Tree)?;
     let resume = request.after_version.filter(|_| request.versions);
     let mut pager = KeyPager::new(ranges, prefix, delimiter, PAGE_ITEMS_MAX.min(*limit), after_key, resume.is_some());
     let scope = if request.versions && bucket.view.is_live() { Scope::All } else { Scope::Current };
     Ok((page(tables, &bucket, scope, &mut pager, resume.map(|id| (after_key.as_str(), id)))?, pager))
+}
+
+/// A path that contains all keys of the listing.
+fn listed_path(request: &ListObjectsRequest) -> Result<RemotePath, Refusal> {
+    if !request.path.is_empty() {
+        return request.path.parse().map_err(|error| Refusal::invalid(ErrorCode::Path, error));
+    }
+    let directory = by_key::key_path(&request.bucket, &request.prefix).ok().and_then(|path| path.parent());
+    directory.map_or_else(|| by_key::bucket_path(&request.bucket), Ok)
 }
 
 fn visible_keys(

@@ -31,7 +31,8 @@ impl TestGroup {
             trash_keep_millis: KEEP_MILLIS,
             source: None,
         };
-        let Ok(Reply::ObjectsChanged(mut reply)) = self.run(Command::ChangeObjects(command)) else { panic!("refused") };
+        let reply = self.run(Command::ChangeObjects(command)).map_err(|refusal| refusal.code().to_owned())?;
+        let Reply::ObjectsChanged(mut reply) = reply else { panic!("{reply:?}") };
         let outcome = reply.outcomes.remove(0);
         outcome.refusal.clone().map_or(Ok(outcome), |refusal| Err(refusal.code))
     }

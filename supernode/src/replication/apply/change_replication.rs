@@ -38,7 +38,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeReplication) -> R
     let change = command.change.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the command is empty"))?;
     match validate(at.tables, change)? {
         ValidatedChange::Unchanged => {}
-        ValidatedChange::Policy(update) => update.write(at.tables)?,
+        ValidatedChange::Policy(update) => update.write(at)?,
         ValidatedChange::Drain(to) => {
             condition::set(at.tables, &to)?;
             scan::restart(at.tables)?;

@@ -8,7 +8,7 @@ use server::background::Step;
 
 use crate::context::Context;
 use crate::model::mounts::registration;
-use crate::model::totals;
+use crate::model::{delegations, totals};
 
 pub(crate) async fn count(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let mut census = context.scan_local(|tables| Ok(totals::usage_stats(tables)?)).await?;
@@ -16,6 +16,7 @@ pub(crate) async fn count(context: Arc<Context>, epoch: Epoch) -> Result<Step, R
     let now = context.now();
     (census.mounts, census.leases) =
         context.scan_local(move |tables| Ok(registration::count_live(tables, now)?)).await?;
+    census.delegations = context.scan_local(|tables| Ok(delegations::table::count_by_kind(tables)?)).await?;
     let wall_millis = context.clock.wall().as_millis();
     census.snapshots =
         context.scan_local(move |tables| Ok(crate::snapshots::read::status(tables, wall_millis)?)).await?;

@@ -18,6 +18,7 @@ use crate::context::names_group::unexpected_reply;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::rules;
+use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::error::ApplyError;
 use crate::model::trash::{trash_item, trash_part};
 
@@ -93,6 +94,7 @@ struct MatchingItems {
 
 fn find(tables: &Connection, caller: Caller, path: &RemotePath, before: u64) -> Result<MatchingItems, ApplyError> {
     let bucket = rules::authorize(tables, caller, path, Rights::DELETE)?.bucket;
+    check_read(tables, caller, path, Extent::Tree)?;
     let items = trash_item::items(tables, bucket.id, before, ITEMS_PER_STEP)?;
     let full = items.len() >= ITEMS_PER_STEP as usize;
     let (mut ids, mut parts) = (Vec::new(), false);

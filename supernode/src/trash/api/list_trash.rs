@@ -11,6 +11,7 @@ use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::page;
+use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::trash::trash_part;
 use crate::trash::read::{ListedItem, Listing, children, list};
 
@@ -47,7 +48,9 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
     let page = call
         .scan(move |tables| {
             let asked = Listing { path: &path, before, limit, rows_max, parts: request.inside };
-            list(tables, session.caller(tables)?, &asked, now)
+            let caller = session.caller(tables)?;
+            check_read(tables, caller, &path, Extent::Tree)?;
+            list(tables, caller, &asked, now)
         })
         .await?;
     Ok(wire::ListReply {

@@ -151,6 +151,8 @@ fn check_opening(
     caller: Caller,
     command: &log::OpenUpload,
 ) -> Result<UploadTerms, ApplyError> {
+    // The target of a mount is only checked at publication.
+    let at = if mount_write(command.write.as_ref()).is_some() { ApplyContext { delegations: None, ..at } } else { at };
     let target = authorize(at, caller, &command.path)?;
     if user.uploads_open >= command.open_per_user_max {
         return Err(Refusal::new(
@@ -242,7 +244,7 @@ pub(super) fn answer_retry(
 }
 
 fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) -> Result<UploadTerms, ApplyError> {
-    let target = authorize(at, caller, &session.path)?;
+    let target = authorize(ApplyContext { delegations: None, ..at }, caller, &session.path)?;
     let quota = target.quota(session.bytes_reserved_for(target.bucket.owner))?;
     let write = session.metadata.0.write.as_ref();
     let quota = match mount_write(write) {

@@ -25,7 +25,8 @@ use crate::model::clusters::cluster::Cluster;
 use crate::model::clusters::held::HeldUpload;
 use crate::model::clusters::replicate::{self, Progress};
 use crate::model::counter;
-use crate::model::error::ApplyError;
+use crate::model::delegations::commands::{OnConflict, watch};
+use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::{cluster, parse_path};
 use crate::model::patches::fold;
 use crate::model::uploads::lost;
@@ -140,9 +141,11 @@ fn decide(
     trash_keep_millis: u64,
 ) -> Result<log::PublishOutcome, ApplyError> {
     let mut ended = session.clone();
-    let outcome = match publish_open(at, &mut ended, cluster, item, trash_keep_millis) {
-        Ok(Progress::Held) => return keep_open(at, session, has_row, item),
-        outcome => outcome.map(drop),
+    let publish = |at: ApplyContext<'_>| split_refusal(publish_open(at, &mut ended, cluster, item, trash_keep_millis));
+    let outcome = match watch(at, OnConflict::Undo, publish)? {
+        (_, Some(_)) => return keep_open(at, session, has_row, item, "a mount's delegation"),
+        (Ok(Progress::Held), None) => return keep_open(at, session, has_row, item, "its copies in other clusters"),
+        (outcome, None) => outcome.map(drop).map_err(ApplyError::from),
     };
     let session = &ended;
     let end = |end: &End| match has_row {
@@ -164,20 +167,21 @@ fn decide(
     }
 }
 
-/// Leaves an upload undecided while it waits for copies in other clusters. Inserts the session's row if there is none
-/// yet. The row is needed if the upload fails later, because the copies are released when the row is marked as ended.
+/// Leaves an upload undecided, with the code for which a cluster soon asks again. Inserts the session's row if there is
+/// none yet. The row is needed if the upload fails later, because copies are released when the row is marked as ended.
 fn keep_open(
     at: ApplyContext<'_>,
     session: &UploadSession,
     has_row: bool,
     item: &log::PublishItem,
+    awaited: &str,
 ) -> Result<log::PublishOutcome, ApplyError> {
     if !has_row {
         session::insert(at.tables, session)?;
         let source = item.opening.as_ref().and_then(|opening| opening.upload.as_ref()?.source.clone());
         audit_log::save_source(at.tables, session.id, source)?;
     }
-    let message = "the upload waits for its copies in other clusters";
+    let message = format!("the upload waits for {awaited}");
     Ok(undecided(session.id, &Refusal::new(Kind::Retry, ErrorCode::Replicating, message)))
 }
 

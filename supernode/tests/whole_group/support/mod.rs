@@ -13,6 +13,7 @@ use dbfs_supernode::{Config, Seams};
 use dbfs_tests::eventually;
 use proto::buckets::v1::buckets_client::BucketsClient;
 use proto::error::RpcError;
+use proto::mounts::v1::mounts_client::MountsClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
 use proto::registry::v1 as registry;
@@ -171,6 +172,7 @@ impl Supernode {
 pub struct Client {
     pub names: NamesClient,
     pub buckets: BucketsClient,
+    pub mounts: MountsClient,
     pub trash: TrashClient,
     pub token: String,
     random: Random,
@@ -229,6 +231,7 @@ impl Client {
         Self {
             names: NamesClient::new(channel.clone()),
             buckets: BucketsClient::new(channel.clone()),
+            mounts: MountsClient::new(channel.clone()),
             trash: TrashClient::new(channel),
             token: String::new(),
             random: Random::system(),

@@ -37,7 +37,7 @@ impl TestGroup {
         self.run_files(self.command_in_place(writer, vec![action])).remove(0)
     }
 
-    fn act_in_place(&mut self, writer: Writer<'_>, action: Action) -> String {
+    pub(super) fn act_in_place(&mut self, writer: Writer<'_>, action: Action) -> String {
         self.outcome_in_place(writer, action).err().unwrap_or("ok".into())
     }
 
@@ -58,7 +58,7 @@ impl TestGroup {
         Action::Link(wire::Link { from: self.place(from), number: self.shared_number(from), to: self.place(to) })
     }
 
-    fn link(&mut self, writer: Writer<'_>, from: &str, to: &str) -> String {
+    pub(super) fn link(&mut self, writer: Writer<'_>, from: &str, to: &str) -> String {
         self.act_in_place(writer, self.link_action(from, to))
     }
 

@@ -1,0 +1,60 @@
+//! Applies `ChangeDelegations`. Only a grant raises a kind, so the other changes are safe however late they commit.
+
+use proto::error::ErrorCode;
+use proto::mounts::v1 as wire;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_delegations::Change;
+use proto::names_log::v1::reply::Body as Reply;
+use service::row::{Encoded, TableRow};
+
+use crate::core::delegation::demand::prefix_of;
+use crate::core::refusal::Refusal;
+use crate::model::apply_context::ApplyContext;
+use crate::model::counter;
+use crate::model::delegations::table::{self, Delegation, StoredKind};
+use crate::model::delegations::terms;
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
+
+pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeDelegations) -> Result<Reply, ApplyError> {
+    let lower = |kept: &wire::Delegation| table::lower(at.tables, kept.id, kept.kind());
+    match &command.change {
+        Some(Change::Grant(asked)) => return grant(at, command, asked).map(Reply::Delegated),
+        Some(Change::GiveBack(returned)) => {
+            let caller = caller(at, command.caller)?;
+            for own in table::of_mount(at.tables, returned.mount_id)?.iter().filter(|row| row.belongs_to(caller)) {
+                returned.delegations.iter().filter(|kept| kept.id == own.id).try_for_each(lower)?;
+            }
+        }
+        Some(Change::Recall(recall)) => table::recall(at.tables, recall)?,
+        Some(Change::Revoke(revoked)) => revoked.delegations.iter().try_for_each(lower)?,
+        None => return Err(Refusal::invalid(ErrorCode::Invalid, "the command has no change").into()),
+    }
+    Ok(Reply::Done(log::Done {}))
+}
+
+fn grant(
+    at: ApplyContext<'_>,
+    command: &log::ChangeDelegations,
+    asked: &wire::DelegateRequest,
+) -> Result<wire::DelegateReply, ApplyError> {
+    let caller = caller(at, command.caller)?;
+    let trust_millis = u32::try_from(command.trust_millis).unwrap_or(u32::MAX);
+    let refused = wire::DelegateReply { delegation: None, trust_millis: trust_millis.into() };
+    let Some(offer) = terms::offer(at, caller, asked)? else { return Ok(refused) };
+    let row = Delegation {
+        bucket: offer.bucket,
+        id: counter::DELEGATION.next(at.tables)?,
+        mount: asked.mount_id,
+        user: caller.id,
+        login: Encoded(command.caller.unwrap_or_default()),
+        prefix: prefix_of(offer.path.as_str()),
+        kind: StoredKind(offer.kind),
+        allowed: StoredKind(offer.kind),
+        is_urgent: false,
+        may_write: offer.may_write,
+        trust_millis,
+    };
+    row.insert(at.tables)?;
+    Ok(wire::DelegateReply { delegation: Some(wire::Delegation { id: row.id, kind: offer.kind.into() }), ..refused })
+}

@@ -1,0 +1,170 @@
+//! Which commands and queries recall a delegation.
+
+use proto::objects::v1::CopyFile;
+
+use super::*;
+use crate::model::buckets::{bucket, settings};
+use crate::model::delegations::queries::{Extent, check_read};
+use crate::mounts::tests::uploads::opening;
+use crate::trash::tests::trash_parts::restore;
+
+/// The position of the lock in [`WRITERS`].
+const LOCK: usize = 21;
+
+#[test]
+fn every_writer_recalls_and_succeeds_after_the_return() {
+    for (at, writer) in WRITERS.into_iter().enumerate().filter(|(at, _)| *at != LOCK) {
+        let mut group = delegated(Read);
+        let rows = |group: &TestGroup| ["files", "directories", "versions", "trash"].map(|table| group.count(table));
+        let before = rows(&group);
+        assert_eq!(writer(&mut group), if at == 0 { "E_REPLICATING" } else { "E_BUSY" }, "writer {at}");
+        assert_eq!((rows(&group), group.allowed(DELEGATE)), (before, vec![NONE]), "writer {at}");
+        group.obey_recalls(DELEGATE);
+        assert_eq!(writer(&mut group), "ok", "writer {at}");
+    }
+}
+
+#[test]
+fn lifecycle_rule_recalls() {
+    let mut group = delegated(Read);
+    let versions = vec![log::ExpiredVersion { key: "up/d/f".into(), version: 5, latest: true }];
+    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let revision = settings::configuration(&group.tables, bucket).unwrap().revision;
+    let expiry = log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() };
+    assert_eq!(group.code(Command::ExpireObjects(expiry)), "E_BUSY");
+    assert!(group.node("/ada/up/d/f").is_some());
+}
+
+#[test]
+fn denied_and_unrelated_changes_recall_nothing() {
+    let mut group = delegated(WriteBack);
+    assert_eq!([group.try_put("bob", "/ada/up/d/x", 1), group.delete("bob", "/ada/up", true)], ["E_NOT_FOUND"; 2]);
+    assert_eq!(["/ada/up/d-1", "/ada/up/d0", "/ada/up/e/f"].map(|path| group.try_put("ada", path, 1)), ["ok"; 3]);
+    assert_eq!(group.allowed(DELEGATE), [WriteBack]);
+}
+
+fn copy_from(group: &mut TestGroup, from: &str) -> String {
+    let copy = CopyFile { from: from.into(), from_version: None, to: "/ada/copy".into() };
+    by_key(group, "", None, ObjectAction::CopyFile(copy))
+}
+
+type Request = fn(&mut TestGroup) -> String;
+
+/// Commands that change nothing in [`ROOT`], each with the highest kind that it tolerates, and its final outcome.
+const READERS: [(Request, DelegationKind, &str); 8] = [
+    (WRITERS[LOCK], Create, "ok"),
+    (|it| it.lock_path(("ada", 9), Step::Begin, "/ada", "deep"), Create, "ok"),
+    (|it| it.mkdir(SHARED, "/ada/up/d/f", CHOSEN), Create, "E_EXISTS"),
+    (|it| copy_from(it, "/ada/up/d/f"), Create, "ok"),
+    (|it| copy_from(it, "/ada/up/d/new"), Read, "E_NOT_FOUND"),
+    (|it| it.move_to(SHARED, "/ada/up/d/new", "/ada/moved"), Read, "E_ABSENT"),
+    (
+        |it| it.change("ada", AccessChange::CreateShare(crate::access::tests::shares::link(1, "/ada/up/d/new"))),
+        Read,
+        "E_NOT_FOUND",
+    ),
+    (TestGroup::take_snapshot, Read, "ok"),
+];
+
+#[test]
+fn command_that_depends_on_deferred_changes_lowers_the_delegation_to_reading() {
+    for (at, (reader, tolerated, outcome)) in READERS.into_iter().enumerate() {
+        assert_eq!(reader(&mut delegated(tolerated)), outcome, "reader {at}");
+        let mut group = delegated(if tolerated == Read { Create } else { WriteBack });
+        assert_eq!(reader(&mut group), "E_BUSY", "reader {at}");
+        group.obey_recalls(DELEGATE);
+        assert_eq!((reader(&mut group).as_str(), group.allowed(DELEGATE)), (outcome, vec![Read]), "reader {at}");
+    }
+}
+
+#[test]
+fn query_needs_a_recall_only_if_deferred_changes_could_alter_its_answer() {
+    for kind in [Read, Create, WriteBack] {
+        let mut group = delegated(kind);
+        assert_eq!(group.grant("ada", "/ada/up/other", "bob", Rights::PUBLIC), "ok");
+        for (path, extent, tolerated) in [
+            ("/ada/up/d/f", Extent::Entry, Create),
+            ("/ada/up/d/f", Extent::Tree, Create),
+            ("/ada/up/d/f", Extent::Deletion, NONE),
+            ("/ada/up/d/new", Extent::Entry, Read),
+            (ROOT, Extent::Entry, Create),
+            (ROOT, Extent::Children, Read),
+            ("/ada/up", Extent::Entry, WriteBack),
+            ("/ada/up", Extent::Children, Create),
+            ("/ada", Extent::Children, WriteBack),
+            ("/", Extent::Tree, Read),
+            ("/ada@s/up/d", Extent::Tree, WriteBack),
+        ] {
+            let check = |user| code(check_read(&group.tables, group.as_caller(user), &path.parse().unwrap(), extent));
+            let expected = if kind > tolerated { "E_BUSY" } else { "ok" };
+            assert_eq!(["ada", "bob"].map(check), [expected, "ok"], "{kind:?} {path}");
+        }
+    }
+}
+
+#[test]
+fn recall_neither_splits_a_batch_nor_is_stored_under_its_key() {
+    let mut group = delegated(Read);
+    let create = |path, number| put(Target { if_absent: true, ..group.target(path, number) }, b"data");
+    let batch = group.files_command(SHARED, vec![create("/ada/a", CHOSEN), create("/ada/up/d/b", CHOSEN + 1)]);
+    let dedupe = log::Dedupe {
+        user_id: group.caller("ada").user_id,
+        key: vec![9; 16].into(),
+        key_born_millis: group.now,
+        command_digest: vec![1; 32].into(),
+    };
+    let command = log::Command { dedupe: Some(dedupe), body: Some(Command::ChangeFiles(batch)), ..Default::default() };
+    assert_eq!(group.apply(command.clone()).refusal.unwrap().code, "E_BUSY");
+    assert_eq!(group.node("/ada/a"), None);
+    group.obey_recalls(DELEGATE);
+    let reply = group.apply(command.clone());
+    assert!(group.node("/ada/a").is_some() && group.node("/ada/up/d/b").is_some());
+    assert!(group.delegate(DELEGATE, ROOT, Read).is_some());
+    assert_eq!((group.apply(command), group.allowed(DELEGATE)), (reply, vec![Read]));
+}
+
+#[test]
+fn holder_recalls_its_own_delegation_only_by_moving_the_directory() {
+    let mut group = delegated(WriteBack);
+    // With a second holder, the changes take the general path.
+    assert_eq!(group.make_directory("ada", "/ada/other"), "ok");
+    assert!(group.delegate(SHARED, "/ada/other", WriteBack).is_some());
+    let target = group.target("/ada/up/d/large", CHOSEN);
+    let upload = opening(&mut group, DELEGATE, "/ada/up/d/large", Some(target));
+    let id = group.open_with(upload.clone()).unwrap();
+    assert_eq!((group.open_with(upload), group.publish(id, 100).as_str()), (Ok(id), "ok"));
+    for (path, number) in [("/ada/up/d/a", CHOSEN + 1), ("/ada/up/d/b", CHOSEN + 2), ("/ada/up/d/c", CHOSEN + 3)] {
+        assert_eq!(group.mkdir(DELEGATE, path, number), "ok");
+    }
+    assert!(["/ada/up/d/b", "/ada/up/d/c"].iter().all(|path| group.delegate(DELEGATE, path, Read).is_some()));
+    assert_eq!(group.move_to(DELEGATE, "/ada/up/d/a", "/ada/up/d/b"), "ok");
+    assert_eq!(group.unlink(DELEGATE, "/ada/up/d/c", true), "ok");
+    assert_eq!(group.unlink(DELEGATE, ROOT, true), "E_NOT_EMPTY");
+    assert_eq!(group.allowed(DELEGATE), [WriteBack]);
+
+    assert_eq!(group.mount(SHARED, Step::End, ""), "ok");
+    assert_eq!(group.move_to(DELEGATE, "/ada/up", "/ada/final"), "E_BUSY");
+    group.obey_recalls(DELEGATE);
+    assert_eq!(group.move_to(DELEGATE, "/ada/up", "/ada/final"), "ok");
+}
+
+#[test]
+fn change_at_another_name_of_a_file_recalls() {
+    let mut group = mounted();
+    assert_eq!(group.make_directory("ada", "/ada/e"), "ok");
+    assert_eq!(group.link(SHARED, "/ada/up/d/f", "/ada/e/g"), "ok");
+    let changes: [Request; 6] = [
+        |it| it.act_in_place(SHARED, put(it.target("/ada/e/g", it.inode("/ada/up/d/f").number), b"new")),
+        |it| it.link(SHARED, "/ada/e/g", "/ada/e/h"),
+        |it| it.try_put("ada", "/ada/e/h", 1),
+        |it| it.delete("ada", "/ada/e", true),
+        |it| restore(it, crate::model::counter::TRASH.get(&it.tables).unwrap(), "", ""),
+        |it| it.delete("ada", "/ada/e/g", false),
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        assert!(group.delegate(DELEGATE, ROOT, Read).is_some());
+        assert_eq!(change(&mut group), "E_BUSY", "change {at}");
+        group.obey_recalls(DELEGATE);
+        assert_eq!(change(&mut group), "ok", "change {at}");
+    }
+}
