@@ -145,7 +145,7 @@ impl Mounts {
             "create a directory" => Action::MakeDirectory(mounts::MakeDirectory { place, ..Default::default() }),
             "rename" => Action::Rename(mounts::Rename { from: place, to: self.place("full"), ..Default::default() }),
             "link" => Action::Link(mounts::Link { from: place, number, to: self.place("full") }),
-            "remove" => Action::Remove(mounts::Remove { place, is_directory: true, disposal: None }),
+            "remove" => Action::Remove(mounts::Remove { place, is_directory: true, disposal: None, expected: None }),
             "set attributes" => Action::SetAttributes(mounts::SetAttributes { place, number, ..Default::default() }),
             "set an upload's target" => {
                 Action::SetTarget(mounts::SetTarget { upload_id: self.upload, ..Default::default() })

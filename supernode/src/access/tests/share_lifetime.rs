@@ -77,8 +77,8 @@ fn expire_file(group: &mut TestGroup) {
 fn set_rules(group: &mut TestGroup, edit: fn(&mut BucketSettings)) {
     let mut update = Update::of(bucket::by_name(&group.tables, "ada").unwrap().unwrap());
     update.edit_settings(&group.tables, |it| edit(&mut it.settings.0)).unwrap();
-    update.write(&group.tables).unwrap();
     let at = ApplyContext::new(&group.tables, ClusterTime::from_millis(group.now), u64::MAX);
+    update.write(at).unwrap();
     review_shares::apply(at, Cause { wall_millis: group.now, by_key: false }).unwrap();
 }
 

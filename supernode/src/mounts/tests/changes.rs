@@ -30,7 +30,7 @@ fn rewrite(group: &mut TestGroup, writer: Writer<'_>, path: &str, content: &[u8]
 
 fn remove(group: &TestGroup, path: &str, is_open: bool) -> Action {
     let disposal = discard(group, path, is_open);
-    Action::Remove(wire::Remove { place: group.place(path), is_directory: false, disposal })
+    Action::Remove(wire::Remove { place: group.place(path), is_directory: false, disposal, expected: None })
 }
 
 #[test]

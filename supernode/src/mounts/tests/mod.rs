@@ -147,7 +147,10 @@ impl TestGroup {
     }
 
     fn unlink(&mut self, writer: Writer<'_>, path: &str, is_directory: bool) -> String {
-        self.act(writer, Action::Remove(wire::Remove { place: self.place(path), is_directory, disposal: None }))
+        self.act(
+            writer,
+            Action::Remove(wire::Remove { place: self.place(path), is_directory, disposal: None, expected: None }),
+        )
     }
 
     fn set_attributes(&mut self, writer: Writer<'_>, path: &str, set: &[(&str, &str)], remove: &[&str]) -> String {

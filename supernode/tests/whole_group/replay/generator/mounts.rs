@@ -179,12 +179,14 @@ fn action(draw: &Draw) -> Action {
                 to: place(draw, to),
                 if_absent: draw.chance(25),
                 replaced: disposal(draw, to),
+                expected: None,
             })
         }
         11..13 => Action::Remove(wire::Remove {
             place: place(draw, path),
             is_directory: draw.chance(40),
             disposal: disposal(draw, path),
+            expected: None,
         }),
         13..15 => Action::SetAttributes(wire::SetAttributes {
             place: own_place(draw, path),
