@@ -14,6 +14,7 @@ use cli::{Remote, run_interruptible};
 use common::error::chain;
 use common::shutdown::Shutdown;
 use proto::error::ErrorCode;
+use proto::mounts::v1::{RegisterRequest, Step};
 use serde_json::json;
 use server::probes;
 
@@ -141,12 +142,17 @@ async fn serve_metrics(context: &Context, args: &Args, options: &Options) -> Res
     Ok(seams)
 }
 
-/// Ends the lease and the locks of a process that could not do so itself. If that fails, they expire.
+/// Ends the lease, locks and delegations of a process that could not do so itself. If that fails, they expire.
 async fn end_previous_mount(connection: &Connection, previous: Option<Record>) {
     if let Some(previous) = previous
         && previous.report.is_none_or(|report| report.failure.is_some())
     {
-        connection.client.mounts().break_lease(previous.mount_id).await.ok();
+        // A break would wait for the delegations to expire. It is needed only if the login differs.
+        let mounts = connection.client.mounts();
+        let end = RegisterRequest { mount_id: previous.mount_id, step: Step::End.into(), mount: None };
+        if mounts.register(end).await.is_err() {
+            mounts.break_lease(previous.mount_id).await.ok();
+        }
     }
 }
 

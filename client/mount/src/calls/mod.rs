@@ -7,11 +7,12 @@ mod stale;
 
 mod append;
 mod create;
+pub(crate) mod in_use;
 mod limits;
 mod link;
 mod listing;
 mod locks;
-pub(crate) mod open;
+mod open;
 mod prefetch;
 mod read;
 mod refresh;

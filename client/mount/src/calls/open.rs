@@ -3,6 +3,7 @@
 //! Invariant: a change of existing bytes is never published in the background, while the program may still be making
 //! it. For files that only grow, see `publish/interim.rs`.
 
+use super::in_use::FileInUse;
 use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
@@ -15,24 +16,6 @@ use crate::state::write_state::WriteState;
 
 const OUTDATED_IN_KERNEL: Error =
     Error::new(Errno::STALE, "the kernel has cached an earlier version or name of the file");
-
-/// Counts as an open handle of a file. Must not be dropped while the state is locked.
-pub(crate) struct FileInUse {
-    filesystem: Filesystem,
-    id: NodeId,
-}
-
-impl FileInUse {
-    pub(crate) const fn id(&self) -> NodeId {
-        self.id
-    }
-}
-
-impl Drop for FileInUse {
-    fn drop(&mut self) {
-        self.filesystem.end_use(self.id);
-    }
-}
 
 impl Filesystem {
     /// Opens a file.
@@ -137,34 +120,6 @@ impl Filesystem {
         let handle = state.handles.next_id();
         state.handles.files.insert(handle, OpenFile { id, mode });
         Ok(handle)
-    }
-
-    pub(crate) fn begin_use(&self, state: &mut State, id: NodeId) -> FileInUse {
-        state.tree.hold(id);
-        state.tree.file(id).map(|file| file.users += 1).ok();
-        FileInUse { filesystem: self.clone(), id }
-    }
-
-    fn end_use(&self, id: NodeId) {
-        let state = &mut *self.state.lock();
-        let is_removed = state.tree.node(id).is_ok_and(|node| node.link == Link::Removed);
-        if let Ok(file) = state.tree.file(id) {
-            file.users -= 1;
-            if file.users == 0 {
-                // A rescue may need the base.
-                if !file.has_unpublished_changes() {
-                    file.content().base.close();
-                }
-                file.lock_number = None;
-                file.refused_write = None;
-                if is_removed {
-                    file.reset(Default::default());
-                    file.stream.restart();
-                }
-                self.settle_failure(state, id);
-            }
-        }
-        state.tree.release_to_cache(id);
     }
 
     /// One descriptor of `handle` is closed. Publishes the file, and releases the `fcntl` locks of `lock_owner`.

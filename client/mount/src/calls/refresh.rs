@@ -25,8 +25,8 @@ const ORDERED_LOOKUPS: u32 = 6;
 const UNORDERED_ENTRIES_MAX: usize = 4 * BATCH_ENTRIES_MAX;
 
 impl Filesystem {
-    /// Returns the entry if a batch has refreshed it. Each refresh answers only one lookup, because the kernel repeats a
-    /// lookup when it needs a current answer.
+    /// Returns the entry if a batch has refreshed it. Each refresh answers only one lookup, because the kernel repeats
+    /// a lookup when it needs a current answer.
     pub(super) async fn refresh_in_batch(&self, parent: NodeId, name: &str) -> Result<Option<NodeId>> {
         let (request, asked) = {
             let state = &mut *self.working_state()?;

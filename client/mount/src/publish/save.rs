@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use tokio::sync::OwnedMutexGuard;
 
 use super::job::attribute_action;
-use crate::calls::open::FileInUse;
+use crate::calls::in_use::FileInUse;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;

@@ -8,9 +8,8 @@
 
 use std::sync::Arc;
 
-use super::delegations::DelegationId;
 use super::node::{Body, Link, Node, NodeId};
-use super::policy::Policy;
+use super::policy::{DelegationId, Policy};
 use super::tree::Tree;
 
 impl Tree {

@@ -10,7 +10,7 @@ use common::time::{Instant, WallTime};
 use proto::mounts::v1 as wire;
 
 use super::node::NodeId;
-use super::policy::Policy;
+use super::policy::{DelegationId, Policy};
 
 /// Applies until the supernodes have reported their setting.
 const DEFAULT_TRUST: Duration = Duration::from_secs(5);
@@ -18,14 +18,6 @@ const DEFAULT_TRUST: Duration = Duration::from_secs(5);
 const HELD_MAX: usize = 64;
 /// An unused delegation is returned after this many periods of trust.
 const IDLE_PERIODS: u32 = 12;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct DelegationId(u64);
-
-impl DelegationId {
-    /// The lease of an exclusive mount, which covers every node and is never recalled.
-    pub(super) const LEASE: Self = Self(0);
-}
 
 /// A reading of both clocks. The monotonic one stands still while the machine sleeps.
 #[derive(Clone, Copy, Default)]

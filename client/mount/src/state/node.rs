@@ -7,9 +7,9 @@ use common::path::RemotePath;
 use common::time::Instant;
 use proto::mounts::v1 as wire;
 
-use super::delegations::DelegationId;
 use super::demand::{Demand, Scan};
 use super::file::File;
+use super::policy::DelegationId;
 use crate::attributes::{Attributes, Edit, Kind, Properties};
 use crate::error::{Errno, Error, Result};
 

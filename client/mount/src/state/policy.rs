@@ -5,6 +5,14 @@
 
 use proto::mounts::v1::DelegationKind;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DelegationId(pub(super) u64);
+
+impl DelegationId {
+    /// The lease of an exclusive mount, which covers every node and is never recalled.
+    pub(super) const LEASE: Self = Self(0);
+}
+
 /// Applies to a node's attributes, and to its content or its names. Each policy allows more than the one before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Policy {
