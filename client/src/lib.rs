@@ -36,6 +36,7 @@ pub mod access;
 pub mod backup;
 pub mod buckets;
 pub mod copy;
+pub mod disk_cache;
 pub mod download;
 pub mod erasure;
 pub mod gateway;

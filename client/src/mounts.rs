@@ -57,8 +57,12 @@ impl<'a> Mounts<'a> {
                 self.0.0.require_level(levels::BROWSING, PATH_LOCKS).await?;
             }
             if !self.0.0.has_level(levels::SAFEGUARDS).await? {
-                request.mount =
-                    request.mount.map(|it| wire::MountDescription { unsaved: None, write_back: false, ..it });
+                request.mount = request.mount.map(|it| wire::MountDescription {
+                    unsaved: None,
+                    write_back: false,
+                    disk_cache: None,
+                    ..it
+                });
             }
             match request.step() {
                 // A renewal is idempotent. With a key, the supernodes would store a reply for each one.

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::control::Rpc;
-use proto::ticket::v1::Signed;
+use proto::ticket::v1::{Location, Signed};
 use proto::ticket::{Body, Purpose};
 
 use crate::error::Error;
@@ -36,9 +36,14 @@ impl Ticket {
 /// The oldest version id under which a cluster stores the content that a read ticket covers. The ticket is not
 /// verified, so the result is only a hint.
 pub(crate) fn stored_version(ticket: &[u8]) -> Option<VersionId> {
+    locations(ticket)?.iter().map(|location| location.stored_as).min().map(VersionId::new)
+}
+
+/// The clusters at which a read ticket is valid. The ticket is not verified, so it must come from a supernode.
+pub(crate) fn locations(ticket: &[u8]) -> Option<Vec<Location>> {
     let Purpose::Read(read) = Body::decode(Signed::decode(ticket).ok()?.body).ok()?.purpose? else { return None };
-    let first = read.stored_as.unwrap_or(read.version);
-    Some(VersionId::new(read.others.iter().map(|other| other.stored_as).fold(first, u64::min)))
+    let first = Location { cluster_id: read.cluster_id, stored_as: read.stored_as.unwrap_or(read.version) };
+    Some(std::iter::once(first).chain(read.others).collect())
 }
 
 /// The latest ticket of one upload or download.

@@ -22,6 +22,7 @@ spec:
       image: registry.example.org/dbfs:0.2.0
       imagePullPolicy: IfNotPresent
       restartPolicy: Always
+      # For data that is read repeatedly, add --cache-size=20GiB. The cache is in the volume `state`.
       args: [mount, /admin, /dbfs/files, --allow-other, --state-dir=/state, "--metrics=0.0.0.0:9100"]
       envFrom:
         - secretRef: {name: dbfs-mount}
@@ -49,6 +50,7 @@ spec:
     # Keep `medium: Memory`. The kubelet deletes a disk volume recursively, and so would delete every file in DBFS
     # through a mount that is still there. It must unmount a memory volume first, which fails while the mount exists.
     - {name: dbfs, emptyDir: {medium: Memory}}
-    # Unsaved files are deleted with the pod. Use a persistent volume to keep them.
+    # Unsaved files and the disk cache are deleted with the pod. Use a persistent volume to keep them. The mount cannot
+    # see a `sizeLimit` or a limit on ephemeral storage, so those must exceed --cache-size plus --staging-size.
     - {name: state, emptyDir: {}}
     - {name: ca, configMap: {name: dbfs-ca}}

@@ -40,11 +40,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Buf, BufMut};
+use common::cache::{BlockFile, block_at};
 use common::checksum::crc64;
 use common::encryption::{Cipher, Domain};
 use common::ids::{AttemptId, Digest};
 use common::time::WallTime;
-use common::units::{BLOCK_BYTES, CHUNK_BYTES_MAX};
+use common::units::CHUNK_BYTES_MAX;
 use proto::bulk::blocks;
 
 use super::entry::{ALIAS_BYTES, ChunkInfo, HEADER_BYTES};
@@ -59,16 +60,22 @@ pub(super) fn name(key: AttemptId, unique: u64) -> String {
 }
 
 pub(super) struct CacheFile {
-    file: File,
+    blocks: BlockFile,
     chunk: ChunkInfo,
     cipher: Cipher,
     domain: Domain,
 }
 
 impl CacheFile {
+    fn new(file: File, path: &Path, chunk: ChunkInfo, cipher: &Cipher) -> Self {
+        let blocks =
+            BlockFile { file, key: chunk.key, table_offset: HEADER_BYTES as u64, data_offset: chunk.data_offset() };
+        Self { blocks, chunk, cipher: cipher.clone(), domain: domain(path) }
+    }
+
     pub(super) fn create(path: &Path, chunk: ChunkInfo, cipher: &Cipher) -> io::Result<Self> {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-        Ok(Self { file, chunk, cipher: cipher.clone(), domain: domain(path) })
+        Ok(Self::new(file, path, chunk, cipher))
     }
 
     /// Opens the file for reading, and records the use.
@@ -76,7 +83,7 @@ impl CacheFile {
         let file = File::open(path)?;
         // A failure affects only the order of eviction after a restart.
         let _ = file.set_modified(UNIX_EPOCH + Duration::from_millis(now.as_millis()));
-        Ok(Self { file, chunk, cipher: cipher.clone(), domain: domain(path) })
+        Ok(Self::new(file, path, chunk, cipher))
     }
 
     /// Writes the blocks that begin `offset` bytes into the chunk.
@@ -86,10 +93,7 @@ impl CacheFile {
             stored.to_mut().resize(stored_length(&self.cipher, data.len()), 0);
             self.cipher.encrypt(self.domain, position, stored.to_mut());
         }
-        let checksums = blocks::checksums(self.chunk.key, block_at(offset), &stored);
-        let table: Vec<u8> = checksums.into_iter().flat_map(u64::to_be_bytes).collect();
-        self.file.write_all_at(&table, checksum_offset(offset))?;
-        self.file.write_all_at(&stored, position)
+        self.blocks.write(offset, &stored)
     }
 
     pub(super) fn write_header(&self) -> io::Result<()> {
@@ -100,7 +104,7 @@ impl CacheFile {
         header.put_slice(self.chunk.digest.bytes());
         header.put_u64(crc64(&header));
         self.cipher.encrypt(self.domain, 0, &mut header);
-        self.file.write_all_at(&header, 0)
+        self.blocks.file.write_all_at(&header, 0)
     }
 
     /// Fills `data` with the verified blocks that begin `offset` bytes into the chunk. Returns their checksums,
@@ -123,12 +127,9 @@ impl CacheFile {
 
     /// Reads, verifies and decrypts blocks. Returns the stored checksums.
     fn read_stored(&self, offset: u64, data: &mut [u8]) -> io::Result<Vec<u64>> {
-        let (position, mut table) = (self.chunk.data_offset() + offset, vec![0; 8 * blocks::count(data.len())]);
-        self.file.read_exact_at(&mut table, checksum_offset(offset))?;
-        self.file.read_exact_at(data, position)?;
-        let checksums: Vec<u64> = table.as_chunks().0.iter().copied().map(u64::from_be_bytes).collect();
-        blocks::verify(self.chunk.key, block_at(offset), data, &checksums).map_err(io::Error::other)?;
-        self.cipher.decrypt(self.domain, position, data);
+        let checksums = self.blocks.read_checksums(offset, data.len())?;
+        self.blocks.read(offset, data, &checksums)?;
+        self.cipher.decrypt(self.domain, self.chunk.data_offset() + offset, data);
         Ok(checksums)
     }
 }
@@ -164,14 +165,6 @@ fn domain(path: &Path) -> Domain {
 /// Encrypted data is padded with zeros to a whole number of AES blocks.
 const fn stored_length(cipher: &Cipher, length: usize) -> usize {
     if cipher.is_active() { length.next_multiple_of(16) } else { length }
-}
-
-pub(super) const fn block_at(offset: u64) -> u32 {
-    (offset / BLOCK_BYTES as u64) as u32
-}
-
-fn checksum_offset(offset: u64) -> u64 {
-    HEADER_BYTES as u64 + 8 * u64::from(block_at(offset))
 }
 
 /// Returns the complete cache files in `directory`, each with the time of its last use, and deletes those that

@@ -7,12 +7,13 @@ use std::io;
 use std::sync::Arc;
 
 use chunkstore::reader::Part;
+use common::cache::block_at;
 use common::digest::ChunkHasher;
 use common::disk::buffer::BufferSize;
 use common::ids::AttemptId;
 
 use super::entry::Entry;
-use super::file::{CacheFile, block_at};
+use super::file::CacheFile;
 use super::{ReadCache, blocking};
 
 /// Writes a new entry from its beginning. Dropping an unfinished writer discards the entry.

@@ -8,6 +8,7 @@
 //! content. A ticket's digest would not even prove possession: the uploader states it for a file of one chunk.
 
 use bytes::Bytes;
+use common::cache::derive_key;
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterId, Digest};
 use proto::error::{ErrorCode, RpcError};
@@ -78,14 +79,4 @@ pub(super) fn shared_key(holder: ClusterId, location: &files::ChunkLocation, chu
 
 fn placement_key(digest: Digest) -> AttemptId {
     derive_key("dbfs cache placement 1", &[digest.bytes()])
-}
-
-/// The first 16 bytes of the BLAKE3 hash of `fields`, in key derivation mode.
-fn derive_key(context: &str, fields: &[&[u8]]) -> AttemptId {
-    let (mut hasher, mut key) = (blake3::Hasher::new_derive_key(context), [0; 16]);
-    for field in fields {
-        hasher.update(field);
-    }
-    hasher.finalize_xof().fill(&mut key);
-    AttemptId::from_bytes(key)
 }

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use client::Client;
+use client::disk_cache::DiskCache;
 use common::random::Random;
 use common::retry::Schedule;
 use common::shutdown::Shutdown;
@@ -53,6 +54,7 @@ pub struct Shared {
     pub(crate) random: Random,
     pub(crate) state: Mutex<State>,
     pub(crate) staging: Arc<Staging>,
+    pub(crate) cache: DiskCache,
     pub(crate) kernel: OnceLock<Arc<dyn KernelCache>>,
     /// One permit per MiB of the chunks that are being sent.
     pub(crate) chunk_memory: Arc<Semaphore>,

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use client::Client;
+use client::disk_cache::{DiskCache, DiskCacheStatistics};
 use common::random::Random;
 use common::time::Clock;
 use futures::future::BoxFuture;
@@ -47,7 +48,9 @@ impl Filesystem {
             let random = Random::system();
             let id = (random.number() >> 1).max(1);
             let unsaved = list_unsaved(options.recovery_directory.clone()).await;
-            let reply = client.mounts().register(registration(id, &options, wire::Step::Begin, 0, unsaved)).await?;
+            let cache = DiskCache::open(options.cache_directory.clone(), options.cache_bytes_max, clock.clone()).await;
+            let reply =
+                client.mounts().register(registration(id, &options, wire::Step::Begin, 0, &cache, unsaved)).await?;
             let root = Found::from(reply.root.unwrap_or_default()).into_node(clock.now());
             let lease =
                 options.exclusive.then_some(if reply.has_rules { Policy::WriteThrough } else { Policy::WriteBack });
@@ -71,6 +74,7 @@ impl Filesystem {
             let staging_file = options.staging_directory.join(format!("staging-{id:016x}"));
             let filesystem = Self(Arc::new(Shared {
                 staging: Staging::new(staging_file, options.memory_bytes_max.get(), options.staging_bytes_max.get()),
+                cache,
                 id,
                 options,
                 client,
@@ -117,7 +121,8 @@ impl Filesystem {
             self.clock.timeout(period, self.rescued.notified()).await;
             let unsaved = list_unsaved(self.options.recovery_directory.clone()).await;
             let staged_bytes = self.staging.memory_bytes() + self.staging.disk_bytes();
-            let request = || registration(self.id, &self.options, wire::Step::Renew, staged_bytes, unsaved.clone());
+            let request =
+                || registration(self.id, &self.options, wire::Step::Renew, staged_bytes, &self.cache, unsaved.clone());
             if self.call(|| self.client.mounts().register(request())).await.is_ok() {
                 self.refresh_space().await;
                 drop(self.release_kept_locks());
@@ -152,6 +157,7 @@ impl Filesystem {
         Statistics {
             memory_bytes: self.staging.memory_bytes(),
             staging_bytes: self.staging.disk_bytes(),
+            cache: self.cache.statistics(),
             queued_changes: (state.queue.len() + state.queue.changes_in_flight) as u64,
             delegations: state.tree.delegations.in_use().count() as u64,
             inodes: state.tree.len() as u64,
@@ -213,8 +219,9 @@ impl Filesystem {
             self.state.lock().is_closed = true;
             self.rescue_all().await;
             self.forget_delegations();
+            self.cache.close();
             self.shutdown.trigger();
-            let request = registration(self.id, &self.options, wire::Step::End, 0, None);
+            let request = registration(self.id, &self.options, wire::Step::End, 0, &self.cache, None);
             self.clock.timeout(END_WAIT, self.client.mounts().register(request)).await;
             self.client.finish_reports().await;
             let state = self.state.lock();
@@ -262,8 +269,10 @@ fn registration(
     options: &Options,
     step: wire::Step,
     staged_bytes: u64,
+    cache: &DiskCache,
     unsaved: Option<wire::UnsavedFiles>,
 ) -> wire::RegisterRequest {
+    let DiskCacheStatistics { bytes, bytes_max, hit_bytes, miss_bytes, .. } = cache.statistics();
     let mount = wire::MountDescription {
         path: options.path.to_string(),
         exclusive: options.exclusive,
@@ -272,6 +281,7 @@ fn registration(
         host: printable(&options.host),
         directory: printable(&options.directory.to_string_lossy()),
         staged_bytes,
+        disk_cache: (bytes_max > 0).then_some(wire::DiskCacheUse { bytes, bytes_max, hit_bytes, miss_bytes }),
         unsaved,
         ..Default::default()
     };

@@ -20,6 +20,8 @@ pub struct Options {
     pub staging_directory: PathBuf,
     /// A local directory for copies of the files that could not be published. It is created when it is needed.
     pub recovery_directory: PathBuf,
+    /// A local directory for the disk cache.
+    pub cache_directory: PathBuf,
     /// The name of this machine, for `dbfs status` and the names of conflict copies.
     pub host: String,
     /// Leases the directory, and queues changes.
@@ -43,6 +45,8 @@ pub struct Options {
     pub memory_bytes_max: ByteCount,
     /// The limit on unpublished data in `staging_directory`.
     pub staging_bytes_max: ByteCount,
+    /// The limit on the disk cache. Zero: there is none, and that of an earlier mount is deleted.
+    pub cache_bytes_max: ByteCount,
 }
 
 impl Options {
@@ -54,6 +58,7 @@ impl Options {
             path,
             directory,
             recovery_directory: state_directory.join("unsaved"),
+            cache_directory: state_directory.join("disk-cache"),
             staging_directory: state_directory,
             host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
             exclusive: false,
@@ -66,6 +71,7 @@ impl Options {
             flush_interval: Duration::from_secs(5),
             memory_bytes_max: ByteCount::mib(256),
             staging_bytes_max: ByteCount::mib(8 << 10),
+            cache_bytes_max: ByteCount::new(0),
         }
     }
 }

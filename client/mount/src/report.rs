@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use client::disk_cache::DiskCacheStatistics;
 use serde::{Deserialize, Serialize};
 
 /// The changes that a mount accepted but could not publish. The default value means that nothing was lost.
@@ -41,6 +42,7 @@ pub struct Statistics {
     pub memory_bytes: u64,
     /// Unpublished data in the staging file.
     pub staging_bytes: u64,
+    pub cache: DiskCacheStatistics,
     pub queued_changes: u64,
     /// Queued changes of names that the supernodes refused.
     pub refused_changes: u64,

@@ -71,7 +71,7 @@ pub(super) struct Version {
     lineage: u64,
     /// Set once a renewal of the ticket has found another part. Shared with the copies of this value.
     is_outdated: Arc<AtomicBool>,
-    ticket: TicketCache,
+    pub(super) ticket: TicketCache,
 }
 
 /// Consecutive chunks of a version.

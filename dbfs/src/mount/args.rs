@@ -51,7 +51,11 @@ pub(crate) struct Args {
     /// The limit on unsent data in the state directory
     #[arg(long, value_name = "SIZE", default_value = "8GiB")]
     pub(super) staging_size: ByteCount,
-    /// The directory for this mount's log, unsent data and unsaved files. Default: one per mount point in
+    /// Keep up to this much of the data that was read in the state directory, unencrypted, also for later mounts.
+    /// Without this flag, the cache of an earlier mount is deleted
+    #[arg(long, value_name = "SIZE")]
+    pub(super) cache_size: Option<ByteCount>,
+    /// The directory for this mount's log, cache, unsent data and unsaved files. Default: one per mount point in
     /// $XDG_STATE_HOME/dbfs/mounts
     #[arg(long, value_name = "DIR")]
     pub(super) state_dir: Option<PathBuf>,

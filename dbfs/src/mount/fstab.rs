@@ -7,12 +7,13 @@ use std::ffi::OsString;
 use std::path::Path;
 
 const SWITCHES: [&str; 5] = ["exclusive", "write-back", "no-delegations", "read-only", "allow-other"];
-const WITH_VALUE: [&str; 12] = [
+const WITH_VALUE: [&str; 13] = [
     "cache-ttl",
     "outage-timeout",
     "flush-interval",
     "memory",
     "staging-size",
+    "cache-size",
     "state-dir",
     "env-file",
     "metrics",
@@ -108,6 +109,7 @@ mod tests {
                 "dbfs mount --detach --read-only -- p:/a /mnt",
             ),
             ("dbfs /a /mnt -o rw,allow_other,dev,suid", "dbfs mount --detach --allow-other -- /a /mnt"),
+            ("mount.dbfs /a /mnt -o cache_size=20GiB", "dbfs mount --detach --cache-size=20GiB -- /a /mnt"),
             ("dbfs download /a -o b", "dbfs download /a -o b"),
         ] {
             assert_eq!(translate(words(call)), Ok(Call::Run(words(line))));

@@ -32,6 +32,18 @@ server::metrics! {
         memory_bytes: ReadGauge = "dbfs_mount_memory_bytes",
         /// Unsent data in the state directory.
         staging_bytes: ReadGauge = "dbfs_mount_staging_bytes",
+        /// Disk space that the disk cache takes.
+        cache_bytes: ReadGauge = "dbfs_mount_cache_bytes",
+        /// The limit that `--cache-size` sets.
+        cache_bytes_max: ReadGauge = "dbfs_mount_cache_limit_bytes",
+        /// Files in the disk cache.
+        cache_files: ReadGauge = "dbfs_mount_cache_files",
+        /// Bytes that were read from the disk cache.
+        cache_hit_bytes: ReadCounter = "dbfs_mount_cache_hit_bytes_total",
+        /// Bytes that the disk cache lacked, and that were read from chunkservers.
+        cache_miss_bytes: ReadCounter = "dbfs_mount_cache_miss_bytes_total",
+        /// Damaged files in the disk cache, and operations on it that failed or timed out.
+        cache_errors: ReadCounter = "dbfs_mount_cache_errors_total",
         /// Changes that the servers have not acknowledged yet.
         queued_changes: ReadGauge = "dbfs_mount_queued_changes",
         /// Queued changes of names that the servers refused, for example after the loss of a delegation.
@@ -67,6 +79,12 @@ pub(super) fn register(registry: &prometheus::Registry, filesystem: Filesystem) 
         metrics.unsaved_files.set([], now.unsaved_files as f64);
         metrics.memory_bytes.set([], now.memory_bytes as f64);
         metrics.staging_bytes.set([], now.staging_bytes as f64);
+        metrics.cache_bytes.set([], now.cache.bytes as f64);
+        metrics.cache_bytes_max.set([], now.cache.bytes_max as f64);
+        metrics.cache_files.set([], now.cache.files as f64);
+        metrics.cache_hit_bytes.set([], now.cache.hit_bytes as f64);
+        metrics.cache_miss_bytes.set([], now.cache.miss_bytes as f64);
+        metrics.cache_errors.set([], now.cache.errors as f64);
         metrics.queued_changes.set([], now.queued_changes as f64);
         metrics.refused_changes.set([], now.refused_changes as f64);
         metrics.delegations.set([], now.delegations as f64);

@@ -90,6 +90,7 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
         flush_interval: args.flush_interval.get(),
         memory_bytes_max: args.memory,
         staging_bytes_max: args.staging_size,
+        cache_bytes_max: args.cache_size.unwrap_or(defaults.cache_bytes_max),
         ..defaults
     };
     let preparing = async {

@@ -25,7 +25,10 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
             levels::SAFEGUARDS
         }
         Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
-            if it.mount.as_ref().is_some_and(|mount| mount.unsaved.is_some() || mount.write_back) =>
+            if it
+                .mount
+                .as_ref()
+                .is_some_and(|mount| mount.unsaved.is_some() || mount.write_back || mount.disk_cache.is_some()) =>
         {
             levels::SAFEGUARDS
         }

@@ -37,6 +37,7 @@ impl FoldFixture {
         self.wait_for_conversion();
         for path in self.files.keys() {
             self.assert_readable(path).await;
+            assert_eq!(self.read_through_cache(path).await, LENGTH);
         }
     }
 

@@ -19,9 +19,11 @@ async fn sync_bucket_copies_only_new_chunks_and_survives_a_lost_cluster() {
         assert_eq!(fixture.metric_sum("dbfs_replication_received_bytes_total"), LENGTH + round * MIB);
     }
     let link = fixture.replace_with_link(FILE).await;
+    assert_eq!(fixture.read_through_cache(&link).await, LENGTH);
     let has_folded = fixture.installation.metric("alpha-1", "dbfs_fold_written_bytes_total") > 0.0;
     kill_cluster(&mut fixture.installation, if has_folded { "alpha" } else { "beta" });
     fixture.assert_readable(&link).await;
+    assert_eq!(fixture.read_through_cache(&link).await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

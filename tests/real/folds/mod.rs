@@ -1,6 +1,7 @@
 //! Patches are folded into chunks, and survive failures, restores and salvage, with real processes.
 
 mod bases;
+mod disk_cache;
 mod faults;
 mod recovery;
 

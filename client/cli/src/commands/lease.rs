@@ -77,6 +77,10 @@ pub(crate) struct Row {
     locked_paths: Vec<String>,
     delegations: Vec<Delegation>,
     staged_bytes: u64,
+    cache_bytes: u64,
+    cache_bytes_max: u64,
+    cache_hit_bytes: u64,
+    cache_miss_bytes: u64,
     unsaved_files: u64,
     unsaved_paths: Vec<String>,
     recovery_directory: Option<String>,
@@ -106,6 +110,7 @@ impl From<DelegationStatus> for Delegation {
 impl From<MountStatus> for Row {
     fn from(status: MountStatus) -> Self {
         let mount = status.mount.unwrap_or_default();
+        let cache = mount.disk_cache.unwrap_or_default();
         let unsaved = mount.unsaved.unwrap_or_default();
         Self {
             number: status.mount_id,
@@ -123,6 +128,10 @@ impl From<MountStatus> for Row {
             locked_paths: status.locked_paths,
             delegations: status.delegations.into_iter().map(Delegation::from).collect(),
             staged_bytes: mount.staged_bytes,
+            cache_bytes: cache.bytes,
+            cache_bytes_max: cache.bytes_max,
+            cache_hit_bytes: cache.hit_bytes,
+            cache_miss_bytes: cache.miss_bytes,
             unsaved_files: unsaved.count,
             unsaved_paths: unsaved.paths,
             recovery_directory: (unsaved.count > 0).then_some(unsaved.directory),
@@ -200,6 +209,16 @@ pub(crate) fn table(console: &Console, rows: &[Row], indent: &str) -> Vec<String
     let header =
         [id.as_str(), "USER", "HOST", "MOUNT POINT", "PATH", "MODE", "LOCKS", "STAGED", "LAST SEEN", "DELEGATIONS"];
     console.format_table(&header, &rows.iter().map(cells).collect::<Vec<_>>(), &[])
+}
+
+/// Describes the disk caches of the mounts.
+pub(crate) fn cache_lines(rows: &[Row]) -> Vec<String> {
+    let describe = |row: &Row| {
+        let [used, limit, hits, misses] =
+            [row.cache_bytes, row.cache_bytes_max, row.cache_hit_bytes, row.cache_miss_bytes].map(ByteCount::new);
+        format!("  disk cache of mount {}: {used} of {limit} used, {hits} of hits, {misses} of misses", row.id)
+    };
+    rows.iter().filter(|row| row.cache_bytes_max > 0).map(describe).collect()
 }
 
 /// Names the files in the recovery directories of the mounts.

@@ -87,7 +87,7 @@ impl Filesystem {
         let _opening = base.opening.try_lock().ok()?;
         let permit = Arc::clone(&self.base_memory).try_acquire_many_owned(base.size as u32).ok()?;
         let reader = self.client.open_reader(&path, Some(VersionId::new(base.version))).await.ok()?;
-        base.keep_bytes(reader.read_parts(0, base.size).await.ok()?.concat().into(), permit);
+        base.keep_bytes(reader.with_cache(&self.cache).read_parts(0, base.size).await.ok()?.concat().into(), permit);
         Some(())
     }
 }

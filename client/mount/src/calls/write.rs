@@ -156,7 +156,7 @@ impl Filesystem {
             for (id, extent) in extents {
                 let Data::Memory(block) = &extent.data else { continue };
                 let bytes = block.to_bytes().slice(extent.skip as usize..).slice(..extent.length as usize);
-                let spilled = Data::Disk(Arc::new(filesystem.staging.spill(&bytes)?));
+                let spilled = Data::Disk(Arc::new(filesystem.cache.with_room(|| filesystem.staging.spill(&bytes))?));
                 if let Ok(file) = filesystem.state.lock().tree.file(id) {
                     file.relocate(&extent, spilled);
                 }

@@ -122,7 +122,7 @@ impl Filesystem {
             Err(Error { errno: Errno::STALE | Errno::ISDIR, .. }) => self
                 .reader_of(base, self.ask_for_file(at, true).await?.content)
                 .ok_or(Error::new(Errno::STALE, "the version that was opened no longer exists"))?,
-            reader => reader?,
+            reader => reader?.with_cache(&self.cache),
         };
         base.set_reader(Some(reader.clone()));
         Ok(reader)
@@ -133,7 +133,7 @@ impl Filesystem {
         let content = content?;
         let entry = content.entry.as_ref()?;
         let has_base = lasting_digest(entry) == base.digest || base.is_prefix_of(content.lineage, entry.size);
-        has_base.then(|| self.client.mounts().reader(content).ok())?
+        has_base.then(|| self.client.mounts().reader(content).ok())?.map(|reader| reader.with_cache(&self.cache))
     }
 }
 

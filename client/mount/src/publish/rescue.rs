@@ -82,10 +82,12 @@ impl Filesystem {
         // The path may be too long here, or lead through an earlier copy.
         let flat = self.options.recovery_directory.join(&name);
         let create = move || create_unused(&nested, ".partial").or_else(|_| create_unused(&flat, ".partial"));
-        let (partial, file) = run_blocking(create).await?;
+        let cache = self.cache.clone();
+        let (partial, file) = run_blocking(move || cache.with_room(create)).await?;
         let file = Arc::new(file);
         let filled = self.fill_copy(content, at, &file).await;
         let size = content.size;
+        let cache = self.cache.clone();
         run_blocking(move || {
             let is_complete = filled == Ok(true) && file.set_len(size).is_ok();
             let filled = filled.map_err(|error| io::Error::new(error.errno.kind(), error));
@@ -96,7 +98,7 @@ impl Filesystem {
             if !is_complete {
                 return Ok(partial);
             }
-            let (complete, _) = create_unused(&partial.with_file_name(name), "")?;
+            let (complete, _) = cache.with_room(|| create_unused(&partial.with_file_name(&name), ""))?;
             common::disk::rename_durably(&partial, &complete).map(|()| complete)
         })
         .await
@@ -119,7 +121,7 @@ impl Filesystem {
         // The servers have the unchanged bytes too, so these must leave room for further rescues.
         let free_bytes =
             rustix::fs::fstatvfs(file).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        if content.base_bytes() > BASE_BYTES_MAX.min(free_bytes / 2) {
+        if content.base_bytes() > BASE_BYTES_MAX.min(free_bytes.saturating_add(self.cache.statistics().bytes) / 2) {
             return Ok(false);
         }
         let unchanged = content.view(0..content.size).extents.into_iter().filter(|it| matches!(it.data, Data::Base));
@@ -151,7 +153,8 @@ impl Filesystem {
         let offset = range.start;
         let file = Arc::clone(file);
         let parts = self.gather(content.view(range), at).await?;
-        run_blocking(move || file.write_all_at(&parts.concat(), offset)).await
+        let cache = self.cache.clone();
+        run_blocking(move || cache.with_room(|| file.write_all_at(&parts.concat(), offset))).await
     }
 }
 

@@ -1,8 +1,9 @@
 //! Random access to one version. [`ranges`] fetches any range, [`layout`] caches its lookups, and [`read_ahead`]
-//! fetches the ranges that sequential reads will need next.
+//! fetches the ranges that sequential reads will need next. [`cached`] keeps fetched blocks on the local disk.
 //!
 //! Invariant (P3): a reader returns only bytes of the version that it was opened with, verified block by block.
 
+mod cached;
 mod layout;
 pub(super) mod ranges;
 mod read_ahead;
@@ -17,9 +18,11 @@ use proto::names::v1::{ResolveReply, ResolveRequest};
 
 use super::manifest::{self, Version};
 use super::range::Extent;
+use crate::disk_cache::DiskCache;
 use crate::error::Error;
 use crate::names::Entry;
 use crate::routing::Router;
+use cached::CachedReads;
 use ranges::RangeReader;
 use read_ahead::ReadAhead;
 
@@ -49,6 +52,16 @@ impl Reader {
 
     pub(crate) fn from_reply(router: &Arc<Router>, path: &RemotePath, reply: &ResolveReply) -> Result<Self, Error> {
         Version::from_reply(router, path, reply).map(Self::new)
+    }
+
+    /// Makes a new reader and its clones read chunks through `cache`. A reader keeps the first cache that it gets.
+    #[must_use]
+    pub fn with_cache(self, cache: &DiskCache) -> Self {
+        if cache.is_enabled() {
+            let now = self.version().router.settings.seams.clock.now();
+            self.ranges.cache.get_or_init(|| CachedReads::new(cache.clone(), now));
+        }
+        self
     }
 
     pub(super) fn version(&self) -> &Version {

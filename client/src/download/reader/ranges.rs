@@ -6,8 +6,8 @@
 //! Locations need no expiry. A fetch renews expired grants and finds moved copies by itself, and the cache is emptied
 //! when that happens.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
 
+use super::cached::CachedReads;
 use super::layout::{Layout, Part, View};
 use crate::download::fetch::Fetcher;
 use crate::download::in_order::PIECE_BYTES;
@@ -40,6 +41,7 @@ pub(in crate::download) struct RangeReader {
     layout: Mutex<Layout>,
     /// Held during a lookup.
     lookup: tokio::sync::Mutex<()>,
+    pub(super) cache: OnceLock<CachedReads>,
 }
 
 /// A range of the file that lies within one window, and needs at most one chunk.
@@ -52,7 +54,7 @@ pub(in crate::download) struct Span {
 
 /// The bytes below the patches of a span.
 pub(in crate::download) enum Stored {
-    /// Inline content; `None` if the span has only patches and zeros.
+    /// Inline or cached content; `None` if the span has only patches and zeros.
     InMemory(Option<Bytes>),
     InChunk(Piece),
     /// No cluster has any chunk of the part.
@@ -70,7 +72,12 @@ impl RangeReader {
     }
 
     fn with_layout(layout: Layout) -> Self {
-        Self { opened: Arc::clone(&layout.latest), layout: Mutex::new(layout), lookup: ().into() }
+        Self {
+            opened: Arc::clone(&layout.latest),
+            layout: Mutex::new(layout),
+            lookup: ().into(),
+            cache: OnceLock::new(),
+        }
     }
 
     pub(in crate::download) fn version(&self) -> &Version {
@@ -142,10 +149,16 @@ impl RangeReader {
                 span.fetcher.progress.record_transferred(span.extent.length());
                 Vec::from_iter(stored)
             }
-            Stored::InChunk(piece) => self.fetch_piece(&span.fetcher, piece).await?,
+            Stored::InChunk(piece) => self.read_piece(&span.fetcher, piece).await?,
             Stored::Gone => return Err(Error::content_lost(&self.opened.path)),
         };
         Ok(span.window.overlay(span.extent, &stored))
+    }
+
+    async fn read_piece(&self, fetcher: &Fetcher, piece: Piece) -> Result<Vec<Bytes>, Error> {
+        let Some(cache) = self.cache.get() else { return self.fetch_piece(fetcher, piece).await };
+        let fetch = |wanted| self.fetch_piece(fetcher, Piece { chunk: Arc::clone(&piece.chunk), wanted }).boxed();
+        cache.read_chunk(&fetcher.version, &piece.chunk, piece.wanted, fetch).await
     }
 
     async fn fetch_piece(&self, fetcher: &Fetcher, Piece { chunk, wanted }: Piece) -> Result<Vec<Bytes>, Error> {
@@ -178,6 +191,9 @@ impl RangeReader {
                 (fetch.end, Stored::InMemory(content))
             }
             Some(fetch) if version.is_gone => (fetch.end, Stored::Gone),
+            Some(fetch) if let Some(cached) = self.read_cached_part(version, fetch).await => {
+                (fetch.end, Stored::InMemory(Some(cached)))
+            }
             Some(fetch) => {
                 let chunk = self.chunk_at(&part, fetch.start - version.offset()).await?;
                 let chunk_start = version.offset() + chunk.offset;
@@ -186,6 +202,12 @@ impl RangeReader {
             }
         };
         Ok(Span { extent: Extent { end, ..wanted }, window, fetcher: part.fetcher.clone(), stored })
+    }
+
+    /// The range `wanted` of the file, if `part` is small and cached.
+    async fn read_cached_part(&self, part: &Version, wanted: Extent) -> Option<Bytes> {
+        let mut frames = self.cache.get()?.read_small_part(part, wanted.relative_to(part.offset())).await?;
+        if frames.len() == 1 { frames.pop() } else { Some(frames.concat().into()) }
     }
 
     /// Finds a window that contains the start of `wanted`.

@@ -6,6 +6,7 @@
 mod appenders;
 mod command;
 mod containers;
+mod disk_cache;
 mod faults;
 mod in_place;
 mod links;
