@@ -140,6 +140,7 @@ impl Filesystem {
     async fn prune(&self) {
         loop {
             self.clock.sleep(PRUNE_PERIOD).await;
+            self.shrink_staging_file().await;
             let names = {
                 let state = &mut *self.state.lock();
                 let now = self.now();

@@ -9,7 +9,7 @@ use proto::CHUNKS_PER_VERSION_MAX;
 use proto::metadata::MODIFIED_NANOS;
 
 use crate::attributes::AttributeChange;
-use crate::data::content::Data;
+use crate::data::content::{BLOCK_BYTES, Data, Extent};
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::{Filesystem, run_blocking};
 use crate::state::State;
@@ -22,6 +22,9 @@ const TOO_LARGE: Error = Error::new(Errno::FBIG, "the file would exceed the larg
 const ROOM_POLL_PERIOD: Duration = Duration::from_millis(20);
 /// How long a publication waits for the rest of a record that the kernel may have split.
 const RECORD_WAIT: Duration = Duration::from_millis(250);
+/// How many blocks of a long sequential write are spilled at once. Its chunks in flight must outlast that step, or else
+/// the servers are idle.
+const SPILL_STEP_BLOCKS: usize = 8;
 
 /// The mode of `fallocate`.
 #[derive(Clone, Copy, Debug)]
@@ -139,17 +142,37 @@ impl Filesystem {
         Ok(())
     }
 
-    /// Moves the data of all open files from memory to the staging file. Returns whether there was any.
-    async fn spill(&self) -> Result<bool> {
+    /// Returns the unused space of the staging file to the local disk.
+    pub(crate) async fn shrink_staging_file(&self) {
+        if self.staging.has_released_slots() {
+            let staging = Arc::clone(&self.staging);
+            tokio::task::spawn_blocking(move || staging.punch_released_slots()).await.ok();
+        }
+    }
+
+    /// The first blocks of long sequential writes, or else all data that open files have in memory.
+    fn extents_to_spill(&self) -> Result<Vec<(NodeId, Extent)>> {
+        let State { handles, tree, .. } = &mut *self.working_state()?;
+        let files: std::collections::BTreeSet<NodeId> = handles.files.values().map(|open| open.id).collect();
+        let is_in_memory = |extent: &Extent| matches!(extent.data, Data::Memory(_));
         let mut extents = Vec::new();
-        {
-            let State { handles, tree, .. } = &mut *self.working_state()?;
-            let files: std::collections::BTreeSet<NodeId> = handles.files.values().map(|open| open.id).collect();
+        for &id in &files {
+            let file = tree.file(id)?;
+            let sent = file.content().extents_within(file.stream.run.start..file.stream.sent);
+            let blocks = sent.filter(|it| is_in_memory(it) && it.length == BLOCK_BYTES);
+            extents.extend(blocks.take(SPILL_STEP_BLOCKS).map(|extent| (id, extent)));
+        }
+        if extents.is_empty() {
             for id in files {
-                let in_memory = tree.file(id)?.content().extents().filter(|it| matches!(it.data, Data::Memory(_)));
-                extents.extend(in_memory.map(|extent| (id, extent)));
+                extents.extend(tree.file(id)?.content().extents().filter(is_in_memory).map(|extent| (id, extent)));
             }
         }
+        Ok(extents)
+    }
+
+    /// Moves data from memory to the staging file. Returns whether there was any.
+    async fn spill(&self) -> Result<bool> {
+        let extents = self.extents_to_spill()?;
         let filesystem = self.clone();
         let has_data = !extents.is_empty();
         run_blocking(move || {

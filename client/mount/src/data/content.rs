@@ -347,7 +347,7 @@ impl Content {
     }
 
     /// The extents that overlap `range`, cut to it.
-    fn extents_within(&self, range: Range<u64>) -> impl Iterator<Item = Extent> {
+    pub(crate) fn extents_within(&self, range: Range<u64>) -> impl Iterator<Item = Extent> {
         self.extents
             .overlapping(range.clone())
             .map(move |(whole, source)| source.to_extent(whole.start.max(range.start)..whole.end.min(range.end)))

@@ -2,6 +2,9 @@
 //!
 //! Invariant (P10): every block is counted until its last reference is dropped. The staging file has no name, so a
 //! killed mount leaves nothing behind.
+//!
+//! Blocks are dropped under the mount's lock, so their holes are punched later. Usually that is never necessary: the
+//! slot is reused, or the whole file is closed with its last block.
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -26,6 +29,8 @@ pub(crate) struct Staging {
     /// The name under which the staging file is created.
     path: PathBuf,
     disk: Mutex<Disk>,
+    /// Held while holes are punched, so that the file does not grow meanwhile.
+    punching: Mutex<()>,
 }
 
 /// The staging file is divided into slots whose sizes are powers of two.
@@ -34,13 +39,32 @@ struct Disk {
     file: Option<Arc<File>>,
     end: u64,
     used_bytes: u64,
-    /// The offsets of the free slots, by size.
-    free: BTreeMap<u64, Vec<u64>>,
+    /// The offsets of the free slots that still take space, by size.
+    released: BTreeMap<u64, Vec<u64>>,
+    /// The offsets of the other free slots, by size.
+    punched: BTreeMap<u64, Vec<u64>>,
+}
+
+impl Disk {
+    fn take_slot(&mut self, slot_bytes: u64) -> u64 {
+        let pop = |slots: &mut BTreeMap<u64, Vec<u64>>| slots.get_mut(&slot_bytes)?.pop();
+        let offset = pop(&mut self.released).or_else(|| pop(&mut self.punched)).unwrap_or(self.end);
+        self.end = self.end.max(offset + slot_bytes);
+        self.used_bytes += slot_bytes;
+        offset
+    }
 }
 
 impl Staging {
     pub(crate) fn new(path: PathBuf, memory_bytes_max: u64, disk_bytes_max: u64) -> Arc<Self> {
-        Arc::new(Self { memory_bytes: 0.into(), memory_bytes_max, disk_bytes_max, path, disk: Mutex::default() })
+        Arc::new(Self {
+            memory_bytes: 0.into(),
+            memory_bytes_max,
+            disk_bytes_max,
+            path,
+            disk: Mutex::default(),
+            punching: Mutex::default(),
+        })
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
@@ -65,6 +89,9 @@ impl Staging {
     /// Writes `bytes` to the staging file. Blocks on the disk.
     pub(crate) fn spill(self: &Arc<Self>, bytes: &[u8]) -> io::Result<DiskBlock> {
         let slot_bytes = (bytes.len() as u64).next_power_of_two().max(SLOT_BYTES_MIN);
+        if self.disk.lock().released.get(&slot_bytes).is_none_or(Vec::is_empty) {
+            self.punch_released_slots();
+        }
         let mut disk = self.disk.lock();
         if disk.used_bytes + slot_bytes > self.disk_bytes_max {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "the staging file has reached its limit"));
@@ -73,12 +100,34 @@ impl Staging {
             Some(file) => file,
             None => Arc::clone(disk.file.insert(Arc::new(self.create_file()?))),
         };
-        let offset = disk.free.get_mut(&slot_bytes).and_then(Vec::pop).unwrap_or(disk.end);
-        disk.end = disk.end.max(offset + slot_bytes);
-        disk.used_bytes += slot_bytes;
+        let offset = disk.take_slot(slot_bytes);
         drop(disk);
         let block = DiskBlock { file, offset, slot_bytes, staging: Arc::clone(self) };
         block.file.write_all_at(bytes, offset).map(|()| block)
+    }
+
+    pub(crate) fn has_released_slots(&self) -> bool {
+        !self.disk.lock().released.is_empty()
+    }
+
+    /// Returns the space of dropped blocks to the file system. Blocks on the disk.
+    pub(crate) fn punch_released_slots(&self) {
+        let _punching = self.punching.lock();
+        let mut disk = self.disk.lock();
+        let Some(file) = disk.file.clone() else { return };
+        let released = std::mem::take(&mut disk.released);
+        drop(disk);
+        for (slot_bytes, offsets) in released {
+            for offset in &offsets {
+                // On a file system without holes, the slot stays allocated until it is reused.
+                let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+                let _ = rustix::fs::fallocate(&*file, flags, *offset, slot_bytes);
+            }
+            let mut disk = self.disk.lock();
+            if disk.file.as_ref().is_some_and(|current| Arc::ptr_eq(current, &file)) {
+                disk.punched.entry(slot_bytes).or_default().extend(offsets);
+            }
+        }
     }
 
     fn create_file(&self) -> io::Result<File> {
@@ -139,11 +188,38 @@ impl DiskBlock {
 
 impl Drop for DiskBlock {
     fn drop(&mut self) {
-        // On a file system without holes, the slot stays allocated until it is reused.
-        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        let _ = rustix::fs::fallocate(&*self.file, flags, self.offset, self.slot_bytes);
         let mut disk = self.staging.disk.lock();
         disk.used_bytes -= self.slot_bytes;
-        disk.free.entry(self.slot_bytes).or_default().push(self.offset);
+        disk.released.entry(self.slot_bytes).or_default().push(self.offset);
+        if disk.used_bytes == 0 {
+            *disk = Disk::default();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    #[test]
+    fn released_slots_are_reused_or_punched_before_the_file_grows() {
+        let directory = tempfile::tempdir().unwrap();
+        let staging = Staging::new(directory.path().join("staging"), 0, u64::MAX);
+        let kept = staging.spill(b"kept").unwrap();
+        let offset = staging.spill(&[1; 1 << 16]).unwrap().offset;
+        let reused = staging.spill(&[2; 1 << 16]).unwrap();
+        staging.punch_released_slots();
+        assert!(reused.offset == offset && reused.read(0, 1 << 16).unwrap() == [2; 1 << 16][..]);
+
+        drop(reused);
+        drop(staging.spill(b"other").unwrap());
+        assert!(kept.file.metadata().unwrap().blocks() * 512 < 1 << 16);
+        assert_eq!(kept.read(0, 4).unwrap(), "kept");
+
+        let file = Arc::downgrade(&kept.file);
+        drop(kept);
+        assert!(file.upgrade().is_none() && !staging.has_released_slots());
     }
 }

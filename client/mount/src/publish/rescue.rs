@@ -62,6 +62,7 @@ impl Filesystem {
         let _rescuing = self.rescuing.lock().await;
         let refused = std::mem::take(&mut self.state.lock().refused);
         for file in refused {
+            self.shrink_staging_file().await;
             let at = &file.location;
             match Box::pin(self.write_copy(&file.content, at)).await {
                 Ok(copy) => {
