@@ -65,7 +65,7 @@ impl Filesystem {
         let (mut node, location) = {
             let state = &mut *self.state_to_change(parent)?;
             let (node, location) = self.new_node(state, parent, name, new)?;
-            let is_unused = is_checked && node.delegation == delegation;
+            let is_unused = is_checked && node.delegation == delegation && self.is_policy_confirmed(state, parent);
             if is_unused && may_wait(state.tree.policy(parent)) && has_spare_entries(state) {
                 state.queue.log.extend(make_directory(&node, &location.place));
                 let entry = self.add_node(state, node, parent, name)?;

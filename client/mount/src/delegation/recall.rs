@@ -32,18 +32,27 @@ impl Filesystem {
 
     /// The node's policy, once the mount may rely on it. A call must begin with this before it answers from the cache.
     pub(crate) async fn confirm_policy(&self, id: NodeId) -> Result<Policy> {
-        self.wait_for_state(|state| {
-            let Some(delegation) = state.tree.delegation_of(id) else { return true };
-            let now = self.moment();
-            if state.tree.delegations.has_expired(now) {
-                state.counts.lost_delegations += state.tree.delegations.in_use().count() as u64;
-                self.give_up_delegations(state);
-            }
-            state.tree.delegations.record_use(delegation, now.monotonic);
-            !state.tree.delegations.is_recalled(delegation)
-        })
-        .await?;
+        self.wait_for_state(|state| self.is_policy_confirmed(state, id)).await?;
         Ok(self.policy(id))
+    }
+
+    /// Like [`Filesystem::confirm_policy`], but returns false instead of waiting.
+    pub(crate) fn is_policy_confirmed(&self, state: &mut State, id: NodeId) -> bool {
+        let Some(delegation) = state.tree.delegation_of(id) else { return true };
+        self.check_expiry(state);
+        state.tree.delegations.record_use(delegation, self.now());
+        !state.tree.delegations.is_recalled(delegation)
+    }
+
+    pub(super) fn check_expiry(&self, state: &mut State) {
+        if state.tree.delegations.has_expired(self.moment()) {
+            self.lose_delegations(state);
+        }
+    }
+
+    fn lose_delegations(&self, state: &mut State) {
+        state.counts.lost_delegations += state.tree.delegations.count_kept();
+        self.give_up_delegations(state);
     }
 
     /// Call this when the cache may differ from the supernodes.
@@ -87,7 +96,7 @@ impl Filesystem {
                 }
                 Err(error) => {
                     tracing::debug!(error = common::error::chain(&error), "cannot renew the delegations");
-                    self.give_up_delegations(&mut self.state.lock());
+                    self.lose_delegations(&mut self.state.lock());
                     self.clock.sleep(POLL_PAUSE).await;
                 }
             }

@@ -107,13 +107,11 @@ impl Filesystem {
             self.include_space_of(directory).await?;
         }
         self.refresh_root(directory).await?;
-        let tree = &mut self.working_state()?.tree;
+        let state = &mut *self.working_state()?;
         // An expired delegation must not pass its nodes on.
-        if tree.delegations.has_expired(self.moment()) {
-            tree.delegations.give_up_all();
-        }
-        let new = tree.delegations.insert(new, directory, sent);
-        tree.cover(directory, new);
+        self.check_expiry(state);
+        let new = state.tree.delegations.insert(new, directory, sent);
+        state.tree.cover(directory, new);
         Ok(())
     }
 

@@ -38,6 +38,8 @@ pub(crate) struct Delegation {
     pub(crate) policy: Policy,
     allowed: Policy,
     granted: Policy,
+    /// When the mount sent the last request whose reply had the delegation.
+    confirmed_at: Moment,
     used_at: Instant,
 }
 
@@ -60,8 +62,6 @@ pub(crate) struct Recalls {
 
 pub(crate) struct Delegations {
     held: BTreeMap<DelegationId, Delegation>,
-    /// When the mount sent the last request that confirmed its delegations.
-    confirmed_at: Moment,
     pub(crate) trust: Duration,
     /// The mount asks for no delegation before this time.
     pub(crate) blocked_until: Instant,
@@ -71,13 +71,7 @@ pub(crate) struct Delegations {
 
 impl Default for Delegations {
     fn default() -> Self {
-        Self {
-            held: BTreeMap::new(),
-            confirmed_at: Moment::default(),
-            trust: DEFAULT_TRUST,
-            blocked_until: Instant::default(),
-            may_lack_one: false,
-        }
+        Self { held: BTreeMap::new(), trust: DEFAULT_TRUST, blocked_until: Instant::default(), may_lack_one: false }
     }
 }
 
@@ -92,12 +86,12 @@ impl Delegations {
 
     /// Adds a delegation that was requested at `sent`.
     pub(crate) fn insert(&mut self, new: wire::Delegation, root: NodeId, sent: Moment) -> DelegationId {
-        if self.in_use().next().is_none() {
-            self.confirmed_at = sent;
-        }
         let policy = new.kind().into();
         let id = DelegationId(new.id);
-        self.held.insert(id, Delegation { root, policy, allowed: policy, granted: policy, used_at: sent.monotonic });
+        self.held.insert(
+            id,
+            Delegation { root, policy, allowed: policy, granted: policy, confirmed_at: sent, used_at: sent.monotonic },
+        );
         id
     }
 
@@ -112,7 +106,12 @@ impl Delegations {
 
     /// Whether the supernodes may have ended a delegation that the mount still wants to keep.
     pub(crate) fn has_expired(&self, now: Moment) -> bool {
-        now.since(self.confirmed_at) >= self.trust && self.held.values().any(|it| it.allowed.trusts_cache())
+        self.held.values().any(|it| it.allowed.trusts_cache() && now.since(it.confirmed_at) >= self.trust)
+    }
+
+    /// The number of delegations that the mount is not giving up.
+    pub(crate) fn count_kept(&self) -> u64 {
+        self.held.values().filter(|it| it.allowed.trusts_cache()).count() as u64
     }
 
     pub(crate) fn give_up_all(&mut self) {
@@ -177,20 +176,21 @@ impl Delegations {
                 policy: Policy::Shared,
                 allowed: Policy::Shared,
                 granted: Policy::WriteBack,
+                confirmed_at: sent,
                 used_at: sent.monotonic,
             };
             let held = self.held.entry(DelegationId(current.id)).or_insert(missed);
             recalls.count += u64::from(held.allowed > current.kind().into());
             held.limit_to(current.kind().into());
+            if sent.monotonic > held.confirmed_at.monotonic {
+                held.confirmed_at = sent;
+            }
         }
         for gone in known.iter().filter(|known| reply.delegations.iter().all(|it| it.id != known.id)) {
             if let Some(held) = self.held.get_mut(&DelegationId(gone.id)).filter(|it| it.allowed.trusts_cache()) {
                 recalls.lost.push(held.root);
                 held.limit_to(Policy::Shared);
             }
-        }
-        if sent.monotonic > self.confirmed_at.monotonic {
-            self.confirmed_at = sent;
         }
         self.trust = Duration::from_millis(reply.trust_millis);
         recalls
@@ -254,6 +254,8 @@ mod tests {
         assert_eq!(recalls, Recalls { count: 0, lost: vec![NodeId(1)] });
         assert_eq!([lost, later, missed].map(|id| table.get(id).is_some()), [false, true, false]);
         assert_eq!(table.to_return(), [lost, missed].map(|id| to_wire(id, Policy::Shared)));
+        table.finish_poll(&known, &reply(&[]), at(20));
+        assert!(table.has_expired(at(20)), "a reply renews only the delegations that it lists");
     }
 
     #[test]
