@@ -54,6 +54,11 @@ impl Directory {
         self.0.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
     }
 
+    /// The space that the names take. Some file systems never shrink a directory.
+    pub(super) fn own_bytes(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.blocks() * STAT_BLOCK_BYTES)
+    }
+
     /// Returns up to `files_max` pieces, and deletes the others. Files with other names are left alone.
     pub(super) fn scan(&self, files_max: u64) -> io::Result<Vec<FoundPiece>> {
         let mut found = Vec::new();
@@ -93,7 +98,7 @@ impl Directory {
     /// How much the pieces may take, given that they take `used` now. The directory itself counts against `limit`.
     pub(super) fn capacity(&self, used: Usage, limit: Usage) -> io::Result<Usage> {
         let disk = rustix::fs::fstatvfs(&self.0)?;
-        let own_bytes = self.0.metadata()?.blocks() * STAT_BLOCK_BYTES;
+        let own_bytes = self.own_bytes()?;
         let to_bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
         let bytes = usable(used.bytes, to_bytes(disk.f_bavail), to_bytes(disk.f_blocks), KEPT_FREE_MAX.bytes);
         let files = usable(used.files, disk.f_favail, disk.f_files, KEPT_FREE_MAX.files);

@@ -251,6 +251,10 @@ impl DiskCache {
         }
         if self.store().is_none_or(|store| store.directory.is_deleted()) {
             self.0.state.lock().store = None;
+            // The directory of a much larger cache would leave little room for pieces.
+            if Directory::open(&self.0.path)?.own_bytes()? > self.0.bytes_max / 4 {
+                self.delete_directory()?;
+            }
             let store = Store::open(&self.0.path, self.0.bytes_max, self.0.clock.clone())?;
             let mut state = self.0.state.lock();
             state.store = (!state.is_closed).then(|| Arc::new(store));

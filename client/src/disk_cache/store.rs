@@ -87,13 +87,15 @@ impl Store {
         })
     }
 
-    /// Adds blocks to a piece, unless they exceed the whole capacity.
+    /// Adds blocks to a piece. Does nothing until the directory has been scanned.
     pub(super) fn write(&self, key: AttemptId, blocks: Blocks, frames: &[Bytes]) -> io::Result<()> {
         let Some(index) = self.index.get() else { return Ok(()) };
         let _changing = self.changing.lock();
         let capacity = self.measure_capacity(index)?;
         let bytes = capacity.bytes.checked_sub(u64::from(blocks.length) + WRITE_OVERHEAD_BYTES);
-        let Some((bytes, files)) = bytes.zip(capacity.files.checked_sub(1)) else { return Ok(()) };
+        let Some((bytes, files)) = bytes.zip(capacity.files.checked_sub(1)) else {
+            return Err(io::Error::other("the local disk has too little free space, or the cache is too small"));
+        };
         self.evict(index, Usage { bytes, files })?;
         let written = self.directory.open_piece(key, OFlags::RDWR | OFlags::CREATE).and_then(|file| {
             file.write(blocks.offset, frames)?;

@@ -117,6 +117,15 @@ async fn smaller_limit_keeps_protected_pieces_and_no_limit_deletes_only_pieces()
 }
 
 #[tokio::test]
+async fn names_of_a_much_larger_cache_do_not_exceed_the_limit() {
+    let fixture = Fixture::new();
+    fs::create_dir(fixture.path()).unwrap();
+    (0..=255).for_each(|piece| fs::write(fixture.file(piece), "x").unwrap());
+    DiskCache::open(fixture.path(), ByteCount::new(8192), fixture.time.clock()).await;
+    assert!(fixture.disk_bytes() <= 8192);
+}
+
+#[tokio::test]
 async fn directory_is_private_and_has_one_user_at_a_time() {
     let fixture = Fixture::new();
     std::os::unix::fs::symlink(fixture.root.path(), fixture.path()).unwrap();
