@@ -42,6 +42,7 @@
 //!   repair, return, drain and doom.
 //! * Several clusters: `locations.rs` is a separate model of copy, release, drain and retirement.
 //! * Erasure coding: `stripes.rs` is a separate model of the conversion between replicas and fragments.
+//! * Mounts: `delegations/` is a separate model of grant, recall, expiry and election.
 //! * Leases for small files, quotas, lost state and rebuild, and two clients that create the same
 //!   path (the only race over the path is the update against the deletion).
 
@@ -63,6 +64,7 @@ mod properties;
 mod repair;
 mod rules;
 
+mod delegations;
 mod locations;
 mod replicas;
 mod stripes;
