@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use client::profile::Store;
-use client::{CacheSettings, Client, Settings};
+use client::{CacheSettings, Client, Seams, Settings};
+use common::net::Network;
 use dbfs_tests::Installation;
 
 pub(crate) async fn connect(installation: &Installation) -> Client {
@@ -21,12 +22,18 @@ pub(crate) async fn connect_with(installation: &Installation, cache: CacheSettin
 
 /// A client with the profile that the commands of `Caller::new(home)` use.
 pub(crate) async fn connect_with_profile(home: &Path) -> Client {
+    connect_through(home, Network::tcp(None)).await.unwrap()
+}
+
+/// Like [`connect_with_profile`], with its connections on `network`.
+pub(crate) async fn connect_through(home: &Path, network: Network) -> Result<Client, client::Error> {
     let profiles = Store::in_config_home(&home.join("config")).load().unwrap();
     let profile = profiles.choose(None).unwrap().unwrap().1.clone();
-    let client = Client::connect(Settings::new(profile.supernodes, profile.ca_pem)).await.unwrap();
+    let seams = Seams { network, ..Seams::real() };
+    let client = Client::connect(Settings { seams, ..Settings::new(profile.supernodes, profile.ca_pem) }).await?;
     match profile.token {
         Some(token) => client.set_token(token),
-        None => drop(client.login(&profile.user, &profile.password.unwrap()).await.unwrap()),
+        None => drop(client.login(&profile.user, &profile.password.unwrap()).await?),
     }
-    client
+    Ok(client)
 }

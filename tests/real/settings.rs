@@ -25,3 +25,8 @@ pub(crate) const SCRUB_SOON: Overrides = &[("DBFS__CHUNKSERVER__TIMINGS__SCRUB_P
 
 /// A user can write little more than twice the quota before uploads wait.
 pub(crate) const SMALL_ALLOWANCE: Overrides = &[("DBFS__CHUNKSERVER__LIMITS__QUOTA_SPARE_BYTES", "8MiB")];
+
+/// The time for which a mount trusts a delegation under [`SHORT_TRUST`].
+pub(crate) const TRUST: std::time::Duration = std::time::Duration::from_millis(400);
+/// For tests that wait until a delegation is revoked, or granted again. A busy machine may cost a mount its delegations.
+pub(crate) const SHORT_TRUST: Overrides = &[("DBFS__SUPERNODE__TIMINGS__DELEGATION_TRUST", "400ms")];

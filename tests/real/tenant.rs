@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::rights::calls::PASSWORD;
-use crate::settings::{SMALL_ALLOWANCE, SMALL_CHUNKS};
+use crate::settings::{Overrides, SHORT_TRUST, SMALL_ALLOWANCE, SMALL_CHUNKS};
 
 /// A tenant's commands count as this many processes against the process limit.
 const PROCESSES: u32 = 2;
@@ -18,14 +18,15 @@ const GATEWAYS: u32 = 2;
 
 /// The installation runs only while it has tenants, because ten idle seconds cost as much CPU time as a start.
 static SHARED: Mutex<Weak<Installation>> = Mutex::new(Weak::new());
+static SHARED_WITH_SHORT_TRUST: Mutex<Weak<Installation>> = Mutex::new(Weak::new());
 
-fn shared_installation() -> Arc<Installation> {
-    let mut shared = SHARED.lock();
+fn shared_installation(shared: &Mutex<Weak<Installation>>, overrides: Overrides) -> Arc<Installation> {
+    let mut shared = shared.lock();
     shared.upgrade().unwrap_or_else(|| {
         let started = Arc::new(Installation::start_with_gateways(
             Shape::ONE_CLUSTER,
             GATEWAYS,
-            &[SMALL_CHUNKS, SMALL_ALLOWANCE].concat(),
+            &[SMALL_CHUNKS, SMALL_ALLOWANCE, overrides].concat(),
         ));
         *shared = Arc::downgrade(&started);
         started
@@ -45,9 +46,18 @@ pub(crate) struct Tenant {
 impl Tenant {
     /// Adds the user `name`, who owns the bucket `/name`, and logs in. No other test may use the name.
     pub(crate) fn new(name: &str) -> Self {
+        Self::join(name, &SHARED, &[])
+    }
+
+    /// Like [`Tenant::new`], in a second installation that also has [`SHORT_TRUST`].
+    pub(crate) fn with_short_trust(name: &str) -> Self {
+        Self::join(name, &SHARED_WITH_SHORT_TRUST, SHORT_TRUST)
+    }
+
+    fn join(name: &str, shared: &Mutex<Weak<Installation>>, overrides: Overrides) -> Self {
         // Reserve first: a test that holds a reservation never waits, so it cannot block the other tenants.
         let reservation = reserve(PROCESSES);
-        let installation = shared_installation();
+        let installation = shared_installation(shared, overrides);
         let mut add = installation.command();
         add.args(["user", "add", name]).env("DBFS_NEW_PASSWORD", PASSWORD);
         Ran::from(add.output().unwrap()).ok();

@@ -6,8 +6,8 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use client::Client;
 use common::path::RemotePath;
@@ -17,9 +17,9 @@ use mount::{
 };
 use parking_lot::Mutex;
 use tempfile::TempDir;
-use tokio::runtime::{Builder, Runtime};
 
 use super::Mode;
+use super::machine::Machine;
 
 pub(crate) const READ: OpenMode = OpenMode { reads: true, writes: false, appends: false, truncates: false };
 pub(crate) const UPDATE: OpenMode = OpenMode { writes: true, ..READ };
@@ -34,16 +34,19 @@ const REPLY_ENTRIES: usize = 300;
 
 type Result<T, E = Errno> = std::result::Result<T, E>;
 
-static RUNTIME: LazyLock<Runtime> =
-    LazyLock::new(|| Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap());
+static SHARED: LazyLock<Arc<Machine>> = LazyLock::new(|| Machine::new(2));
 
-/// Runs `future` in the runtime of all drivers.
+/// Runs `future` on the machine that most drivers share.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
-    RUNTIME.block_on(Box::pin(future))
+    SHARED.block_on(future)
 }
 
-fn run<T>(filesystem: &Filesystem, call: impl Future<Output = Result<T, mount::Error>>) -> Result<T> {
-    block_on(filesystem.while_progressing(Box::pin(call))).map_err(|error| error.errno)
+fn run<T>(
+    machine: &Machine,
+    filesystem: &Filesystem,
+    call: impl Future<Output = Result<T, mount::Error>>,
+) -> Result<T> {
+    machine.block_on(filesystem.while_progressing(Box::pin(call))).map_err(|error| error.errno)
 }
 
 /// A mount. Paths are relative to its root, which is the empty path.
@@ -54,6 +57,7 @@ pub(crate) struct Driver {
     /// The references of names that were replaced or removed.
     unnamed: Mutex<Vec<NodeId>>,
     is_closed: bool,
+    pub(crate) machine: Arc<Machine>,
     state: TempDir,
 }
 
@@ -65,22 +69,42 @@ impl Driver {
         mode: Mode,
         configure: impl FnOnce(&mut Options),
     ) -> Result<Self, client::Error> {
+        Self::attach_on(SHARED.clone(), client, path, mode, configure)
+    }
+
+    /// `client` must have been created on `machine`.
+    pub(crate) fn attach_on(
+        machine: Arc<Machine>,
+        client: &Client,
+        path: RemotePath,
+        mode: Mode,
+        configure: impl FnOnce(&mut Options),
+    ) -> Result<Self, client::Error> {
         let state = tempfile::tempdir().unwrap();
         let mut options = Options::new(path, "/mnt/test".into(), state.path().to_owned());
-        (options.exclusive, options.owner) = (mode == Mode::Exclusive, OWNER);
+        options.exclusive = mode == Mode::Exclusive;
+        options.write_back = mode == Mode::WriteBack;
+        options.delegations = mode != Mode::NoDelegations;
+        options.owner = OWNER;
         // On a busy machine, a write must still wait for the answer about its limits.
         options.outage_timeout *= 3;
         // A test decides when its files are stored.
         options.flush_interval = std::time::Duration::ZERO;
         configure(&mut options);
-        let filesystem = block_on(Filesystem::attach(client.clone(), options))?;
-        Ok(Self { filesystem, names: Mutex::default(), unnamed: Mutex::default(), is_closed: false, state })
+        let filesystem = machine.block_on(Filesystem::attach(client.clone(), options))?;
+        Ok(Self { filesystem, names: Mutex::default(), unnamed: Mutex::default(), is_closed: false, machine, state })
     }
 
     /// Ends the mount. The recovery directory stays until the driver is dropped.
     pub(crate) fn close(&mut self) -> Report {
         self.is_closed = true;
-        block_on(self.filesystem.close())
+        self.machine.block_on(self.filesystem.close())
+    }
+
+    /// Stops a mount that has its own machine, as if it were killed.
+    pub(super) fn abandon(&mut self) {
+        self.is_closed = true;
+        self.machine.cut_off();
     }
 
     /// Ends a mount that must not have lost anything.
@@ -106,13 +130,13 @@ impl Driver {
 
     /// Forgets all nodes, as the kernel does under memory pressure.
     pub(crate) fn drop_caches(&self) {
-        let _runtime = RUNTIME.enter();
+        let _runtime = self.machine.enter();
         let (names, unnamed) = (std::mem::take(&mut *self.names.lock()), std::mem::take(&mut *self.unnamed.lock()));
         names.into_values().chain(unnamed).for_each(|id| self.filesystem.forget(id, 1));
     }
 
     fn run<T>(&self, call: impl Future<Output = Result<T, mount::Error>>) -> Result<T> {
-        run(&self.filesystem, call)
+        run(&self.machine, &self.filesystem, call)
     }
 
     fn repeat_if_stale<T>(&self, call: impl Fn() -> Result<T>) -> Result<T> {
@@ -295,13 +319,17 @@ impl Driver {
             let new = NewEntry::new(Kind::File, 0o644, OWNER);
             let new = self.run(self.filesystem.create_and_open(place.parent, &place.name, new, mode))?;
             self.set_name(place, Some(new.entry.id));
-            Ok(OpenFile { filesystem: self.filesystem.clone(), id: new.entry.id, handle: new.handle, process })
+            Ok(self.open_file(new.entry.id, new.handle, process))
         })
     }
 
     fn open_node(&self, id: NodeId, mode: OpenMode, process: u64) -> Result<OpenFile> {
         let handle = self.run(self.filesystem.open(id, mode))?;
-        Ok(OpenFile { filesystem: self.filesystem.clone(), id, handle, process })
+        Ok(self.open_file(id, handle, process))
+    }
+
+    fn open_file(&self, id: NodeId, handle: HandleId, process: u64) -> OpenFile {
+        OpenFile { filesystem: self.filesystem.clone(), id, handle, process, machine: self.machine.clone() }
     }
 
     pub(crate) fn read(&self, path: &str) -> Result<Vec<u8>> {
@@ -336,15 +364,20 @@ pub(crate) struct OpenFile {
     id: NodeId,
     handle: HandleId,
     process: u64,
+    machine: Arc<Machine>,
 }
 
 impl OpenFile {
+    fn run<T>(&self, call: impl Future<Output = Result<T, mount::Error>>) -> Result<T> {
+        run(&self.machine, &self.filesystem, call)
+    }
+
     pub(super) fn stat(&self) -> Result<Attributes> {
-        run(&self.filesystem, self.filesystem.attributes(self.id))
+        self.run(self.filesystem.attributes(self.id))
     }
 
     pub(crate) fn read_at(&self, offset: usize, length: usize) -> Result<Vec<u8>> {
-        run(&self.filesystem, self.filesystem.read(self.handle, offset as u64, length as u64)).map(Vec::from)
+        self.run(self.filesystem.read(self.handle, offset as u64, length as u64)).map(Vec::from)
     }
 
     pub(super) fn read_all(&self) -> Result<Vec<u8>> {
@@ -359,7 +392,7 @@ impl OpenFile {
     }
 
     fn write(&self, offset: Option<usize>, bytes: &[u8]) -> Result<()> {
-        run(&self.filesystem, async {
+        self.run(async {
             for (index, part) in bytes.chunks(REQUEST_BYTES).enumerate() {
                 let offset = offset.map(|it| (it + index * REQUEST_BYTES) as u64);
                 self.filesystem.check_write(self.handle, offset, part.len() as u64).await?;
@@ -376,7 +409,7 @@ impl OpenFile {
 
     pub(crate) fn punch_hole(&self, offset: usize, length: usize) -> Result<()> {
         let mode = mount::Allocation { zeroes: true, extends: false };
-        run(&self.filesystem, self.filesystem.allocate(self.handle, offset as u64..(offset + length) as u64, mode))
+        self.run(self.filesystem.allocate(self.handle, offset as u64..(offset + length) as u64, mode))
     }
 
     pub(crate) fn append(&self, bytes: &[u8]) -> Result<()> {
@@ -384,44 +417,44 @@ impl OpenFile {
     }
 
     pub(crate) fn set_attributes(&self, change: AttributeChange) -> Result<()> {
-        run(&self.filesystem, self.filesystem.set_attributes(self.id, change, true)).map(drop)
+        self.run(self.filesystem.set_attributes(self.id, change, true)).map(drop)
     }
 
     pub(crate) fn fsync(&self) -> Result<()> {
-        run(&self.filesystem, self.filesystem.fsync(self.handle))
+        self.run(self.filesystem.fsync(self.handle))
     }
 
     /// An `fsync` whose caller gives up after `wait`.
     pub(super) fn interrupt_fsync(&self, wait: std::time::Duration) {
-        block_on(async {
+        self.machine.block_on(async {
             common::time::Clock::real().timeout(wait, Box::pin(self.filesystem.fsync(self.handle))).await
         });
     }
 
     /// `F_SETLK` on the whole file.
     pub(super) fn lock(&self, kind: LockKind) -> Result<()> {
-        run(&self.filesystem, self.filesystem.set_lock(self.id, Lock::whole_file(self.process, false, kind)))
+        self.run(self.filesystem.set_lock(self.id, Lock::whole_file(self.process, false, kind)))
     }
 
     /// `F_GETLK` on the whole file.
     pub(super) fn test_lock(&self, kind: LockKind) -> Result<Option<LockKind>> {
         let request = Lock::whole_file(self.process, false, kind);
-        Ok(run(&self.filesystem, self.filesystem.test_lock(self.id, request))?.map(|held| held.kind))
+        Ok(self.run(self.filesystem.test_lock(self.id, request))?.map(|held| held.kind))
     }
 
     /// `flock` without `LOCK_NB`.
     pub(super) fn flock(&self, kind: LockKind) -> Result<()> {
-        run(&self.filesystem, self.filesystem.wait_for_lock(self.id, Lock::whole_file(self.process, true, kind)))
+        self.run(self.filesystem.wait_for_lock(self.id, Lock::whole_file(self.process, true, kind)))
     }
 
     pub(crate) fn close(self) -> Result<()> {
-        run(&self.filesystem, self.filesystem.flush(self.handle, self.process, || false))
+        self.run(self.filesystem.flush(self.handle, self.process, || false))
     }
 }
 
 impl Drop for OpenFile {
     fn drop(&mut self) {
-        let _runtime = RUNTIME.enter();
+        let _runtime = self.machine.enter();
         self.filesystem.release(self.handle, Some(self.process));
     }
 }

@@ -2,7 +2,9 @@
 //! run real programs in a real mount.
 
 pub(crate) mod driver;
+pub(crate) mod holder;
 pub(crate) mod kernel;
+mod machine;
 
 mod accepted_writes;
 mod appends;
@@ -32,11 +34,20 @@ use crate::clients::connect_with_profile;
 use crate::interfaces::s3::S3;
 use crate::tenant::Tenant;
 use driver::{Driver, block_on};
+use holder::Holder;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Mode {
     Shared,
+    NoDelegations,
+    WriteBack,
     Exclusive,
+}
+
+impl Mode {
+    pub(crate) const fn has_delegations(self) -> bool {
+        matches!(self, Self::Shared | Self::WriteBack)
+    }
 }
 
 const MODES: [Mode; 2] = [Mode::Shared, Mode::Exclusive];
@@ -59,8 +70,16 @@ struct User {
 
 impl User {
     fn new(name: &str) -> Self {
+        Self::of(name, Tenant::new)
+    }
+
+    fn with_short_trust(name: &str) -> Self {
+        Self::of(name, Tenant::with_short_trust)
+    }
+
+    fn of(name: &str, add_tenant: fn(&str) -> Tenant) -> Self {
         let name = format!("mount-{name}");
-        let tenant = Tenant::new(&name);
+        let tenant = add_tenant(&name);
         Self { name, client: block_on(connect_with_profile(tenant.scratch())), tenant }
     }
 
@@ -83,6 +102,10 @@ impl User {
 
     fn mount_with(&self, mode: Mode, configure: impl FnOnce(&mut Options)) -> Driver {
         Driver::attach(&self.client, self.path(""), mode, configure).unwrap()
+    }
+
+    fn holder(&self, mode: Mode, configure: fn(&mut Options)) -> Holder {
+        Holder::new(self.tenant.scratch(), self.path(""), mode, configure)
     }
 
     fn s3(&self) -> S3 {
