@@ -24,10 +24,12 @@ TITLES = {
     "moosefs": "MooseFS",
     "seaweedfs": "SeaweedFS",
     "exclusive": "DBFS exclusive",
+    "write-back": "DBFS write-back",
     "shared": "DBFS shared",
+    "no-delegations": "DBFS no delegations",
 }
 PEERS = ("moosefs", "seaweedfs")
-MODES = ("exclusive", "shared")
+MODES = ("exclusive", "write-back", "shared", "no-delegations")
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 FAILURES = (Failure, OSError, subprocess.TimeoutExpired)
 
@@ -71,6 +73,7 @@ def parse_options() -> argparse.Namespace:
         help="the dbfs binary; default: target/release/dbfs",
     )
     parser.add_argument("--mib", type=positive, default=512, metavar="N", help="size of the large file; default: 512")
+    parser.add_argument("--files", type=positive, default=50_000, metavar="N", help="files for `du`; default: 50000")
     parser.add_argument("--paths", nargs="+", default=[], metavar="PATH", help="use only these parts of the repository")
     options = parser.parse_args()
     options.build = options.build.absolute()
@@ -85,7 +88,7 @@ def create_system(name: str, scratch: Path, build: Path) -> System:
     if name in PEERS:
         return Peer(directory, name)
     if name in MODES:
-        return Dbfs(directory, build, *(["--exclusive"] if name == "exclusive" else []))
+        return Dbfs(directory, build, *([] if name == "shared" else [f"--{name}"]))
     return LocalDisk(directory)
 
 
@@ -95,6 +98,8 @@ def run_workloads(system: System, selected: list[str], given: Input) -> dict[str
     for name, workload in WORKLOADS.items():
         if name not in needed:
             continue
+        if workload.prepare:
+            system.fill(workload.prepare(given))
         if workload.is_read_only:
             system.remount()
         # Earlier writes must not count.
@@ -113,7 +118,7 @@ def run_workloads(system: System, selected: list[str], given: Input) -> dict[str
 
 def measure(options: argparse.Namespace, scratch: Path) -> Results:
     needs_large = any("write" in (name, *WORKLOADS[name].needs) for name in options.workloads)
-    given = Input(scratch, options.paths, options.mib if needs_large else 0)
+    given = Input(scratch, options.paths, options.mib if needs_large else 0, options.files)
     tree_mib = sum(map(len, given.files.values())) / (1 << 20)
     print(f"Tree: {len(given.files) + len(given.links)} files, {tree_mib:.1f} MiB. Rounds: {options.rounds}.")
     congestion = Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip()
@@ -156,7 +161,8 @@ def stop_uninterrupted(system: System) -> None:
 def print_results(results: Results, options: argparse.Namespace) -> None:
     def print_table(caption: str, heads: list[str], format_cells: Callable[[str], list[str]]) -> None:
         rows = [["Workload", *heads]]
-        rows += [[WORKLOADS[name].title.format(mib=options.mib), *format_cells(name)] for name in options.workloads]
+        for name in options.workloads:
+            rows.append([WORKLOADS[name].title.format(mib=options.mib, files=options.files), *format_cells(name)])
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         rows.insert(1, ["-" * width for width in widths])
         print(f"\n{caption}\n")

@@ -35,6 +35,10 @@ class System(ABC):
     def remount(self) -> None:
         """Empties the client's caches."""
 
+    def fill(self, source: Path) -> None:
+        """Copies the local directory `source` into `root`, in the fastest way."""
+        run("cp", "-r", source, self.root)
+
     def read_log(self) -> str:
         """The end of the mount's log."""
         log = self.directory / "mount.log"
@@ -137,8 +141,16 @@ class Dbfs(System):
         self.processes = [*self.servers, mount.pid]
 
     def remount(self) -> None:
+        self.stop_mount()
+        self.start_mount()
+
+    def stop_mount(self) -> None:
         self.dbfs("unmount", self.root)
         wait_until("the mount to end", lambda: self.mount is None or self.mount.poll() is not None)
+
+    def fill(self, source: Path) -> None:
+        self.stop_mount()
+        self.dbfs("upload", "--recursive", source, f"{self.PATH}/")
         self.start_mount()
 
     def stop(self) -> None:

@@ -20,9 +20,11 @@ FLUSH = "sync . && sync -f ."
 
 
 class Input:
-    """An archive of this repository's `paths`, or of all of it, and a large file of random bytes."""
+    """An archive of this repository's `paths`, or of all of it, a large file of random bytes, and many files."""
 
-    def __init__(self, directory: Path, paths: list[str], large_mib: int) -> None:
+    def __init__(self, directory: Path, paths: list[str], large_mib: int, file_count: int) -> None:
+        self.many = directory / "many"
+        self.file_count = file_count
         self.archive = directory / "tree.tar"
         run("git", "archive", "--prefix=tree/", "--output", self.archive, "HEAD", "--", *paths, cwd=REPOSITORY)
         self.files: dict[str, bytes] = {}
@@ -56,6 +58,15 @@ class Input:
             "PYTHON": sys.executable,
             "IN_PLACE": in_place.__file__,
         }
+
+
+def create_many(given: Input) -> Path:
+    """One directory of empty files. `du` lists all of it before it asks for the first attributes."""
+    if not given.many.exists():
+        given.many.mkdir()
+        for number in range(given.file_count):
+            (given.many / str(number)).touch()
+    return given.many
 
 
 def expect(condition: bool, problem: str) -> None:
@@ -111,6 +122,10 @@ def verify_rows(root: Path, _given: Input, _output: str) -> None:
     expect(in_place.has_all_rows(str(root / "rows.db")), "the database is damaged or lacks rows")
 
 
+def verify_file_count(_root: Path, given: Input, output: str) -> None:
+    expect(len(set(output.splitlines())) == given.file_count + 1, "du has found the wrong number of files")
+
+
 @dataclass(frozen=True)
 class Workload:
     title: str
@@ -121,6 +136,8 @@ class Workload:
     # The earlier workloads whose files it needs.
     needs: tuple[str, ...] = ()
     is_read_only: bool = False
+    # Returns a local directory, which is copied into the mount before the timing starts.
+    prepare: Callable[[Input], Path] | None = None
 
 
 # In the order of execution.
@@ -145,4 +162,5 @@ WORKLOADS = {
         ("write",),
     ),
     "sqlite": Workload("100 SQLite commits", f"{IN_PLACE} commit rows.db", verify_rows),
+    "du": Workload("`du` of {files:,} files", "du -a many", verify_file_count, is_read_only=True, prepare=create_many),
 }
