@@ -1,6 +1,7 @@
 //! Injects random faults under load, following a plan generated from a seed. Servers are killed, paused or stopped,
 //! sometimes all at once. Networks are cut or slowed. Disks fail, hang, fill up or corrupt data. Databases are damaged,
 //! and a node loses all its data. A second plan kills and partitions whole clusters of a replicated bucket.
+//! Meanwhile, a mount in each mode is paused, cut off and killed.
 //!
 //! `DBFS_TORTURE_SECONDS` sets the duration. `DBFS_SEED` repeats the fault plan of an earlier run, but not its timing
 //! relative to the load. The report summarizes the clients' results:
@@ -31,7 +32,7 @@ use crate::faults::retire_dead_nodes;
 use crate::mount::Mode;
 use crate::replication::{kill_cluster, wait_for_copies};
 use crate::restart::StopOnDrop;
-use crate::settings::SMALL_CHUNKS;
+use crate::settings::{SHORT_TRUST, SMALL_CHUNKS};
 use load::{LoadClient, Tally};
 use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, cluster_plan, pick, plan};
 
@@ -39,8 +40,10 @@ use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, cluster_plan, pick, pl
 const SECONDS: u64 = 60;
 const SEED: u64 = 1;
 
-/// The clients that use only commands. One more also uses a mount, which is exclusive if the seed is even.
-const CLIENTS: u64 = 3;
+/// The clients that use only commands.
+const CLIENTS: u64 = 2;
+/// The modes of the further clients, which also use a mount.
+const MODES: [Mode; 3] = [Mode::Shared, Mode::WriteBack, Mode::Exclusive];
 /// The timeout for restoring redundancy, and for reclaiming deleted files.
 const PATIENCE: Duration = Duration::from_secs(180);
 /// The space that a disk without chunks may use: segment headers and the journal.
@@ -128,8 +131,8 @@ pub(super) fn run(faults: Scope) {
     let mut torture = Torture::start(isolation, faults, key_file);
     let scratch = torture.installation.scratch().to_owned();
     let client = |number| LoadClient::new(torture.installation.caller(), &scratch, number, seed.wrapping_add(number));
-    let mode = if seed.is_multiple_of(2) { Mode::Exclusive } else { Mode::Shared };
-    let clients: Vec<LoadClient> = (1..=CLIENTS).map(client).chain([client(0).with_mount(&scratch, mode)]).collect();
+    let with_mounts = (CLIENTS..).zip(MODES).map(|(number, mode)| client(number).with_mount(&scratch, mode));
+    let clients: Vec<LoadClient> = (0..CLIENTS).map(client).chain(with_mounts).collect();
     let is_over = AtomicBool::new(false);
     let mut clients: Vec<LoadClient> = std::thread::scope(|scope| {
         let threads: Vec<_> = clients.into_iter().map(|client| scope.spawn(|| client.run(&is_over))).collect();
@@ -188,7 +191,7 @@ impl Torture {
     fn start(isolation: Isolation, faults: Scope, key_file: Option<&str>) -> Self {
         let key = key_file.map(|file| ("DBFS__ENCRYPTION__KEY_FILE", file));
         let mut installation =
-            Installation::start_with(faults.shape(), &[SMALL_CHUNKS, &FAST, key.as_slice()].concat());
+            Installation::start_with(faults.shape(), &[SMALL_CHUNKS, SHORT_TRUST, &FAST, key.as_slice()].concat());
         assert_eq!(installation.metric("alpha-1", "dbfs_encrypted") > 0.0, key.is_some());
         let disks = [BAD_NODE, BAD_SUPERNODE].map(|server| {
             let faults = DiskFaults::prepare(&installation.scratch().join("faults").join(server));

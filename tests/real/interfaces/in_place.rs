@@ -41,7 +41,7 @@ impl Bucket {
         let is_free = |key: &&str| model.current(key).is_none() && model.has_path(key) && model.has_parent(key);
         let Some(to) = self.pick(KEYS.into_iter().chain(["link"]).filter(is_free)) else { return };
         println!("linking to {to}");
-        let is_accepted = is_within_quota(self.mount.link(&model.path(from), to));
+        let is_accepted = is_within_quota(self.change_in_mount(|mount| mount.link(&model.path(from), to)));
         self.record(to, model.current(from).unwrap().without_version(), is_accepted);
         if is_accepted {
             let group = *self.model.links.entry(from.to_owned()).or_insert(self.random.number());
@@ -103,7 +103,7 @@ impl Bucket {
                 let append = self.client.append(Source::bytes(bytes), &remote, AppendOptions::default());
                 let is_accepted = self.library(async { append.await.map_err(|error| error.source) });
                 if is_accepted {
-                    self.mount.set_attributes(path, time_of(file)).unwrap();
+                    self.change_in_mount(|mount| mount.set_attributes(path, time_of(file)).map(drop)).unwrap();
                 }
                 is_accepted
             }

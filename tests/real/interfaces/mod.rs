@@ -1,7 +1,10 @@
 //! Applies random changes to one bucket through the client library, S3, REST and a mount. After each change, all
 //! four must agree with a simple model (P13). A snapshot must agree with a clone of that model.
+//!
+//! Some changes meet a mount that has cached the bucket under a delegation, and may be paused, cut off or killed.
 
 mod check;
+mod holder;
 mod in_place;
 mod model;
 pub(crate) mod s3;
@@ -9,6 +12,7 @@ mod snapshots;
 mod steps;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use client::Client;
 use common::path::RemotePath;
@@ -16,7 +20,8 @@ use common::random::Random;
 
 use crate::gateway::web::Web;
 use crate::mount::Mode;
-use crate::mount::driver::{Driver, block_on};
+use crate::mount::driver::block_on;
+use crate::mount::holder::Holder;
 use crate::old_reader::OldReader;
 use crate::tenant::Tenant;
 use model::Model;
@@ -27,6 +32,8 @@ const STEPS: usize = 140;
 const STEPS_PER_MOUNT_LISTING: usize = 4;
 const STEPS_PER_SNAPSHOT_STEP: usize = 9;
 const STEPS_PER_IN_PLACE_STEP: usize = 3;
+/// Each such step waits for a delegation, and perhaps for its revocation.
+const STEPS_PER_HOLDER_STEP: usize = 11;
 /// Snapshots stop the purging of the trash, so a bucket with a quota gets none before this step.
 const FIRST_SNAPSHOT_WITH_QUOTA: usize = 95;
 /// Has room for about three files that are not stored inline.
@@ -37,7 +44,12 @@ struct Bucket {
     client: Client,
     s3: S3,
     rest: Web,
-    mount: Driver,
+    /// Has the administrator's profile.
+    home: PathBuf,
+    /// The mode in which a mount makes its changes.
+    mode: Mode,
+    /// Is never exclusive.
+    mount: Holder,
     old_reader: OldReader,
     random: Random,
     model: Model,
@@ -51,17 +63,33 @@ impl Bucket {
     }
 }
 
-fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
-    let tenant = Tenant::new(&format!("user-{name}"));
+#[derive(Clone, Copy)]
+struct Variant {
+    mode: Mode,
+    is_versioned: bool,
+    quota: Option<usize>,
+    steps_per_holder_step: usize,
+}
+
+const PLAIN: Variant =
+    Variant { mode: Mode::Shared, is_versioned: false, quota: None, steps_per_holder_step: STEPS_PER_HOLDER_STEP };
+const LIMITED: Variant = Variant { quota: Some(QUOTA_BYTES), ..PLAIN };
+
+fn run(name: &str, variant: Variant) {
+    let Variant { mode, is_versioned, quota, steps_per_holder_step } = variant;
+    let tenant = Tenant::with_short_trust(&format!("user-{name}"));
     let installation = tenant.installation();
     let limit = quota.map(|bytes| format!(" --quota {bytes}")).unwrap_or_default();
     let versioning = if is_versioned { " --versioning on" } else { "" };
     installation.run(format!("bucket create {name}{limit}{versioning}").split(' ')).ok();
     let key = installation.run(["--json", "key", "create", "--path", &format!("/{name}")]).ok().json();
     let client = block_on(crate::clients::connect(installation));
+    let lasting_mode = if mode == Mode::Exclusive { Mode::Shared } else { mode };
     let mut bucket = Bucket {
         name: name.to_owned(),
-        mount: Driver::attach(&client, format!("/{name}").parse().unwrap(), Mode::Shared, |_| {}).unwrap(),
+        home: installation.scratch().to_owned(),
+        mode,
+        mount: Holder::new(installation.scratch(), format!("/{name}").parse().unwrap(), lasting_mode, |_| {}),
         client,
         old_reader: OldReader::new(installation),
         s3: S3::new(&installation.s3_url(0), name, &key),
@@ -70,7 +98,14 @@ fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
         model: Model { is_versioned, quota, ..Model::default() },
         snapshots: BTreeMap::new(),
     };
-    for step in 1..=STEPS {
+    for step in 1_usize.. {
+        if step > STEPS && bucket.mount.has_met_everything() {
+            break;
+        }
+        let is_holder_step = step > STEPS || step.is_multiple_of(steps_per_holder_step);
+        if is_holder_step {
+            bucket.prepare_holder();
+        }
         let before = bucket.model.keys.clone();
         if step.is_multiple_of(STEPS_PER_SNAPSHOT_STEP) && (quota.is_none() || step >= FIRST_SNAPSHOT_WITH_QUOTA) {
             bucket.snapshot_step(step / STEPS_PER_SNAPSHOT_STEP);
@@ -82,7 +117,7 @@ fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
         // The mount then forgets which versions it wrote, and so keeps them in the trash or the history.
         bucket.mount.drop_caches();
         bucket.check(|key, versions| before.get(key) != Some(versions));
-        if step.is_multiple_of(STEPS_PER_MOUNT_LISTING) {
+        if is_holder_step || step.is_multiple_of(STEPS_PER_MOUNT_LISTING) {
             bucket.check_mount_listing();
         }
     }
@@ -92,20 +127,45 @@ fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
 
 #[test]
 fn interfaces_agree() {
-    run("plain", false, None);
+    run("plain", PLAIN);
 }
 
 #[test]
-fn interfaces_agree_with_a_quota() {
-    run("limited", false, Some(QUOTA_BYTES));
+fn interfaces_agree_with_write_back() {
+    run("write-back", Variant { mode: Mode::WriteBack, ..PLAIN });
 }
 
 #[test]
-fn interfaces_agree_with_versioning() {
-    run("versioned", true, None);
+fn interfaces_agree_with_a_quota_and_no_delegations() {
+    run("limited", Variant { mode: Mode::NoDelegations, ..LIMITED });
+}
+
+#[test]
+fn interfaces_agree_with_versioning_and_exclusive_mounts() {
+    run("versioned", Variant { mode: Mode::Exclusive, is_versioned: true, ..PLAIN });
 }
 
 #[test]
 fn interfaces_agree_with_versioning_and_a_quota() {
-    run("versioned-limited", true, Some(QUOTA_BYTES));
+    run("versioned-limited", Variant { is_versioned: true, ..LIMITED });
+}
+
+/// The seed chooses the settings of the bucket.
+fn run_with_a_holder_at_every_step(name: &str, mode: Mode) {
+    let random = Random::seeded(dbfs_tests::seed(1));
+    let is_versioned = random.below(2) == 0;
+    let quota = (random.below(2) == 0).then_some(QUOTA_BYTES);
+    run(name, Variant { mode, is_versioned, quota, steps_per_holder_step: 1 });
+}
+
+#[test]
+#[ignore = "soak"]
+fn interfaces_agree_with_a_holder_at_every_step() {
+    run_with_a_holder_at_every_step("held", Mode::Shared);
+}
+
+#[test]
+#[ignore = "soak"]
+fn interfaces_agree_with_a_write_back_holder_at_every_step() {
+    run_with_a_holder_at_every_step("held-write-back", Mode::WriteBack);
 }

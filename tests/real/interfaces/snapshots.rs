@@ -7,7 +7,8 @@ use client::snapshots::{DiffRequest, Difference, DifferenceKind};
 use super::Bucket;
 use super::model::{File, Model};
 use crate::mount::Mode;
-use crate::mount::driver::{Driver, block_on};
+use crate::mount::driver::block_on;
+use crate::mount::holder::Holder;
 
 /// How many files one step reads from a snapshot. It checks the listings of all.
 const KEYS_PER_READ: usize = 3;
@@ -51,7 +52,9 @@ impl Bucket {
     fn view(&self, name: &str) -> Self {
         let bucket = format!("{}@{name}", self.name);
         Self {
-            mount: Driver::attach(&self.client, format!("/{bucket}").parse().unwrap(), Mode::Shared, |_| {}).unwrap(),
+            mount: Holder::new(&self.home, format!("/{bucket}").parse().unwrap(), Mode::Shared, |_| {}),
+            mode: Mode::Shared,
+            home: self.home.clone(),
             name: bucket,
             client: self.client.clone(),
             old_reader: self.old_reader.clone(),

@@ -184,13 +184,11 @@ impl Bucket {
         file: &File,
         write: impl Fn(&OpenFile) -> Result<(), Errno>,
     ) -> bool {
-        let open = self.mount.open(path, mode).unwrap();
-        if !is_within_quota(write(&open)) {
-            open.close().ok();
-            return false;
-        }
-        open.set_attributes(time_of(file)).unwrap();
-        is_within_quota(open.close())
+        is_within_quota(self.change_in_mount(|mount| {
+            let open = mount.open(path, mode).unwrap();
+            let written = write(&open).map(|()| open.set_attributes(time_of(file)).unwrap());
+            written.and(open.close())
+        }))
     }
 
     /// The key and the path of a copy by path. A file with an alias keeps that name, and any other becomes `key`.
@@ -221,7 +219,7 @@ impl Bucket {
         // A mount creates no missing directories.
         let has_parent = self.model.has_parent(to);
         if interface == Interface::Mount && has_parent {
-            return self.mount.rename(from, to).unwrap();
+            return self.change_in_mount(|mount| mount.rename(from, to)).unwrap();
         }
         let (from, to) = (self.path(from), self.path(to));
         let dav = |path: &common::path::RemotePath| format!("/dav{}", path.as_str().replace('%', "%25"));
@@ -274,7 +272,8 @@ impl Bucket {
         assert!(match interface {
             _ if is_s3 => accepted(&self.s3.send("DELETE", key, &[], b"")),
             Interface::Rest => accepted(&self.rest.send("DELETE", &self.url(key), "")),
-            Interface::Mount => self.mount.remove(&self.model.path(key)).map(|()| true).unwrap(),
+            Interface::Mount =>
+                self.change_in_mount(|mount| mount.remove(&self.model.path(key))).map(|()| true).unwrap(),
             _ => self.library(self.client.delete(&self.path(&self.model.path(key)), DeleteOptions::default())),
         });
         // Like a rename, the removal of one of several names begins no history.

@@ -1,12 +1,15 @@
-//! Random calls, compared with a file system in memory.
+//! Random calls, compared with a file system in memory. In some runs, another client interferes while the mount is
+//! responsive, paused, cut off or killed.
 
 use std::collections::BTreeMap;
 
 use common::random::Random;
+use common::time::Clock;
 use common::units::ByteCount;
 use mount::{AttributeChange, Errno, Kind, Time};
 
-use super::driver::{APPEND, Driver, OpenFile, READ, REPLACE, UPDATE};
+use super::driver::{APPEND, OpenFile, READ, REPLACE, UPDATE};
+use super::holder::{Condition, Holder, observe_in_time};
 use super::{Mode, User, assert_same, random_bytes};
 use crate::old_reader::OldReader;
 
@@ -15,6 +18,10 @@ const OPEN_FILES_MAX: usize = 4;
 /// Offsets and lengths lie below one of these, so that files cross the limits of each way to store them.
 const SCALES: [u64; 8] = [10, 10, 1000, 1000, 20_000, 20_000, 60_000, 60_000];
 const FAR_OFFSET: usize = 1 << 20;
+const STEPS_PER_MOUNT: usize = 180;
+const STEPS_PER_INTERFERENCE: usize = 25;
+/// The steps whose changes may still be delayed when another client interferes.
+const UNSYNCED_STEPS: usize = 5;
 
 struct Inode {
     kind: Kind,
@@ -28,20 +35,19 @@ struct Inode {
 
 struct Run<'a> {
     user: &'a User,
-    mode: Mode,
     random: Random,
     inodes: Vec<Inode>,
     /// Indices of `inodes`, by path.
     paths: BTreeMap<String, usize>,
     /// Each with the index of its inode, and whether it may write.
     open: Vec<(OpenFile, usize, bool)>,
-    driver: Driver,
+    driver: Holder,
     old_reader: OldReader,
     has_spilled: bool,
 }
 
-fn mount(user: &User, mode: Mode) -> Driver {
-    user.mount_with(mode, |options| {
+fn mount(user: &User, mode: Mode) -> Holder {
+    user.holder(mode, |options| {
         (options.memory_bytes_max, options.staging_bytes_max) = (ByteCount::new(16 << 10), ByteCount::mib(4));
     })
 }
@@ -54,7 +60,20 @@ fn is_below(path: &str, directory: &str) -> bool {
     path.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'))
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    fn new(user: &'a User, mode: Mode) -> Self {
+        Self {
+            user,
+            random: Random::seeded(dbfs_tests::seed(1)),
+            inodes: Vec::new(),
+            paths: BTreeMap::new(),
+            open: Vec::new(),
+            driver: mount(user, mode),
+            old_reader: OldReader::new(user.tenant.installation()),
+            has_spilled: false,
+        }
+    }
+
     fn pick<T>(&self, choices: impl IntoIterator<Item = T>) -> Option<T> {
         let mut choices: Vec<T> = choices.into_iter().collect();
         (!choices.is_empty()).then(|| choices.swap_remove(self.random.below(choices.len() as u64) as usize))
@@ -310,6 +329,43 @@ impl Run<'_> {
         self.paths.keys().for_each(|path| self.check_path(path));
     }
 
+    fn check_stored_paths(&self, paths: &[String]) {
+        assert_eq!(paths, self.paths.keys().cloned().collect::<Vec<_>>());
+    }
+
+    /// Another client lists the bucket and adds a file. A mount that loses its delegation must still store its queue.
+    fn interfere(&mut self) {
+        self.driver.wait_for_delegation();
+        (0..STEPS_PER_INTERFERENCE).for_each(|_| self.step());
+        self.driver.wait_for_delegation();
+        let begun = Clock::real().now();
+        self.driver.sync().unwrap();
+        (0..UNSYNCED_STEPS).for_each(|_| self.step());
+        if self.driver.next_condition() == Condition::Killed {
+            self.open.drain(..).for_each(|(file, ..)| file.close().unwrap());
+            self.driver.sync().unwrap();
+        }
+        self.driver.enter_next_condition();
+        let name = format!("foreign-{}", self.inodes.len());
+        if self.driver.mode() == Mode::Exclusive {
+            assert_eq!(self.user.try_upload(&name, b"new").unwrap_err().error_code(), client::ErrorCode::Leased);
+        } else {
+            if let Some(paths) = observe_in_time(begun, || self.user.paths()) {
+                self.check_stored_paths(&paths);
+            }
+            self.user.upload(&name, b"new");
+            self.add(&name, Kind::File, 0o644, b"new".to_vec());
+        }
+        self.check_all();
+    }
+
+    fn check_stored(&self) {
+        self.check_stored_paths(&self.user.paths());
+        for (path, index) in self.paths.iter().filter(|(path, _)| self.kind(path) != Some(Kind::Directory)) {
+            self.user.assert_stored(path, &self.inodes[*index].content);
+        }
+    }
+
     fn remount(&mut self) {
         println!("remount");
         (0..self.open.len()).for_each(|handle| self.read(handle));
@@ -318,41 +374,81 @@ impl Run<'_> {
         assert_eq!(self.driver.close(), mount::Report::default());
         let statistics = self.driver.filesystem.statistics();
         assert_eq!((statistics.memory_bytes, statistics.staging_bytes, statistics.conflicts), (0, 0, 0));
-        self.driver = mount(self.user, self.mode);
+        self.driver.replace();
         self.check_all();
     }
 }
 
 fn run(name: &str, mode: Mode, mounts: usize) {
-    let (user, random) = (&User::new(name), Random::seeded(dbfs_tests::seed(1)));
-    let (inodes, paths, open) = Default::default();
-    let old_reader = OldReader::new(user.tenant.installation());
-    let mut run =
-        Run { user, mode, random, inodes, paths, open, driver: mount(user, mode), old_reader, has_spilled: false };
+    let user = User::new(name);
+    let mut run = Run::new(&user, mode);
     for _ in 0..mounts {
-        (0..180).for_each(|_| run.step());
+        (0..STEPS_PER_MOUNT).for_each(|_| run.step());
         run.remount();
     }
     assert!(run.has_spilled);
-    assert_eq!(user.paths(), run.paths.keys().cloned().collect::<Vec<_>>());
-    for (path, index) in run.paths.iter().filter(|(path, _)| run.kind(path) != Some(Kind::Directory)) {
-        user.assert_stored(path, &run.inodes[*index].content);
+    run.check_stored();
+}
+
+fn run_with_interference(name: &str, mode: Mode, rounds_min: usize) {
+    let user = User::with_short_trust(name);
+    let mut run = Run::new(&user, mode);
+    (0..rounds_min).for_each(|_| run.interfere());
+    while !run.driver.has_met_everything() {
+        run.interfere();
     }
+    run.remount();
+    run.check_stored();
 }
 
 #[test]
 fn shared_mount_matches_the_model() {
-    run("model-shared", Mode::Shared, 3);
+    run("model-shared", Mode::Shared, 2);
+}
+
+#[test]
+fn mount_without_delegations_matches_the_model() {
+    run("model-plain", Mode::NoDelegations, 2);
+}
+
+#[test]
+fn write_back_mount_matches_the_model() {
+    run("model-write-back", Mode::WriteBack, 3);
 }
 
 #[test]
 fn exclusive_mount_matches_the_model() {
-    run("model-exclusive", Mode::Exclusive, 5);
+    run("model-exclusive", Mode::Exclusive, 3);
+}
+
+#[test]
+fn shared_mount_matches_the_model_under_faults() {
+    run_with_interference("faults-shared", Mode::Shared, 6);
+}
+
+#[test]
+fn write_back_mount_matches_the_model_under_faults() {
+    run_with_interference("faults-write-back", Mode::WriteBack, 6);
+}
+
+#[test]
+fn exclusive_mount_matches_the_model_under_faults() {
+    run_with_interference("faults-exclusive", Mode::Exclusive, 6);
 }
 
 #[test]
 #[ignore = "soak"]
 fn mounts_match_the_model_for_many_steps() {
     run("model-shared-long", Mode::Shared, 20);
+    run("model-plain-long", Mode::NoDelegations, 10);
+    run("model-write-back-long", Mode::WriteBack, 40);
     run("model-exclusive-long", Mode::Exclusive, 40);
+}
+
+#[test]
+#[ignore = "soak"]
+fn mounts_match_the_model_under_many_faults() {
+    run_with_interference("faults-shared-long", Mode::Shared, 36);
+    run_with_interference("faults-write-back-long", Mode::WriteBack, 36);
+    run_with_interference("faults-exclusive-long", Mode::Exclusive, 36);
 }

@@ -9,10 +9,10 @@ use common::random::Random;
 use dbfs_tests::{Caller, Ran, digest_of, write_generated};
 use mount::Errno;
 
-use super::plan::BAD_SUPERNODE;
-use crate::clients::connect_with_profile;
+use super::plan::{BAD_SUPERNODE, pick};
 use crate::mount::Mode;
-use crate::mount::driver::{Driver, REPLACE, block_on};
+use crate::mount::driver::REPLACE;
+use crate::mount::holder::Holder;
 
 /// Number of paths per client. It is small, so that most uploads replace a file.
 const PATHS: u64 = 6;
@@ -43,6 +43,13 @@ impl TrackedPath {
     }
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Route {
+    /// A client without a mount uses a command.
+    Mount,
+    Command,
+}
+
 /// The results of one client.
 #[derive(Default, Debug)]
 pub(super) struct Tally {
@@ -62,8 +69,8 @@ pub(super) struct LoadClient {
     random: Random,
     directory: PathBuf,
     paths: Vec<TrackedPath>,
-    /// If present, makes all changes and half of the reads.
-    mount: Option<Driver>,
+    /// If present, makes most changes and half of the reads.
+    mount: Option<Holder>,
     pub(super) tally: Tally,
 }
 
@@ -92,11 +99,16 @@ impl LoadClient {
     pub(super) fn with_mount(self, home: &Path, mode: Mode) -> Self {
         let directory = self.paths[0].path.rsplit_once('/').unwrap().0;
         self.caller.run(["mkdir", directory]).ok();
-        let mount = Driver::attach(&block_on(connect_with_profile(home)), directory.parse().unwrap(), mode, |_| {});
-        Self { mount: Some(mount.unwrap()), ..self }
+        let mount = Holder::new(home, directory.parse().unwrap(), mode, |_| {});
+        Self { mount: Some(mount), ..self }
     }
 
+    /// First makes up for the conditions that a short run has not reached.
     pub(super) fn unmount(&mut self) {
+        while self.mount.as_ref().is_some_and(|mount| !mount.has_met_everything()) {
+            let Some(path) = self.paths.iter().position(|tracked| !tracked.is_open) else { break };
+            self.meet_holder(path);
+        }
         let report = self.mount.take().map(|mut mount| mount.close()).unwrap_or_default();
         self.tally.violations.extend(report.failure.map(|failure| format!("the mount has failed: {failure}")));
     }
@@ -130,8 +142,9 @@ impl LoadClient {
             let path = usize::try_from(self.random.below(PATHS)).unwrap();
             let begun = Instant::now();
             let (what, succeeded) = match self.random.below(10) {
-                0..5 if !self.paths[path].is_open => ("upload", self.upload(path)),
+                0..5 if !self.paths[path].is_open => ("upload", self.upload(path, Route::Mount)),
                 5 if !self.paths[path].is_open => ("delete", self.delete(path)),
+                6..8 if self.mount.is_some() => ("recall", self.meet_holder(path)),
                 _ => ("download", self.read(path)),
             };
             if begun.elapsed() > SLOW_AFTER {
@@ -146,18 +159,45 @@ impl LoadClient {
         self
     }
 
-    fn upload(&mut self, path: usize) -> bool {
+    /// Lets a command replace a file that the mount has cached, and reads the file in the mount. The mount may be paused,
+    /// cut off or killed in between. Below a lease, the command only reads.
+    fn meet_holder(&mut self, path: usize) -> bool {
+        self.mount.as_ref().unwrap().wait_for_delegation();
+        self.read_through(path, Route::Mount);
+        let mount = self.mount.as_mut().unwrap();
+        mount.enter_next_condition();
+        if mount.mode() == Mode::Exclusive || self.paths[path].is_open {
+            self.read_through(path, Route::Command);
+        } else {
+            self.upload(path, Route::Command);
+        }
+        let is_read = self.read_through(path, Route::Mount);
+        self.mount.as_ref().unwrap().machine.recover();
+        is_read
+    }
+
+    fn mount_for(&self, route: Route) -> Option<&Holder> {
+        self.mount.as_ref().filter(|_| route == Route::Mount)
+    }
+
+    fn upload(&mut self, path: usize, route: Route) -> bool {
         let size = SIZES[usize::try_from(self.random.below(SIZES.len() as u64)).unwrap()];
         let source = self.directory.join("source");
         let digest = write_generated(&source, size, self.random.number());
-        let tracked = &mut self.paths[path];
-        tracked.sent.insert(digest.clone());
-        if let Some(mount) = &self.mount {
-            let outcome = mount.create(tracked.name(), REPLACE).and_then(|file| {
-                file.write_at(0, &std::fs::read(&source).unwrap()).and_then(|()| file.fsync()).and(file.close())
+        self.paths[path].sent.insert(digest.clone());
+        if let Some(mount) = self.mount_for(route) {
+            let uses_fsync = self.random.below(2) == 0;
+            let outcome = mount.create(self.paths[path].name(), REPLACE).and_then(|file| {
+                let written = file.write_at(0, &std::fs::read(&source).unwrap());
+                match mount.mode() {
+                    _ if uses_fsync => written.and_then(|()| file.fsync()).and(file.close()),
+                    Mode::Shared | Mode::NoDelegations => written.and(file.close()),
+                    Mode::WriteBack | Mode::Exclusive => written.and(file.close()).and(mount.sync()),
+                }
             });
             return self.record_call(path, Some(digest), outcome);
         }
+        let tracked = &mut self.paths[path];
         let ran = self.caller.run(["upload", source.to_str().unwrap(), &tracked.path]);
         match ran.code {
             0 => {
@@ -216,10 +256,14 @@ impl LoadClient {
 
     /// Reads a path. Returns whether the read succeeded.
     pub(super) fn read(&mut self, path: usize) -> bool {
-        let Some(found) = self.content(path) else { return false };
+        self.read_through(path, pick(&self.random, &[Route::Mount, Route::Command]))
+    }
+
+    fn read_through(&mut self, path: usize, route: Route) -> bool {
+        let Some(found) = self.content(path, route) else { return false };
         self.tally.read += 1;
         if !self.paths[path].possible.contains(&found) {
-            let again = self.content(path);
+            let again = self.content(path, route);
             let tracked = &self.paths[path];
             let what = match &found {
                 None => "lost",
@@ -236,8 +280,8 @@ impl LoadClient {
     }
 
     /// Reads the content of a path; `None` if the read failed.
-    fn content(&mut self, path: usize) -> Option<Content> {
-        if let Some(mount) = self.mount.as_ref().filter(|_| self.random.below(2) == 0) {
+    fn content(&mut self, path: usize, route: Route) -> Option<Content> {
+        if let Some(mount) = self.mount_for(route) {
             mount.drop_caches();
             return match mount.read(self.paths[path].name()) {
                 Ok(bytes) => Some(Some(blake3::hash(&bytes).to_hex().to_string())),

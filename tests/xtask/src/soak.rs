@@ -38,7 +38,7 @@ const RUNS: [Run; 13] = [
     Run::once("torture", "--test real", "--include-ignored --nocapture a_plan_of_"),
     Run::repeated("fuzz", "--lib --bins", "fuzz::", &[("DBFS_FUZZ_SECONDS", "10")]),
     Run::repeated("properties", "--lib", "", &[]),
-    Run::repeated("interfaces", "--test real", "interfaces_agree", &[]),
+    Run::repeated("interfaces", "--test real", "--include-ignored interfaces_agree", &[]),
     Run::repeated(
         "mounts",
         "--test real",

@@ -39,6 +39,18 @@ fn programs_work_at_length_in_an_exclusive_mount() {
     run_programs(&["--exclusive", "--memory", "4MiB"], 10);
 }
 
+#[test]
+#[ignore = "soak"]
+fn programs_work_at_length_in_a_write_back_mount() {
+    run_programs(&["--write-back", "--memory", "4MiB"], 10);
+}
+
+#[test]
+#[ignore = "soak"]
+fn programs_work_without_delegations() {
+    run_programs(&["--no-delegations"], 1);
+}
+
 /// The prefixes of the tests that may fail.
 const EXPECTED_FAILURES: [&str; 3] = [
     // The link count of a directory is always 1.
@@ -85,4 +97,10 @@ fn pjdfstest_passes_in_an_exclusive_mount() {
 #[ignore = "soak"]
 fn pjdfstest_passes_in_a_shared_mount() {
     run_pjdfstest(&[]);
+}
+
+#[test]
+#[ignore = "soak"]
+fn pjdfstest_passes_in_a_write_back_mount() {
+    run_pjdfstest(&["--write-back"]);
 }
