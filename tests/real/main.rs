@@ -41,6 +41,7 @@ mod many_names;
 mod monitoring;
 mod mount;
 mod old_reader;
+mod operation_costs;
 mod overlay;
 mod package;
 mod pages;

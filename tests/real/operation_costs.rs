@@ -1,0 +1,136 @@
+//! Pins the control calls and the commits of operations that a client makes one at a time. They decide its latency.
+//!
+//! A count is the rounded mean of a series, so periodic work drops out. A series that meets an election or a retry is
+//! repeated. An operation that needs a further step has it in every series.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use dbfs_tests::{Installation, Role, Shape, until};
+use mount::Errno;
+
+use crate::interfaces::s3::S3;
+use crate::kv::setup::{committed_writes, create_store, open_store};
+use crate::mount::Mode;
+use crate::mount::driver::{Driver, block_on};
+use crate::settings::Overrides;
+
+const SERIES: usize = 12;
+/// However slow the machine is, a mount keeps its delegation, and stores no new file before it is closed.
+const LONG_TRUST: Overrides = &[("DBFS__SUPERNODE__TIMINGS__DELEGATION_TRUST", "60s")];
+
+const NAMES_COMMIT: &str = "commit of the supernodes";
+const CLUSTER_COMMIT: &str = "commit of the cluster";
+const SHARD_COMMIT: &str = "commit of a shard";
+const SHARD_CALL: &str = "call to a shard";
+
+const CHANGE: &[&str] = &["ChangeFiles", NAMES_COMMIT];
+const UPLOAD: &[&str] = &["OpenUpload", "PlanChunks", "Seal", CLUSTER_COMMIT, "Publish", NAMES_COMMIT];
+/// After it has replied, the cluster records the outcomes of all recent uploads in one commit. On a slow machine, that
+/// is one per upload.
+const AFTER_UPLOAD: &[&str] = &[CLUSTER_COMMIT];
+
+struct Meter<'a> {
+    installation: &'a Installation,
+    names_used: Cell<usize>,
+}
+
+impl Meter<'_> {
+    /// The number of calls by name, and of commits by group.
+    fn totals(&self) -> BTreeMap<String, f64> {
+        let installation = self.installation;
+        let mut totals = BTreeMap::from([(SHARD_COMMIT.to_owned(), committed_writes(installation))]);
+        for process in installation.processes.iter().filter(|process| process.role != Role::Gateway) {
+            let metrics = installation.metrics(&process.name);
+            let leads = metrics.lines().any(|line| line == "dbfs_raft_leads 1");
+            for (series, value) in metrics.lines().filter_map(|line| line.rsplit_once(' ')) {
+                let step = match series.split('{').next().unwrap() {
+                    "dbfs_requests_total" => series.split_once("call=\"").unwrap().1.split('"').next().unwrap(),
+                    "dbfs_kv_requests_total" | "dbfs_kv_forwarded_total" => SHARD_CALL,
+                    "dbfs_raft_fsyncs_total" if leads && process.role == Role::Supernode => NAMES_COMMIT,
+                    "dbfs_raft_fsyncs_total" if leads => CLUSTER_COMMIT,
+                    _ => continue,
+                };
+                *totals.entry(step.to_owned()).or_default() += value.parse::<f64>().unwrap();
+            }
+        }
+        totals
+    }
+
+    /// The steps of one operation, in alphabetical order. `operation` receives an unused name.
+    fn measure(&self, operation: impl Fn(&str)) -> Vec<String> {
+        let before = self.totals();
+        let first = self.names_used.replace(self.names_used.get() + SERIES);
+        (first..first + SERIES).for_each(|number| operation(&number.to_string()));
+        let steps = self.totals().into_iter().flat_map(|(step, total)| {
+            let mean = (total - before.get(&step).unwrap_or(&0.0)) / SERIES as f64;
+            std::iter::repeat_n(step, mean.round() as usize)
+        });
+        steps.collect()
+    }
+
+    /// The operation must take exactly `steps`, and may also cause `later_steps`.
+    #[track_caller]
+    fn expect(&self, title: &str, steps: &[&str], later_steps: &[&str], operation: impl Fn(&str)) {
+        let mut expected = [steps.to_vec(), [steps, later_steps].concat()];
+        expected.iter_mut().for_each(|steps| steps.sort_unstable());
+        until(&format!("{title} to take {steps:?}"), || {
+            let found = self.measure(&operation);
+            println!("{title}: {found:?}");
+            if expected.iter().any(|steps| found == *steps) { Ok(()) } else { Err(found) }
+        });
+    }
+}
+
+/// The kernel looks a name up before it creates a directory.
+fn make_directory(mount: &Driver, name: &str) {
+    assert_eq!(mount.stat(name), Err(Errno::NOENT));
+    mount.make_directory(name).unwrap();
+}
+
+fn check_mounts(meter: &Meter) {
+    let client = block_on(crate::clients::connect(meter.installation));
+    let attach = |mode| Driver::attach(&client, "/admin".parse().unwrap(), mode, |_| {}).unwrap();
+    let small = vec![1; 1 << 10];
+    let large = vec![1; 100 << 10];
+
+    let mount = attach(Mode::Shared);
+    meter.expect("mkdir", CHANGE, &[], |name| make_directory(&mount, name));
+    meter.expect("creating 1 KiB", CHANGE, &[], |name| mount.write(name, &small).unwrap());
+    meter.expect("creating 100 KiB", UPLOAD, AFTER_UPLOAD, |name| mount.write(name, &large).unwrap());
+    mount.unmount();
+
+    let mount = attach(Mode::NoDelegations);
+    let steps = [&["Lookup"], CHANGE].concat();
+    meter.expect("mkdir without delegations", &steps, &[], |name| make_directory(&mount, name));
+    let steps = [&["Lookup"], CHANGE, CHANGE].concat();
+    meter.expect("creating 1 KiB without delegations", &steps, &[], |name| mount.write(name, &small).unwrap());
+    mount.unmount();
+}
+
+fn check_s3(meter: &Meter) {
+    let key = meter.installation.run(["--json", "key", "create"]).ok().json();
+    let s3 = S3::new(&meter.installation.s3_url(0), "admin", &key);
+    let content = vec![1; 100 << 10];
+    let put = |name: &str| drop(s3.send("PUT", name, &[], &content).expect(200));
+    meter.expect("a PUT of 100 KiB", UPLOAD, AFTER_UPLOAD, put);
+    // Each object is read only once, so that no cache can save a call.
+    let steps = [UPLOAD, &["BatchGetObject"]].concat();
+    meter.expect("a PUT and a GET of 100 KiB", &steps, AFTER_UPLOAD, |name| {
+        put(name);
+        assert!(s3.get(name).body == content);
+    });
+    put("read");
+    meter.expect("a GET of 100 KiB", &["BatchGetObject"], &[], |_| assert!(s3.get("read").body == content));
+}
+
+#[test]
+fn single_operations_take_a_fixed_number_of_calls_and_commits() {
+    let installation = &Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, LONG_TRUST);
+    let meter = Meter { installation, names_used: Cell::new(0) };
+    create_store(installation, "store", 1, 3);
+    let store = block_on(open_store(installation, "store"));
+    meter.expect("a key-value put", &[SHARD_CALL, SHARD_COMMIT], &[], |key| block_on(store.put(key, "value")).unwrap());
+    check_s3(&meter);
+    check_mounts(&meter);
+}
