@@ -17,12 +17,15 @@ use crate::settings::Overrides;
 
 const SERIES: usize = 12;
 /// However slow the machine is, a mount keeps its delegation, and stores no new file before it is closed.
-const LONG_TRUST: Overrides = &[("DBFS__SUPERNODE__TIMINGS__DELEGATION_TRUST", "60s")];
+const LONG_TRUST: Overrides = &[("DBFS__SUPERNODE__TIMINGS__DELEGATION_TRUST", "1h")];
 
 const NAMES_COMMIT: &str = "commit of the supernodes";
 const CLUSTER_COMMIT: &str = "commit of the cluster";
 const SHARD_COMMIT: &str = "commit of a shard";
 const SHARD_CALL: &str = "call to a shard";
+
+/// On a slow machine, the servers make these calls as often as the test makes its own.
+const PERIODIC_CALLS: &[&str] = &["Heartbeat", "Hello", "GetTicketRules", "LeaseCopies", "PollCopies", "PollFolds"];
 
 const CHANGE: &[&str] = &["ChangeFiles", NAMES_COMMIT];
 const UPLOAD: &[&str] = &["OpenUpload", "PlanChunks", "Seal", CLUSTER_COMMIT, "Publish", NAMES_COMMIT];
@@ -54,6 +57,7 @@ impl Meter<'_> {
                 *totals.entry(step.to_owned()).or_default() += value.parse::<f64>().unwrap();
             }
         }
+        totals.retain(|step, _| !PERIODIC_CALLS.contains(&step.as_str()));
         totals
     }
 

@@ -28,5 +28,5 @@ pub(crate) const SMALL_ALLOWANCE: Overrides = &[("DBFS__CHUNKSERVER__LIMITS__QUO
 
 /// The time for which a mount trusts a delegation under [`SHORT_TRUST`].
 pub(crate) const TRUST: std::time::Duration = std::time::Duration::from_millis(400);
-/// For tests that wait until a delegation is revoked, or granted again. A busy machine may cost a mount its delegations.
+/// For tests that wait until a delegation is revoked, or granted again. On a busy machine, any mount may lose one.
 pub(crate) const SHORT_TRUST: Overrides = &[("DBFS__SUPERNODE__TIMINGS__DELEGATION_TRUST", "400ms")];

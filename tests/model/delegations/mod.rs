@@ -1,17 +1,17 @@
 //! A model of the delegations of one directory with one name: grant, recall, return, expiry and election.
 //!
-//! A mount, the *holder*, caches the name and delays one change to it. Another client reads the name, and a third writes
-//! it. Read `state.rs` first, then `leader.rs` and `holder.rs` for the rules of each side, and `properties.rs`.
+//! A mount, the *holder*, caches the name and delays one change to it. Another client reads the name, and a third
+//! writes it. Read `state.rs` first, then `leader.rs` and `holder.rs` for the rules of each side, and `properties.rs`.
 //!
 //! * **Messages.** Each step of a call may be delayed for any time, and the call may fail at any step. A request for a
 //!   delegation may be granted again later. A return, a revocation or a change may commit at any later time.
 //! * **Time** passes in periods. A period stands for the leader's wait, so it outlasts the trust in every request that
 //!   was sent before it, unless the holder's clock stands still.
-//! * **Faults.** A paused, killed or disconnected holder takes no steps. An election erases the leader's memory, and the
-//!   deposed leader still receives calls.
+//! * **Faults.** A paused, killed or disconnected holder takes no steps. An election erases the leader's memory, and
+//!   the deposed leader still receives calls.
 //!
-//! The model leaves out subtrees, permissions and the kernel's cache. A second holder acts on the first only as a reader
-//! or a writer. The product waits longer than the model for a holder that is storing its queue.
+//! The model leaves out subtrees, permissions and the kernel's cache. A second holder acts on the first only as a
+//! reader or a writer. The product waits longer than the model for a holder that is storing its queue.
 
 mod state;
 

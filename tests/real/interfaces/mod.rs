@@ -33,7 +33,7 @@ const STEPS_PER_MOUNT_LISTING: usize = 4;
 const STEPS_PER_SNAPSHOT_STEP: usize = 9;
 const STEPS_PER_IN_PLACE_STEP: usize = 3;
 /// Each such step waits for a delegation, and perhaps for its revocation.
-const STEPS_PER_HOLDER_STEP: usize = 11;
+const STEPS_PER_HOLDER_STEP: usize = 17;
 /// Snapshots stop the purging of the trash, so a bucket with a quota gets none before this step.
 const FIRST_SNAPSHOT_WITH_QUOTA: usize = 95;
 /// Has room for about three files that are not stored inline.

@@ -174,7 +174,7 @@ impl Driver {
         Ok(EntryName::new(self.node(directory)?, name))
     }
 
-    fn node(&self, path: &str) -> Result<NodeId> {
+    pub(super) fn node(&self, path: &str) -> Result<NodeId> {
         if path.is_empty() { Ok(NodeId::ROOT) } else { self.child(&self.place(path)?)?.ok_or(Errno::NOENT) }
     }
 

@@ -18,6 +18,8 @@ use crate::settings::TRUST;
 
 /// Outlasts a series of faults in the servers.
 const PATIENCE: Duration = Duration::from_secs(180);
+/// A mount asks for a delegation after this many calls in a short time.
+const CALLS_PER_REQUEST: usize = 4;
 
 /// The state in which the next request of another client finds the holder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,7 +108,7 @@ impl Holder {
         self.machine.recover();
         if self.mode().has_delegations() {
             within(PATIENCE, "a delegation", || {
-                self.list("").unwrap();
+                (0..CALLS_PER_REQUEST).for_each(|_| drop(self.list("").unwrap()));
                 self.knows_absent_names() && self.filesystem.statistics().delegations > 0
             });
         }

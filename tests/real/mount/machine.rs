@@ -63,6 +63,10 @@ impl Machine {
         }
     }
 
+    pub(crate) fn is_paused(&self) -> bool {
+        !self.paused.lock().is_empty()
+    }
+
     /// Holds back all bytes in both directions. They arrive when the fault ends.
     pub(crate) fn cut_off(&self) {
         self.is_cut.send_replace(true);

@@ -9,6 +9,7 @@ mod machine;
 mod accepted_writes;
 mod appends;
 mod attributes;
+mod delegations;
 mod growth;
 mod history;
 mod large_files;
@@ -50,7 +51,7 @@ impl Mode {
     }
 }
 
-const MODES: [Mode; 2] = [Mode::Shared, Mode::Exclusive];
+const MODES: [Mode; 3] = [Mode::Shared, Mode::WriteBack, Mode::Exclusive];
 
 /// Sizes of a file that is stored inline, in one request, and in chunks.
 const SIZES: [usize; 3] = [100, 40_000, 1_200_000];

@@ -1,8 +1,8 @@
 //! Two mounts change different bytes of one file at random, while it is renamed, linked and folded. All changes must
 //! merge, so the file has exactly the content of a model.
 //!
-//! In some rounds, the first mount has a delegation, and may be paused, cut off or killed when the second one writes. If
-//! the first mount is exclusive, it has both writers, and the second one only reads.
+//! In some rounds, the first mount has a delegation, and may be paused, cut off or killed when the second one writes.
+//! If the first mount is exclusive, it has both writers, and the second one only reads.
 
 use std::time::Duration;
 

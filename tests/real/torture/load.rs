@@ -159,8 +159,8 @@ impl LoadClient {
         self
     }
 
-    /// Lets a command replace a file that the mount has cached, and reads the file in the mount. The mount may be paused,
-    /// cut off or killed in between. Below a lease, the command only reads.
+    /// Lets a command replace a file that the mount has cached, and reads the file in the mount. The mount may be
+    /// paused, cut off or killed in between. Below a lease, the command only reads.
     fn meet_holder(&mut self, path: usize) -> bool {
         self.mount.as_ref().unwrap().wait_for_delegation();
         self.read_through(path, Route::Mount);
