@@ -213,6 +213,15 @@ impl Cluster {
     {
         self.group.read(query).await.map_err(|error| group_error(&error))
     }
+
+    /// Like [`Cluster::read`], but for a query that reads many rows.
+    pub(crate) async fn scan<T, F>(&self, query: F) -> Result<T, RpcError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
+    {
+        self.group.scan(query).await.map_err(|error| group_error(&error))
+    }
 }
 
 impl std::fmt::Debug for Cluster {

@@ -1,6 +1,7 @@
 //! [`Group`]: the API of this process's member of a Raft group. It opens the member, proposes commands, runs queries,
 //! reports status and shuts the member down. The protocol logic is in `propose/`, `state/` and `background/`.
 
+mod loops;
 mod queries;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,12 +21,10 @@ use rustls::ClientConfig;
 use server::control::Routes;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use crate::background::maintenance::Maintenance;
-use crate::background::presence::Presence;
-use crate::background::{fencing, leadership, levels, publish, ticks, voters};
 use crate::engine::LogId;
 use crate::error::Error;
 use crate::figures::GroupFigures;
+use crate::group::loops::{spawn, spawn_loops};
 use crate::hosted::{GroupRouter, HostedGroups, HostedMember, Hosting};
 use crate::log::LogStore;
 use crate::machine::{FeatureLevel, Machine, SpaceUse};
@@ -527,6 +526,7 @@ fn service(
     let service = RaftService {
         role: settings.role.clone(),
         gate: started.gate.clone(),
+        pacing: Arc::clone(&started.pacing),
         space: Arc::clone(&started.space),
         state: Arc::clone(&started.state.shared),
         peer_requests: Arc::new(MemberRequests {
@@ -554,47 +554,4 @@ fn close<'a>(proposer: &'a LogProposer, log: &'a LogStore, state: &'a StateMachi
         log.close().await;
         state.close().await;
     })
-}
-
-fn spawn_loops(
-    settings: &Settings,
-    proposer: &LogProposer,
-    started: &StartedMember,
-    loops: &Shutdown,
-) -> watch::Receiver<GroupStatus> {
-    let timings = settings.timings;
-    let presence = Presence {
-        proposer: proposer.clone(),
-        peers: Arc::clone(&started.peers),
-        record: settings.record.clone(),
-        own_key: Arc::clone(&started.own_key),
-        join: settings.join.clone(),
-        nonce: started.nonce.clone(),
-    };
-    let maintenance = Maintenance {
-        proposer: proposer.clone(),
-        log: started.log.clone(),
-        state: started.state.clone(),
-        limits: settings.limits,
-        scrub_period: timings.scrub_period,
-        space: Arc::clone(&started.space),
-    };
-    let (status, watched) = watch::channel(proposer.member_view.status());
-    let publish = publish::run(Arc::clone(&proposer.member_view), status, settings.clock.clone(), loops.clone());
-    spawn(loops, leadership::run(proposer.clone()));
-    spawn(loops, leadership::tick(proposer.clone(), timings.tick));
-    spawn(loops, ticks::run(proposer.clone(), timings));
-    spawn(loops, voters::run(proposer.clone()));
-    spawn(loops, levels::run(proposer.clone(), settings.record.level));
-    spawn(loops, presence.run());
-    spawn(loops, fencing::run(settings.clone(), Arc::clone(&proposer.member_view), Arc::clone(&started.peers)));
-    spawn(loops, maintenance.run());
-    // `publish` outlives the other loops. It runs until Raft has stopped, so that it can report the final status.
-    tokio::spawn(publish);
-    watched
-}
-
-fn spawn(loops: &Shutdown, work: impl Future<Output = ()> + Send + 'static) {
-    let loops = loops.clone();
-    tokio::spawn(async move { loops.guard(work).await });
 }

@@ -13,8 +13,8 @@ use crate::vfs;
 /// The oldest accepted SQLite version. SQLite up to 3.51.2 can corrupt a database when it resets the WAL. The version
 /// is checked at run time, because a shared library could be older than the one used for the build.
 const VERSION_MIN: i32 = 3_051_003;
-/// Prepared statements cached per connection.
-const STATEMENTS_MAX: usize = 256;
+/// Prepared statements cached per connection. The writer needs those of all commands and short queries.
+const STATEMENTS_MAX: usize = 1024;
 /// Pages of WAL after which SQLite checkpoints automatically on a commit (16 MiB).
 const CHECKPOINT_PAGES: u32 = 4096;
 
@@ -105,6 +105,21 @@ pub(crate) fn checkpoint(connection: &Connection) -> io::Result<bool> {
     let busy = connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get::<_, i64>(0));
     connection.busy_timeout(BUSY_TIMEOUT).map_err(failure)?;
     busy.map(|busy| busy == 0).map_err(failure)
+}
+
+/// Copies the WAL into the database, so that the next transaction overwrites the WAL from its start. If a reader or a
+/// full disk prevents that, the WAL remains valid and continues to grow.
+pub(crate) fn rewind_wal(connection: &Connection) -> io::Result<()> {
+    match connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |_| Ok(())) {
+        Err(error) if error.sqlite_error_code() == Some(ErrorCode::DiskFull) => Ok(()),
+        outcome => outcome.map_err(failure),
+    }
+}
+
+/// The length of the WAL's file; 0 if it is unknown.
+pub(crate) fn wal_bytes(connection: &Connection) -> u64 {
+    let metadata = connection.path().and_then(|path| std::fs::metadata(format!("{path}-wal")).ok());
+    metadata.map_or(0, |metadata| metadata.len())
 }
 
 /// Converts an error of SQLite into an I/O error.

@@ -199,7 +199,7 @@ pub(crate) async fn report_inventory(
     let age = cluster.clock.now().since(leadership.since);
     let is_young = age < cluster.config.timings.mark_undo_window.get();
     let certain_from = if is_young { epoch } else { Epoch::default() };
-    let mut judged = cluster.read(move |connection| evaluate(connection, &items, &part, before, certain_from)).await?;
+    let mut judged = cluster.scan(move |connection| evaluate(connection, &items, &part, before, certain_from)).await?;
     let awaits_verification = judged.confirm_surplus(&leadership, cluster.clock.now());
     if judged.has_late_strays {
         examination::reopen(&cluster, &leadership).await?;

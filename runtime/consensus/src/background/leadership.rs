@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::ids::Epoch;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{ReadPolicy, ServerState};
+use tokio::sync::watch;
 
 use crate::error::Error;
 use crate::propose::log_proposer::LogProposer;
@@ -16,8 +17,8 @@ const BEGIN_AGAIN: Duration = Duration::from_millis(50);
 
 /// Watches for changes of leader. This member's leadership takes effect once it has applied its own `LeaderStarted`
 /// entry.
-pub(crate) async fn run(proposer: LogProposer) {
-    let mut metrics = proposer.raft.server_metrics();
+pub(crate) async fn run(proposer: LogProposer, mut roles: watch::Receiver<()>) {
+    let metrics = proposer.raft.server_metrics();
     loop {
         let (state, vote) = {
             let now = metrics.borrow_watched();
@@ -40,7 +41,7 @@ pub(crate) async fn run(proposer: LogProposer) {
             }
         }
         let ended = tokio::select! {
-            changed = metrics.changed() => changed.is_err(),
+            changed = roles.changed() => changed.is_err(),
             () = proposer.member_view.renewed.notified() => false,
         };
         if ended {

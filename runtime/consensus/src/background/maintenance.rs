@@ -79,7 +79,7 @@ impl Maintenance {
             let can_shrink = self.log.free_pages().can_shrink() || self.state.shared.free_pages.can_shrink();
             if is_tight || quiet && (is_due || can_shrink) {
                 tidied_at = applied;
-                self.log.on_idle();
+                self.log.on_idle(is_tight);
                 self.state.on_idle();
             }
         }

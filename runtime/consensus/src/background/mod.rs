@@ -9,6 +9,7 @@
 //! | `fencing` | 2 s | every member | stops this member if the group was rebuilt without it |
 //! | `maintenance` | 1 s | every member | fsyncs the state, purges the log, scrubs pages, measures disk space |
 //! | `ticks` | `timings.heartbeat` | the leader | sends heartbeats |
+//! | `roles` | on each change of Raft's metrics | every member | wakes `leadership`, `ticks` and `publish` |
 //! | `publish` | on each change, and every 500 ms | every member | the status that watchers receive |
 
 pub(crate) mod fencing;
@@ -17,6 +18,7 @@ pub(crate) mod levels;
 pub(crate) mod maintenance;
 pub(crate) mod presence;
 pub(crate) mod publish;
+pub(crate) mod roles;
 pub(crate) mod scrub;
 pub(crate) mod ticks;
 pub(crate) mod voters;

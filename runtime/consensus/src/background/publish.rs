@@ -16,11 +16,11 @@ const PERIOD: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(
     member_view: Arc<MemberView>,
+    mut roles: watch::Receiver<()>,
     status: watch::Sender<GroupStatus>,
     clock: Clock,
     ending: Shutdown,
 ) {
-    let mut metrics = member_view.raft.server_metrics();
     let mut members = member_view.state.members.subscribe();
     let mut leading = member_view.timekeeper.watch();
     let mut fatal_told = false;
@@ -34,7 +34,7 @@ pub(crate) async fn run(
             changed
         });
         tokio::select! {
-            changed = metrics.changed() => {
+            changed = roles.changed() => {
                 if changed.is_err() {
                     if !ending.is_triggered() {
                         member_view.health.fail(stop_reason(&member_view));

@@ -8,14 +8,15 @@
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::watch;
 
 use crate::propose::log_proposer::LogProposer;
 use crate::settings::Timings;
 
-pub(crate) async fn run(proposer: LogProposer, timings: Timings) {
+pub(crate) async fn run(proposer: LogProposer, mut roles: watch::Receiver<()>, timings: Timings) {
     proposer.raft.runtime_config().tick(false);
     let idle_period = timings.election_min / 2;
-    let mut metrics = proposer.raft.server_metrics();
+    let metrics = proposer.raft.server_metrics();
     loop {
         let leads = metrics.borrow_watched().state == ServerState::Leader;
         if leads && proposer.raft.trigger().heartbeat().await.is_err() {
@@ -23,7 +24,7 @@ pub(crate) async fn run(proposer: LogProposer, timings: Timings) {
         }
         let period = if leads && !proposer.member_view.is_idle() { timings.heartbeat } else { idle_period };
         tokio::select! {
-            changed = metrics.changed() => if changed.is_err() { return },
+            changed = roles.changed() => if changed.is_err() { return },
             () = proposer.clock.tick(period) => {}
         }
     }

@@ -17,13 +17,16 @@ enum Freshness {
     Linearizable,
     /// Every command that this member has applied.
     Applied,
-    /// Every command that SQLite has committed so far.
+    /// Every command that an earlier query saw, or that was applied more than a few milliseconds ago.
     Lagging,
 }
 
 impl<M: Machine> Group<M> {
     /// Runs `query` as a linearizable read, on any member. The query sees every command that any member acknowledged
     /// before this call. It costs one round of heartbeats, which all waiting reads share.
+    ///
+    /// The query may run on the thread that applies commands. It must read a bounded number of rows, and must not
+    /// block or write.
     ///
     /// # Errors
     /// [`Error::Retry`] if there is no quorum or no leader, [`Error::Busy`], [`Error::Query`].
@@ -84,8 +87,8 @@ impl<M: Machine> Group<M> {
     }
 
     /// Runs `query` on tables that may lack the entries applied in the last few milliseconds. Use it only if the caller
-    /// checks the result again before acting on it. The query does not force a SQLite commit, so more entries can share
-    /// one commit.
+    /// checks the result again before acting on it. The query sees everything that an earlier query saw, and seldom
+    /// waits for the applying thread.
     pub fn read_lagging<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
     where
         T: Send + 'static,
@@ -124,11 +127,10 @@ impl<M: Machine> Group<M> {
             if freshness == Freshness::Linearizable {
                 self.barrier().await?;
             }
-            if freshness != Freshness::Lagging {
-                self.inner.state.shared.flush_applied().await.map_err(|_| self.stopped_error())?;
+            match freshness {
+                Freshness::Linearizable | Freshness::Applied => self.inner.state.shared.query(kind, query).await,
+                Freshness::Lagging => self.inner.state.shared.query_lagging(kind, query).await,
             }
-            self.inner.proposer.member_view.health.check()?;
-            self.inner.state.shared.readers.run(kind, query).await
         })
     }
 }

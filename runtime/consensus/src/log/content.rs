@@ -186,7 +186,7 @@ impl View {
     }
 }
 
-fn entry_bytes(entry: &Entry) -> usize {
+pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     // 64 bytes of overhead per entry, beside its payload.
     64 + match &entry.payload {
         openraft::EntryPayload::Normal(payload) => payload.0.len(),

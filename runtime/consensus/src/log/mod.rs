@@ -42,6 +42,7 @@ use crate::blocking::blocking;
 use crate::engine::{self, Entry, LogId, Types, Vote};
 use crate::figures::Count;
 use crate::free_pages::FreePages;
+pub(crate) use crate::log::content::entry_bytes;
 use crate::log::content::{Shared, View};
 use crate::log::end_mark::EndMark;
 use crate::log::rows::{OpenedLog, Row, Rows};
@@ -150,15 +151,15 @@ impl LogStore {
     }
 
     /// Tells the writer thread that the member is idle, so that it can checkpoint and shrink the file.
-    pub(crate) fn on_idle(&self) {
+    pub(crate) fn on_idle(&self, is_space_tight: bool) {
         // If the queue is full, the member is not idle.
-        let _ = self.writes.try_send(Write::Idle);
+        let _ = self.writes.try_send(Write::Idle { committed: self.committed(), is_space_tight });
     }
 
     /// Stops the writer thread after all queued writes. Returns when the file is closed.
     pub(crate) async fn close(&self) {
         let (done, closed) = oneshot::channel();
-        if self.writes.send(Write::Close { done }).await.is_ok() {
+        if self.writes.send(Write::Close { committed: self.committed(), done }).await.is_ok() {
             let _ = closed.await;
         }
     }
@@ -246,10 +247,9 @@ impl RaftLogStorage<Types> for LogStore {
             return Ok(());
         };
         self.shared.view.lock().committed = Some(committed);
-        // The commit index is written with a later batch, and the write is not awaited. It is stored only so that a
-        // restarted member does not answer queries from an older state than before.
-        let write = Write::Committed { committed: engine::log_id_to_schema(&committed) };
-        self.writes.send(write).await.map_err(|_| self.shared.stopped_error())
+        // The commit index is written with a later batch. It is stored only so that a restarted member does not
+        // answer queries from an older state than before.
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
@@ -269,7 +269,7 @@ impl RaftLogStorage<Types> for LogStore {
             let mut view = self.shared.view.lock();
             entries.into_iter().for_each(|entry| view.push(entry));
         }
-        let write = Write::Append { rows, done: callback };
+        let write = Write::Append { rows, committed: self.committed(), done: callback };
         self.writes.send(write).await.map_err(|_| self.shared.stopped_error())
     }
 

@@ -17,6 +17,7 @@ use rusqlite::Transaction;
 
 use super::LogStore;
 use super::rows::Rows;
+use super::writer::WAL_TRANSACTIONS_MAX;
 use crate::engine::{Entry, Types, Vote};
 use crate::fixture::{id, settings, tick};
 use crate::machine::{CommandContext, Machine};
@@ -195,6 +196,45 @@ async fn acknowledged_writes_survive_a_power_cut() {
     let (_, _, connection) = Rows::open(&log_path(image.path()), &Cipher::NONE, &owner(), false).unwrap();
     let synchronous = connection.query_row("PRAGMA synchronous", [], |row| row.get::<_, u32>(0));
     assert_eq!(synchronous, Ok(2));
+}
+
+#[tokio::test]
+async fn small_appends_reuse_the_wal_and_survive_a_power_cut() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(directory.path(), true, 0).unwrap().log;
+    let wal = directory.path().join("log.db-wal");
+    let wal_bytes = || std::fs::metadata(&wal).unwrap().len();
+    let lap = u64::from(WAL_TRANSACTIONS_MAX);
+    for index in 0..lap {
+        append(&mut log, [tick(1, index)]).await;
+    }
+    let length = wal_bytes();
+    for index in lap..lap + 10 {
+        append(&mut log, [tick(1, index)]).await;
+        assert!(!super::wal::has_lost_commits(&wal, &Cipher::NONE).unwrap());
+        let (_image, mut after) = power_cut(directory.path());
+        assert!(after.try_get_log_entries(..).await.unwrap().into_iter().eq((0..=index).map(|index| tick(1, index))));
+    }
+    log.on_idle(false);
+    // The first vote may share a batch with the notification. The second follows the checkpoint.
+    for term in 1..=2 {
+        log.save_vote(&Vote::new(term, 1)).await.unwrap();
+    }
+    assert_eq!(wal_bytes(), length);
+    log.on_idle(true);
+    dbfs_tests::eventually("tight space truncates the WAL", async || wal_bytes() == 0).await;
+}
+
+#[tokio::test]
+async fn commit_index_is_stored_with_a_later_append() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(directory.path(), true, 0).unwrap().log;
+    append(&mut log, (0..=300).map(|index| tick(1, index))).await;
+    log.save_committed(Some(id(1, 300))).await.unwrap();
+    assert_eq!(power_cut(directory.path()).1.committed(), None);
+    append(&mut log, [tick(1, 301)]).await;
+    assert_eq!(power_cut(directory.path()).1.committed(), Some(id(1, 300)));
+    assert_eq!(log.fsyncs().0, 2);
 }
 
 #[tokio::test]

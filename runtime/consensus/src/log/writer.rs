@@ -1,4 +1,7 @@
 //! The only thread that writes `log.db`. It commits all queued writes in one transaction, with one fsync.
+//!
+//! An fsync of a file that has grown must also commit its length and its new blocks. The writer therefore checkpoints
+//! early and keeps the write-ahead log's file, so that small appends overwrite existing blocks.
 
 use std::io;
 use std::sync::Arc;
@@ -8,7 +11,7 @@ use openraft::storage::IOFlushed;
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::engine::Types;
+use crate::engine::{self, LogId, Types};
 use crate::log::content::Shared;
 use crate::log::end_mark::{EndMark, LogEnd};
 use crate::log::rows::{self, Row};
@@ -23,21 +26,24 @@ const BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// Limit on the lag of the stored commit index, in entries. Some lag is allowed because each update writes a page.
 const COMMITTED_LAG_MAX: u64 = 256;
+/// The number of transactions after which the WAL is written from its start again.
+pub(super) const WAL_TRANSACTIONS_MAX: u32 = 256;
+/// An idle member truncates a WAL that is longer than this.
+const IDLE_WAL_BYTES_MAX: u64 = 4 << 20;
 
 /// A request to the writer thread, with the channel for its result.
+///
+/// `committed` is the commit index at the time of the request. The writer must not read a later one from memory,
+/// because that may name an entry that is still in the queue.
 pub(crate) enum Write {
     Append {
         rows: Vec<Row>,
+        committed: Option<LogId>,
         done: IOFlushed<Types>,
     },
     Vote {
         vote: schema::Vote,
         done: Done,
-    },
-    /// The commit index is stored later: together with another write, or when the member is idle. The sender does not
-    /// wait for it.
-    Committed {
-        committed: schema::LogId,
     },
     Truncate {
         after: Option<u64>,
@@ -48,8 +54,12 @@ pub(crate) enum Write {
         done: Done,
     },
     /// The member is idle.
-    Idle,
+    Idle {
+        committed: Option<LogId>,
+        is_space_tight: bool,
+    },
     Close {
+        committed: Option<LogId>,
         done: oneshot::Sender<()>,
     },
 }
@@ -64,16 +74,8 @@ pub(super) fn spawn(
     health: Health,
     clock: Clock,
 ) -> io::Result<()> {
-    let writer = Writer {
-        connection,
-        mark,
-        shared,
-        health,
-        clock,
-        committed: None,
-        committed_written: 0,
-        needs_checkpoint: false,
-    };
+    let committed_written = shared.view.lock().committed;
+    let writer = Writer { connection, mark, shared, health, clock, committed_written, wal_transactions: 0 };
     std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || writer.run(waiting)).map(drop)
 }
 
@@ -83,12 +85,10 @@ struct Writer {
     shared: Arc<Shared>,
     health: Health,
     clock: Clock,
-    /// The commit index, if it is not written yet.
-    committed: Option<schema::LogId>,
-    /// The last commit index that this process wrote to the file.
-    committed_written: u64,
-    /// Whether the WAL has grown since the last checkpoint.
-    needs_checkpoint: bool,
+    /// The commit index in the file.
+    committed_written: Option<LogId>,
+    /// The number of transactions since the last checkpoint.
+    wal_transactions: u32,
 }
 
 impl Writer {
@@ -108,30 +108,50 @@ impl Writer {
             } else if let Some(index) = batch.last_index() {
                 self.shared.mark_flushed(index);
             }
-            let tidies = batch.is_idle && outcome.is_ok();
+            let Batch { is_idle, is_space_tight, .. } = batch;
             if let Some(closed) = batch.complete(&outcome) {
                 self.shared.rows.close();
                 drop(self.connection);
                 let _ = closed.send(());
                 return;
             }
-            if tidies && let Err(error) = self.checkpoint_and_shrink() {
+            let tidied = match outcome {
+                Ok(()) if is_idle => self.checkpoint_and_shrink(is_space_tight),
+                Ok(()) if self.wal_transactions >= WAL_TRANSACTIONS_MAX => self.rewind_wal(),
+                Ok(()) | Err(_) => Ok(()),
+            };
+            if let Err(error) = tidied {
                 self.health.fail(format!("the Raft log cannot be written: {error}"));
             }
         }
     }
 
-    /// Empties the write-ahead log and shrinks the database. If a reader blocks the checkpoint, the writer retries at
+    fn rewind_wal(&mut self) -> io::Result<()> {
+        self.wal_transactions = 0;
+        sqlite::rewind_wal(&self.connection)
+    }
+
+    /// Checkpoints the write-ahead log and shrinks the files. If a reader blocks the checkpoint, the writer retries at
     /// the next idle notification.
-    fn checkpoint_and_shrink(&mut self) -> io::Result<()> {
-        if self.needs_checkpoint {
-            self.needs_checkpoint = !sqlite::checkpoint(&self.connection)?;
+    fn checkpoint_and_shrink(&mut self, is_space_tight: bool) -> io::Result<()> {
+        let can_shrink = self.shared.free_pages.measure(&self.connection)?;
+        if !can_shrink && !is_space_tight && sqlite::wal_bytes(&self.connection) <= IDLE_WAL_BYTES_MAX {
+            return self.rewind_wal();
         }
-        if self.shared.free_pages.measure(&self.connection)? && !self.needs_checkpoint {
+        self.wal_transactions = 0;
+        // The truncation may have freed the space that a rewrite needs.
+        if sqlite::checkpoint(&self.connection)? && self.shared.free_pages.measure(&self.connection)? {
             self.shared.free_pages.shrink(&self.connection)?;
-            self.needs_checkpoint = !sqlite::checkpoint(&self.connection)?;
+            sqlite::checkpoint(&self.connection)?;
         }
         Ok(())
+    }
+
+    /// The commit index of `batch`, if it is time to store it.
+    fn due_commit_index(&self, batch: &Batch) -> Option<LogId> {
+        let committed = batch.committed.filter(|_| batch.committed > self.committed_written)?;
+        let lag = committed.index().saturating_sub(self.committed_written.map_or(0, |written| written.index()));
+        (batch.is_idle || batch.closing.is_some() || lag >= COMMITTED_LAG_MAX).then_some(committed)
     }
 
     fn write(&mut self, batch: &Batch) -> io::Result<()> {
@@ -139,11 +159,8 @@ impl Writer {
         if let Some(reason) = self.health.reason() {
             return Err(io::Error::other(reason));
         }
-        if let Some(committed) = batch.committed {
-            self.committed = Some(committed);
-        }
-        let flush_committed = batch.is_idle || batch.closing.is_some();
-        if batch.writes.is_empty() && !(flush_committed && self.committed.is_some()) {
+        let due = self.due_commit_index(batch);
+        if batch.writes.is_empty() && due.is_none() {
             return Ok(());
         }
         let tx = self.connection.transaction().map_err(failure)?;
@@ -172,13 +189,11 @@ impl Writer {
                     }
                     rows::purge(&tx, upto)?;
                 }
-                Write::Committed { .. } | Write::Idle | Write::Close { .. } => {}
+                Write::Idle { .. } | Write::Close { .. } => {}
             }
         }
-        let lag = |committed: &schema::LogId| committed.index.saturating_sub(self.committed_written);
-        let due = self.committed.filter(|committed| flush_committed || lag(committed) >= COMMITTED_LAG_MAX);
         if let Some(committed) = due {
-            rows::put_meta(&tx, meta_key::COMMITTED, &committed)?;
+            rows::put_meta(&tx, meta_key::COMMITTED, &engine::log_id_to_schema(&committed))?;
         }
         common::fail::point("raft.log:before");
         let begun = self.clock.now();
@@ -188,11 +203,8 @@ impl Writer {
         self.shared.fsync_micros.add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
         common::fail::point("raft.log:after");
         self.mark.advance(end);
-        if let Some(committed) = due {
-            self.committed = None;
-            self.committed_written = committed.index;
-        }
-        self.needs_checkpoint = true;
+        self.committed_written = due.or(self.committed_written);
+        self.wal_transactions += 1;
         Ok(())
     }
 }
@@ -201,8 +213,9 @@ impl Writer {
 #[derive(Default)]
 struct Batch {
     writes: Vec<Write>,
-    committed: Option<schema::LogId>,
+    committed: Option<LogId>,
     is_idle: bool,
+    is_space_tight: bool,
     closing: Option<oneshot::Sender<()>>,
     bytes: usize,
 }
@@ -213,10 +226,16 @@ impl Batch {
     }
 
     fn push(&mut self, write: Write) {
+        if let Write::Append { committed, .. } | Write::Idle { committed, .. } | Write::Close { committed, .. } = &write
+        {
+            self.committed = self.committed.max(*committed);
+        }
         match write {
-            Write::Committed { committed } => self.committed = Some(committed),
-            Write::Idle => self.is_idle = true,
-            Write::Close { done } => self.closing = Some(done),
+            Write::Idle { is_space_tight, .. } => {
+                self.is_idle = true;
+                self.is_space_tight = is_space_tight;
+            }
+            Write::Close { done, .. } => self.closing = Some(done),
             Write::Append { .. } | Write::Vote { .. } | Write::Truncate { .. } | Write::Purge { .. } => {
                 if let Write::Append { rows, .. } = &write {
                     self.bytes += rows.iter().map(|row| row.payload.len()).sum::<usize>();
@@ -247,7 +266,7 @@ impl Batch {
                     // The caller may have given up.
                     let _ = done.send(copy());
                 }
-                Write::Committed { .. } | Write::Idle | Write::Close { .. } => {}
+                Write::Idle { .. } | Write::Close { .. } => {}
             }
         }
         self.closing

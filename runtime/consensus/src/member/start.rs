@@ -51,8 +51,8 @@ use crate::state::StateMachine;
 use crate::status::MemberRecord;
 use crate::timeline::Timeline;
 use crate::transport::{
-    self, AnnouncedTransfer, Elections, EntryCheck, KnownFormats, MemberKeys, MessageFilter, PeerNetwork, Peers,
-    PlausibleProgress, Probation, RefusalLog, SeedClient, encode_record,
+    self, AnnouncedTransfer, Elections, EntryCheck, KnownFormats, MemberKeys, MessageFilter, Pacing, PeerNetwork,
+    Peers, PlausibleProgress, Probation, RefusalLog, SeedClient, encode_record,
 };
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,6 +68,7 @@ pub(crate) struct StartedMember {
     pub(crate) log: LogStore,
     pub(crate) state: StateMachine,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) pacing: Arc<Pacing>,
     pub(crate) gate: MessageFilter,
     pub(crate) own_key: Arc<OwnKey>,
     pub(crate) timekeeper: Arc<Timekeeper>,
@@ -338,7 +339,9 @@ fn run(
         let transfer = Arc::new(AnnouncedTransfer::new(settings.clock.clone()));
         let position = state.shared.position.subscribe();
         let probation = Arc::new(Probation::begin(settings, Arc::clone(&peers), position, Arc::clone(&timekeeper)));
+        let pacing = Arc::new(Pacing::new(settings.clock.clone()));
         let links = PeerNetwork {
+            pacing: Arc::clone(&pacing),
             probation: Arc::clone(&probation),
             transfer: Arc::clone(&transfer),
             space: Arc::clone(&space),
@@ -386,7 +389,20 @@ fn run(
             entries: Arc::new(EntryCheck::new(known, Arc::clone(&timekeeper))),
             health: health.clone(),
         };
-        Ok(StartedMember { directory, raft, log, state, peers, gate, own_key, timekeeper, health, nonce, space })
+        Ok(StartedMember {
+            directory,
+            raft,
+            log,
+            state,
+            peers,
+            pacing,
+            gate,
+            own_key,
+            timekeeper,
+            health,
+            nonce,
+            space,
+        })
     })
 }
 

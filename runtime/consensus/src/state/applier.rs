@@ -1,9 +1,9 @@
-//! The only thread that writes the state machine. It applies a few milliseconds' worth of entries in one transaction.
+//! The only thread that writes the state machine. It applies many entries in one transaction.
 //!
 //! A proposer gets its reply when its entry is applied, before SQLite commits. That is safe: the entry is in the logs
-//! of a majority, and if a crash loses the transaction, the entry is replayed from there. Queries wait for the commit
-//! ([`Shared::flush_applied`]), so that they see everything that was acknowledged. Any error fails the member, because
-//! otherwise its state would diverge from that of the other members.
+//! of a majority, and if a crash loses the transaction, the entry is replayed from there. Queries run inside the
+//! transaction or wait for its commit ([`Shared::query`]), so that they see everything that was acknowledged. Any error
+//! fails the member, because otherwise its state would diverge from that of the other members.
 //!
 //! Rejected alternatives: `synchronous=OFF` risks a corrupt database. In-memory state would have to fit in RAM.
 
@@ -22,6 +22,8 @@ use rusqlite::{Connection, Transaction};
 use tokio::sync::mpsc;
 
 use crate::engine::{self, ApplyResult, Entry, JoinRefusal, Outcome, Payload, SnapshotMeta};
+use crate::error::Error;
+use crate::log::entry_bytes;
 use crate::machine::{CommandContext, FeatureLevel, Machine};
 use crate::schema::{self, Kind, Leadership, Position, STATE_FORMAT};
 use crate::sqlite::{self, Sync, failure};
@@ -29,6 +31,7 @@ use crate::state::files::with_suffix;
 use crate::state::job::{Done, Entries, Job};
 use crate::state::level_cache::LevelCache;
 use crate::state::member_row::{MemberRow, all_support};
+use crate::state::query::{QueuedQuery, with_time_limits};
 use crate::state::shared::{AppliedPosition, Shared};
 use crate::state::snapshot_file::SnapshotFile;
 use crate::state::tables;
@@ -45,6 +48,8 @@ pub(crate) struct Applier<M> {
 
 /// A transaction is committed once it has this many entries. One large batch may exceed this limit.
 const TRANSACTION_ENTRIES_MAX: usize = 2048;
+/// The same limit in bytes of entries. It keeps the changed pages within the page cache.
+const TRANSACTION_BYTES_MAX: usize = 4 << 20;
 
 /// The changes that a batch made to this crate's tables.
 #[derive(Default)]
@@ -57,7 +62,7 @@ struct Changes {
 
 impl<M: Machine> Applier<M> {
     pub(crate) fn open(machine: M, path: &Path, cipher: &Cipher, cluster: ClusterId, create: bool) -> io::Result<Self> {
-        let mut connection = sqlite::open_writer(path, cipher, Sync::Normal)?;
+        let mut connection = with_time_limits(sqlite::open_writer(path, cipher, Sync::Normal)?)?;
         let tx = connection.transaction().map_err(failure)?;
         tx.execute_batch(schema::STATE_TABLES).map_err(failure)?;
         let (position, membership) = match tables::load(&tx)? {
@@ -113,6 +118,7 @@ impl<M: Machine> Applier<M> {
                     let outcome = self.install(&meta, *snapshot, shared);
                     finish(outcome, "replaced by a snapshot", done, shared);
                 }
+                Job::Query { query, slot: _slot } => answer_query(&self.connection, query, shared),
                 // No transaction is open here: any open transaction was committed when this job arrived.
                 Job::FlushApplied => shared.asked.store(false, Ordering::SeqCst),
                 Job::Idle if shared.health.reason().is_none() => {
@@ -133,8 +139,8 @@ impl<M: Machine> Applier<M> {
         }
     }
 
-    /// Applies `entries` and all further batches in one transaction, until another kind of job arrives or the
-    /// transaction is full. Returns the job that ended the transaction, if any.
+    /// Applies `entries` and all further batches in one transaction, and answers queries in it, until another kind of
+    /// job arrives or the transaction is full. Returns the job that ended the transaction, if any.
     fn transaction(
         &mut self,
         entries: Entries,
@@ -158,17 +164,21 @@ impl<M: Machine> Applier<M> {
             changes: Changes::default(),
             membership_changed: false,
             entries: 0,
+            bytes: 0,
         };
         let mut next = Some(Job::Apply { entries, done });
         shared.opened.send_modify(|count| *count += 1);
-        while let Some(Job::Apply { entries, done }) = next {
-            let outcome = batch.apply(entries, shared);
-            let failed = outcome.is_err();
-            finish(outcome, "applied", done, shared);
-            if failed {
+        shared.writer_lane.record_new_transaction();
+        loop {
+            match next {
+                Some(Job::Apply { entries, done }) => finish(batch.apply(entries, shared), "applied", done, shared),
+                Some(Job::Query { query, slot: _slot }) => answer_query(&tx, query, shared),
+                _ => break,
+            }
+            if shared.health.reason().is_some() {
                 return None;
             }
-            if batch.entries >= TRANSACTION_ENTRIES_MAX {
+            if batch.is_complete() {
                 next = None;
                 break;
             }
@@ -238,7 +248,7 @@ impl<M: Machine> Applier<M> {
         let received = snapshot.into_file(shared.files.directory())?;
         check_snapshot(received.path(), shared.files.cipher(), self.cluster, meta)?;
         let (generation, path) = shared.files.stage_next(received.path())?;
-        let mut connection = sqlite::open_writer(&path, shared.files.cipher(), Sync::Normal)?;
+        let mut connection = with_time_limits(sqlite::open_writer(&path, shared.files.cipher(), Sync::Normal)?)?;
         let tx = connection.transaction().map_err(failure)?;
         let (position, membership) =
             tables::load(&tx)?.ok_or_else(|| schema::invalid("the snapshot holds no position"))?;
@@ -291,6 +301,17 @@ fn commit(tx: Transaction<'_>, position: &Position, membership: Option<&schema::
     Ok(())
 }
 
+fn answer_query(connection: &Connection, query: QueuedQuery, shared: &Shared) {
+    query.answer(|query| {
+        // A failed member may have rolled back entries that it has acknowledged.
+        let run = || shared.health.check().and_then(|()| shared.runner.run(connection, query));
+        shared.writer_lane.run(connection, run).unwrap_or_else(|error| {
+            shared.health.fail(&error);
+            Some(Err(Error::fatal(error)))
+        })
+    });
+}
+
 fn finish(outcome: io::Result<()>, verb: &str, done: Done, shared: &Shared) {
     if let Err(error) = &outcome {
         shared.health.fail(format!("the state machine could not be {verb}: {error}"));
@@ -332,7 +353,8 @@ pub(super) fn apply_offline<M: Machine>(
     entries: Vec<Entry>,
 ) -> io::Result<()> {
     let changes = Changes::default();
-    let mut batch = Batch { machine, tx, position, membership, changes, membership_changed: false, entries: 0 };
+    let mut batch =
+        Batch { machine, tx, position, membership, changes, membership_changed: false, entries: 0, bytes: 0 };
     entries.into_iter().try_for_each(|entry| batch.apply_entry(entry, false).map(drop))
 }
 
@@ -348,9 +370,17 @@ struct Batch<'a, M> {
     membership_changed: bool,
     /// Number of entries in this transaction.
     entries: usize,
+    /// Their total size.
+    bytes: usize,
 }
 
 impl<M: Machine> Batch<'_, M> {
+    /// Whether to commit now. Changes of the members are not deferred, because a restart finds its peers through them.
+    fn is_complete(&self) -> bool {
+        let is_full = self.entries >= TRANSACTION_ENTRIES_MAX || self.bytes >= TRANSACTION_BYTES_MAX;
+        is_full || self.changes.members || self.changes.membership
+    }
+
     /// Applies entries, publishes the new position, and sends the replies to the proposers.
     fn apply(&mut self, entries: Entries, shared: &Shared) -> io::Result<()> {
         if let Some(reason) = shared.health.reason() {
@@ -361,6 +391,7 @@ impl<M: Machine> Batch<'_, M> {
         self.changes = Changes::default();
         let mut answers = Vec::new();
         for (entry, responder) in entries {
+            self.bytes += entry_bytes(&entry);
             let answer = self.apply_entry(entry, responder.is_some())?;
             if let Some(responder) = responder {
                 answers.push((responder, answer));

@@ -3,9 +3,10 @@
 use std::io;
 
 use openraft::storage::ApplyResponder;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::engine::{Entry, SnapshotMeta, Types};
+use crate::state::query::QueuedQuery;
 use crate::state::snapshot_file::SnapshotFile;
 
 pub(super) type Done = oneshot::Sender<io::Result<()>>;
@@ -21,6 +22,11 @@ pub(crate) enum Job {
         meta: SnapshotMeta,
         snapshot: Box<SnapshotFile>,
         done: Done,
+    },
+    /// Run a short query, without ending the open transaction.
+    Query {
+        query: QueuedQuery,
+        slot: OwnedSemaphorePermit,
     },
     /// Commit the open transaction, because a query is waiting for it or it has been open long enough.
     FlushApplied,

@@ -3,8 +3,9 @@
 //!
 //! Invariants:
 //! - The effects of entries, the position and the membership change in one transaction.
-//! - A proposer gets its reply as soon as its entry is applied. Queries see the entry after the SQLite commit. A commit
-//!   covers a few milliseconds of entries, and happens at once if a query is waiting ([`Shared::flush_applied`]).
+//! - A proposer gets its reply as soon as its entry is applied. Short queries see it from then on
+//!   (`writer_lane.rs`), and reader connections after the SQLite commit. A commit covers the entries of [`GATHER`], and
+//!   happens at once if a reader is waiting ([`Shared::flush_applied`]).
 //! - `durable` is an index up to which the file would survive a power cut. The log is never purged beyond it.
 //! - A snapshot replaces the whole file: the new generation is complete and durable before `state.current` names it.
 //!
@@ -18,6 +19,7 @@ mod level_cache;
 mod member_row;
 mod new_timeline;
 mod outgoing;
+mod query;
 mod query_lane;
 mod reader_gate;
 mod readers;
@@ -25,6 +27,7 @@ mod shared;
 mod snapshot;
 mod snapshot_file;
 mod tables;
+mod writer_lane;
 
 #[cfg(test)]
 mod tests;
@@ -58,19 +61,22 @@ use crate::state::job::Job;
 pub(crate) use crate::state::member_row::{MemberRow, all_support};
 pub(crate) use crate::state::new_timeline::{StagedState, stored_members};
 pub(crate) use crate::state::outgoing::{OutgoingSnapshot, Transfers};
-pub(crate) use crate::state::readers::{AnyQuery, AnyResult, QueryKind, Readers};
+use crate::state::query::QueryRunner;
+pub(crate) use crate::state::query::{AnyQuery, AnyResult};
+pub(crate) use crate::state::readers::{QueryKind, Readers};
 pub(crate) use crate::state::shared::{AppliedPosition, Shared};
 pub(crate) use crate::state::snapshot::{TemporaryFile, check_space, digest_of};
 pub(crate) use crate::state::snapshot_file::SnapshotFile;
 pub(crate) use crate::state::tables::migrate;
 pub use crate::state::tables::{level_of_tables, set_level_of_tables};
+use crate::state::writer_lane::WriterLane;
 
-/// Batches queued for the applying thread.
+/// Jobs queued for the applying thread.
 const JOBS_WAITING_MAX: usize = 16;
 /// Entries in one batch for the applying thread.
 const BATCH_ENTRIES_MAX: usize = 2048;
-/// How long a transaction stays open for further entries while no query waits for it.
-const GATHER: Duration = Duration::from_millis(20);
+/// How long a transaction stays open for further entries while no reader waits for it.
+const GATHER: Duration = Duration::from_millis(100);
 
 type SnapshotOf = Snapshot<engine::Leader, engine::Membership, SnapshotFile>;
 
@@ -102,7 +108,8 @@ impl StateMachine {
         durable.store(applied.index().get(), Ordering::SeqCst);
         let (jobs, waiting) = mpsc::channel(JOBS_WAITING_MAX);
         let to_ask = jobs.downgrade();
-        let readers = Readers::new(&files, settings, health.clone(), move || {
+        let runner = QueryRunner::new(settings, health.clone());
+        let readers = Readers::new(&files, settings, runner.clone(), move || {
             if let Some(jobs) = to_ask.upgrade() {
                 // If the queue is full, a commit follows soon, and that commit also attempts a checkpoint.
                 let _ = jobs.try_send(Job::ReadersDrained);
@@ -111,6 +118,8 @@ impl StateMachine {
         let shared = Arc::new(Shared {
             files,
             readers,
+            writer_lane: WriterLane::new(settings.clock.clone()),
+            runner,
             visible: watch::Sender::new(applied.log_id.map(|id| id.index())),
             asked: AtomicBool::new(false),
             opened: watch::Sender::new(0),

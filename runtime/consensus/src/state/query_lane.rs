@@ -66,10 +66,6 @@ impl QueryLane {
         };
         drop(waiting);
     }
-
-    pub(super) fn is_closed(&self) -> bool {
-        self.0.lock().closed
-    }
 }
 
 #[cfg(test)]

@@ -4,29 +4,21 @@
 //! Short queries and scans have separate queues and threads, called lanes (`query_lane.rs`), so that no scan delays a
 //! look-up of one row. If the write-ahead log is too long, new queries wait for a moment at a gate (`reader_gate.rs`).
 
-use std::any::Any;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::encryption::Cipher;
-use common::time::Clock;
 use parking_lot::Mutex;
 use rusqlite::Connection;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
 
 use crate::error::Error;
-use crate::member::health::Health;
-use crate::settings::{Settings, Timings};
-use crate::sqlite::{self, is_damage};
+use crate::settings::Settings;
+use crate::sqlite;
 use crate::state::files::Files;
-use crate::state::level_cache::LevelCache;
+use crate::state::query::{AnyQuery, Outcome, QueryRunner, with_time_limits};
 use crate::state::query_lane::QueryLane;
 use crate::state::reader_gate::ReaderGate;
-
-/// SQLite instructions between two checks of a query's time limit.
-const STEPS_PER_TIMEOUT_CHECK: i32 = 10_000;
 
 /// How much a query reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,17 +29,12 @@ pub(crate) enum QueryKind {
     Scan,
 }
 
-pub(crate) type AnyResult = Box<dyn Any + Send>;
-pub(crate) type AnyQuery = Box<dyn FnOnce(&Connection) -> rusqlite::Result<AnyResult> + Send>;
-
 pub(crate) struct Readers {
     rows: QueryLane,
     scans: QueryLane,
     pool: Arc<Mutex<Pool>>,
-    timings: Timings,
-    clock: Clock,
     gate: Arc<ReaderGate>,
-    health: Health,
+    runner: QueryRunner,
 }
 
 struct Pool {
@@ -58,10 +45,10 @@ struct Pool {
 
 impl Readers {
     /// Runs queries on the current file of `files`. `ask` requests a checkpoint.
-    pub(crate) fn new(
+    pub(super) fn new(
         files: &Files,
         settings: &Settings,
-        health: Health,
+        runner: QueryRunner,
         ask: impl Fn() + Send + Sync + 'static,
     ) -> Self {
         Self {
@@ -72,10 +59,8 @@ impl Readers {
                 cipher: files.cipher().clone(),
                 idle: Vec::new(),
             })),
-            timings: settings.timings,
-            clock: settings.clock.clone(),
             gate: Arc::new(ReaderGate::new(settings.clock.clone(), ask)),
-            health,
+            runner,
         }
     }
 
@@ -129,77 +114,39 @@ impl Readers {
     ///
     /// # Errors
     /// [`Error::Busy`] if it stays queued for too long, [`Error::Closed`], [`Error::Query`].
-    pub(crate) async fn run(&self, kind: QueryKind, query: AnyQuery) -> Result<AnyResult, Error> {
+    pub(super) async fn run(&self, kind: QueryKind, query: AnyQuery) -> Outcome {
         let lane = match kind {
             QueryKind::Rows => &self.rows,
             QueryKind::Scan => &self.scans,
         };
-        let (reply, mut answer) = oneshot::channel();
-        // Set by whichever happens first: the query starts, or its caller times out.
-        let decided = Arc::new(AtomicBool::new(false));
-        let (pool, clock, limit) = (Arc::clone(&self.pool), self.clock.clone(), self.timings.query_timeout);
-        let (gate, health, begins) = (Arc::clone(&self.gate), self.health.clone(), Arc::clone(&decided));
-        lane.submit(move || {
-            if reply.is_closed() || begins.swap(true, Ordering::SeqCst) {
-                return;
-            }
+        let pool = Arc::clone(&self.pool);
+        let gate = Arc::clone(&self.gate);
+        let runner = self.runner.clone();
+        let run = move |query| {
             // The gate counts running queries only.
-            let running = Handle::current().block_on(gate.enter());
-            let outcome = run_query(&pool, &health, &clock, limit, query);
-            drop(running);
-            // The caller may have given up.
-            let _ = reply.send(outcome);
-        });
-        let answer = match self.clock.timeout(self.timings.read_timeout, &mut answer).await {
-            Some(answer) => answer,
-            None if !decided.swap(true, Ordering::SeqCst) => return Err(Error::Busy),
-            None => answer.await,
+            let _running = Handle::current().block_on(gate.enter());
+            Some(run_query(&pool, &runner, query))
         };
-        answer.unwrap_or_else(|_| match lane.is_closed() {
-            true => Err(Error::Closed),
-            false => Err(Error::Query { reason: "the query panicked".to_owned() }),
-        })
+        self.runner.submit(query, |queued| lane.submit(move || queued.answer(run))).await
     }
 }
 
-fn run_query<T>(
-    pool: &Mutex<Pool>,
-    health: &Health,
-    clock: &Clock,
-    limit: std::time::Duration,
-    query: impl FnOnce(&Connection) -> rusqlite::Result<T>,
-) -> Result<T, Error> {
+fn run_query(pool: &Mutex<Pool>, runner: &QueryRunner, query: AnyQuery) -> Outcome {
     let (path, cipher, idle) = {
         let mut pool = pool.lock();
         (pool.path.clone(), pool.cipher.clone(), pool.idle.pop())
     };
-    let refused = |error: &dyn std::fmt::Display| Error::Query { reason: error.to_string() };
-    let mut connection = match idle {
+    let connection = match idle {
         Some(connection) => connection,
-        None => sqlite::open_reader(&path, &cipher).map_err(|error| refused(&error))?,
+        None => sqlite::open_reader(&path, &cipher)
+            .and_then(with_time_limits)
+            .map_err(|error| Error::Query { reason: error.to_string() })?,
     };
-    let until = clock.now() + limit;
-    let watcher = clock.clone();
-    let outcome =
-        connection.progress_handler(STEPS_PER_TIMEOUT_CHECK, Some(move || watcher.now() > until)).and_then(|()| {
-            let tx = connection.transaction()?;
-            let value = {
-                let _level = LevelCache::enable(&tx);
-                query(&tx)?
-            };
-            tx.commit()?;
-            Ok(value)
-        });
-    let cleared = connection.progress_handler(0, None::<fn() -> bool>);
+    let outcome = runner.run(&connection, query);
     let mut pool = pool.lock();
-    if cleared.is_ok() && pool.path == path {
+    // A connection that failed to end its transaction would show the next query an old snapshot.
+    if connection.is_autocommit() && pool.path == path {
         pool.idle.push(connection);
     }
-    drop(pool);
-    outcome.map_err(|error| {
-        if is_damage(&error) {
-            health.fail(format!("the state machine cannot be read: {error}"));
-        }
-        refused(&error)
-    })
+    outcome
 }

@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::blocking::blocking;
 use crate::engine::{LogId, StoredMembership};
+use crate::error::Error;
 use crate::figures::Events;
 use crate::free_pages::FreePages;
 use crate::machine::FeatureLevel;
@@ -20,14 +21,18 @@ use crate::state::files::Files;
 use crate::state::job::Job;
 use crate::state::member_row::MemberRow;
 use crate::state::outgoing::Transfers;
-use crate::state::readers::Readers;
+use crate::state::query::{AnyQuery, Outcome, QueryRunner};
+use crate::state::readers::{QueryKind, Readers};
+use crate::state::writer_lane::WriterLane;
 
 pub(crate) struct Shared {
     pub(crate) files: Files,
     pub(crate) readers: Readers,
+    pub(super) writer_lane: WriterLane,
+    pub(super) runner: QueryRunner,
     /// The position of the last applied entry, even if SQLite has not committed it yet.
     pub(crate) position: watch::Sender<AppliedPosition>,
-    /// The index up to which SQLite has committed, and up to which queries see entries; `None` before the first entry.
+    /// The index up to which SQLite has committed, and up to which readers see entries; `None` before the first entry.
     pub(super) visible: watch::Sender<Option<u64>>,
     /// Whether a commit has been requested but has not begun yet.
     pub(super) asked: AtomicBool,
@@ -68,7 +73,33 @@ impl AppliedPosition {
 }
 
 impl Shared {
-    /// Waits until queries see everything that was applied before this call. Returns the last visible index.
+    /// Runs `query` on tables that have everything that was applied before this call.
+    pub(crate) async fn query(&self, kind: QueryKind, query: AnyQuery) -> Outcome {
+        let applied = self.position.borrow().log_id.map(|id| id.index());
+        let is_visible = *self.visible.borrow() >= applied;
+        if !is_visible {
+            if kind == QueryKind::Rows
+                && let Some(slot) = self.writer_lane.try_admit()
+                && let Some(room) = self.jobs.upgrade().and_then(|jobs| jobs.try_reserve_owned().ok())
+            {
+                return self.runner.submit(query, |query| drop(room.send(Job::Query { query, slot }))).await;
+            }
+            self.flush_applied().await.map_err(|_| self.health.check().err().unwrap_or(Error::Closed))?;
+        }
+        self.health.check()?;
+        self.readers.run(kind, query).await
+    }
+
+    /// Like [`Shared::query`], but the tables may lack recent entries that no query has seen.
+    pub(crate) async fn query_lagging(&self, kind: QueryKind, query: AnyQuery) -> Outcome {
+        if !self.writer_lane.may_lag() {
+            return self.query(kind, query).await;
+        }
+        self.health.check()?;
+        self.readers.run(kind, query).await
+    }
+
+    /// Waits until readers see everything that was applied before this call. Returns the last visible index.
     pub(crate) async fn flush_applied(&self) -> io::Result<Option<u64>> {
         let wanted = self.position.borrow().log_id.map(|id| id.index());
         let mut visible = self.visible.subscribe();
@@ -76,11 +107,14 @@ impl Shared {
         if shown >= wanted {
             return Ok(shown);
         }
-        if !self.asked.swap(true, Ordering::SeqCst)
+        // Room is reserved first, so that a caller that gives up cannot leave `asked` set without a request. If there
+        // is no queue, the member is stopping, which is checked below.
+        if !self.asked.load(Ordering::SeqCst)
             && let Some(jobs) = self.jobs.upgrade()
+            && let Ok(room) = jobs.reserve().await
+            && !self.asked.swap(true, Ordering::SeqCst)
         {
-            // If sending fails, the member is stopping, which is checked below.
-            let _ = jobs.send(Job::FlushApplied).await;
+            room.send(Job::FlushApplied);
         }
         let shown = tokio::select! {
             shown = visible.wait_for(|shown| *shown >= wanted) => shown.map(|shown| *shown).ok(),

@@ -30,6 +30,7 @@ use crate::state::{self, SnapshotFile};
 use crate::transport::SNAPSHOT_PART_BYTES;
 use crate::transport::elections::AnnouncedTransfer;
 use crate::transport::heartbeats::{Heartbeats, ReplyStream, RpcResult};
+use crate::transport::pacing::{Pace, Pacing};
 use crate::transport::peers::{Client, Peers};
 use crate::transport::plausible_progress::PlausibleProgress;
 use crate::transport::probation::Probation;
@@ -39,9 +40,6 @@ use crate::vfs::layout::PAGES;
 
 /// Snapshot parts read ahead of the network.
 const SNAPSHOT_PARTS_AHEAD: usize = 2;
-/// How long a new commit index is delayed so that it can be sent together with entries. A linearizable read does not
-/// wait for this, because its heartbeat carries the index.
-const COMMIT_DELAY: Duration = Duration::from_millis(15);
 /// The shortest time limit of a call: a new connection needs a TLS handshake.
 const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
@@ -49,6 +47,7 @@ const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct PeerNetwork {
     pub(crate) peers: Arc<Peers>,
+    pub(crate) pacing: Arc<Pacing>,
     pub(crate) progress: Arc<PlausibleProgress>,
     pub(crate) timekeeper: Arc<Timekeeper>,
     pub(crate) transfer: Arc<AnnouncedTransfer>,
@@ -63,6 +62,7 @@ pub(crate) struct PeerNetwork {
 pub(crate) struct PeerConnection {
     links: PeerNetwork,
     target: u64,
+    pace: Arc<Pace>,
     /// Set if openraft uses this connection only for heartbeats. openraft sends each heartbeat as a stream of one
     /// request.
     heartbeats: Option<Heartbeats>,
@@ -72,15 +72,19 @@ impl RaftNetworkFactory<Types> for PeerNetwork {
     type Network = PeerConnection;
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> PeerConnection {
-        PeerConnection { links: self.clone(), target, heartbeats: None }
+        self.connection(target)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, _node: &EmptyNode) -> PeerConnection {
-        PeerConnection { links: self.clone(), target, heartbeats: Some(Heartbeats::default()) }
+        PeerConnection { heartbeats: Some(Heartbeats::default()), ..self.connection(target) }
     }
 }
 
 impl PeerNetwork {
+    fn connection(&self, target: u64) -> PeerConnection {
+        PeerConnection { links: self.clone(), target, pace: self.pacing.of(target), heartbeats: None }
+    }
+
     /// Checks the vote in a reply of member `target`, because Raft adopts any higher vote.
     fn check_reply(&self, target: u64, vote: &Vote) -> RpcResult<()> {
         self.progress.check_vote(vote).map_err(|reason| {
@@ -152,7 +156,7 @@ impl PeerConnection {
         input: BoxStream<'static, AppendEntriesRequest<Types>>,
         option: &RPCOption,
     ) -> BoxFuture<'static, RpcResult<ReplyStream>> {
-        let link = PeerConnection { links: links.clone(), target, heartbeats: None };
+        let link = links.connection(target);
         let option = option.clone();
         Box::pin(async move {
             let (first, rest) = input.into_future().await;
@@ -163,7 +167,7 @@ impl PeerConnection {
             let mut client = link.client()?;
             let links = link.links.clone();
             let replied = links.clone();
-            let requests = delay_commit_only_requests(input, links.clock.clone()).map(move |request| {
+            let requests = input.map(move |request| {
                 let time = links.timekeeper.now().as_millis();
                 wire::encode_append(&links.peers.identity, target, time, request)
             });
@@ -176,8 +180,10 @@ impl PeerConnection {
                     replied.space.record(target, space, replied.clock.now());
                 }
                 let result = wire::decode_append_reply(&reply).map_err(|status| to_rpc_error(&status))?;
-                if let Err(AppendError::HigherVote(vote)) = &result {
-                    replied.check_reply(target, vote)?;
+                match &result {
+                    Ok(stored) => link.pace.record_acknowledgement(*stored, replied.progress.log.committed()),
+                    Err(AppendError::HigherVote(vote)) => replied.check_reply(target, vote)?,
+                    Err(_) => {}
                 }
                 Ok(result)
             });
@@ -269,31 +275,6 @@ async fn send_parts(
     }
 }
 
-/// Delays requests that carry only a new commit index. openraft sends such a request each time the index advances, but
-/// the next request with entries carries the index too. If another request follows within [`COMMIT_DELAY`], the delayed
-/// request is dropped as if the network had lost it. The reply to the later request covers both.
-fn delay_commit_only_requests(
-    input: BoxStream<'static, AppendEntriesRequest<Types>>,
-    clock: Clock,
-) -> BoxStream<'static, AppendEntriesRequest<Types>> {
-    let begin = (input.fuse(), false, clock);
-    let requests = futures::stream::unfold(begin, move |(mut input, had_entries, clock)| async move {
-        let mut request = input.next().await?;
-        // The first request of a stream probes for the last entry that both logs share, so it is never delayed.
-        if had_entries {
-            while request.entries.is_empty() {
-                match clock.timeout(COMMIT_DELAY, input.next()).await {
-                    Some(Some(next)) => request = next,
-                    Some(None) | None => break,
-                }
-            }
-        }
-        let had_entries = had_entries || !request.entries.is_empty();
-        Some((request, (input, had_entries, clock)))
-    });
-    Box::pin(requests)
-}
-
 impl RaftNetworkV2<Types> for PeerConnection {
     type SnapshotData = SnapshotFile;
 
@@ -316,20 +297,22 @@ impl RaftNetworkV2<Types> for PeerConnection {
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         let (links, target) = (&self.links, self.target);
+        let pace = &self.pace;
         // openraft sends no further heartbeat until this one returns, and sets no time limit itself.
         let heartbeat_limit = option.soft_ttl().max(CALL_TIMEOUT_MIN);
         let open = move |requests| Self::open_stream(links, target, requests, &option);
         let (mut input, heartbeats) = (input.boxed(), self.heartbeats.as_mut());
         Box::pin(async move {
             let Some(heartbeats) = heartbeats else {
-                let replies: RaftStream<'s, _> = open(input).await?;
+                let replies: RaftStream<'s, _> = open(Arc::clone(pace).regulate(input)).await?;
                 return Ok(replies);
             };
             let reply = match input.next().await {
-                Some(heartbeat) => {
+                Some(mut heartbeat) => {
                     if let Some(pause) = heartbeats.pause(links.clock.now(), || links.peers.confirms_reads(target)) {
                         links.clock.sleep(pause).await;
                     }
+                    pace.limit_commit_index(&mut heartbeat);
                     let sending =
                         links.clock.timeout(heartbeat_limit, heartbeats.send(heartbeat, links.clock.now(), open));
                     sending.await.ok_or_else(|| unreachable("the heartbeat timed out"))??
@@ -370,6 +353,7 @@ impl RaftNetworkV2<Types> for PeerConnection {
         option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<Types>> {
         self.links.transfer.record(request.from_leader(), *request.to_node_id());
+        self.pace.expedite();
         let mut client = self.client()?;
         let message = wire::encode_transfer(&self.links.peers.identity, self.target, &request);
         let reply = self.call_with_timeout(RPCTypes::TransferLeader, &option, client.transfer_lead(message)).await?;
@@ -396,51 +380,4 @@ fn to_rpc_error(status: &Status) -> RPCError<Types> {
 fn to_streaming_error(error: &io::Error) -> StreamingError<Types> {
     tracing::warn!(%error, "could not prepare a snapshot to send");
     unreachable(error).into()
-}
-
-#[cfg(test)]
-mod tests {
-    use common::time::ClusterTime;
-    use openraft::Entry;
-    use openraft::entry::RaftEntry;
-
-    use super::*;
-    use crate::engine::{LogId, Payload, Vote, leader};
-    use crate::schema::{Kind, Tick, encode_entry};
-
-    fn request(commit: u64, entry: Option<u64>) -> AppendEntriesRequest<Types> {
-        let id = |index| LogId::new(leader(1), index);
-        let tick = |index| {
-            let payload = encode_entry(ClusterTime::from_millis(index), Kind::Tick(Tick {}));
-            Entry::new_normal(id(index), Payload(payload))
-        };
-        AppendEntriesRequest {
-            vote: Vote::new_committed(1, 1),
-            prev_log_id: Some(id(commit)),
-            leader_commit: Some(id(commit)),
-            entries: entry.into_iter().map(tick).collect(),
-        }
-    }
-
-    async fn sent_commit_indexes(requests: Vec<AppendEntriesRequest<Types>>) -> Vec<u64> {
-        let input = futures::stream::iter(requests).boxed();
-        let out: Vec<_> = delay_commit_only_requests(input, Clock::real()).collect().await;
-        let commits = out.iter().filter_map(|request| request.leader_commit);
-        commits.map(|id| id.index()).collect()
-    }
-
-    #[tokio::test]
-    async fn commit_notifications_are_piggybacked_on_entries() {
-        // Requests 1 and 6 are not dropped: request 1 probes the log, and no request follows request 6.
-        let requests = vec![
-            request(1, None),
-            request(2, Some(3)),
-            request(3, None),
-            request(4, None),
-            request(5, Some(6)),
-            request(6, None),
-        ];
-        assert_eq!(sent_commit_indexes(requests).await, [1, 2, 5, 6]);
-        assert!(sent_commit_indexes(Vec::new()).await.is_empty());
-    }
 }

@@ -26,6 +26,7 @@ use crate::schema;
 use crate::state::{self, SnapshotFile};
 use crate::status::{Member, MemberRecord};
 use crate::transport::message_filter::{Caller, MessageFilter, retired_error, wrong_key_error};
+use crate::transport::pacing::Pacing;
 use crate::transport::receiving;
 use crate::transport::retirement;
 use crate::transport::wire;
@@ -60,6 +61,7 @@ pub(crate) trait PeerRequestHandler: Send + Sync + 'static {
 pub(crate) struct RaftService {
     pub(crate) role: Role,
     pub(crate) gate: MessageFilter,
+    pub(crate) pacing: Arc<Pacing>,
     pub(crate) state: Arc<state::Shared>,
     pub(crate) space: Arc<MemberSpace>,
     pub(crate) peer_requests: Arc<dyn PeerRequestHandler>,
@@ -239,7 +241,8 @@ impl RaftRpc for RaftService {
 
     async fn read_index(&self, request: Request<pb::ReadIndexRequest>) -> Reply<pb::ReadIndexReply> {
         let caller = self.admit(&request)?;
-        self.gate.check_sender(&caller, request.into_inner().envelope.as_ref())?;
+        let node = self.gate.check_sender(&caller, request.into_inner().envelope.as_ref())?;
+        self.pacing.of(node).expedite();
         let index = self.peer_requests.read_index().await.map_err(status)?;
         Ok(Response::new(pb::ReadIndexReply { index }))
     }

@@ -9,6 +9,7 @@ mod encryption;
 mod group;
 mod levels;
 mod linearizable;
+mod lone;
 mod orders;
 mod readers;
 mod recovery;

@@ -49,18 +49,19 @@ async fn readers_that_overlap_do_not_let_the_write_ahead_log_grow() {
     const WAL_BYTES_MAX: u64 = 512 << 10;
     let (_installation, nodes) = cluster(1, |settings| {
         settings.limits.wal_bytes_max = WAL_BYTES_MAX;
+        settings.limits.scanners = 4;
     })
     .await;
     leader(&nodes).await;
     let group = nodes[0].group().clone();
     let over = Arc::new(AtomicBool::new(false));
     let mut readers = Vec::new();
-    // At any time, one of these readers has a snapshot open. One slot stays free for the query of this test.
+    // At any time, one of these readers has a snapshot open. One slot stays free for the scan of this test.
     for _ in 0..3 {
         let (group, over) = (group.clone(), Arc::clone(&over));
         readers.push(tokio::spawn(async move {
             while !over.load(Ordering::SeqCst) {
-                let looked = group.read_lagging(|tables| {
+                let looked = group.scan_local(|tables| {
                     let found = count(tables, "x");
                     std::thread::sleep(Duration::from_millis(20));
                     found
@@ -73,7 +74,7 @@ async fn readers_that_overlap_do_not_let_the_write_ahead_log_grow() {
     for _ in 0..200 {
         let command = Set { key: "x".to_owned(), value: vec![7; 32 << 10] };
         group.propose(command).await.unwrap();
-        group.read_local(|_| Ok(())).await.unwrap();
+        group.scan_local(|_| Ok(())).await.unwrap();
         longest = longest.max(group.status().wal_bytes);
     }
     over.store(true, Ordering::SeqCst);
@@ -99,7 +100,7 @@ async fn wal_is_reset_when_the_last_query_finishes() {
     let reader = tokio::spawn({
         let (group, begun) = (group.clone(), Arc::clone(&begun));
         async move {
-            let query = group.read_lagging(move |tables| {
+            let query = group.scan_local(move |tables| {
                 let found = count(tables, "x");
                 begun.store(true, Ordering::SeqCst);
                 let _ = waiting.recv();

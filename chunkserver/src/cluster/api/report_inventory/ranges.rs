@@ -53,6 +53,6 @@ pub(super) async fn compare(
         Some(disk) => replica_range::matching_ranges(tables, disk, listed.after, &listed.ranges),
         None => Ok(Vec::new()),
     };
-    let equal_ranges = cluster.read(compare).await?;
+    let equal_ranges = cluster.scan(compare).await?;
     Ok(wire::InventoryReply { epoch: leadership.epoch.get(), equal_ranges, ..wire::InventoryReply::default() })
 }

@@ -1,0 +1,59 @@
+//! Starts the background loops of a member.
+
+use std::sync::Arc;
+
+use common::shutdown::Shutdown;
+use tokio::sync::watch;
+
+use crate::background::maintenance::Maintenance;
+use crate::background::presence::Presence;
+use crate::background::{fencing, leadership, levels, publish, roles, ticks, voters};
+use crate::member::start::StartedMember;
+use crate::propose::log_proposer::LogProposer;
+use crate::settings::Settings;
+use crate::status::GroupStatus;
+
+pub(super) fn spawn_loops(
+    settings: &Settings,
+    proposer: &LogProposer,
+    started: &StartedMember,
+    loops: &Shutdown,
+) -> watch::Receiver<GroupStatus> {
+    let timings = settings.timings;
+    let presence = Presence {
+        proposer: proposer.clone(),
+        peers: Arc::clone(&started.peers),
+        record: settings.record.clone(),
+        own_key: Arc::clone(&started.own_key),
+        join: settings.join.clone(),
+        nonce: started.nonce.clone(),
+    };
+    let maintenance = Maintenance {
+        proposer: proposer.clone(),
+        log: started.log.clone(),
+        state: started.state.clone(),
+        limits: settings.limits,
+        scrub_period: timings.scrub_period,
+        space: Arc::clone(&started.space),
+    };
+    let (status, watched) = watch::channel(proposer.member_view.status());
+    let roles = roles::watch_changes(&proposer.raft);
+    let publish =
+        publish::run(Arc::clone(&proposer.member_view), roles.clone(), status, settings.clock.clone(), loops.clone());
+    spawn(loops, leadership::run(proposer.clone(), roles.clone()));
+    spawn(loops, leadership::tick(proposer.clone(), timings.tick));
+    spawn(loops, ticks::run(proposer.clone(), roles, timings));
+    spawn(loops, voters::run(proposer.clone()));
+    spawn(loops, levels::run(proposer.clone(), settings.record.level));
+    spawn(loops, presence.run());
+    spawn(loops, fencing::run(settings.clone(), Arc::clone(&proposer.member_view), Arc::clone(&started.peers)));
+    spawn(loops, maintenance.run());
+    // `publish` outlives the other loops. It runs until Raft has stopped, so that it can report the final status.
+    tokio::spawn(publish);
+    watched
+}
+
+pub(super) fn spawn(loops: &Shutdown, work: impl Future<Output = ()> + Send + 'static) {
+    let loops = loops.clone();
+    tokio::spawn(async move { loops.guard(work).await });
+}
