@@ -10,7 +10,7 @@ use proto::error::RpcError;
 use proto::kv::v1::DropStoreRequest;
 use proto::loss::v1::ListReferencesRequest;
 use proto::loss::v1::list_references_request::Selection;
-use proto::mounts::v1::RegisterRequest;
+use proto::mounts::v1::{ReadDirectoryRequest, RegisterRequest};
 use proto::names::v1 as names;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{ChangeObjectsRequest, GetObjectRequest};
@@ -136,6 +136,10 @@ pub(super) fn create_share(request: &access::CreateShareRequest) -> Need {
     }
 }
 
+pub(super) fn read_directory(request: &ReadDirectoryRequest) -> Need {
+    if request.names.is_empty() { MOUNTS } else { Need::new(levels::SAFEGUARDS, "listings of chosen names") }
+}
+
 pub(super) fn change_objects(request: &ChangeObjectsRequest) -> Need {
     if level_of_changes(&request.changes) == levels::OBJECTS { OBJECTS } else { PUBLIC_READ }
 }
@@ -198,6 +202,8 @@ mod tests {
     fn request_needs_the_level_of_its_newest_option() {
         assert_eq!(list(&names::ListRequest::default()).level, FeatureLevel::FIRST);
         assert_eq!(list(&names::ListRequest { details: true, ..Default::default() }).level, levels::BROWSING);
+        let with_names = ReadDirectoryRequest { names: vec!["a".into()], ..Default::default() };
+        assert_eq!(read_directory(&with_names).level, levels::SAFEGUARDS);
         let mut request = ConfigureBucketRequest::default();
         assert_eq!(configure_bucket(&request).level, levels::BUCKET_CONFIG);
         request.config.get_or_insert_default().links = Some(false);

@@ -81,6 +81,9 @@ impl NamesGroup {
         let (level, features) = match write {
             _ if write.seen_metadata().is_some() => (levels::SAFEGUARDS, "writes that merge metadata"),
             Write { mount: Some(mount), .. } if mount.in_place => (levels::SAFEGUARDS, "writes in place"),
+            Write { mount: Some(mount), .. } if mount.target.iter().any(|target| target.expected.is_some()) => {
+                (levels::SAFEGUARDS, "delayed writes")
+            }
             Write { mount: Some(_), .. } => (levels::MOUNTS, "mounts"),
             Write { by_path: Some(_), .. } => (levels::STABLE_KEYS, "S3 attributes in uploads by path"),
             _ => (levels::OBJECTS, "the S3 API, versions and server-side copies"),

@@ -128,6 +128,9 @@ fn changes_need_safeguards(request: &mounts::ChangeFilesRequest) -> bool {
         FileAction::Put(mounts::Put { target, .. }) | FileAction::SetTarget(mounts::SetTarget { target, .. }) => {
             target.iter().any(target_needs_safeguards)
         }
+        FileAction::Rename(mounts::Rename { expected, .. }) | FileAction::Remove(mounts::Remove { expected, .. }) => {
+            expected.is_some()
+        }
         FileAction::Patch(_) | FileAction::Link(_) => true,
         _ => false,
     };
@@ -135,7 +138,10 @@ fn changes_need_safeguards(request: &mounts::ChangeFilesRequest) -> bool {
 }
 
 fn target_needs_safeguards(target: &mounts::Target) -> bool {
-    target.seen.is_some() || target.growth != 0 || target.inode.is_some_and(|inode| inode.generation != 0)
+    target.seen.is_some()
+        || target.expected.is_some()
+        || target.growth != 0
+        || target.inode.is_some_and(|inode| inode.generation != 0)
 }
 
 /// The supernodes ignore the field in a request, but it still reaches the log.

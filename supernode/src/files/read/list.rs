@@ -1,5 +1,7 @@
 //! The entries of one directory in order of name, or all files below it in order of path.
 
+use std::collections::BTreeSet;
+
 use common::ids::DirectoryId;
 use common::path::RemotePath;
 use proto::rights::Rights;
@@ -170,6 +172,39 @@ pub(crate) fn flat(connection: &Connection, caller: Caller, asked: &Listing<'_>)
         let path = join(asked.path, &entry.path);
         last = std::mem::replace(&mut entry.path, path);
         page.push(entry);
+    }
+    Ok(page)
+}
+
+/// The entries of [`flat`] that have one of `names`, in the order of `names`. A full page has no token.
+pub(crate) fn named(
+    connection: &Connection,
+    caller: Caller,
+    asked: &Listing<'_>,
+    names: &[String],
+) -> Result<Page, ApplyError> {
+    let Start { directory, view, visible, markers } = start(connection, caller, asked)?;
+    let hidden = if markers { None } else { view.marker_name(connection, directory)? };
+    let shown: Option<BTreeSet<&str>> = visible.names_in("").map(BTreeSet::from_iter);
+    let is_shown =
+        |name: &String| Some(name) != hidden.as_ref() && shown.as_ref().is_none_or(|all| all.contains(name.as_str()));
+    let mut page = Page::default();
+    for name in names.iter().filter(|name| is_shown(name)) {
+        if !page.has_room(asked.limit) {
+            break;
+        }
+        let path = join(asked.path, name);
+        let is_covered = visible.covers(&format!("{name}/"));
+        let found = if let Some(version) = view.file(connection, directory, name)?.filter(|_| is_covered) {
+            entry::without_clusters(connection, view, path, version)?
+        } else if let Some(id) = view.child(connection, directory, name)? {
+            entry::directory(connection, view, path, id, is_covered)?
+        } else {
+            None
+        };
+        if let Some(entry) = found {
+            page.push(entry);
+        }
     }
     Ok(page)
 }

@@ -175,13 +175,23 @@ pub(crate) fn of_version(
     path: String,
     version: VersionId,
 ) -> rusqlite::Result<Option<Entry>> {
-    let saved = view.saved_metadata(connection, version)?;
-    let mut entry = connection
-        .prepare_cached(&format!("SELECT {FILE_COLUMNS} FROM versions v {FILE_JOINS} WHERE v.version_id = ?1"))?
-        .query_row([sql(version)], |row| Entry::read_file(path, row, 0, saved))
-        .optional()?;
+    let mut entry = without_clusters(connection, view, path, version)?;
     add_clusters(connection, entry.as_mut_slice())?;
     Ok(entry)
+}
+
+/// Like [`of_version`], before [`add_clusters`].
+pub(crate) fn without_clusters(
+    connection: &Connection,
+    view: View,
+    path: String,
+    version: VersionId,
+) -> rusqlite::Result<Option<Entry>> {
+    let saved = view.saved_metadata(connection, version)?;
+    connection
+        .prepare_cached(&format!("SELECT {FILE_COLUMNS} FROM versions v {FILE_JOINS} WHERE v.version_id = ?1"))?
+        .query_row([sql(version)], |row| Entry::read_file(path, row, 0, saved))
+        .optional()
 }
 
 /// The entry of a superseded version, which has no row.

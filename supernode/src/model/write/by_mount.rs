@@ -3,7 +3,7 @@
 use common::ids::Digest;
 use consensus::level_of_tables;
 use proto::mounts::v1 as wire;
-use proto::mounts::v1::Target;
+use proto::mounts::v1::{ExpectedFile, Target};
 use proto::rights::Rights;
 
 use crate::model::levels;
@@ -35,10 +35,10 @@ impl Authorized<'_> {
         Ok(Disposal { is_open, ..Disposal::default() })
     }
 
-    /// Whether `if_digest` and `if_locked` of `target` hold, for a new version with the content `digest`.
+    /// Whether `if_digest`, `if_locked` and `expected` of `target` hold, for a new version with the content `digest`.
     pub(crate) fn meets_conditions(&self, target: &Target, digest: Digest) -> rusqlite::Result<bool> {
         let number = target.inode.unwrap_or_default().number;
-        if target.if_locked && !self.holds_lock(number)? {
+        if (target.if_locked && !self.holds_lock(number)?) || !self.is_as_expected(target.expected.as_ref())? {
             return Ok(false);
         }
         if target.if_digest.is_empty() {
@@ -47,10 +47,33 @@ impl Authorized<'_> {
         let PathLookup::File { version, .. } = self.lookup()? else { return Ok(false) };
         let row = version::referenced(self.at.tables, version)?;
         let accepts_equal_content = level_of_tables(self.at.tables)? < levels::SAFEGUARDS;
-        // The answer must not reveal the content of a file that the caller may not see (P9).
-        Ok((self.permit.sees_entry || row.user == self.user)
+        Ok(self.may_compare(&row)
             && inode::of_version(&row).number == number
             && ((accepts_equal_content && row.digest == digest) || row.has_digest(&target.if_digest)))
+    }
+
+    /// Whether the name is unused, or holds the `expected` entry. Without a digest, any content is accepted.
+    pub(crate) fn is_as_expected(&self, expected: Option<&ExpectedFile>) -> rusqlite::Result<bool> {
+        let Some(ExpectedFile { number, digest }) = expected else { return Ok(true) };
+        let tables = self.at.tables;
+        let current = match self.lookup()? {
+            PathLookup::Directory(id) => {
+                return Ok(self.permit.sees_entry && inode::of_directory(tables, id)?.number == *number);
+            }
+            PathLookup::File { version, .. } => Some(version),
+            // A new file would replace one that has the same S3 key under an alias.
+            PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => self.slot()?.and_then(|slot| slot.current),
+        };
+        let Some(current) = current else { return Ok(true) };
+        let row = version::referenced(tables, current)?;
+        let name = if self.at.mount.in_place { None } else { self.file_name()? };
+        let shown_number = name.map_or(inode::of_version(&row).number, |name| name.own_number);
+        Ok(self.may_compare(&row) && shown_number == *number && (digest.is_empty() || row.has_digest(digest)))
+    }
+
+    /// A condition must not reveal the content of a file that the caller may not see (P9).
+    fn may_compare(&self, row: &Version) -> bool {
+        self.permit.sees_entry || row.user == self.user
     }
 
     /// Whether another mount may have unpublished changes on top of `row`. Opening a file commits nothing, so every

@@ -1,7 +1,8 @@
 //! Creates directories and hard links, and renames and removes entries, with the conditions of POSIX.
 
+use common::error::Kind;
 use proto::error::ErrorCode;
-use proto::mounts::v1::{Inode, Link, MakeDirectory, Remove, Rename};
+use proto::mounts::v1::{ExpectedFile, Inode, Link, MakeDirectory, Remove, Rename};
 use proto::rights::Rights;
 
 use super::request::{Applied, Request, parse_metadata};
@@ -15,6 +16,7 @@ use crate::model::names::tree::PathLookup;
 use crate::model::write::author::{Address, Authorized};
 use crate::model::write::delete::Deletion;
 use crate::model::write::rename::{Move, Replace};
+use crate::uploads::apply::mount_target;
 
 pub(super) fn make_directory(request: Request<'_>, new: &MakeDirectory) -> Result<Applied, ApplyError> {
     let Request { at, time_nanos, .. } = request;
@@ -71,6 +73,9 @@ pub(super) fn rename(request: Request<'_>, asked: &Rename) -> Result<Applied, Ap
         applied.outcome.other_names = LinkCounter::default().count(request.at.tables, replaced)?.names;
         return Ok(applied);
     }
+    if source.path != target.path {
+        check_expected(&target, asked.expected.as_ref())?;
+    }
     let replace = if asked.if_absent { Replace::Nothing } else { Replace::FileOrEmptyDirectory };
     Move { source: &source, target: &target, replace }.apply(target.disposal(asked.replaced)?)?;
     record_removal(request, replaced, Applied::audited(&source.path, target.path.as_str(), ""))
@@ -79,6 +84,7 @@ pub(super) fn rename(request: Request<'_>, asked: &Rename) -> Result<Applied, Ap
 pub(super) fn remove(request: Request<'_>, asked: &Remove) -> Result<Applied, ApplyError> {
     let target = request.author().authorize(Address::Place(asked.place.as_ref()), Rights::DELETE)?;
     let editor = target.admit_tree()?;
+    check_expected(&target, asked.expected.as_ref())?;
     let path = &target.path;
     let name = linked_name(&target)?;
     let mut detail = "";
@@ -100,6 +106,16 @@ pub(super) fn remove(request: Request<'_>, asked: &Remove) -> Result<Applied, Ap
         }
     }
     record_removal(request, name, Applied::audited(path, "", detail))
+}
+
+/// Refuses to replace or remove any entry but the `expected` one.
+fn check_expected(target: &Authorized<'_>, expected: Option<&ExpectedFile>) -> Result<(), ApplyError> {
+    expected.iter().try_for_each(|expected| mount_target::check_digest(&expected.digest))?;
+    if target.is_as_expected(expected)? {
+        return Ok(());
+    }
+    let message = format!("another writer has created or changed {}", target.path);
+    Err(Refusal::new(Kind::Conflict, ErrorCode::Version, message).into())
 }
 
 /// The row of the file at `target`, if the caller supports hard links and may see the file.

@@ -3,6 +3,7 @@
 use common::ids::DirectoryId;
 use common::path::RemotePath;
 use common::time::ClusterTime;
+use proto::error::ErrorCode;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::{Inode, LockMode, Node, Place};
 use proto::rights::Rights;
@@ -13,7 +14,7 @@ use crate::context::convert;
 use crate::core::node::NameIn;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::files::read::list::{Listing, flat};
+use crate::files::read::list::{Listing, flat, named};
 use crate::model::access::rules;
 use crate::model::buckets::{bucket, restrictions};
 use crate::model::delegations::queries::{Extent, check_read_by_mount};
@@ -37,6 +38,9 @@ const FIRST_WINDOW_BYTES: u32 = 16 << 10;
 
 /// A page ends once this many hard links have been counted for it (P10).
 const PAGE_LINKS_MAX: usize = 50_000;
+
+/// The most names that one request may ask for.
+const NAMES_MAX: usize = 1000;
 
 /// `parent` is the directory that holds `entry`. If `name` is empty, it is the entry itself.
 fn node(
@@ -194,6 +198,11 @@ pub(crate) fn read_directory(
     request: &wire::ReadDirectoryRequest,
     (limit, budget): (usize, Budget),
 ) -> Result<wire::ReadDirectoryReply, ApplyError> {
+    let names = &request.names;
+    if names.len() > NAMES_MAX {
+        let message = format!("a request may have {NAMES_MAX} names, not {}", names.len());
+        return Err(Refusal::invalid(ErrorCode::Invalid, message).into());
+    }
     let Directory { id, view, path } = Directory::find(tables, caller, request.directory)?;
     if request.names.is_empty() {
         check_read_by_mount(tables, caller, request.mount_id, &path, Extent::Children)?;
@@ -203,7 +212,8 @@ pub(crate) fn read_directory(
     }
     let position = Some(request.after.as_str()).filter(|after| !after.is_empty());
     let asked = Listing { path: &path, prefix: "", directories: false, markers: false, position, limit, budget };
-    let mut page = match flat(tables, caller, &asked) {
+    let page = if names.is_empty() { flat(tables, caller, &asked) } else { named(tables, caller, &asked, names) };
+    let mut page = match page {
         Err(ApplyError::Refused(why)) if why.denied_path().is_some() => {
             return Err(Refusal::needs_rights(path.as_str(), Rights::LIST).into());
         }
@@ -212,9 +222,11 @@ pub(crate) fn read_directory(
     entry::mark_lost(tables, &mut page.entries)?;
     let mut reply = wire::ReadDirectoryReply::default();
     let mut counter = LinkCounter::default();
+    let mut has_more = !page.token.is_empty();
     for entry in page.entries {
         if counter.rows_read >= PAGE_LINKS_MAX {
-            return Ok(reply);
+            has_more = true;
+            break;
         }
         reply.next = entry.path.rsplit('/').next().unwrap_or_default().to_owned();
         let mut node = node(tables, caller, (view, id, &reply.next), entry)?;
@@ -222,7 +234,7 @@ pub(crate) fn read_directory(
         add_links(tables, &mut node, name, request.in_place.then_some(&mut counter))?;
         reply.nodes.push(node);
     }
-    if page.token.is_empty() {
+    if !has_more || !names.is_empty() {
         reply.next.clear();
     }
     Ok(reply)

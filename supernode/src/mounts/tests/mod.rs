@@ -2,9 +2,11 @@
 
 mod changes;
 mod delegations;
+mod expected;
 mod inodes;
 mod leases;
 mod links;
+mod named;
 pub(crate) mod patches;
 mod path_locks;
 mod read_locks;

@@ -26,7 +26,7 @@ pub(super) fn opening(
     log::OpenUpload { write: write(writer, target), ..group.open_command(writer.0, path) }
 }
 
-fn open(group: &mut TestGroup, writer: Writer<'_>, path: &str, target: Option<Target>) -> UploadId {
+pub(super) fn open(group: &mut TestGroup, writer: Writer<'_>, path: &str, target: Option<Target>) -> UploadId {
     let opening = opening(group, writer, path, target);
     group.open_with(opening).unwrap()
 }

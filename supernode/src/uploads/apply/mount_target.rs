@@ -1,6 +1,6 @@
 //! Decides where a mount's version is published: at its target, or beside it as a conflict copy.
 //!
-//! Invariant: a version that depends on the file's earlier content or on a lock never replaces another writer's data.
+//! Invariant: a version that depends on the name's earlier content or on a lock never replaces another writer's data.
 //! Equal content is a conflict too: two writers may append the same line. Only the idempotency key identifies a retry.
 
 use common::error::Kind;
@@ -44,11 +44,18 @@ pub(crate) fn validate(target: &Target) -> Result<(), Refusal> {
     if number > ROOT_NUMBER && !inode::is_of_file(number) {
         return Err(Refusal::invalid(ErrorCode::Number, format!("{number} cannot be the inode number of a file")));
     }
-    if !target.if_digest.is_empty() {
-        Digest::try_from(target.if_digest.as_ref()).map_err(|error| Refusal::invalid(ErrorCode::Digest, error))?;
-    }
+    check_digest(&target.if_digest)?;
+    target.expected.iter().try_for_each(|expected| check_digest(&expected.digest))?;
     target.seen.iter().try_for_each(update::check_seen)?;
     if target.conflict_path.is_empty() { Ok(()) } else { parse_path(&target.conflict_path).map(drop) }
+}
+
+/// Checks the digest of a condition, which may be empty.
+pub(crate) fn check_digest(digest: &[u8]) -> Result<(), Refusal> {
+    if digest.is_empty() {
+        return Ok(());
+    }
+    Digest::try_from(digest).map(drop).map_err(|error| Refusal::invalid(ErrorCode::Digest, error))
 }
 
 /// Decides whether and where `new` may be published. The outcome lacks the version. Writes nothing.
@@ -99,14 +106,14 @@ fn with_stored_number(author: Author<'_>, target: &Target) -> Result<Target, App
 pub(super) fn address_of(target: &Target) -> Address<'_> {
     let place = target.place.as_ref();
     match target.inode {
-        Some(Inode { number, .. }) if !target.if_absent => Address::File { place, number },
+        Some(Inode { number, .. }) if !target.if_absent && target.expected.is_none() => Address::File { place, number },
         _ => Address::Place(place),
     }
 }
 
 /// The path of the target or of its conflict copy, and whether it is the latter.
 fn choose_path<'a>(author: Author<'a>, target: &Target, digest: Digest) -> Result<(Authorized<'a>, bool), ApplyError> {
-    let may_conflict = target.if_locked || !target.if_digest.is_empty();
+    let may_conflict = target.if_locked || !target.if_digest.is_empty() || target.expected.is_some();
     let parent = match author.authorize(address_of(target), Rights::WRITE) {
         Ok(own) if own.meets_conditions(target, digest)? => return Ok((own, false)),
         Ok(Authorized { path, .. }) if target.conflict_path.is_empty() => {

@@ -18,7 +18,7 @@ const BOB: Writer<'_> = ("bob", 3, false);
 
 impl TestGroup {
     /// A group with the directories `d` and `e`, and the file `CHOSEN` under each of `paths`.
-    fn with_file(paths: &[&str]) -> Self {
+    pub(super) fn with_file(paths: &[&str]) -> Self {
         let mut group = Self::new();
         group.make_directory("ada", "/ada/d");
         group.make_directory("ada", "/ada/e");
@@ -27,13 +27,13 @@ impl TestGroup {
         group
     }
 
-    fn command_in_place(&self, writer: Writer<'_>, actions: Vec<Action>) -> log::ChangeFiles {
+    pub(super) fn command_in_place(&self, writer: Writer<'_>, actions: Vec<Action>) -> log::ChangeFiles {
         let mut command = log::ChangeFiles { patch_bytes_max: 1 << 30, ..self.files_command(writer, actions) };
         command.request.as_mut().unwrap().in_place = true;
         command
     }
 
-    fn outcome_in_place(&mut self, writer: Writer<'_>, action: Action) -> Result<Outcome, String> {
+    pub(super) fn outcome_in_place(&mut self, writer: Writer<'_>, action: Action) -> Result<Outcome, String> {
         self.run_files(self.command_in_place(writer, vec![action])).remove(0)
     }
 
@@ -54,7 +54,7 @@ impl TestGroup {
         self.find_file("root", path, 0).node.unwrap().other_names + 1
     }
 
-    fn link_action(&self, from: &str, to: &str) -> Action {
+    pub(super) fn link_action(&self, from: &str, to: &str) -> Action {
         Action::Link(wire::Link { from: self.place(from), number: self.shared_number(from), to: self.place(to) })
     }
 
