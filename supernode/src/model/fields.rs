@@ -5,6 +5,7 @@ use common::ids::{ClusterId, IdempotencyKey, UserId};
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use service::row::{self, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
@@ -31,7 +32,8 @@ pub(crate) fn account(at: ApplyContext<'_>, claimed: Option<log::Caller>, id: u6
 
 /// Checks that the user `owner` stays within the entry limit after adding `more` files and directories.
 pub(in crate::model) fn check_entries(at: ApplyContext<'_>, owner: UserId, more: usize) -> Result<(), ApplyError> {
-    check_more_entries(at, user::by_id(at.tables, owner)?.map_or(0, |owner| owner.entries), more)
+    let entries = row::first(at.tables, "SELECT entries FROM users WHERE user_id = ?1", [sql(owner)])?;
+    check_more_entries(at, entries.unwrap_or(0), more)
 }
 
 /// Like [`check_entries`], given the owner's current number of `entries`.

@@ -50,7 +50,8 @@ pub(crate) fn apply_once(
     }
     let user = UserId::new(asked.user_id);
     let born = ClusterTime::from_millis(asked.key_born_millis);
-    let own_bound = user::by_id(at.tables, user)?.map(|user| user.keys_refused_before).unwrap_or_default();
+    let query = "SELECT keys_refused_before_millis, replies_bytes FROM users WHERE user_id = ?1";
+    let (own_bound, stored_bytes): (ClusterTime, u64) = row::first(at.tables, query, [sql(user)])?.unwrap_or_default();
     if let Err(refusal) = dedupe::admit(born, at.now, keys_refused_before(at.tables)?.max(own_bound)) {
         return reply(Err(refusal.into()));
     }
@@ -62,22 +63,22 @@ pub(crate) fn apply_once(
         latest: born.max(at.now),
     };
     request.insert(at.tables)?;
-    let replies = amount(REPLY_ROW_BYTES + request.reply.0.encoded_len() as u64)?;
-    user::adjust_usage(at.tables, user, UsageDelta { replies, ..UsageDelta::default() })?;
-    forget_excess(at.tables, user)?;
+    let bytes = REPLY_ROW_BYTES + request.reply.0.encoded_len() as u64;
+    user::adjust_usage(at.tables, user, UsageDelta { replies: amount(bytes)?, ..UsageDelta::default() })?;
+    if stored_bytes + bytes > REPLIES_BYTES_MAX {
+        forget_excess(at.tables, user)?;
+    }
     Ok(request.reply.0)
 }
 
 /// Deletes the oldest replies to `user` until the rest fit in [`REPLIES_BYTES_MAX`].
 fn forget_excess(tables: &Connection, user: UserId) -> rusqlite::Result<()> {
-    while user::by_id(tables, user)?.is_some_and(|user| user.replies_bytes > REPLIES_BYTES_MAX) {
-        let (latest, bytes): (ClusterTime, u64) = row::one(
-            tables,
-            "DELETE FROM requests WHERE request_id =
-             (SELECT request_id FROM requests WHERE user_id = ?1 ORDER BY latest_millis, request_id LIMIT 1)
-             RETURNING latest_millis, length(reply)",
-            [sql(user)],
-        )?;
+    let total = "SELECT replies_bytes FROM users WHERE user_id = ?1";
+    while row::first(tables, total, [sql(user)])?.is_some_and(|bytes: u64| bytes > REPLIES_BYTES_MAX) {
+        let oldest = "SELECT request_id, latest_millis, length(reply) FROM requests WHERE user_id = ?1
+                      ORDER BY latest_millis, request_id LIMIT 1";
+        let (id, latest, bytes): (u64, ClusterTime, u64) = row::one(tables, oldest, [sql(user)])?;
+        row::execute(tables, "DELETE FROM requests WHERE request_id = ?1", [sql(id)])?;
         user::adjust_usage(tables, user, deletion_change(bytes)?)?;
         row::execute(
             tables,

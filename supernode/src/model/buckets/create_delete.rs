@@ -60,7 +60,16 @@ pub(crate) fn insert(at: ApplyContext<'_>, name: &str, owner: UserId, wall_milli
         at.tables,
         &Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT, view: View::LIVE },
     )?;
-    tree::insert(at.tables, directory, id, DirectoryId::new(ROOT), name, wall_millis, SubtreeTotals::NOTHING)?;
+    let top = tree::NewDirectory {
+        id: directory,
+        bucket: id,
+        parent: DirectoryId::new(ROOT),
+        name,
+        wall_millis,
+        inside: SubtreeTotals::NOTHING,
+        metadata: &[],
+    };
+    tree::insert(at.tables, top)?;
     inode::touch(at, DirectoryId::new(ROOT), wall_millis)?;
     settings::insert_initial(at.tables, id)?;
     Ok(id)

@@ -95,15 +95,12 @@ pub(crate) fn retire(connection: &Connection, cluster: ClusterNumber) -> rusqlit
 
 /// Adds a release to the cluster's outbox, unless the cluster is retired.
 pub(crate) fn add_release(connection: &Connection, cluster: ClusterNumber, version: VersionId) -> rusqlite::Result<()> {
-    let sequence: Option<u64> = row::first(
-        connection,
-        "UPDATE clusters SET releases_made = releases_made + 1 WHERE cluster = ?1 AND retired = 0
-         RETURNING releases_made",
-        [sql(cluster)],
-    )?;
-    let Some(sequence) = sequence else {
+    let query = "SELECT releases_made + 1 FROM clusters WHERE cluster = ?1 AND retired = 0";
+    let Some(sequence) = row::first::<u64>(connection, query, [sql(cluster)])? else {
         return Ok(());
     };
+    let statement = "UPDATE clusters SET releases_made = ?2 WHERE cluster = ?1";
+    row::execute(connection, statement, (sql(cluster), sql(sequence)))?;
     row::execute(
         connection,
         "INSERT INTO outbox (cluster, sequence, version_id) VALUES (?1, ?2, ?3)",

@@ -98,6 +98,7 @@ impl<'a> Reconciler<'a> {
             self.abort(obsolete)?;
         }
         let (need, source, target) = match step {
+            NextStep::Release(_) if earlier.is_none() => return Ok(None),
             NextStep::Release(_) => return backlog::remove(self.tables, id).map(|()| None),
             NextStep::Copy { source, target } => (TaskKind::Copy, source, target),
             NextStep::NoTarget { source } => (TaskKind::Copy, source, ClusterNumber::NONE),

@@ -41,8 +41,9 @@ pub(crate) fn of_file(tables: &Connection, bucket: BucketId, number: u64) -> rus
     let parameters = (sql(bucket), sql(number.min(NUMBER_MAX)));
     let query = "SELECT * FROM locks WHERE bucket_id = ?1 AND number = ?2";
     let mut locks: Vec<Lock> = row::all(tables, query, parameters)?;
-    let query = "SELECT * FROM locks WHERE bucket_id = ?1 AND number IN
-                 (SELECT own_number FROM file_names n WHERE n.bucket_id = ?1 AND n.number = ?2 AND own_number != ?2)";
+    let query = "SELECT * FROM
+                 (SELECT own_number FROM file_names WHERE bucket_id = ?1 AND number = ?2 AND own_number != ?2)
+                 CROSS JOIN locks ON bucket_id = ?1 AND number = own_number";
     locks.extend(AddedAt(levels::SAFEGUARDS).all(tables, query, parameters)?);
     Ok(locks)
 }

@@ -39,6 +39,9 @@ pub(crate) fn conflicting(
     limit: usize,
 ) -> rusqlite::Result<Vec<Mount>> {
     let mut found: Vec<Mount> = Vec::new();
+    if TABLES.first::<bool>(tables, "SELECT 1 FROM path_locks LIMIT 1", [])?.is_none() {
+        return Ok(found);
+    }
     let mut add = |reach: &str, path: &str| {
         let query = format!(
             "SELECT mounts.* FROM path_locks CROSS JOIN mounts USING (mount_id)

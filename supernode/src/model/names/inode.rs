@@ -153,13 +153,22 @@ pub(crate) fn of_directory(tables: &Connection, id: DirectoryId) -> rusqlite::Re
     Ok(Inode { number: derived, ..initial_times(created, &metadata.0) })
 }
 
-pub(crate) fn store_directory(tables: &Connection, id: DirectoryId, inode: Inode) -> rusqlite::Result<()> {
-    save::directory(tables, id)?;
+/// Stores the first inode of a directory. The snapshots must already have saved the directory, or its absence.
+pub(in crate::model) fn insert_directory(tables: &Connection, id: DirectoryId, inode: Inode) -> rusqlite::Result<()> {
     let statement = "INSERT INTO directory_inodes (directory_id, number, modified_nanos, changed_nanos)
-                     VALUES (?1, ?2, ?3, ?4) ON CONFLICT (directory_id) DO UPDATE SET number = excluded.number,
-                     modified_nanos = excluded.modified_nanos, changed_nanos = excluded.changed_nanos";
+                     VALUES (?1, ?2, ?3, ?4)";
     let chosen = Some(inode.number).filter(|number| is_chosen(*number));
     row::execute(tables, statement, (sql(id), sql(chosen), inode.modified_nanos, inode.changed_nanos))
+}
+
+/// Leaves the number alone, because assigning it would rewrite a page of its index.
+fn set_times(tables: &Connection, id: DirectoryId, modified_nanos: i64, changed_nanos: i64) -> rusqlite::Result<()> {
+    save::directory(tables, id)?;
+    let statement = "UPDATE directory_inodes SET modified_nanos = ?2, changed_nanos = ?3 WHERE directory_id = ?1";
+    if tables.prepare_cached(statement)?.execute((sql(id), modified_nanos, changed_nanos))? == 0 {
+        insert_directory(tables, id, Inode { modified_nanos, changed_nanos, ..Inode::default() })?;
+    }
+    Ok(())
 }
 
 /// The modification time that `entries` set.
@@ -169,7 +178,10 @@ pub(crate) fn time_in(entries: &[log::Metadata]) -> Option<i64> {
 
 /// Records that a name in the directory was added, removed or renamed. `wall_millis` is 0 if the command has no time.
 pub(in crate::model) fn touch(at: ApplyContext<'_>, id: DirectoryId, wall_millis: u64) -> rusqlite::Result<()> {
-    update(at, id, wall_millis, |_, changed_nanos| changed_nanos)
+    match at.mount.time_nanos {
+        Some(time) => set_times(at.tables, id, time, time),
+        None => update(at, id, wall_millis, |_, changed_nanos| changed_nanos),
+    }
 }
 
 /// Records a change of the directory's metadata, which may set its modification time. Call this before the change.
@@ -195,7 +207,7 @@ fn update(
     let old = of_directory(at.tables, id)?;
     let changed_nanos = at.mount.time_nanos.unwrap_or_else(|| next_time(old, nanos(wall_millis)));
     let modified_nanos = modified(old.modified_nanos, changed_nanos);
-    store_directory(at.tables, id, Inode { changed_nanos, modified_nanos, ..old })
+    set_times(at.tables, id, modified_nanos, changed_nanos)
 }
 
 /// A time near `now` that differs from both times of `old`.

@@ -126,8 +126,11 @@ impl Slot {
 
     /// The row of the current version, if its file has been renamed or linked.
     pub(crate) fn file_name(&self, tables: &Connection) -> rusqlite::Result<Option<FileName>> {
-        let place = NameIn { directory: self.above, name: self.old_alias.as_ref().unwrap_or(&self.name) };
-        self.current.map_or(Ok(None), |_| file_name::at(tables, place))
+        self.current.map_or(Ok(None), |_| file_name::at(tables, self.current_place()))
+    }
+
+    fn current_place(&self) -> NameIn<'_> {
+        NameIn { directory: self.above, name: self.old_alias.as_ref().unwrap_or(&self.name) }
     }
 
     pub(crate) fn target(&self) -> Target {
@@ -163,9 +166,21 @@ impl Slot {
         link(tables, directory, &self.name, self.rest.as_ref().unwrap_or(&self.name), id)
     }
 
+    /// Like [`Slot::link`], for the version at `source`, which loses that name.
+    pub(in crate::model) fn take_from(
+        &self,
+        tables: &Connection,
+        source: &Self,
+        directory: DirectoryId,
+        id: VersionId,
+    ) -> rusqlite::Result<()> {
+        tree::move_file(tables, source.current_place(), NameIn { directory, name: &self.name }, id)?;
+        record_alias(tables, directory, &self.name, self.rest.as_ref().unwrap_or(&self.name))
+    }
+
     /// Removes the current version from its directory.
     pub(in crate::model) fn unlink(&self, tables: &Connection) -> rusqlite::Result<()> {
-        tree::unlink(tables, self.above, self.old_alias.as_ref().unwrap_or(&self.name))
+        tree::unlink(tables, self.above, self.current_place().name)
     }
 }
 
@@ -212,6 +227,10 @@ pub(in crate::model) fn restore_name(tables: &Connection, parent: DirectoryId, n
 
 fn link(tables: &Connection, directory: DirectoryId, name: &str, rest: &str, id: VersionId) -> rusqlite::Result<()> {
     tree::link(tables, directory, name, id)?;
+    record_alias(tables, directory, name, rest)
+}
+
+fn record_alias(tables: &Connection, directory: DirectoryId, name: &str, rest: &str) -> rusqlite::Result<()> {
     if name == rest {
         return Ok(());
     }

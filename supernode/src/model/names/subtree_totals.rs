@@ -16,6 +16,7 @@ use rusqlite::Connection;
 use service::row::{self, amount, sql};
 
 use crate::core::refusal::Refusal;
+use crate::model::schema::ROOT;
 
 /// Maximum number of components in a path. Each may require writing a row.
 pub(crate) const PATH_DEPTH_MAX: usize = 255;
@@ -156,26 +157,39 @@ fn compute_bounds(
 
 /// Adds `more` to the totals of `directory` and of all directories above it.
 pub(super) fn add(connection: &Connection, directory: DirectoryId, more: SubtreeTotals) -> rusqlite::Result<()> {
-    let (files, bytes) = (amount(more.files)?, amount(more.bytes)?);
-    update_totals(connection, directory, (files, bytes), (more.longest, more.deepest))
+    let change =
+        Change { files: amount(more.files)?, bytes: amount(more.bytes)?, longest: more.longest, deepest: more.deepest };
+    update_totals(connection, directory, change)
 }
 
 /// Subtracts `less` from the totals of `directory` and of all directories above it.
 pub(super) fn subtract(connection: &Connection, directory: DirectoryId, less: SubtreeTotals) -> rusqlite::Result<()> {
-    let (files, bytes) = (amount(less.files)?, amount(less.bytes)?);
-    update_totals(connection, directory, (-files, -bytes), (0, 0))
+    let change = Change { files: -amount(less.files)?, bytes: -amount(less.bytes)?, longest: 0, deepest: 0 };
+    update_totals(connection, directory, change)
+}
+
+/// Amounts to add to a directory's totals, and the least values of its bounds.
+struct Change {
+    files: i64,
+    bytes: i64,
+    longest: u64,
+    deepest: u64,
 }
 
 /// Updates `directory` and its ancestors. Uses two statements per directory, which is faster than one recursive
 /// statement because SQLite would build three temporary tables for that.
-fn update_totals(
-    connection: &Connection,
-    mut directory: DirectoryId,
-    (files, bytes): (i64, i64),
-    (mut longest, mut deepest): (u64, u64),
-) -> rusqlite::Result<()> {
-    let query = "SELECT parent_id, octet_length(name) FROM directories WHERE directory_id = ?1";
-    while let Some((parent, name_bytes)) = row::first::<(DirectoryId, u64)>(connection, query, [sql(directory)])? {
+fn update_totals(connection: &Connection, mut directory: DirectoryId, change: Change) -> rusqlite::Result<()> {
+    let Change { files, bytes, mut longest, mut deepest } = change;
+    let query = "SELECT parent_id, octet_length(name), longest_below >= ?2 AND deepest_below >= ?3
+                 FROM directories WHERE directory_id = ?1";
+    while directory.get() != ROOT
+        && let Some((parent, name_bytes, is_within_bounds)) =
+            row::first::<(DirectoryId, u64, bool)>(connection, query, (sql(directory), sql(longest), sql(deepest)))?
+    {
+        // The bounds of a directory cover those of its subdirectories, so no ancestor would change either.
+        if is_within_bounds && files == 0 && bytes == 0 {
+            break;
+        }
         row::execute(
             connection,
             "UPDATE directories SET files_below = files_below + ?2, bytes_below = bytes_below + ?3,

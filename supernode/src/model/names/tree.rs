@@ -12,6 +12,7 @@ use rusqlite::Connection;
 use service::row::{self, Encoded, amount, sql};
 
 use crate::core::metadata::entry_weight;
+use crate::core::node::NameIn;
 use crate::core::publication::Target;
 use crate::model::access::user::{self, UsageDelta};
 use crate::model::buckets::bucket::{self, Bucket};
@@ -121,7 +122,7 @@ pub(in crate::model) fn create_directories(
     let mut current = above;
     for (name, inside) in chain.into_iter().rev() {
         let id = DirectoryId::new(counter::DIRECTORY.next(connection)?);
-        insert(connection, id, bucket, current, name, wall_millis, inside)?;
+        insert(connection, NewDirectory { id, bucket, parent: current, name, wall_millis, inside, metadata: &[] })?;
         current = id;
     }
     if !names.is_empty() {
@@ -131,29 +132,54 @@ pub(in crate::model) fn create_directories(
     Ok(current)
 }
 
+/// Creates one directory with its encoded `metadata`. Needs feature level `SHARING`.
+pub(in crate::model) fn create_directory(
+    connection: &Connection,
+    bucket: &Bucket,
+    place: NameIn<'_>,
+    wall_millis: u64,
+    metadata: &[u8],
+) -> rusqlite::Result<DirectoryId> {
+    let NameIn { directory: parent, name } = place;
+    let id = DirectoryId::new(counter::DIRECTORY.next(connection)?);
+    let inside = SubtreeTotals::NOTHING;
+    insert(connection, NewDirectory { id, bucket: bucket.id, parent, name, wall_millis, inside, metadata })?;
+    subtree_totals::add(connection, parent, SubtreeTotals::for_directory(name, inside))?;
+    user::adjust_usage(connection, bucket.owner, UsageDelta { entries: 1, ..UsageDelta::default() })?;
+    // The bucket's trigger has counted the directory without its metadata.
+    bucket::charge(connection, bucket.id, 0, amount(entry_weight(metadata.len() as u64) - 1)?)?;
+    Ok(id)
+}
+
 /// Adds `entries` to the entry count of the bucket's owner.
 fn adjust_entry_count(connection: &Connection, bucket: BucketId, entries: i64) -> rusqlite::Result<()> {
+    if entries == 0 {
+        return Ok(());
+    }
     let owner = bucket::owner(connection, bucket)?;
     user::adjust_usage(connection, owner, UsageDelta { entries, ..UsageDelta::default() })
 }
 
-/// Inserts the row of one directory, without metadata. Does not update the totals of its ancestors or its owner's entry
-/// count.
-pub(in crate::model) fn insert(
-    connection: &Connection,
-    id: DirectoryId,
-    bucket: BucketId,
-    parent: DirectoryId,
-    name: &str,
-    wall_millis: u64,
-    inside: SubtreeTotals,
-) -> rusqlite::Result<()> {
+pub(in crate::model) struct NewDirectory<'a> {
+    pub(in crate::model) id: DirectoryId,
+    pub(in crate::model) bucket: BucketId,
+    pub(in crate::model) parent: DirectoryId,
+    pub(in crate::model) name: &'a str,
+    pub(in crate::model) wall_millis: u64,
+    pub(in crate::model) inside: SubtreeTotals,
+    /// An encoded `MetadataList`.
+    pub(in crate::model) metadata: &'a [u8],
+}
+
+/// Inserts the row of one directory. Does not update the totals of its ancestors or its owner's entry count.
+pub(in crate::model) fn insert(connection: &Connection, new: NewDirectory<'_>) -> rusqlite::Result<()> {
+    let NewDirectory { id, bucket, parent, name, wall_millis, inside, metadata } = new;
     save::name(connection, parent, name)?;
     row::execute(
         connection,
         "INSERT INTO directories (directory_id, bucket_id, parent_id, name, created_wall_millis, metadata,
-         files_below, bytes_below, longest_below, deepest_below) VALUES (?1, ?2, ?3, ?4, ?5, x'', 0, 0, ?6, ?7)",
-        (sql(id), sql(bucket), sql(parent), name, sql(wall_millis), sql(inside.longest), sql(inside.deepest)),
+         files_below, bytes_below, longest_below, deepest_below) VALUES (?1, ?2, ?3, ?4, ?5, ?6, 0, 0, ?7, ?8)",
+        (sql(id), sql(bucket), sql(parent), name, sql(wall_millis), metadata, sql(inside.longest), sql(inside.deepest)),
     )
 }
 
@@ -218,9 +244,9 @@ pub(in crate::model) fn move_directory(
 
 pub(in crate::model) fn remove(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
     save::before_move(connection, directory, None)?;
-    let statement = "DELETE FROM directories WHERE directory_id = ?1 RETURNING bucket_id, length(metadata)";
-    let (bucket, metadata_bytes) = row::one(connection, statement, [sql(directory)])?;
-    adjust_entry_count(connection, bucket, -amount(entry_weight(metadata_bytes))?)
+    let (bucket, weight) = bucket_and_weight(connection, directory)?;
+    row::execute(connection, "DELETE FROM directories WHERE directory_id = ?1", [sql(directory)])?;
+    adjust_entry_count(connection, bucket, -amount(weight)?)
 }
 
 /// Creates the file `name` in `directory`, pointing at `version`. The name must be unused.
@@ -230,24 +256,46 @@ pub(in crate::model) fn link(
     name: &str,
     version: VersionId,
 ) -> rusqlite::Result<()> {
-    save::before_link(connection, directory, name, version)?;
-    row::execute(
-        connection,
-        "INSERT INTO files (directory_id, name, version_id) VALUES (?1, ?2, ?3)",
-        (sql(directory), name, sql(version)),
-    )?;
+    insert_file(connection, NameIn { directory, name }, version)?;
     subtree_totals::add(connection, directory, SubtreeTotals::file(name, size(connection, version)?))
 }
 
 /// Removes the file `name` from `directory`. Its version must still have a row.
 pub(in crate::model) fn unlink(connection: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<()> {
-    save::before_unlink(connection, directory, name)?;
-    let version = row::one(
-        connection,
-        "DELETE FROM files WHERE directory_id = ?1 AND name = ?2 RETURNING version_id",
-        (sql(directory), name),
-    )?;
-    subtree_totals::subtract(connection, directory, SubtreeTotals::file(name, size(connection, version)?))
+    let query =
+        "SELECT size_bytes FROM files CROSS JOIN versions USING (version_id) WHERE directory_id = ?1 AND name = ?2";
+    let size_bytes = row::one(connection, query, (sql(directory), name))?;
+    delete_file(connection, NameIn { directory, name })?;
+    subtree_totals::subtract(connection, directory, SubtreeTotals::file(name, size_bytes))
+}
+
+/// Moves the file `version` to the unused name `to`.
+pub(super) fn move_file(
+    connection: &Connection,
+    from: NameIn<'_>,
+    to: NameIn<'_>,
+    version: VersionId,
+) -> rusqlite::Result<()> {
+    if from.directory != to.directory {
+        unlink(connection, from.directory, from.name)?;
+        return link(connection, to.directory, to.name, version);
+    }
+    delete_file(connection, from)?;
+    insert_file(connection, to, version)?;
+    // Only the length of the name can change the totals.
+    subtree_totals::add(connection, to.directory, SubtreeTotals { files: 0, ..SubtreeTotals::file(to.name, 0) })
+}
+
+fn insert_file(connection: &Connection, place: NameIn<'_>, version: VersionId) -> rusqlite::Result<()> {
+    save::before_link(connection, place.directory, place.name, version)?;
+    let statement = "INSERT INTO files (directory_id, name, version_id) VALUES (?1, ?2, ?3)";
+    row::execute(connection, statement, (sql(place.directory), place.name, sql(version)))
+}
+
+fn delete_file(connection: &Connection, place: NameIn<'_>) -> rusqlite::Result<()> {
+    save::before_unlink(connection, place.directory, place.name)?;
+    let statement = "DELETE FROM files WHERE directory_id = ?1 AND name = ?2";
+    row::execute(connection, statement, (sql(place.directory), place.name))
 }
 
 /// Size of a version, in bytes.

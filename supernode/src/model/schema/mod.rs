@@ -338,6 +338,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         levels::SNAPSHOTS => connection.execute_batch(include_str!("snapshots.sql")),
         levels::SAFEGUARDS => {
             connection.execute_batch(include_str!("file_names.sql"))?;
+            connection.execute_batch(include_str!("share_conditions.sql"))?;
             connection.execute_batch(include_str!("read_locks.sql"))?;
             connection.execute_batch(include_str!("delegations.sql"))?;
             connection.execute_batch(include_str!("safeguard.sql"))?;

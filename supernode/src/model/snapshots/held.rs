@@ -32,9 +32,10 @@ pub(crate) fn hold(tables: &Connection, row: &Version) -> rusqlite::Result<bool>
 
 /// Makes a held version due for release again, which decides anew whether to keep it.
 pub(crate) fn review(tables: &Connection, id: VersionId) -> rusqlite::Result<()> {
-    let bucket =
-        TABLES.first(tables, "DELETE FROM held_versions WHERE version_id = ?1 RETURNING bucket_id", [sql(id)])?;
-    bucket.map_or(Ok(()), |bucket| trash_item::schedule_release(tables, bucket, id))
+    let query = "SELECT bucket_id FROM held_versions WHERE version_id = ?1";
+    let Some(bucket) = TABLES.first(tables, query, [sql(id)])? else { return Ok(()) };
+    row::execute(tables, "DELETE FROM held_versions WHERE version_id = ?1", [sql(id)])?;
+    trash_item::schedule_release(tables, bucket, id)
 }
 
 /// The bytes that only the snapshots of `bucket` hold.

@@ -44,8 +44,9 @@ pub(crate) fn read_checked(connection: &Connection, version: VersionId, size_byt
 }
 
 pub(crate) fn remove(connection: &Connection, version: VersionId) -> rusqlite::Result<()> {
-    let statement = "DELETE FROM contents WHERE version_id = ?1 RETURNING length(content)";
-    let bytes: u64 = row::one(connection, statement, [sql(version)])?;
+    let bytes: u64 =
+        row::one(connection, "SELECT length(content) FROM contents WHERE version_id = ?1", [sql(version)])?;
+    row::execute(connection, "DELETE FROM contents WHERE version_id = ?1", [sql(version)])?;
     counter::INLINE_BYTES.add(connection, -amount(bytes)?)
 }
 

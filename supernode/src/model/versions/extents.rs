@@ -139,8 +139,8 @@ pub(crate) fn release(tables: &Connection, version: VersionId) -> rusqlite::Resu
 
 /// Makes `blob` due for release, if it is retained and nothing refers to it.
 pub(in crate::model) fn review_retained(tables: &Connection, blob: VersionId) -> rusqlite::Result<()> {
-    let statement = "DELETE FROM retained_versions WHERE version_id = ?1 RETURNING version_id";
-    if !is_shared(tables, blob)? && row::first::<VersionId>(tables, statement, [sql(blob)])?.is_some() {
+    let statement = "DELETE FROM retained_versions WHERE version_id = ?1";
+    if !is_shared(tables, blob)? && tables.prepare_cached(statement)?.execute([sql(blob)])? > 0 {
         let row = version::referenced(tables, blob)?;
         bucket::charge(tables, row.bucket, amount(row.size_bytes)?, 0)?;
         trash_item::schedule_release(tables, row.bucket, blob)?;

@@ -1,12 +1,13 @@
-//! Creates a directory and its missing parents. An existing directory is not an error: its metadata is replaced if the
-//! command has any.
+//! Creates directories.
 
 use common::ids::DirectoryId;
 use consensus::level_of_tables;
 use prost::Message;
+use proto::mounts::v1::Inode;
 use proto::names_log::v1 as log;
 
 use crate::core::metadata::entry_weight;
+use crate::core::node::NameIn;
 use crate::core::refusal::Refusal;
 use crate::core::update;
 use crate::model::buckets::kv_store;
@@ -18,6 +19,26 @@ use crate::model::write::author::Authorized;
 use crate::model::write::editor::Editor;
 
 impl Editor<'_> {
+    /// Creates a mount's directory under the unused name `place`.
+    pub(crate) fn make_directory_at(
+        &self,
+        place: NameIn<'_>,
+        entries: Vec<log::Metadata>,
+        inode: Inode,
+    ) -> Result<(), ApplyError> {
+        let tables = self.at.tables;
+        kv_store::require_file_bucket(tables, &self.bucket)?;
+        let metadata =
+            log::MetadataList { explicit: entries.is_empty(), entries, ..Default::default() }.encode_to_vec();
+        self.check_entries(entry_weight(metadata.len() as u64) as usize)?;
+        self.touch(place.directory)?;
+        let id = tree::create_directory(tables, &self.bucket, place, self.wall_millis, &metadata)?;
+        inode::insert_directory(tables, id, inode)?;
+        Ok(self.end_leases()?)
+    }
+
+    /// Creates a directory and its missing parents. An existing directory is not an error: its metadata is replaced if
+    /// there are `entries`.
     pub(crate) fn make_directory(
         &self,
         target: &Authorized<'_>,

@@ -154,12 +154,11 @@ impl Move<'_> {
             Some(known) => FileName { user: caller.id, key: caller.key, ..known },
             None => FileName::new(&version::referenced(at.tables, moved)?, place, caller),
         };
-        source.unlink(at.tables)?;
         if parent != source.above {
             lock::follow(at.tables, &name, parent)?;
             destination.current.map(|_| editor.touch(parent)).transpose()?;
         }
-        destination.link(at.tables, parent, moved)?;
+        destination.take_from(at.tables, source, parent, moved)?;
         Ok(name.insert_at(at.tables, place)?)
     }
 

@@ -97,9 +97,12 @@ impl Editor<'_> {
     /// had been deleted, and a copy takes the file's place. Returns the version to move.
     pub(super) fn close_history(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<VersionId> {
         let tables = self.at.tables;
+        if !self.has_history(slot)? {
+            return Ok(id);
+        }
         let row = version::referenced(self.at.tables, id)?;
         let is_enabled = self.settings.versioning() == VersioningState::Enabled;
-        if !self.has_stable_keys()? || !self.has_history(slot)? || !(is_enabled || row.is_versioned()) {
+        if !self.has_stable_keys()? || !(is_enabled || row.is_versioned()) {
             return self.mark_deleted(slot).map(|()| id);
         }
         let mut copy = Version { id: counter::next_upload_id(self.at.tables)?.version(), ..row.clone() };

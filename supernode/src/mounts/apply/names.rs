@@ -6,6 +6,7 @@ use proto::mounts::v1::{ExpectedFile, Inode, Link, MakeDirectory, Remove, Rename
 use proto::rights::Rights;
 
 use super::request::{Applied, Request, parse_metadata};
+use crate::core::node::NameIn;
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::fields::exists;
@@ -22,18 +23,18 @@ pub(super) fn make_directory(request: Request<'_>, new: &MakeDirectory) -> Resul
     let Request { at, time_nanos, .. } = request;
     let target = request.author().authorize(Address::Place(new.place.as_ref()), Rights::WRITE)?;
     let entries = parse_metadata(&new.metadata)?;
-    if !matches!(target.lookup()?, PathLookup::Nothing { .. }) {
+    let PathLookup::Nothing { above, .. } = target.lookup()? else {
         return Err(exists(target.path.as_str()).into());
-    }
+    };
     if !inode::is_chosen(new.number) || inode::directory_id(at.tables, new.number)?.is_some() {
         let message = format!("the inode number {} is in use, or is not from 2^62 to 2^63 - 1", new.number);
         return Err(Refusal::invalid(ErrorCode::Number, message).into());
     }
     let modified_nanos = inode::time_in(&entries).unwrap_or(time_nanos);
-    let id = target.admit_entry()?.make_directory(&target, entries)?;
     let inode =
         Inode { number: new.number, changed_nanos: time_nanos, modified_nanos, lineage: 0, ..Default::default() };
-    inode::store_directory(at.tables, id, inode)?;
+    let place = NameIn { directory: above, name: target.path.name().unwrap_or_default() };
+    target.admit_entry()?.make_directory_at(place, entries, inode)?;
     Ok(Applied::audited(&target.path, "", ""))
 }
 
