@@ -31,6 +31,8 @@ const SNAPSHOT_RIGHTS: Rights = Rights::LIST.union(Rights::READ);
 #[derive(Clone, Debug)]
 pub(crate) struct Permit {
     pub(crate) bucket: Bucket,
+    /// All rights that the caller has at the path.
+    pub(crate) rights: Rights,
     /// Whether the caller may see the entry at the path.
     pub(crate) sees_entry: bool,
     /// Whether the access depends on a grant or an access key.
@@ -88,6 +90,7 @@ pub(crate) fn authorize(
     }
     let bucket = bucket.ok_or_else(|| Refusal::no_path(path))?;
     Ok(Permit {
+        rights: rules.rights(caller),
         sees_entry: rules.may_see_entry(caller),
         delegated: !caller.controls(bucket.owner),
         is_public: !rules.own_rights(caller).contains(needs),

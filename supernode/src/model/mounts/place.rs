@@ -12,12 +12,14 @@ use proto::objects::is_name;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
+use crate::core::node::NameIn;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::rules::{self, Permit};
-use crate::model::error::ApplyError;
+use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::parse_path;
 use crate::model::names::inode;
+use crate::model::names::tree::{self, PathLookup};
 use crate::model::snapshots::snapshot::{self, View};
 
 /// The current path of a directory; `None` if it is deleted or in the trash.
@@ -33,6 +35,14 @@ fn find_in_snapshot(tables: &Connection, id: DirectoryId, slot: u32) -> rusqlite
     Ok(format!("{bucket}@{}{below}", snapshot.name).parse().ok().map(|path| (View::of(&snapshot), path)))
 }
 
+/// A path at which the caller has the rights for a change.
+pub(in crate::model) struct Permitted {
+    pub(in crate::model) path: RemotePath,
+    pub(in crate::model) permit: Permit,
+    /// The entry at the path, if it is already known.
+    pub(in crate::model) found: Option<PathLookup>,
+}
+
 /// A directory that a request names by its number.
 pub(crate) struct Directory {
     pub(crate) id: DirectoryId,
@@ -43,7 +53,13 @@ pub(crate) struct Directory {
 impl Directory {
     /// Errors: the directory does not exist, or is hidden from `caller`.
     pub(crate) fn find(tables: &Connection, caller: Caller, number: u64) -> Result<Self, ApplyError> {
-        let missing = || Refusal::new(Kind::NotFound, ErrorCode::NotFound, format!("there is no directory {number}"));
+        let directory = Self::find_unchecked(tables, number)?;
+        directory.check_visible(tables, caller, number)?;
+        Ok(directory)
+    }
+
+    fn find_unchecked(tables: &Connection, number: u64) -> Result<Self, ApplyError> {
+        let missing = || no_directory(number);
         let (slot, number) = inode::split(number);
         let id = inode::directory_id(tables, number)?.ok_or_else(missing)?;
         let found = match slot {
@@ -51,10 +67,22 @@ impl Directory {
             slot => find_in_snapshot(tables, id, slot)?,
         };
         let (view, path) = found.ok_or_else(missing)?;
-        if !path.is_root() && !rules::has_any_below(tables, caller, &path, Rights::ALL)? {
-            return Err(missing().mark_denied(path.as_str()).into());
-        }
         Ok(Self { id, view, path })
+    }
+
+    fn check_visible(&self, tables: &Connection, caller: Caller, number: u64) -> Result<(), ApplyError> {
+        if self.path.is_root() || rules::has_any_below(tables, caller, &self.path, Rights::ALL)? {
+            return Ok(());
+        }
+        Err(no_directory(number).mark_denied(self.path.as_str()).into())
+    }
+
+    /// The entry `name`, or the directory itself if the name is empty. Finds no snapshot in `/`.
+    pub(crate) fn lookup(&self, tables: &Connection, name: &str) -> rusqlite::Result<PathLookup> {
+        if name.is_empty() {
+            return Ok(PathLookup::Directory(self.id));
+        }
+        tree::lookup_in(tables, self.view, NameIn { directory: self.id, name })
     }
 
     /// The path of `name`, or of the directory itself if the name is empty.
@@ -73,7 +101,7 @@ impl Directory {
         caller: Caller,
         name: &str,
         needs: Rights,
-    ) -> Result<(RemotePath, Permit), ApplyError> {
+    ) -> Result<Permitted, ApplyError> {
         if self.path.is_root() {
             let refusal = Refusal::invalid(ErrorCode::Bucket, "/ holds only buckets, which a mount cannot change");
             return Err(refusal.hint("use `dbfs bucket`").into());
@@ -87,7 +115,7 @@ impl Directory {
                 let missing = needs.without(rules::rights(tables, caller, &path)?);
                 Err(Refusal::needs_rights(path.as_str(), missing).into())
             }
-            permit => Ok((path, permit?)),
+            permit => Ok(Permitted { path, permit: permit?, found: Some(self.lookup(tables, name)?) }),
         }
     }
 }
@@ -107,10 +135,20 @@ pub(in crate::model) fn authorize(
     caller: Caller,
     place: Option<&Place>,
     needs: Rights,
-) -> Result<(RemotePath, Permit), ApplyError> {
+) -> Result<Permitted, ApplyError> {
     let place = require(place)?;
     check_name(&place.name)?;
-    Directory::find(tables, caller, place.directory)?.authorize(tables, caller, &place.name, needs)
+    let directory = Directory::find_unchecked(tables, place.directory)?;
+    let permitted = split_refusal(directory.authorize(tables, caller, &place.name, needs))?;
+    // A right at the name is a right below the directory.
+    if permitted.is_err() || needs.is_empty() {
+        directory.check_visible(tables, caller, place.directory)?;
+    }
+    Ok(permitted?)
+}
+
+fn no_directory(number: u64) -> Refusal {
+    Refusal::new(Kind::NotFound, ErrorCode::NotFound, format!("there is no directory {number}"))
 }
 
 pub(crate) fn absent(path: &RemotePath) -> Refusal {

@@ -15,6 +15,7 @@ use service::row::{self, Encoded, FromRow, next, sql};
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::{rules, user};
+use crate::model::buckets::bucket::Bucket;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::names::tree::{self, PathLookup};
@@ -248,6 +249,16 @@ pub(crate) fn mark_lost(connection: &Connection, entries: &mut [Entry]) -> rusql
 /// The entry at `path`.
 /// Errors: `NotFound`: the path does not exist, or `caller` may not see it.
 pub(crate) fn stat(connection: &Connection, caller: Caller, path: &RemotePath) -> Result<Entry, ApplyError> {
+    stat_with(connection, caller, path, |bucket| tree::lookup(connection, bucket, path))
+}
+
+/// Like [`stat`], for a caller who has a shorter way to `lookup` the path in its bucket.
+pub(crate) fn stat_with(
+    connection: &Connection,
+    caller: Caller,
+    path: &RemotePath,
+    lookup: impl FnOnce(&Bucket) -> rusqlite::Result<PathLookup>,
+) -> Result<Entry, ApplyError> {
     if path.is_root() {
         return Ok(Entry::of_root());
     }
@@ -257,7 +268,7 @@ pub(crate) fn stat(connection: &Connection, caller: Caller, path: &RemotePath) -
         check(caller, Action::Path { path, rules, needs: Rights::LIST })?;
     }
     let bucket = bucket.ok_or_else(|| Refusal::no_path(path))?;
-    let entry = match tree::lookup(connection, &bucket, path)? {
+    let entry = match lookup(&bucket)? {
         PathLookup::File { version, .. } if sees_entry => of_version(connection, bucket.view, text, version)?,
         PathLookup::Directory(id) => directory(connection, bucket.view, text, id, sees_entry)?,
         PathLookup::File { .. } | PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => None,

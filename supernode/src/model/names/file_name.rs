@@ -52,6 +52,11 @@ pub(crate) fn at(tables: &Connection, place: NameIn<'_>) -> rusqlite::Result<Opt
     TABLES.first(tables, query, (sql(place.directory), place.name))
 }
 
+/// Whether a file in `directory` has been renamed or linked.
+pub(crate) fn exist_in(tables: &Connection, directory: DirectoryId) -> rusqlite::Result<bool> {
+    TABLES.one(tables, "SELECT EXISTS (SELECT 1 FROM file_names WHERE directory_id = ?1)", [sql(directory)])
+}
+
 pub(crate) fn with_number(tables: &Connection, number: u64) -> rusqlite::Result<Vec<FileName>> {
     let query = "SELECT * FROM file_names WHERE number = ?1 ORDER BY bucket_id, file_id, directory_id, name LIMIT ?2";
     TABLES.all(tables, query, (sql(number.min(NUMBER_MAX)), LINKS_MAX))

@@ -85,6 +85,16 @@ pub(crate) fn lookup(connection: &Connection, bucket: &Bucket, path: &RemotePath
     Ok(PathLookup::Directory(current))
 }
 
+/// Like [`lookup`], for a path whose parent is known.
+pub(crate) fn lookup_in(connection: &Connection, view: View, place: NameIn<'_>) -> rusqlite::Result<PathLookup> {
+    let NameIn { directory, name } = place;
+    if let Some(version) = view.file(connection, directory, name)? {
+        return Ok(PathLookup::File { directory, version });
+    }
+    let nothing = || PathLookup::Nothing { above: directory, missing: vec![name.to_owned()] };
+    Ok(view.child(connection, directory, name)?.map_or_else(nothing, PathLookup::Directory))
+}
+
 /// The directory `name` in `parent`.
 pub(crate) fn child(connection: &Connection, parent: DirectoryId, name: &str) -> rusqlite::Result<Option<DirectoryId>> {
     View::LIVE.child(connection, parent, name)

@@ -11,6 +11,7 @@
 use common::ids::{BucketId, UserId};
 use proto::audit::v1::Source;
 use proto::names_log::v1 as log;
+use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
@@ -78,7 +79,13 @@ pub(crate) fn admit_restore(at: ApplyContext<'_>, bucket: &Bucket, content: Cont
         && usage::of_bucket(at.tables, bucket)?.purgeable > 0
         && let Some(owner) = user::by_id(at.tables, bucket.owner)?
     {
-        let permit = Permit { bucket: bucket.clone(), sees_entry: true, delegated: true, is_public: false };
+        let permit = Permit {
+            bucket: bucket.clone(),
+            rights: Rights::WRITE,
+            sees_entry: true,
+            delegated: true,
+            is_public: false,
+        };
         permit.quota(at.tables, &owner, 0)?.admit(size_of_content(at.tables, content)?)?;
     }
     Ok(())

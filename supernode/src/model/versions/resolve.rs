@@ -47,7 +47,7 @@ pub(crate) fn resolve(
 ) -> Result<Resolved, ApplyError> {
     let permit = rules::authorize(connection, caller, path, Rights::READ)?;
     let row = find_readable(connection, caller, &permit, path, wanted.map(VersionId::get))?;
-    locate(connection, caller, &permit, path, &row, reading)
+    locate(connection, caller, &permit, path, &row, None, reading)
 }
 
 /// Like [`find_version`], but also finds a version that a patch has superseded, and that has no row.
@@ -113,17 +113,19 @@ pub(crate) fn resolve_moved(
         Some(row) => Some(row).filter(|row| row.bucket == permit.bucket.id),
         None => superseded::find(connection, &permit, path, id, true)?,
     };
-    locate(connection, caller, &permit, path, &row.ok_or_else(|| Refusal::no_path(path))?, reading)
+    locate(connection, caller, &permit, path, &row.ok_or_else(|| Refusal::no_path(path))?, None, reading)
 }
 
 /// Finds the content of `row`. A call that has waited for a fold may get the version of that fold instead, which was
-/// current during the call (P2). Otherwise it would never catch up with a busy file.
+/// current during the call (P2). Otherwise it would never catch up with a busy file. `known` is the entry of `row`, if
+/// the caller has read it.
 pub(crate) fn locate(
     connection: &Connection,
     caller: Caller,
     permit: &Permit,
     path: &RemotePath,
     row: &Version,
+    known: Option<&Entry>,
     reading: Reading,
 ) -> Result<Resolved, ApplyError> {
     let mut content = Located::of_version(connection, caller, row, reading)?;
@@ -136,12 +138,16 @@ pub(crate) fn locate(
             if earlier.sequence == base.sequence {
                 let folded = superseded::to_version(connection, earlier, Some(row))?;
                 let entry = entry::of_superseded(connection, path.to_string(), &folded)?;
-                return Ok(Resolved { entry, ..locate(connection, caller, permit, path, &folded, reading)? });
+                return Ok(Resolved { entry, ..locate(connection, caller, permit, path, &folded, None, reading)? });
             }
             content.holder = ContentLocation::Unfolded(awaited);
         }
     }
-    let entry = match entry::of_version(connection, permit.bucket.view, path.to_string(), row.id)? {
+    let stored = match known {
+        Some(entry) => Some(Entry { path: path.to_string(), ..entry.clone() }),
+        None => entry::of_version(connection, permit.bucket.view, path.to_string(), row.id)?,
+    };
+    let entry = match stored {
         Some(entry) => entry,
         None => entry::of_superseded(connection, path.to_string(), row)?,
     };

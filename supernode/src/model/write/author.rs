@@ -17,9 +17,10 @@ use crate::model::error::ApplyError;
 use crate::model::fields;
 use crate::model::mounts::follow;
 use crate::model::mounts::lease::Leases;
-use crate::model::mounts::place::{self, Directory};
+use crate::model::mounts::place::{self, Directory, Permitted};
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::{self, PathLookup};
+use crate::model::versions::version::{self, Version};
 use crate::model::write::editor::Editor;
 use crate::model::write::writer::{Timing, Writer};
 
@@ -61,9 +62,10 @@ impl<'a> Author<'a> {
     /// Checks that the caller has all of the rights `needs` at `address`.
     pub(crate) fn authorize(self, address: Address<'_>, needs: Rights) -> Result<Authorized<'a>, ApplyError> {
         let Self { at, caller, timing } = self;
-        let (path, permit) = match address {
-            Address::Path(path) => (path.clone(), rules::authorize(at.tables, caller, path, needs)?),
-            Address::S3(path) => (path.clone(), by_key::authorize(at.tables, caller, path, needs)?),
+        let by_path = |path: &RemotePath, permit| Permitted { path: path.clone(), permit, found: None };
+        let Permitted { path, permit, found } = match address {
+            Address::Path(path) => by_path(path, rules::authorize(at.tables, caller, path, needs)?),
+            Address::S3(path) => by_path(path, by_key::authorize(at.tables, caller, path, needs)?),
             Address::File { place, number } if at.mount.in_place => {
                 let moved_to = follow::find_moved(at.tables, caller, place::require(place)?, number)?;
                 let found = self.authorize(Address::Place(moved_to.as_ref().or(place)), needs)?;
@@ -75,7 +77,8 @@ impl<'a> Author<'a> {
         at.demand_lookup(&permit.bucket, &path)?;
         let mut writer = Writer::exempt_from_rights(at, permit.bucket.clone(), caller.id, timing)?;
         writer.rights_of = Some(caller);
-        Ok(Authorized { writer, caller, path, permit, number: None, moved_to: None, found: OnceCell::new() })
+        let found = found.map(OnceCell::from).unwrap_or_default();
+        Ok(Authorized { writer, caller, path, permit, number: None, moved_to: None, found, file: OnceCell::new() })
     }
 }
 
@@ -90,6 +93,7 @@ pub(crate) struct Authorized<'a> {
     /// Set if the file was found under another name than the request's.
     pub(crate) moved_to: Option<Place>,
     found: OnceCell<PathLookup>,
+    file: OnceCell<Box<Version>>,
 }
 
 impl<'a> Deref for Authorized<'a> {
@@ -111,7 +115,16 @@ impl<'a> Authorized<'a> {
         let caller = self.caller;
         let permit = rules::authorize(self.at.tables, caller, &path, needs)?;
         let writer = self.writer.clone();
-        Ok(Self { writer, caller, path, permit, number: None, moved_to: None, found: OnceCell::new() })
+        Ok(Self {
+            writer,
+            caller,
+            path,
+            permit,
+            number: None,
+            moved_to: None,
+            found: OnceCell::new(),
+            file: OnceCell::new(),
+        })
     }
 
     /// Admits a change of the entry at the path, without exemptions.
@@ -133,6 +146,17 @@ impl<'a> Authorized<'a> {
         Ok(self.found.get_or_init(|| found).clone())
     }
 
+    /// The version at the path before the write. Its row is read only once.
+    pub(crate) fn file(&self) -> rusqlite::Result<Option<&Version>> {
+        if self.file.get().is_none()
+            && let PathLookup::File { version, .. } = self.lookup()?
+        {
+            let row = version::referenced(self.at.tables, version)?;
+            self.file.get_or_init(|| Box::new(row));
+        }
+        Ok(self.file.get().map(Box::as_ref))
+    }
+
     /// Returns `None` if the path is a directory, or lies below a file.
     pub(crate) fn slot(&self) -> rusqlite::Result<Option<Slot>> {
         Slot::of_path(self.at.tables, &self.path, self.lookup()?)
@@ -144,7 +168,7 @@ impl<'a> Authorized<'a> {
     }
 
     /// Whether the caller also has `rights` at the path.
-    pub(crate) fn has_rights(&self, rights: Rights) -> rusqlite::Result<bool> {
-        Ok(rules::rights(self.at.tables, self.caller, &self.path)?.contains(rights))
+    pub(crate) fn has_rights(&self, rights: Rights) -> bool {
+        self.permit.rights.contains(rights)
     }
 }

@@ -10,7 +10,7 @@ use crate::model::levels;
 use crate::model::mounts::{lease, lock, read_lock, registration};
 use crate::model::names::inode;
 use crate::model::names::tree::PathLookup;
-use crate::model::versions::version::{self, Version};
+use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Disposal;
 use crate::model::write::versioning::SHARED_KEEP;
@@ -21,16 +21,15 @@ impl Authorized<'_> {
         let wire::Disposal { discard_version, is_open } = asked.unwrap_or_default();
         if discard_version != 0
             && self.settings.object_lock.is_none()
-            && let PathLookup::File { version, .. } = self.lookup()?
-            && version.get() == discard_version
-            && let row = version::referenced(self.at.tables, version)?
+            && let Some(row) = self.file()?
+            && row.id.get() == discard_version
             && row.user == self.user
-            && self.has_rights(Rights::DELETE)?
+            && self.has_rights(Rights::DELETE)
         {
             let is_shared = level_of_tables(self.at.tables)? >= levels::SAFEGUARDS
-                && (self.may_be_base_of_other_mount(&row)?
-                    || read_lock::exists(self.at.tables, row.bucket, inode::of_version(&row).number)?);
-            return Ok(Disposal { discarded: Some(version), is_open, is_shared });
+                && (self.may_be_base_of_other_mount(row)?
+                    || read_lock::exists(self.at.tables, row.bucket, inode::of_version(row).number)?);
+            return Ok(Disposal { discarded: Some(row.id), is_open, is_shared });
         }
         Ok(Disposal { is_open, ..Disposal::default() })
     }
@@ -44,11 +43,10 @@ impl Authorized<'_> {
         if target.if_digest.is_empty() {
             return Ok(true);
         }
-        let PathLookup::File { version, .. } = self.lookup()? else { return Ok(false) };
-        let row = version::referenced(self.at.tables, version)?;
+        let Some(row) = self.file()? else { return Ok(false) };
         let accepts_equal_content = level_of_tables(self.at.tables)? < levels::SAFEGUARDS;
-        Ok(self.may_compare(&row)
-            && inode::of_version(&row).number == number
+        Ok(self.may_compare(row)
+            && inode::of_version(row).number == number
             && ((accepts_equal_content && row.digest == digest) || row.has_digest(&target.if_digest)))
     }
 
@@ -56,19 +54,18 @@ impl Authorized<'_> {
     pub(crate) fn is_as_expected(&self, expected: Option<&ExpectedFile>) -> rusqlite::Result<bool> {
         let Some(ExpectedFile { number, digest }) = expected else { return Ok(true) };
         let tables = self.at.tables;
-        let current = match self.lookup()? {
-            PathLookup::Directory(id) => {
-                return Ok(self.permit.sees_entry && inode::of_directory(tables, id)?.number == *number);
-            }
-            PathLookup::File { version, .. } => Some(version),
-            // A new file would replace one that has the same S3 key under an alias.
-            PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => self.slot()?.and_then(|slot| slot.current),
+        let Some(row) = self.file()? else {
+            return Ok(match self.lookup()? {
+                PathLookup::Directory(id) => {
+                    self.permit.sees_entry && inode::of_directory(tables, id)?.number == *number
+                }
+                // A new file would replace one that has the same S3 key under an alias.
+                _ => self.slot()?.is_some_and(|slot| slot.current.is_none()),
+            });
         };
-        let Some(current) = current else { return Ok(true) };
-        let row = version::referenced(tables, current)?;
         let name = if self.at.mount.in_place { None } else { self.file_name()? };
-        let shown_number = name.map_or(inode::of_version(&row).number, |name| name.own_number);
-        Ok(self.may_compare(&row) && shown_number == *number && (digest.is_empty() || row.has_digest(digest)))
+        let shown_number = name.map_or(inode::of_version(row).number, |name| name.own_number);
+        Ok(self.may_compare(row) && shown_number == *number && (digest.is_empty() || row.has_digest(digest)))
     }
 
     /// A condition must not reveal the content of a file that the caller may not see (P9).

@@ -9,8 +9,7 @@ use proto::rights::Rights;
 
 use crate::model::clusters::policy;
 use crate::model::names::inode;
-use crate::model::names::tree::PathLookup;
-use crate::model::versions::version::{self, Version};
+use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Disposal;
 
@@ -36,18 +35,17 @@ impl Authorized<'_> {
         if target.growth() == Growth::None {
             return Ok(disposal);
         }
-        let PathLookup::File { version, .. } = self.lookup()? else { return Ok(disposal) };
-        let old = version::referenced(self.at.tables, version)?;
+        let Some(old) = self.file()? else { return Ok(disposal) };
         let may_supersede = match derivation {
-            Derivation::AppendingPatch => self.keeps_protection(&old),
-            Derivation::Whole if target.inode.is_some_and(|it| it.lineage == inode::of_version(&old).lineage) => {
+            Derivation::AppendingPatch => self.keeps_protection(old),
+            Derivation::Whole if target.inode.is_some_and(|it| it.lineage == inode::of_version(old).lineage) => {
                 disposal.is_shared = false;
-                self.may_supersede_unchecked(&old)?
+                self.may_supersede_unchecked(old)?
             }
             Derivation::Whole | Derivation::OtherPatch => false,
         };
-        if may_supersede && self.is_transient(&old) {
-            disposal.discarded = Some(version);
+        if may_supersede && self.is_transient(old) {
+            disposal.discarded = Some(old.id);
         }
         Ok(disposal)
     }
@@ -78,6 +76,6 @@ impl Authorized<'_> {
         Ok(self.settings.object_lock.is_none()
             && old.user == self.user
             && (policy.clusters <= 1 || policy.sync)
-            && self.has_rights(Rights::DELETE)?)
+            && self.has_rights(Rights::DELETE))
     }
 }

@@ -1,6 +1,5 @@
 //! Creates directories.
 
-use common::ids::DirectoryId;
 use consensus::level_of_tables;
 use prost::Message;
 use proto::mounts::v1::Inode;
@@ -43,7 +42,7 @@ impl Editor<'_> {
         &self,
         target: &Authorized<'_>,
         mut entries: Vec<log::Metadata>,
-    ) -> Result<DirectoryId, ApplyError> {
+    ) -> Result<(), ApplyError> {
         let at = self.at;
         kv_store::require_file_bucket(at.tables, &self.bucket)?;
         let found = target.lookup()?;
@@ -81,7 +80,6 @@ impl Editor<'_> {
                 tree::parent_of(at.tables, id)
             })?;
         }
-        self.end_leases()?;
-        Ok(directory)
+        Ok(self.end_leases()?)
     }
 }

@@ -67,6 +67,8 @@ pub(crate) struct Admitted<'a> {
     others: OtherNames<'a>,
     /// Whether the writer may see the version that this one replaces.
     pub(super) sees_replaced: bool,
+    /// Whether the bucket or its owner has a quota.
+    has_quota: bool,
 }
 
 impl<'a> Authorized<'a> {
@@ -116,6 +118,7 @@ impl<'a> Candidate<'a, '_> {
             destination: Destination::Part(Box::new(upload), write.part_number),
             others,
             sees_replaced: false,
+            has_quota: self.quota.is_limited(),
         })
     }
 
@@ -132,6 +135,7 @@ impl<'a> Candidate<'a, '_> {
             destination: Destination::File(slot),
             others,
             sees_replaced: self.target.permit.sees_entry,
+            has_quota: self.quota.is_limited(),
         })
     }
 
@@ -145,6 +149,7 @@ impl<'a> Candidate<'a, '_> {
             destination: Destination::File(slot),
             others,
             sees_replaced: self.target.permit.sees_entry,
+            has_quota: self.quota.is_limited(),
         })
     }
 
@@ -180,12 +185,15 @@ impl Admitted<'_> {
 
     /// Stores `row` as the current version of its names, or as a part. Purges trash if it has exceeded a quota.
     pub(crate) fn store(self, row: &Version) -> rusqlite::Result<()> {
-        let Self { editor, destination, others, .. } = self;
+        let Self { editor, destination, others, has_quota, .. } = self;
         editor.insert(row)?;
         match destination {
             Destination::File(slot) => others.replace_versions(&editor, &slot, row)?,
             Destination::Part(upload, number) => upload.add_part(editor.at.tables, number, row.id, editor.at.now)?,
         }
-        purge::make_room(editor.at, &editor.bucket, editor.user, editor.wall_millis)
+        if has_quota {
+            purge::make_room(editor.at, &editor.bucket, editor.user, editor.wall_millis)?;
+        }
+        Ok(())
     }
 }

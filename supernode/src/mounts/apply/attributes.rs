@@ -19,7 +19,7 @@ use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::place::{self, Directory};
 use crate::model::mounts::{follow, read_lock, registration};
 use crate::model::names::{file_name, inode, tree};
-use crate::model::versions::version::{self, Version};
+use crate::model::versions::version::Version;
 use crate::model::write::author::{Address, Authorized};
 
 const LOCKS_PER_MOUNT_MAX: u64 = if cfg!(test) { 4 } else { 10_000 };
@@ -50,7 +50,7 @@ fn find<'a>(
     let held = rules::rights(tables, caller, &directory.join(&place.name)?)?.intersection(wanted);
     let needs = if held.is_empty() { wanted } else { held };
     let target = request.author().authorize(Address::Entry { directory: &directory, name: &place.name }, needs)?;
-    let file = tree::file(tables, directory.id, &place.name)?.map(|id| version::referenced(tables, id)).transpose()?;
+    let file = target.file()?.cloned();
     if is_file && file.as_ref().is_none_or(|row| inode::of_version(row).number != number) {
         return Err(place::absent(&target.path).into());
     }

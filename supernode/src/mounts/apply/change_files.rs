@@ -11,22 +11,21 @@ use super::request::{Applied, Request, parse_metadata};
 use super::{attributes, names, patch, upload};
 use crate::core::refusal::Refusal;
 use crate::model::access::review_shares::{self, Cause};
+use crate::model::access::user;
 use crate::model::apply_context::{ApplyContext, MountContext};
 use crate::model::audit::{audit_log, audit_record};
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::counter;
 use crate::model::error::ApplyError;
-use crate::model::fields::caller;
 use crate::model::mounts::registration;
 use crate::model::versions::content::{self, InlineStorage};
 use crate::uploads::apply::mount_target::{self, NewFile};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<ChangeFilesReply, ApplyError> {
-    let caller = caller(at, command.caller)?;
+    let (account, caller) = user::caller(at.tables, command.caller)?;
     let asked = command.request.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "no request"))?;
     let at = registration::enter(at, caller, asked.mount_id, asked.exclusive)?.with_in_place(asked.in_place);
-    let Record { source, user, access_key_id, .. } =
-        audit_record::add_caller(at, command.caller.unwrap_or_default(), command.source.clone(), Record::default())?;
+    let access_key_id = audit_record::key_id(command.caller.unwrap_or_default().login_id);
     let mut outcomes = Vec::with_capacity(asked.changes.len());
     for change in &asked.changes {
         let time_nanos = change.time_nanos;
@@ -41,8 +40,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<
             Err(stop) => return Err(stop),
         };
         if let Some(record) = record {
-            let source = source.clone();
-            let user = user.clone();
+            let source = command.source.clone();
+            let user = account.name.clone();
             let access_key_id = access_key_id.clone();
             audit_log::append(at.tables, Record { source, user, access_key_id, action: action.into(), ..record })?;
         }

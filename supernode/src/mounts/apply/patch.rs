@@ -14,9 +14,8 @@ use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::mounts::place;
 use crate::model::names::inode;
-use crate::model::names::tree::PathLookup;
 use crate::model::versions::loss;
-use crate::model::versions::version::{self, Version};
+use crate::model::versions::version::Version;
 use crate::model::write::author::{Address, Authorized};
 use crate::model::write::growth::Derivation;
 use crate::model::write::new_version::NewVersion;
@@ -84,10 +83,7 @@ fn end_interim(file: &Authorized<'_>, current: &Version, target: &Target) -> Res
 /// The current version of the file `number`. The outcome of a patch reveals its size (P9).
 fn find_current(file: &Authorized<'_>, number: u64) -> Result<Version, ApplyError> {
     let tables = file.at.tables;
-    let current = match file.lookup()? {
-        PathLookup::File { version, .. } => Some(version::referenced(tables, version)?),
-        PathLookup::Directory(_) | PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => None,
-    };
+    let current = file.file()?.cloned();
     let is_visible = |row: &Version| file.permit.sees_entry || row.user == file.user;
     let current = current.filter(|row| inode::of_version(row).number == number && is_visible(row));
     let current = current.ok_or_else(|| place::absent(&file.path))?;
@@ -101,7 +97,7 @@ fn check_allowed(request: Request<'_>, file: &Authorized<'_>, edit: &Edit) -> Re
         return Err(Refusal::not_inline("the bucket needs more copies than the supernodes guarantee").into());
     }
     // The digests of a file that is cut or overwritten piece by piece would reveal its bytes (P9).
-    if !edit.only_appends && !file.has_rights(Rights::READ)? {
+    if !edit.only_appends && !file.has_rights(Rights::READ) {
         return Err(Refusal::not_inline("changing a part of a file needs the right to read it").into());
     }
     Ok(())

@@ -16,8 +16,9 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::files::read::list::{Listing, flat, named};
 use crate::model::access::rules;
-use crate::model::buckets::{bucket, restrictions};
 use crate::model::delegations::queries::{Extent, check_read_by_mount};
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::buckets::restrictions;
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_path;
 use crate::model::mounts::path_lock::{self, Claim};
@@ -31,7 +32,7 @@ use crate::model::names::walk::Budget;
 use crate::model::schema::ROOT;
 use crate::model::snapshots::snapshot::View;
 use crate::model::versions::locate::Reading;
-use crate::model::versions::resolve::{Resolved, resolve};
+use crate::model::versions::resolve::{Resolved, locate};
 
 /// The patches that a lookup returns. Many programs open a file only to write it, or to read its end.
 const FIRST_WINDOW_BYTES: u32 = 16 << 10;
@@ -134,11 +135,15 @@ pub(crate) fn lookup(
     let directory = Directory::find(tables, caller, place.directory)?;
     let path = directory.join(&place.name)?;
     check_read_by_mount(tables, caller, request.mount_id, &path, Extent::Entry)?;
-    let entry = match entry::stat(tables, caller, &path) {
+    let find = |bucket: &Bucket| match directory.path.is_root() {
+        true => Ok(PathLookup::Directory(bucket.directory)),
+        false => directory.lookup(tables, &place.name),
+    };
+    let entry = match entry::stat_with(tables, caller, &path, find) {
         Err(ApplyError::Refused(_)) => return Ok((wire::LookupReply::default(), None)),
         entry => entry?,
     };
-    let wants_content = request.with_content && entry.file.is_some();
+    let to_read = request.with_content.then(|| entry.clone());
     let mut node = node(tables, caller, (directory.view, directory.id, &place.name), entry)?;
     let number = node.inode.unwrap_or_default().number;
     if request.in_place && ![0, number].contains(&request.number) {
@@ -146,10 +151,7 @@ pub(crate) fn lookup(
     }
     let name = NameIn { directory: directory.id, name: &place.name };
     add_links(tables, &mut node, name, request.in_place.then_some(&mut LinkCounter::default()))?;
-    let patch_bytes_max = if request.in_place { FIRST_WINDOW_BYTES } else { 0 };
-    let reading = Reading { offset: Some(0), patch_bytes_max, awaited: None };
-    let content = wants_content.then(|| resolve(tables, caller, &path, None, reading)).transpose()?;
-    let content = content.filter(|found| found.content.unfolded().is_none());
+    let content = to_read.map_or(Ok(None), |entry| first_content(tables, caller, &path, &entry, request.in_place))?;
     let mut lock = LockMode::None;
     if request.locks_except_mount != 0 && directory.view.is_live() {
         for path in file_name::other_paths(tables, name)?.iter().chain([&path]) {
@@ -159,6 +161,23 @@ pub(crate) fn lookup(
     }
     let place = Some(place).filter(|_| request.number != 0 || !request.path.is_empty());
     Ok((wire::LookupReply { node: Some(node), content: None, lock: lock.into(), limits: None, place }, content))
+}
+
+/// The start of the content of `entry`. Returns `None` for a directory, or if the caller must wait for a fold.
+fn first_content(
+    tables: &Connection,
+    caller: Caller,
+    path: &RemotePath,
+    entry: &Entry,
+    in_place: bool,
+) -> Result<Option<Resolved>, ApplyError> {
+    let Some(file) = &entry.file else { return Ok(None) };
+    let permit = rules::authorize(tables, caller, path, Rights::READ)?;
+    let row = permit.bucket.view.version(tables, file.version)?;
+    let patch_bytes_max = if in_place { FIRST_WINDOW_BYTES } else { 0 };
+    let reading = Reading { offset: Some(0), patch_bytes_max, awaited: None };
+    let found = locate(tables, caller, &permit, path, &row, Some(entry), reading)?;
+    Ok(found.content.unfolded().is_none().then_some(found))
 }
 
 fn strongest_lock(
@@ -207,7 +226,7 @@ pub(crate) fn read_directory(
     if request.names.is_empty() {
         check_read_by_mount(tables, caller, request.mount_id, &path, Extent::Children)?;
     }
-    for named in request.names.iter().take(limit).filter_map(|name| path.join(name).ok()) {
+    for named in request.names.iter().filter_map(|name| path.join(name).ok()) {
         check_read_by_mount(tables, caller, request.mount_id, &named, Extent::Entry)?;
     }
     let position = Some(request.after.as_str()).filter(|after| !after.is_empty());
@@ -222,6 +241,7 @@ pub(crate) fn read_directory(
     entry::mark_lost(tables, &mut page.entries)?;
     let mut reply = wire::ReadDirectoryReply::default();
     let mut counter = LinkCounter::default();
+    let has_links = file_name::exist_in(tables, id)?;
     let mut has_more = !page.token.is_empty();
     for entry in page.entries {
         if counter.rows_read >= PAGE_LINKS_MAX {
@@ -230,8 +250,10 @@ pub(crate) fn read_directory(
         }
         reply.next = entry.path.rsplit('/').next().unwrap_or_default().to_owned();
         let mut node = node(tables, caller, (view, id, &reply.next), entry)?;
-        let name = NameIn { directory: id, name: &reply.next };
-        add_links(tables, &mut node, name, request.in_place.then_some(&mut counter))?;
+        if has_links {
+            let name = NameIn { directory: id, name: &reply.next };
+            add_links(tables, &mut node, name, request.in_place.then_some(&mut counter))?;
+        }
         reply.nodes.push(node);
     }
     if !has_more || !names.is_empty() {

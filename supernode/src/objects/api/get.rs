@@ -76,7 +76,9 @@ fn find(tables: &Connection, caller: Caller, attempt: &Attempt<wire::GetObjectRe
         let key = real_key::of_version(tables, &permit.bucket, &path, &row)?;
         let latest = Slot::of_key(tables, &permit.bucket, &key)?.current == Some(row.id);
         let object = Object { latest, ..Object::current(tables, permit.bucket.view, key, path.to_string(), row.id)? };
-        let content = read_offset.map(|_| locate(tables, caller, &permit, &path, &row, reading)).transpose()?;
+        let content = read_offset
+            .map(|_| locate(tables, caller, &permit, &path, &row, Some(&object.entry), reading))
+            .transpose()?;
         return with_settings(tables, &permit, object, content);
     }
     let (path, key) = (by_key::key_path(bucket, key)?, key.clone());
@@ -93,7 +95,7 @@ fn find(tables: &Connection, caller: Caller, attempt: &Attempt<wire::GetObjectRe
         }
     };
     let content = match (selected.into_version(), read_offset) {
-        (Some(row), Some(_)) => Some(locate(tables, caller, &permit, &path, &row, reading)?),
+        (Some(row), Some(_)) => Some(locate(tables, caller, &permit, &path, &row, Some(&object.entry), reading)?),
         _ => None,
     };
     with_settings(tables, &permit, object, content)

@@ -27,7 +27,7 @@ pub(super) fn set_tags(request: Request<'_>, tags: &Tags) -> Result<Outcome, App
 pub(super) fn set_retention(request: Request<'_>, new: Option<Retention>) -> Result<Outcome, ApplyError> {
     let target = request.authorize(Rights::WRITE)?;
     require_object_lock(&target.settings)?;
-    let bypass = request.bypasses_governance(&target)?;
+    let bypass = request.bypasses_governance(&target);
     change(request, &target, |attributes| {
         attributes.retention = change_retention(attributes, new, target.command_time(), bypass)?;
         Ok(())

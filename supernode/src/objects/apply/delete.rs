@@ -19,7 +19,7 @@ pub(super) fn apply(request: Request<'_>) -> Result<Outcome, ApplyError> {
     if request.condition() != Condition::default() {
         target.require_visible()?;
     }
-    let exemptions: &[Exemption] = if request.bypasses_governance(&target)? { &[Exemption::Governance] } else { &[] };
+    let exemptions: &[Exemption] = if request.bypasses_governance(&target) { &[Exemption::Governance] } else { &[] };
     let editor = target.admit(Leases::Entry(target.path.as_str()), exemptions)?;
     let slot = Slot::of_key(at.tables, &target.bucket, &change.key)?;
     if change.version.is_none() {

@@ -38,8 +38,8 @@ impl<'a> Request<'a> {
     }
 
     /// Whether the change overrides a retention in governance mode.
-    pub(super) fn bypasses_governance(self, target: &Authorized<'_>) -> rusqlite::Result<bool> {
-        Ok(self.change.bypass_governance && target.has_rights(Rights::MANAGE)?)
+    pub(super) fn bypasses_governance(self, target: &Authorized<'_>) -> bool {
+        self.change.bypass_governance && target.has_rights(Rights::MANAGE)
     }
 
     pub(super) fn condition(self) -> Condition {
