@@ -42,6 +42,7 @@ use crate::context::identity::provider::Provider;
 use crate::context::memory::active_users::ActiveUsers;
 use crate::context::memory::audit_queue::AuditQueue;
 use crate::context::memory::backup_state::BackupState;
+use crate::context::memory::checked_logins::CheckedLogins;
 use crate::context::memory::cluster_orders::ClusterOrders;
 use crate::context::memory::cluster_reports::ClusterReports;
 use crate::context::memory::copy_progress::CopyProgress;
@@ -190,6 +191,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         clients: Admission::shared(limits.requests_in_flight_max, queued, wait_max, clock.clone()),
         lookups: Admission::shared(processors.saturating_mul(LOOKUPS_PER_PROCESSOR), queued, wait_max, clock.clone()),
         changes: Admission::shared(CHANGES_MAX, queued, wait_max, clock.clone()),
+        checked_logins: CheckedLogins::default(),
         active_users: ActiveUsers::default(),
         clusters: Admission::shared(limits.cluster_requests_in_flight_max, queued, wait_max, clock.clone()),
         waits: Admission::new(limits.upload_waits_max, 0, wait_max, clock.clone()),

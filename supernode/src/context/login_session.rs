@@ -201,7 +201,7 @@ impl LoginSession {
         dedupe: Option<log::Dedupe>,
     ) -> Result<Reply, RpcError> {
         let context = &call.context;
-        if context.read_lagging(move |tables| self.user(tables)).await.is_err() {
+        if !self.was_valid_recently(context).await {
             // The lagging read may miss a new login, so check again with a linearizable read.
             let asked = dedupe.clone();
             let kept = context.read(move |tables| self.stored_reply(tables, asked.as_ref())).await?;
@@ -209,7 +209,25 @@ impl LoginSession {
                 return reply_body(reply);
             }
         }
-        call.propose(command, dedupe).await
+        let is_revocation = may_end_logins(&command);
+        let reply = call.propose(command, dedupe).await;
+        if is_revocation {
+            context.checked_logins.invalidate(context.clock.now());
+        }
+        reply
+    }
+
+    /// A cheap test before a command, which checks the login again. It may miss a new login.
+    pub(crate) async fn was_valid_recently(self, context: &Context) -> bool {
+        let now = context.clock.now();
+        if context.checked_logins.contains(self.principal, now) {
+            return true;
+        }
+        let is_valid = context.read_lagging(move |tables| self.user(tables)).await.is_ok();
+        if is_valid {
+            context.checked_logins.insert(self.principal, now);
+        }
+        is_valid
     }
 
     /// Returns the stored reply to the request `asked`.
@@ -237,6 +255,17 @@ pub(crate) fn earlier_token<'a>(call: &'a Call, name: &str) -> Option<&'a str> {
     let body = call.context.keyring.verify(ClusterTime::default(), &bytes).ok()?;
     let is_own = matches!(body.purpose, Some(Purpose::Session(session)) if session.user == name);
     is_own.then_some(&call.token)
+}
+
+const fn may_end_logins(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Logout(_)
+            | Command::SetPassword(_)
+            | Command::SetRole(_)
+            | Command::SetUserEnabled(_)
+            | Command::ChangeAccess(_)
+    )
 }
 
 fn needs_login() -> Refusal {

@@ -40,6 +40,7 @@ use crate::context::identity::provider::Provider;
 use crate::context::memory::active_users::ActiveUsers;
 use crate::context::memory::audit_queue::AuditQueue;
 use crate::context::memory::backup_state::BackupState;
+use crate::context::memory::checked_logins::CheckedLogins;
 use crate::context::memory::cluster_orders::ClusterOrders;
 use crate::context::memory::cluster_reports::ClusterReports;
 use crate::context::memory::copy_progress::CopyProgress;
@@ -87,6 +88,7 @@ pub(crate) struct Context {
     /// Separate from `logins`, so that guessing the password of a share link delays no user's login.
     pub(crate) link_logins: LoginLimits,
     pub(crate) key_logins: KeyLimits,
+    pub(crate) checked_logins: CheckedLogins,
     pub(crate) provider: Provider,
     /// Limits concurrent calls that wait for the identity provider, so that it cannot delay other calls.
     pub(crate) sso_logins: Admission,

@@ -24,7 +24,9 @@ pub(crate) async fn handle(call: Call, request: wire::PutFilesRequest) -> Result
     let session = LoginSession::authenticate(call).await?;
     context.require_leader()?;
     batch::check_count(&request.files)?;
-    session.check(context).await?;
+    if !session.was_valid_recently(context).await {
+        session.check(context).await?;
+    }
     let (bytes_max, copies) = (context.inline_file_bytes_max(), context.group.copies());
     let put = |file: wire::FilePut| async move {
         let call = call.of_item(&file.request_id);
