@@ -2,6 +2,7 @@
 
 mod changes;
 mod delegations;
+mod costs;
 mod expected;
 mod inodes;
 mod leases;
