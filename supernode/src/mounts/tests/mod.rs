@@ -1,8 +1,8 @@
 //! Tests of mounts, and the commands that they share.
 
 mod changes;
-mod delegations;
 mod costs;
+mod delegations;
 mod expected;
 mod inodes;
 mod leases;

@@ -125,6 +125,13 @@ fn disposal(draw: &Draw, path: &str) -> Option<wire::Disposal> {
     draw.maybe(50, || wire::Disposal { discard_version: draw.version_at(path), is_open: draw.chance(30) })
 }
 
+fn expected(draw: &Draw, path: &str) -> Option<wire::ExpectedFile> {
+    draw.maybe(15, || wire::ExpectedFile {
+        number: number(draw, path),
+        digest: draw.maybe(50, || draw.digest()).unwrap_or_default(),
+    })
+}
+
 fn target(draw: &Draw) -> Option<wire::Target> {
     let path = &draw.path;
     (!draw.fault()).then(|| wire::Target {
@@ -142,6 +149,7 @@ fn target(draw: &Draw) -> Option<wire::Target> {
         conflict_path: draw.maybe(70, || draw.path_near(path)).unwrap_or_default(),
         replaced: disposal(draw, path),
         seen: seen(draw),
+        expected: expected(draw, path),
         ..Default::default()
     })
 }
@@ -179,14 +187,14 @@ fn action(draw: &Draw) -> Action {
                 to: place(draw, to),
                 if_absent: draw.chance(25),
                 replaced: disposal(draw, to),
-                expected: None,
+                expected: expected(draw, to),
             })
         }
         11..13 => Action::Remove(wire::Remove {
             place: place(draw, path),
             is_directory: draw.chance(40),
             disposal: disposal(draw, path),
-            expected: None,
+            expected: expected(draw, path),
         }),
         13..15 => Action::SetAttributes(wire::SetAttributes {
             place: own_place(draw, path),
