@@ -223,11 +223,13 @@ pub(crate) fn read_directory(
         return Err(Refusal::invalid(ErrorCode::Invalid, message).into());
     }
     let Directory { id, view, path } = Directory::find(tables, caller, request.directory)?;
-    if request.names.is_empty() {
-        check_read_by_mount(tables, caller, request.mount_id, &path, Extent::Children)?;
-    }
-    for named in request.names.iter().filter_map(|name| path.join(name).ok()) {
-        check_read_by_mount(tables, caller, request.mount_id, &named, Extent::Entry)?;
+    let check = |path: &RemotePath, extent| check_read_by_mount(tables, caller, request.mount_id, path, extent);
+    match check(&path, Extent::Children) {
+        // Single names may be readable without a recall even if the whole listing is not.
+        Err(ApplyError::Refused(_)) if !names.is_empty() => {
+            names.iter().filter_map(|name| path.join(name).ok()).try_for_each(|named| check(&named, Extent::Entry))?;
+        }
+        outcome => outcome?,
     }
     let position = Some(request.after.as_str()).filter(|after| !after.is_empty());
     let asked = Listing { path: &path, prefix: "", directories: false, markers: false, position, limit, budget };

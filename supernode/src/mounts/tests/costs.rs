@@ -53,7 +53,7 @@ impl Meter {
         group.put_small("ada", &format!("{DIRECTORY}/existing"), b"content");
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("names.db");
-        group.tables.backup(rusqlite::MAIN_DB, &path, None).unwrap();
+        group.tables.execute("VACUUM INTO ?1", [path.to_str()]).unwrap();
         group.tables = Connection::open(path).unwrap();
         group.tables.set_prepared_statement_cache_capacity(1000);
         group.tables.execute_batch("PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL").unwrap();
