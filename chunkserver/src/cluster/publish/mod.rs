@@ -8,6 +8,7 @@
 //! arrives. This cluster commits the outcome only so that the next leader need not ask again. That commit can therefore
 //! be delayed and batched.
 
+mod answers;
 pub(super) mod outcome;
 pub(super) mod unpublished;
 pub(super) mod waiters;
@@ -30,6 +31,7 @@ use tokio::sync::mpsc;
 use super::Cluster;
 use super::leadership::Leadership;
 use super::store::version;
+use answers::PublishResult;
 use unpublished::SealedVersion;
 use waiters::version_of;
 
@@ -40,12 +42,10 @@ const BATCH_MAX: usize = 1000;
 const REQUESTS_MAX: usize = 4;
 /// Limit on versions, and on outcomes, that one scan of the tables returns.
 const FOUND_MAX: u32 = 1000;
-/// Limit on answered requests whose outcomes are not committed here yet.
+/// Limit on answered requests that wait while earlier outcomes are being committed.
 const UNRECORDED_MAX: usize = 16;
 /// Limit on the size of the origins in one commit, which keeps it below the limit of a command.
 const ORIGIN_BYTES_MAX: usize = 4 << 20;
-/// How long answers are collected for one commit.
-const GATHER: Duration = Duration::from_millis(20);
 /// How often the tables are scanned for versions that this leadership does not know.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 /// The minimum retry delay for a version that cannot be published until other clusters have copied it.
@@ -58,14 +58,6 @@ pub(crate) const GENERATION: u64 = 1;
 /// Backoff between failed requests. The number of tries is unlimited, since every outcome must become known.
 const RETRY: Schedule =
     Schedule { first: Duration::from_millis(20), longest: Duration::from_secs(1), tries_max: u32::MAX };
-
-/// The answer to one request.
-#[derive(Default)]
-struct PublishResult {
-    outcomes: Vec<wire::PublishOutcome>,
-    /// Versions whose outcomes the request reported to the names group as committed in this cluster.
-    acknowledged: Vec<VersionId>,
-}
 
 pub(super) async fn run(cluster: Arc<Cluster>, leadership: Arc<Leadership>) {
     let (answered, unrecorded) = mpsc::channel(UNRECORDED_MAX);
@@ -214,12 +206,7 @@ impl PublishBatch {
 }
 
 async fn record_all(cluster: &Cluster, leadership: &Leadership, mut unrecorded: mpsc::Receiver<PublishResult>) {
-    while let Some(mut answered) = unrecorded.recv().await {
-        cluster.clock.sleep(GATHER).await;
-        while let Ok(more) = unrecorded.try_recv() {
-            answered.outcomes.extend(more.outcomes);
-            answered.acknowledged.extend(more.acknowledged);
-        }
+    while let Some(answered) = answers::gather(&cluster.clock, &mut unrecorded).await {
         let outcomes = answered.outcomes.clone();
         let versions: Vec<VersionId> = outcomes.iter().map(version_of).collect();
         match commit_outcomes(cluster, leadership, answered).await {
