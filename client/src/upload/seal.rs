@@ -4,6 +4,7 @@
 //! Invariant: a seal is idempotent. The client repeats it after every lost answer, even if another leader took over. A
 //! missing answer is never treated as an outcome.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use common::ids::NodeId;
@@ -70,6 +71,9 @@ pub(super) async fn seal(
         Some(reply) => reply,
         None => session.ask(spec, message).await?,
     };
+    if let Some(Outcome::Published(published)) = &reply.outcome {
+        session.is_at_target.store(published.is_at_target, Ordering::Relaxed);
+    }
     match from_reply(reply)? {
         Some(sealed) => Ok(sealed),
         None => wait_for_outcome(session).await,

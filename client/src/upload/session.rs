@@ -4,6 +4,7 @@
 //! new ticket, so that an upload may take longer than the lifetime of a ticket.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,6 +44,8 @@ pub(super) struct OpenedUpload {
     /// The buffer pool for the chunks that a stream holds in memory. Chunks that are read back from nodes use it too,
     /// so they need no extra memory.
     pub(super) buffers: BufferPool,
+    /// Set from the reply to the seal. See [`super::UploadDetails::is_at_target`].
+    pub(super) is_at_target: AtomicBool,
     request: names::OpenUploadRequest,
     ticket: TicketCache,
 }
@@ -134,6 +137,7 @@ pub(super) async fn open(
         cluster_id: Router::cluster_id(&location)?,
         cluster_policy: wire.cluster_policy.map(ClusterPolicy::from).unwrap_or_default(),
         buffers: BufferPool::default(),
+        is_at_target: AtomicBool::new(false),
         router: Arc::clone(router),
         upload: UploadId::new(wire.upload_id),
         path: path.clone(),

@@ -55,14 +55,15 @@ pub(in crate::cluster) async fn wait(
         let (code, message) = (refusal_code(&decided), decided.refused_message);
         return Ok(reply(Outcome::Refused(Refused { code, message })));
     }
-    if let Some(content) = content {
-        let (modified, copies_wanted) = (content.sealed.modified, content.copies_wanted);
-        return published_reply(cluster, version, modified, copies_wanted, Some(content.spread)).await;
-    }
-    let row = cluster.read_local(move |tables| version::find(tables, version)).await?;
-    // The row can be missing only if this member is no longer the leader.
-    let row = row.ok_or_else(|| RpcError::not_leader(None))?;
-    published_reply(cluster, version, row.modified, row.copies, None).await
+    let published = if let Some(SealedContent { sealed, spread, copies_wanted }) = content {
+        describe_published(cluster, version, sealed.modified, copies_wanted, Some(spread)).await?
+    } else {
+        let row = cluster.read_local(move |tables| version::find(tables, version)).await?;
+        // The row can be missing only if this member is no longer the leader.
+        let row = row.ok_or_else(|| RpcError::not_leader(None))?;
+        describe_published(cluster, version, row.modified, row.copies, None).await?
+    };
+    Ok(reply(Outcome::Published(Published { is_at_target: decided.is_at_target, ..published })))
 }
 
 async fn wait_decided(
@@ -91,17 +92,18 @@ pub(in crate::cluster) async fn find(cluster: &Cluster, version: VersionId) -> R
     }
     // If the version has been deleted in the meantime, its chunks may be gone.
     let spread = (row.state != Version::Published).then(Spread::new);
-    published_reply(cluster, version, row.modified, row.copies, spread).await.map(Some)
+    let published = describe_published(cluster, version, row.modified, row.copies, spread).await?;
+    Ok(Some(reply(Outcome::Published(published))))
 }
 
-/// Builds the reply for a published version. If `spread` is `None`, reads the chunk locations from the tables.
-async fn published_reply(
+/// If `spread` is `None`, reads the chunk locations from the tables.
+async fn describe_published(
     cluster: &Cluster,
     version: VersionId,
     modified: WallTime,
     copies_wanted: u32,
     spread: Option<Spread>,
-) -> Result<SealReply, RpcError> {
+) -> Result<Published, RpcError> {
     let spread = match spread {
         Some(spread) => spread,
         None => cluster.read_local(move |tables| manifest::spread(tables, version)).await?,
@@ -118,7 +120,7 @@ async fn published_reply(
             chunks,
         })
     });
-    Ok(reply(Outcome::Published(Published {
+    Ok(Published {
         version: version.get(),
         modified_wall_millis: modified.as_millis(),
         durability: Some(names::Durability {
@@ -129,5 +131,5 @@ async fn published_reply(
         }),
         places: places.collect(),
         is_at_target: false,
-    })))
+    })
 }

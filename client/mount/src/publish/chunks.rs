@@ -55,7 +55,7 @@ fn draft_options(content: &Content, base: Option<Reader>) -> DraftOptions {
 }
 
 impl Filesystem {
-    pub(super) async fn upload_chunks(&self, job: &Job) -> Result<UploadReceipt> {
+    pub(super) async fn upload_chunks(&self, job: &Job) -> Result<(UploadReceipt, Draft)> {
         self.retry(|| async {
             let base = self.kept_base(&job.content, &job.location).await?;
             let draft = match job.content.draft().filter(|draft| has_room(draft, job.content.size)) {
@@ -67,7 +67,7 @@ impl Filesystem {
                     self.call(|| self.client.open_draft(&job.location.path, options.clone())).await?
                 }
             };
-            self.fill_and_finish(&draft, job, base.as_ref()).await
+            Ok((self.fill_and_finish(&draft, job, base.as_ref()).await?, draft))
         })
         .await
     }

@@ -24,6 +24,13 @@ pub(super) struct SmallFile {
     digest: Bytes,
 }
 
+/// The published version of a small file.
+struct SmallVersion {
+    version: u64,
+    /// False if the version is a conflict copy, or may be one.
+    is_at_target: bool,
+}
+
 impl SmallFile {
     pub(super) fn to_change(&self, job: &Job) -> wire::Change {
         let target = Some(job.target.clone());
@@ -38,8 +45,8 @@ impl Filesystem {
     pub(crate) fn publish<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
         Box::pin(async move {
             if job.content.size > BATCHED_FILE_BYTES_MAX {
-                let receipt = self.upload_chunks(job).await?;
-                let conflict = self.find_conflict_copy(job).await;
+                let (receipt, draft) = self.upload_chunks(job).await?;
+                let conflict = if draft.is_at_target() { None } else { self.find_conflict_copy(job).await };
                 return Ok(job.to_published(receipt.version.get(), receipt.digest.bytes().to_vec().into(), conflict));
             }
             let file = self.read_small_file(job).await?;
@@ -68,27 +75,27 @@ impl Filesystem {
         file: SmallFile,
         inline: Option<Outcome>,
     ) -> Result<Published> {
-        let may_conflict = !matches!(&inline, Some(Ok(outcome)) if !outcome.is_conflict);
-        let version = match inline {
-            Some(Ok(outcome)) => outcome.version,
+        let SmallVersion { version, is_at_target } = match inline {
+            Some(Ok(outcome)) => SmallVersion { version: outcome.version, is_at_target: !outcome.is_conflict },
             Some(Err(error)) if error.error_code() != ErrorCode::NotInline && !error.kind().is_passing() => {
                 return Err(self.to_error(&error));
             }
             _ => self.retry(|| Box::pin(self.upload_bytes(job, file.bytes.clone()))).await?,
         };
         self.state.lock().counts.uploaded_bytes += job.content.size;
-        let conflict = if may_conflict { self.find_conflict_copy(job).await } else { None };
+        let conflict = if is_at_target { None } else { self.find_conflict_copy(job).await };
         Ok(Published { bytes: Some(file.bytes), ..job.to_published(version, file.digest, conflict) })
     }
 
-    /// Returns the new version.
-    async fn upload_bytes(&self, job: &Job, bytes: Bytes) -> Result<u64> {
+    async fn upload_bytes(&self, job: &Job, bytes: Bytes) -> Result<SmallVersion> {
         let options = UploadOptions {
             metadata: self.upload_metadata(Some(job.target.clone()), &job.metadata),
             ..UploadOptions::default()
         };
-        let upload = match self.client.upload(Source::bytes(bytes), &job.location.path, options).await {
-            Ok(receipt) => return Ok(receipt.version.get()),
+        let upload = match self.client.upload_with_details(Source::bytes(bytes), &job.location.path, options).await {
+            Ok(details) => {
+                return Ok(SmallVersion { version: details.receipt.version.get(), is_at_target: details.is_at_target });
+            }
             Err(client::Error::OutcomeUnknown { upload: Some(upload), .. }) => upload,
             Err(error) => return Err(self.to_error(&error)),
         };
@@ -103,7 +110,7 @@ impl Filesystem {
             }
         };
         if self.retry(abort).await? {
-            Ok(upload.version().get())
+            Ok(SmallVersion { version: upload.version().get(), is_at_target: false })
         } else {
             Err(Error::new(PASSING, "the upload was aborted, because its outcome was unknown"))
         }

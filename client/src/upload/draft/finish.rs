@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use proto::CHUNKS_PER_VERSION_MAX;
@@ -60,6 +61,11 @@ impl Draft {
             }
             outcome
         })
+    }
+
+    /// Like [`crate::upload::UploadDetails::is_at_target`], once the draft is published.
+    pub fn is_at_target(&self) -> bool {
+        self.0.session.is_at_target.load(Ordering::Relaxed)
     }
 
     async fn try_finish(

@@ -19,6 +19,8 @@ use crate::context::Context;
 use crate::context::call::Call;
 use crate::context::names_group::unexpected_reply;
 use crate::model::backups::origin;
+use crate::model::names::inode;
+use crate::model::versions::version;
 
 /// Maximum number of uploads in one request.
 const ITEMS_MAX: usize = 1000;
@@ -117,7 +119,8 @@ fn to_log_items(
 }
 
 fn outcome_to_wire(tables: &Connection, outcome: log::PublishOutcome) -> rusqlite::Result<wire::PublishOutcome> {
-    let origin = outcome.published.then(|| origin::of_upload(tables, UploadId::new(outcome.upload_id))).transpose()?;
+    let id = UploadId::new(outcome.upload_id);
+    let origin = outcome.published.then(|| origin::of_upload(tables, id)).transpose()?;
     Ok(wire::PublishOutcome {
         origin: origin.unwrap_or_default().encode_to_vec().into(),
         upload_id: outcome.upload_id,
@@ -125,6 +128,12 @@ fn outcome_to_wire(tables: &Connection, outcome: log::PublishOutcome) -> rusqlit
         refused_code: outcome.refused_code,
         refused_message: outcome.refused_message,
         undecided: outcome.undecided,
-        is_at_target: false,
+        is_at_target: outcome.published && is_at_target(tables, id)?,
     })
+}
+
+/// Whether the version has taken over the inode number of a mount's target. The number of a conflict copy, and of any
+/// other upload, is derived from its id.
+fn is_at_target(tables: &Connection, id: UploadId) -> rusqlite::Result<bool> {
+    Ok(version::by_id(tables, id.version())?.is_some_and(|row| !inode::is_derived(&row)))
 }
