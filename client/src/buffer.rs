@@ -11,8 +11,8 @@ use proto::bulk::frame::DATA_BYTES_MAX;
 pub(crate) const FRAME_BYTES: usize = DATA_BYTES_MAX;
 
 /// The maximum number of bytes that are hashed on the async thread; larger inputs go to a blocking thread. Hashing this
-/// many bytes takes less time than two thread wake-ups.
-pub(crate) const IN_PLACE_BYTES_MAX: usize = 32 << 10;
+/// many bytes takes about as long as two thread wake-ups.
+pub(crate) const IN_PLACE_BYTES_MAX: usize = 256 << 10;
 
 /// The maximum number of idle buffers in the pool, enough for two chunks of a stream.
 const IDLE_BUFFERS_MAX: usize = 128;

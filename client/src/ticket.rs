@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Kind;
-use common::ids::VersionId;
+use common::ids::{AttemptId, ClusterId, NodeId, VersionId};
 use common::time::{Clock, Instant};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
+use proto::bulk::dial::Target;
 use proto::control::Rpc;
-use proto::ticket::v1::{Location, Signed};
+use proto::names::v1::ResolveReply;
+use proto::ticket::v1::{Location, Read, Signed};
 use proto::ticket::{Body, Purpose};
 
 use crate::error::Error;
@@ -41,9 +43,37 @@ pub(crate) fn stored_version(ticket: &[u8]) -> Option<VersionId> {
 
 /// The clusters at which a read ticket is valid. The ticket is not verified, so it must come from a supernode.
 pub(crate) fn locations(ticket: &[u8]) -> Option<Vec<Location>> {
-    let Purpose::Read(read) = Body::decode(Signed::decode(ticket).ok()?.body).ok()?.purpose? else { return None };
+    let read = decode_read(ticket)?;
     let first = Location { cluster_id: read.cluster_id, stored_as: read.stored_as.unwrap_or(read.version) };
     Some(std::iter::once(first).chain(read.others).collect())
+}
+
+fn decode_read(ticket: &[u8]) -> Option<Read> {
+    let Purpose::Read(read) = Body::decode(Signed::decode(ticket).ok()?.body).ok()?.purpose? else { return None };
+    Some(read)
+}
+
+/// The replica that the read ticket of a small version names.
+#[derive(Clone)]
+pub(crate) struct HintedReplica {
+    pub(crate) cluster: ClusterId,
+    pub(crate) target: Target,
+    pub(crate) attempt: AttemptId,
+}
+
+impl HintedReplica {
+    /// Returns `None` if the ticket has no hint, or its node has left the cluster.
+    pub(crate) fn of(reply: &ResolveReply) -> Option<Self> {
+        let read = decode_read(&reply.ticket)?;
+        let hint = read.replica?;
+        let cluster = reply.clusters.iter().find(|cluster| cluster.cluster_id == read.cluster_id)?;
+        let member = cluster.members.iter().find(|member| member.node_id == hint.node_id)?;
+        Some(Self {
+            cluster: Router::cluster_id(cluster).ok()?,
+            target: Target { node: NodeId::new(member.node_id), address: member.data.clone() },
+            attempt: AttemptId::try_from(hint.attempt.as_ref()).ok()?,
+        })
+    }
 }
 
 /// The latest ticket of one upload or download.

@@ -89,7 +89,7 @@ async fn fetch(step: Result<Step, Error>) -> Result<(Step, Vec<Bytes>), Error> {
     Ok((step, frames))
 }
 
-async fn hash(mut hasher: ChunkHasher, frames: &[Bytes]) -> Result<ChunkHasher, Error> {
+pub(super) async fn hash(mut hasher: ChunkHasher, frames: &[Bytes]) -> Result<ChunkHasher, Error> {
     let (is_small, frames) = (frames.iter().map(Bytes::len).sum::<usize>() <= IN_PLACE_BYTES_MAX, frames.to_vec());
     let work = move || {
         frames.iter().for_each(|frame| hasher.update(frame));

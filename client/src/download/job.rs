@@ -81,8 +81,8 @@ impl Job {
         Ok(DeliveryResult { missing: Vec::from_iter(missing), ..DeliveryResult::default() })
     }
 
-    /// If the names group or the shared cache already supplied the content, returns the selected bytes and the job's
-    /// result. That content was verified on arrival.
+    /// If the content is already in memory, returns the selected bytes and the job's result. That content was verified
+    /// on arrival.
     pub(super) fn prefetched(&self) -> Option<(Bytes, DeliveryResult)> {
         let content = self.version().content.as_ref()?;
         let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());

@@ -32,7 +32,7 @@ use super::window::Window;
 use crate::error::Error;
 use crate::names::{Entry, EntryKind, NodeState};
 use crate::routing::{CallSpec, Cluster, Router};
-use crate::ticket::{Ticket, TicketCache, stored_version};
+use crate::ticket::{HintedReplica, Ticket, TicketCache, stored_version};
 
 /// The `patch_bytes_max` with which a read begins. It is small, because the request may be one of a batch.
 pub const FIRST_WINDOW_BYTES: u32 = 16 << 10;
@@ -58,11 +58,12 @@ pub(super) struct Version {
     pub(super) stored_version: VersionId,
     pub(super) size: u64,
     pub(super) digest: Digest,
-    /// The whole content, if the supernodes store it inline or the shared cache has it. No chunk is read in that case.
+    /// The whole content, if the supernodes store it inline or it was fetched ahead. No manifest is read in that case.
     pub(super) content: Option<Bytes>,
     /// Whether the content is lost, and no cluster has any chunk of it.
     pub(super) is_gone: bool,
     pub(super) holders: Holders,
+    pub(super) replica: Option<HintedReplica>,
     /// Whether the part is only the stored content below patches. It may then be shorter or longer than the file.
     pub(super) has_patches: bool,
     /// The patches of the reply, until they are taken.
@@ -261,6 +262,7 @@ impl Version {
             digest,
             content,
             is_gone: reply.gone,
+            replica: HintedReplica::of(reply),
             has_patches: reply.patches.is_some(),
             window: window_of(reply, entry.size().get())?,
             lineage: reply.lineage,
@@ -280,6 +282,7 @@ impl Version {
             path: self.path.clone(),
             content: self.content.clone(),
             holders: self.holders.direct(),
+            replica: self.replica.clone(),
             window: self.window.clone(),
             is_outdated: Arc::clone(&self.is_outdated),
             ticket: self.ticket.duplicate(),

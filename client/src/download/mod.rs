@@ -3,7 +3,7 @@
 //! The steps: [`manifest`] finds the version and the locations of its chunks, [`parts`] starts a [`job`] for each part
 //! of the version, [`pieces`] splits the requested range, [`fetch`] reads each piece from a copy or a [`stripe`], and
 //! [`by_chunk`] or [`in_order`] checks digests and delivers the bytes. [`by_span`] reads a version that has patches,
-//! one [`window`] after the other.
+//! one [`window`] after the other. [`by_ticket`] is a shortcut for a small version.
 //!
 //! Invariant (P3): bytes are delivered only if they match the checksums computed when they were written. A file gets
 //! its final name only after its whole content has matched the digest of the version, if it has one yet.
@@ -11,6 +11,7 @@
 mod base;
 mod by_chunk;
 mod by_span;
+mod by_ticket;
 mod cached;
 mod digests;
 mod direct;
@@ -110,6 +111,13 @@ async fn read_version(mut version: Version, sink: Sink, options: DownloadOptions
     // A range of a lost file may be intact, and `skip_damaged` saves whatever is.
     if (extent == Extent::whole(size.get()) && !options.skip_damaged) || (version.is_gone && version.part.is_none()) {
         version.entry.require_content()?;
+    }
+    if version.part.is_none()
+        && extent == Extent::whole(size.get())
+        && let Some(content) = by_ticket::read(&version).await
+    {
+        collector.iter().for_each(|collector| collector.add(0, &content));
+        version.content = Some(content);
     }
     let parts = Parts { known: Arc::new(version), extent, options, collector, chunks: 0.into() };
     let delivered = deliver(&parts, parts.first_job().await?, sink).await;

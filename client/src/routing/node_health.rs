@@ -20,6 +20,9 @@ const ANSWERS: usize = 128;
 const LATE_AFTER_MIN: Duration = Duration::from_millis(150);
 const REQUESTS_PER_HEDGE: u32 = 10;
 const HEDGES_AT_ONCE_MAX: u32 = 32;
+/// After a replica hint has failed, this many are ignored. That limits the wasted requests where most hints are
+/// outdated, as in a bucket with erasure coding.
+const HINTS_SKIPPED: u32 = 10;
 
 pub(crate) struct NodeHealth(Mutex<State>);
 
@@ -39,12 +42,13 @@ struct State {
     answers: VecDeque<Duration>,
     /// The hedging budget. Each request earns 1, and each hedge costs [`REQUESTS_PER_HEDGE`].
     budget: u32,
+    hints_to_skip: u32,
 }
 
 impl NodeHealth {
     pub(super) fn new() -> Self {
         let budget = HEDGES_AT_ONCE_MAX * REQUESTS_PER_HEDGE;
-        Self(Mutex::new(State { avoided: BTreeMap::new(), answers: VecDeque::new(), budget }))
+        Self(Mutex::new(State { avoided: BTreeMap::new(), answers: VecDeque::new(), budget, hints_to_skip: 0 }))
     }
 
     /// Avoids `node` for a while.
@@ -84,6 +88,21 @@ impl NodeHealth {
         let mut answers: Vec<Duration> = self.0.lock().answers.iter().copied().collect();
         answers.sort_unstable();
         answers.get(answers.len() * 19 / 20).copied().unwrap_or_default().max(LATE_AFTER_MIN)
+    }
+
+    /// Whether a read should follow a replica hint to `node`. Such a read ends as soon as it is late, so the usual
+    /// latency must be known.
+    pub(crate) fn take_hint(&self, node: NodeId, now: Instant) -> bool {
+        let mut state = self.0.lock();
+        if state.hints_to_skip > 0 {
+            state.hints_to_skip -= 1;
+            return false;
+        }
+        !state.answers.is_empty() && state.avoided.get(&node).is_none_or(|(_, until)| now >= *until)
+    }
+
+    pub(crate) fn record_failed_hint(&self) {
+        self.0.lock().hints_to_skip = HINTS_SKIPPED;
     }
 
     /// Spends budget on one extra request (a hedge or a probe). Returns false if the budget is exhausted.

@@ -21,6 +21,7 @@ use crate::model::levels;
 pub(crate) fn level_of(command: &Command) -> FeatureLevel {
     match command {
         _ if uploads(command).flat_map(|upload| &upload.write).any(write_needs_safeguards) => levels::SAFEGUARDS,
+        Command::Publish(it) if it.items.iter().any(|item| item.replica.is_some()) => levels::SAFEGUARDS,
         Command::ChangeFiles(it) if it.patch_bytes_max > 0 || it.request.iter().any(changes_need_safeguards) => {
             levels::SAFEGUARDS
         }

@@ -12,6 +12,7 @@ use common::ids::{AttemptId, Digest, DiskId, NodeId, UploadId};
 use common::lifecycle::Upload;
 use common::time::WallTime;
 use prost::Message;
+use proto::bulk::ranking::position;
 use proto::bulk::receipt::Receipt;
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::{reply::Reply, sealed_reply::Result as Sealed};
@@ -21,7 +22,7 @@ use proto::files::v1::seal_reply::Outcome;
 use proto::ticket::Body;
 use proto::ticket::v1::Upload as UploadTicket;
 use proto::trace::TraceParent;
-use proto::{CHUNKS_PER_VERSION_MAX, CONTROL_MESSAGE_BYTES_MAX};
+use proto::{BATCHED_FILE_BYTES_MAX, CHUNKS_PER_VERSION_MAX, CONTROL_MESSAGE_BYTES_MAX};
 use tokio::task::JoinError;
 
 use super::kept_chunks::{self, Sealer};
@@ -30,7 +31,7 @@ use crate::cluster::core::durability::Spread;
 use crate::cluster::core::seal::{self as core, ClaimedContent, KeptChunk, SealRequirements, Verdict};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::publish::outcome::{self, SealedContent, reply};
-use crate::cluster::publish::unpublished;
+use crate::cluster::publish::unpublished::{PreferredReplica, SealedVersion};
 use crate::cluster::repair::chunk_copies::deficits_of;
 use crate::cluster::store::{upload, version};
 use crate::cluster::uploads::OpenUpload;
@@ -170,7 +171,7 @@ async fn try_seal(
         Err(need) => return Ok((log::SealedReply { result: Sealed::NeedChunks.into(), need }, None)),
     };
     let content = content(&command, &kept)?;
-    leadership.unpublished.remember_trace(&content.sealed);
+    leadership.unpublished.remember_seal(&content.sealed);
     // Pass these attempts to the write quota even if this ticket has no size limit, because the user may still have had
     // a quota when the chunks were planned.
     let attempts = command.chunks.iter().filter_map(|chunk| AttemptId::try_from(chunk.attempt.as_ref()).ok());
@@ -208,16 +209,25 @@ fn content(command: &log::Seal, kept: &BTreeMap<u32, KeptChunk>) -> Result<Seale
         *spread.entry(nodes.collect()).or_default() += 1;
     }
     Ok(SealedContent {
-        sealed: unpublished::SealedVersion {
+        sealed: SealedVersion {
             version: UploadId::new(command.upload_id).version(),
             size: command.size,
             digest,
             modified: WallTime::from_millis(command.modified_wall_millis),
             trace: TraceParent::handled(),
+            replica: preferred_replica(command),
         },
         spread,
         copies_wanted: command.copies,
     })
+}
+
+/// Returns `None` unless the version is small, and has one chunk that it does not keep from another version.
+fn preferred_replica(command: &log::Seal) -> Option<PreferredReplica> {
+    let [chunk] = command.chunks.as_slice() else { return None };
+    let attempt = AttemptId::try_from(chunk.attempt.as_ref()).ok()?;
+    let node = chunk.copies.iter().map(|copy| NodeId::new(copy.node_id)).min_by_key(|node| position(attempt, *node))?;
+    (command.size <= BATCHED_FILE_BYTES_MAX).then_some(PreferredReplica { node, attempt })
 }
 
 /// Returns the command that seals the upload, or the chunks that must be sent again.

@@ -229,13 +229,14 @@ async fn request_publish(
 ) -> Result<Vec<wire::PublishOutcome>, RpcError> {
     let affiliation = Some(cluster.affiliation().await?);
     let begun = cluster.clock.now();
+    let serves_hints = cluster.group.level() >= cluster_levels::SAFEGUARDS;
     let items = batch.iter().map(|row| wire::PublishItem {
         upload_id: row.version.upload().get(),
         size: row.size,
         digest: row.digest.bytes().to_vec().into(),
         modified_wall_millis: row.modified.as_millis(),
         trace_parent: row.trace.map(|trace| trace.to_string()).unwrap_or_default(),
-        replica: None,
+        replica: row.replica.filter(|_| serves_hints).map(Into::into),
     });
     let request = wire::PublishRequest {
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),

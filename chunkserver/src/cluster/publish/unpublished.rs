@@ -7,9 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::ids::{Digest, VersionId};
+use common::ids::{AttemptId, Digest, NodeId, VersionId};
 use common::time::{Instant, WallTime};
 use parking_lot::Mutex;
+use proto::ticket::v1::ReplicaHint;
 use proto::trace::TraceParent;
 use tokio::sync::Notify;
 
@@ -30,11 +31,33 @@ pub(crate) struct SealedVersion {
     pub(crate) modified: WallTime,
     /// Trace context of the seal request, if this leader handled it.
     pub(crate) trace: Option<TraceParent>,
+    /// Only for a small version that this leader has sealed.
+    pub(crate) replica: Option<PreferredReplica>,
+}
+
+/// The replica of a version's only chunk that readers try first.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct PreferredReplica {
+    pub(crate) node: NodeId,
+    pub(crate) attempt: AttemptId,
+}
+
+impl From<PreferredReplica> for ReplicaHint {
+    fn from(replica: PreferredReplica) -> Self {
+        Self { node_id: replica.node.get(), attempt: replica.attempt.to_bytes().to_vec().into() }
+    }
 }
 
 impl From<VersionRow> for SealedVersion {
     fn from(row: VersionRow) -> Self {
-        Self { version: row.version, size: row.size, digest: row.digest, modified: row.modified, trace: None }
+        Self {
+            version: row.version,
+            size: row.size,
+            digest: row.digest,
+            modified: row.modified,
+            trace: None,
+            replica: None,
+        }
     }
 }
 
@@ -54,24 +77,27 @@ struct Lists {
     held: BTreeMap<(Instant, VersionId), SealedVersion>,
     /// Versions whose outcome is recorded here, but possibly not yet reported to the names group.
     recorded: BTreeSet<VersionId>,
-    /// The trace contexts of seals whose versions have not been passed to [`PublishQueue::finish`] yet.
-    traces: BTreeMap<VersionId, TraceParent>,
+    /// The seals of this leader whose versions have not been passed to [`PublishQueue::finish`] yet.
+    seals: BTreeMap<VersionId, SealedVersion>,
 }
 
 impl PublishQueue {
-    /// Saves the trace context of a seal. Call this before committing the seal, because a table scan may find the
-    /// version before the seal's handler adds the version to the list.
-    pub(crate) fn remember_trace(&self, sealed: &SealedVersion) {
-        let traces = &mut self.lists.lock().traces;
-        traces.extend(sealed.trace.map(|trace| (sealed.version, trace)));
-        if traces.len() > KEPT_MAX {
-            traces.pop_first();
+    /// Saves the fields of a seal that its row lacks. Call this before committing the seal, because a table scan may
+    /// find the version before the seal's handler adds the version to the list.
+    pub(crate) fn remember_seal(&self, sealed: &SealedVersion) {
+        let seals = &mut self.lists.lock().seals;
+        seals.insert(sealed.version, *sealed);
+        if seals.len() > KEPT_MAX {
+            seals.pop_first();
         }
     }
 
     pub(crate) fn add(&self, mut sealed: SealedVersion) {
         let mut lists = self.lists.lock();
-        sealed.trace = sealed.trace.or_else(|| lists.traces.get(&sealed.version).copied());
+        if let Some(seal) = lists.seals.get(&sealed.version) {
+            sealed.trace = sealed.trace.or(seal.trace);
+            sealed.replica = sealed.replica.or(seal.replica);
+        }
         if lists.waiting.len() < KEPT_MAX && !lists.under_way.contains(&sealed.version) {
             lists.waiting.insert(sealed.version, sealed);
         }
@@ -95,7 +121,7 @@ impl PublishQueue {
         let mut lists = self.lists.lock();
         for version in versions {
             lists.under_way.remove(&version);
-            lists.traces.remove(&version);
+            lists.seals.remove(&version);
         }
     }
 
@@ -155,6 +181,7 @@ mod tests {
             digest: Digest::new([0; 32]),
             modified: WallTime::from_millis(0),
             trace: None,
+            replica: None,
         }
     }
 
@@ -180,7 +207,7 @@ mod tests {
         let traced = SealedVersion { trace: Some(TraceParent::new(&common::random::Random::seeded(1))), ..sealed(1) };
         for additions in [&[sealed(1)][..], &[traced, sealed(1)]] {
             let list = PublishQueue::default();
-            list.remember_trace(&traced);
+            list.remember_seal(&traced);
             additions.iter().for_each(|added| list.add(*added));
             assert_eq!(list.take(9), [traced]);
         }

@@ -49,6 +49,7 @@ async fn an_outcome_is_not_acknowledged_before_it_is_recorded() {
             digest: Digest::new([0; 32]),
             modified: WallTime::from_millis(0),
             trace: None,
+            replica: None,
         });
         member.names.received(|received| received.published.get(&11).is_some_and(|asked| *asked > 2))
     })

@@ -8,6 +8,7 @@
 //! connection. A reader below the minimum rate loses its slot (P10). These invariants also hold for a get from the read
 //! cache, with the reader's ticket in place of a grant.
 
+mod by_ticket;
 pub(crate) mod cached;
 mod checksums;
 pub(crate) mod heat;
@@ -52,26 +53,35 @@ struct StoredGet {
     grant: Grant,
     offset: u64,
     end: u64,
+    /// Whether `grant` was derived from a ticket.
+    is_by_ticket: bool,
 }
 
 pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<AdmittedGet, Failure> {
     let range = get.offset..get.offset.saturating_add(get.length);
-    let source = match CacheRead::from_grant(&get.grant).and_then(|read| Some((read, plane.read_cache()?))) {
-        Some((read, _)) if !read.checksums_grant.is_empty() => {
+    let source = match CacheRead::from_grant(&get.grant).map(|read| (read, plane.read_cache())) {
+        Some((read, _)) if !read.replica_ticket.is_empty() => {
+            let grant = by_ticket::to_grant(plane, &read.replica_ticket, get.attempt);
+            let grant = grant
+                .filter(|grant| range == (0..grant.length_max))
+                .ok_or_else(|| failure::not_permitted(plane.me()))?;
+            Source::Store(StoredGet { grant, offset: 0, end: range.end, is_by_ticket: true })
+        }
+        Some((read, Some(_))) if !read.checksums_grant.is_empty() => {
             let grant = admit_stored(plane, peer, &read.checksums_grant, get, range.end)?.grant;
             if grant.operation == Operation::Read || range != (0..BLOCK_BYTES as u64) {
                 return Err(failure::not_permitted(plane.me()));
             }
             Source::Cache(Box::new(StoredChecksums { plane: plane.clone(), grant }), Some(grant))
         }
-        Some((read, (clusters, _))) if read.tier_grant.is_empty() => {
+        Some((read, Some((clusters, _)))) if read.tier_grant.is_empty() => {
             Source::Cache(clusters.open(read, get.attempt)?, None)
         }
-        Some((read, (_, tiers))) => {
+        Some((read, Some((_, tiers)))) => {
             let grant = admit_stored(plane, peer, &read.tier_grant, get, range.end)?.grant;
             Source::Cache(if read.decode { plane.decode(grant)? } else { tiers.open_granted(grant) }, Some(grant))
         }
-        None => Source::Store(admit_stored(plane, peer, &get.grant, get, range.end)?),
+        Some((_, None)) | None => Source::Store(admit_stored(plane, peer, &get.grant, get, range.end)?),
     };
     Ok(AdmittedGet { source, attempt: get.attempt, range, trace: plane.child_trace(get.trace) })
 }
@@ -92,7 +102,7 @@ fn admit_stored(
     if end > grant.length_max {
         return Err(failure::malformed(me, "the requested range extends beyond the end of the chunk"));
     }
-    Ok(StoredGet { grant, offset: get.offset, end })
+    Ok(StoredGet { grant, offset: get.offset, end, is_by_ticket: false })
 }
 
 fn may_read(operation: Operation, peer: Peer) -> bool {
@@ -206,6 +216,11 @@ impl StoredGet {
         let _turn = plane.admit_get(principal, answers.request_progress()).await?;
         let begun = plane.clock().now();
         let mut reader = plane.store().open_read(self.attempt(), self.offset..self.end).await.map_err(failed)?;
+        let mut upload = self.grant.upload;
+        if self.is_by_ticket {
+            by_ticket::check_record(plane, &self.grant, &reader.stored())?;
+            upload = reader.stored().upload;
+        }
         let mut sent = 0;
         let mut has_asked_peers = false;
         let is_copy = self.grant.principal == Principal::NOBODY;
@@ -249,7 +264,7 @@ impl StoredGet {
         }
         let chunk_length = reader.stored().length;
         if !is_copy {
-            plane.heat().record(self.grant.upload, self.attempt(), sent, chunk_length);
+            plane.heat().record(upload, self.attempt(), sent, chunk_length);
         }
         Ok(Some(GetEnd { chunk_length }))
     }

@@ -192,6 +192,10 @@ impl DataPlane {
         &self.0.context
     }
 
+    pub(crate) fn names(&self) -> &NamesView {
+        &self.0.names
+    }
+
     pub(crate) fn peers(&self) -> &Pool {
         &self.0.peers
     }

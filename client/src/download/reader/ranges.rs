@@ -19,6 +19,7 @@ use tokio::sync::MutexGuard;
 
 use super::cached::CachedReads;
 use super::layout::{Layout, Part, View};
+use crate::download::by_ticket;
 use crate::download::fetch::Fetcher;
 use crate::download::in_order::PIECE_BYTES;
 use crate::download::manifest::{Chunk, ChunkCopy, Version};
@@ -54,7 +55,7 @@ pub(in crate::download) struct Span {
 
 /// The bytes below the patches of a span.
 pub(in crate::download) enum Stored {
-    /// Inline or cached content; `None` if the span has only patches and zeros.
+    /// Content that needs no manifest; `None` if the span has only patches and zeros.
     InMemory(Option<Bytes>),
     InChunk(Piece),
     /// No cluster has any chunk of the part.
@@ -191,8 +192,8 @@ impl RangeReader {
                 (fetch.end, Stored::InMemory(content))
             }
             Some(fetch) if version.is_gone => (fetch.end, Stored::Gone),
-            Some(fetch) if let Some(cached) = self.read_cached_part(version, fetch).await => {
-                (fetch.end, Stored::InMemory(Some(cached)))
+            Some(fetch) if let Some(content) = self.read_small_part(version, fetch).await => {
+                (fetch.end, Stored::InMemory(Some(content)))
             }
             Some(fetch) => {
                 let chunk = self.chunk_at(&part, fetch.start - version.offset()).await?;
@@ -204,9 +205,14 @@ impl RangeReader {
         Ok(Span { extent: Extent { end, ..wanted }, window, fetcher: part.fetcher.clone(), stored })
     }
 
-    /// The range `wanted` of the file, if `part` is small and cached.
-    async fn read_cached_part(&self, part: &Version, wanted: Extent) -> Option<Bytes> {
-        let mut frames = self.cache.get()?.read_small_part(part, wanted.relative_to(part.offset())).await?;
+    /// The range `wanted` of the file, if `part` is small and can be read without its manifest.
+    async fn read_small_part(&self, part: &Version, wanted: Extent) -> Option<Bytes> {
+        let wanted = wanted.relative_to(part.offset());
+        let mut frames = match self.cache.get() {
+            Some(cache) => cache.read_small_part(part, wanted).await?,
+            None if wanted == Extent::whole(part.size) => return by_ticket::read(part).await,
+            None => return None,
+        };
         if frames.len() == 1 { frames.pop() } else { Some(frames.concat().into()) }
     }
 

@@ -129,6 +129,7 @@ pub(crate) fn reply(
         size,
         bucket: convert::bucket_of(&found.entry.path),
         path_digest: path_digest(&found.entry.path, found.content.part.map(|_| found.version.get())).into(),
+        replica: found.content.replica.clone(),
         ..convert::read_ticket(version.get(), sources)
     });
     let ticket = context.keyring.sign(context.now(), lifetime.get(), session.principal, purpose)?;

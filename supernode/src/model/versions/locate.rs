@@ -4,6 +4,7 @@ use common::ids::{Digest, VersionId};
 use proto::error::ErrorCode;
 use proto::mounts::WINDOW_BYTES_MAX;
 use proto::names::v1::PatchWindow;
+use proto::ticket::v1::ReplicaHint;
 use rusqlite::Connection;
 
 use crate::core::permission::Caller;
@@ -38,6 +39,8 @@ pub(crate) struct Located {
     pub(crate) holder: ContentLocation,
     /// Whether no cluster has any chunk of the content or part.
     pub(crate) is_gone: bool,
+    /// In the first cluster of `holder`.
+    pub(crate) replica: Option<ReplicaHint>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -80,7 +83,7 @@ impl Located {
             }
             _ => ContentLocation::Unfolded(member.position()),
         };
-        Ok(Self { part: None, patches: None, holder, is_gone: false })
+        Ok(Self { part: None, patches: None, holder, is_gone: false, replica: None })
     }
 
     /// A window of content that has `size_bytes`.
@@ -114,16 +117,20 @@ impl Located {
         let offset = offset.min(row.size_bytes.saturating_sub(1));
         let extent = (row.extent_count() > 0).then(|| extents::at(tables, row.id, offset)).transpose()?;
         let shared = extent.map(|extent| version::referenced(tables, extent.blob)).transpose()?;
-        let Version { id: blob, cluster, size_bytes, digest, .. } = *shared.as_ref().unwrap_or(row);
+        let Version { id: blob, cluster, size_bytes, digest, ref metadata, .. } = *shared.as_ref().unwrap_or(row);
         let holder = match cluster {
             ClusterNumber::NONE => ContentLocation::Names(content::read_checked(tables, blob, size_bytes)?),
             first => ContentLocation::Clusters(sources(tables, location::of(tables, blob, first)?)?),
         };
+        // A cluster to which the blob was moved or copied stores it under another id.
+        let is_original =
+            matches!(&holder, ContentLocation::Clusters(all) if all.first().is_some_and(|it| it.stored_as == blob));
         Ok(Self {
             part: Some(Part { blob, offset: extent.map_or(0, |extent| extent.start_bytes), size_bytes, digest }),
             patches: None,
             holder,
             is_gone: matches!(loss::of_blob(tables, blob)?, Some(Cause::Retired | Cause::Missing)),
+            replica: metadata.0.replica.clone().filter(|_| is_original),
         })
     }
 

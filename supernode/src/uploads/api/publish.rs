@@ -1,7 +1,7 @@
 //! Publishes the sealed versions of a cluster: one commit for the batch, one outcome for each version.
 
 use common::error::Kind;
-use common::ids::{Epoch, UploadId};
+use common::ids::{AttemptId, Epoch, UploadId};
 use common::lifecycle::{SessionEvent, VersionEvent};
 use prost::Message;
 use proto::error::{ErrorCode, RpcError};
@@ -112,7 +112,7 @@ fn to_log_items(
             digest: item.digest,
             modified_wall_millis: item.modified_wall_millis,
             opening: session.map(|session| session.opening.clone()),
-            replica: None,
+            replica: item.replica.filter(|hint| AttemptId::try_from(hint.attempt.as_ref()).is_ok()),
         }
     };
     items.into_iter().map(item).collect()

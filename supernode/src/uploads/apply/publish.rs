@@ -205,7 +205,8 @@ fn publish_open(
         return if is_copy { Ok(Progress::Published) } else { finish_move::apply(at, session, item) };
     }
     let id = session.id.version();
-    let plan = plan(at, session, item, trash_keep_millis)?;
+    let mut plan = plan(at, session, item, trash_keep_millis)?;
+    plan.metadata.0.replica.clone_from(&item.replica);
     let upload = HeldUpload { id, bucket: plan.bucket().id, size_bytes: item.size, digest: plan.digest };
     if replicate::hold_for_copies(at, session, upload)? {
         return Ok(Progress::Held);
