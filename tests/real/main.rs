@@ -64,6 +64,7 @@ mod settings;
 mod shared_cache;
 mod sharing;
 mod signals;
+mod small_reads;
 mod snapshot_commands;
 mod snapshots;
 mod start_up;

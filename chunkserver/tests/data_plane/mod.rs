@@ -13,6 +13,7 @@ mod old_clients;
 mod overload;
 mod permits;
 mod slow;
+mod tickets;
 mod transfers;
 
 use dbfs_chunkserver::data_plane::server::settings::DataPlaneSettings;

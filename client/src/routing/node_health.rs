@@ -138,6 +138,19 @@ mod tests {
     }
 
     #[test]
+    fn hints_are_ignored_at_first_after_a_failure_and_for_an_avoided_node() {
+        let health = NodeHealth::new();
+        let now = Instant::default();
+        assert!(!health.take_hint(NODE, now));
+        health.record_response(NODE, Duration::ZERO);
+        health.record_failed_hint();
+        assert_eq!((0..100).find(|_| health.take_hint(NODE, now)), Some(HINTS_SKIPPED));
+        health.avoid(NODE, NodeProblem::Late, now);
+        assert!(!health.take_hint(NODE, now));
+        assert!(health.take_hint(NODE, now + AVOIDED_FOR));
+    }
+
+    #[test]
     fn late_threshold_follows_typical_latency() {
         let health = NodeHealth::new();
         assert_eq!(health.hedge_delay(), LATE_AFTER_MIN);
