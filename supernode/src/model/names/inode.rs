@@ -65,11 +65,6 @@ pub(crate) fn split(number: u64) -> (u32, u64) {
     if number < CHOSEN_NUMBER_MIN { ((number >> SLOT_SHIFT) as u32, number % (1 << SLOT_SHIFT)) } else { (0, number) }
 }
 
-/// Whether the file's number comes from the id of this version.
-pub(crate) fn is_derived(row: &Version) -> bool {
-    of_version(row).number == derive(row.id.get())
-}
-
 pub(crate) fn is_chosen(number: u64) -> bool {
     (CHOSEN_NUMBER_MIN..=NUMBER_MAX).contains(&number)
 }

@@ -15,12 +15,11 @@ use rusqlite::Connection;
 use service::transition::{after, before};
 use tracing::Span;
 
+use super::mount_targets::MountTargets;
 use crate::context::Context;
 use crate::context::call::Call;
 use crate::context::names_group::unexpected_reply;
 use crate::model::backups::origin;
-use crate::model::names::inode;
-use crate::model::versions::version;
 
 /// Maximum number of uploads in one request.
 const ITEMS_MAX: usize = 1000;
@@ -47,6 +46,7 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
         outcomes_recorded: request.outcomes_recorded,
         trash_keep_millis: context.config.timings.trash_keep.as_millis(),
     };
+    let targets = MountTargets::read(context, &command.items).await?;
     let decides = !command.items.is_empty();
     if decides {
         trigger_fail_points(before, true, true);
@@ -68,7 +68,8 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     let refused = all.outcomes.iter().any(|outcome| !outcome.published && !outcome.undecided);
     trigger_fail_points(after, published, refused);
     let convert = move |tables: &Connection| {
-        let outcomes: rusqlite::Result<_> = all.outcomes.into_iter().map(|it| outcome_to_wire(tables, it)).collect();
+        let outcomes: rusqlite::Result<_> =
+            all.outcomes.into_iter().map(|it| outcome_to_wire(tables, it, &targets)).collect();
         Ok(wire::PublishReply { outcomes: outcomes? })
     };
     context.read_local(convert).await
@@ -118,7 +119,11 @@ fn to_log_items(
     items.into_iter().map(item).collect()
 }
 
-fn outcome_to_wire(tables: &Connection, outcome: log::PublishOutcome) -> rusqlite::Result<wire::PublishOutcome> {
+fn outcome_to_wire(
+    tables: &Connection,
+    outcome: log::PublishOutcome,
+    targets: &MountTargets,
+) -> rusqlite::Result<wire::PublishOutcome> {
     let id = UploadId::new(outcome.upload_id);
     let origin = outcome.published.then(|| origin::of_upload(tables, id)).transpose()?;
     Ok(wire::PublishOutcome {
@@ -128,12 +133,6 @@ fn outcome_to_wire(tables: &Connection, outcome: log::PublishOutcome) -> rusqlit
         refused_code: outcome.refused_code,
         refused_message: outcome.refused_message,
         undecided: outcome.undecided,
-        is_at_target: outcome.published && is_at_target(tables, id)?,
+        is_at_target: outcome.published && targets.is_at_target(tables, id)?,
     })
-}
-
-/// Whether the version has taken over the inode number of a mount's target. The number of a conflict copy, and of any
-/// other upload, is derived from its id.
-fn is_at_target(tables: &Connection, id: UploadId) -> rusqlite::Result<bool> {
-    Ok(version::by_id(tables, id.version())?.is_some_and(|row| !inode::is_derived(&row)))
 }
