@@ -115,7 +115,7 @@ pub(crate) fn page(tables: &Connection, after: VersionId, limit: u32) -> rusqlit
 }
 
 pub(crate) fn totals(tables: &Connection) -> rusqlite::Result<Vec<Total>> {
-    row::all(tables, "SELECT * FROM backlog_totals WHERE files != 0", [])
+    TABLES.all(tables, "SELECT * FROM backlog_totals WHERE files != 0", [])
 }
 
 /// When the oldest pending copy was queued.

@@ -20,6 +20,7 @@ use crate::context::Context;
 use crate::context::call::Call;
 use crate::context::names_group::unexpected_reply;
 use crate::model::backups::origin;
+use crate::model::clusters::backlog;
 
 /// Maximum number of uploads in one request.
 const ITEMS_MAX: usize = 1000;
@@ -60,7 +61,6 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     }
     let with_row = all.outcomes.iter().filter(|it| !it.undecided || it.refused_code == ErrorCode::Replicating);
     context.sessions.mark_recorded(ours, with_row.map(|outcome| UploadId::new(outcome.upload_id)));
-    context.copies.backlog_changed.notify_waiters();
     if !decides {
         return Ok(wire::PublishReply::default());
     }
@@ -70,9 +70,14 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     let convert = move |tables: &Connection| {
         let outcomes: rusqlite::Result<_> =
             all.outcomes.into_iter().map(|it| outcome_to_wire(tables, it, &targets)).collect();
-        Ok(wire::PublishReply { outcomes: outcomes? })
+        Ok((outcomes?, !backlog::totals(tables)?.is_empty()))
     };
-    context.read_local(convert).await
+    let (outcomes, has_backlog) = context.read_local(convert).await?;
+    // Each cluster that is woken costs a query.
+    if has_backlog {
+        context.copies.backlog_changed.notify_waiters();
+    }
+    Ok(wire::PublishReply { outcomes })
 }
 
 /// Creates a span for each item, in the trace of the client's seal request.
