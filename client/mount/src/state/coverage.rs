@@ -4,7 +4,7 @@
 //! entries that have left the subtree. Invariant: a node is covered only if the mount has created it in a covered
 //! directory, or the supernodes have reported it there since. The end of a delegation needs no walk of the tree.
 //!
-//! A reply does not cover a file with several names, because its link count can change outside the subtree.
+//! A reply does not cover a file with several names, because it confirms only one of them.
 
 use std::sync::Arc;
 
