@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ::mount::{Filesystem, Options, Report, Session};
+use cli::commands::lease;
 use cli::connection::Connection;
 use cli::context::Context;
 use cli::output::failure::Failure;
@@ -166,7 +167,7 @@ fn warn_of_unsaved_files(context: &Context, directory: &Path) {
 }
 
 fn announce(context: &Context, options: &Options, id: u64, state_directory: &Path) {
-    let mode = cli::commands::lease::mode(options.exclusive, options.read_only);
+    let mode = if options.write_back { lease::WRITE_BACK } else { lease::mode(options.exclusive, options.read_only) };
     let (path, directory) = (options.path.as_str(), options.directory.to_string_lossy());
     let json = json!({
         "id": format!("{id:016x}"), "path": path, "directory": directory, "mode": mode, "pid": std::process::id(),

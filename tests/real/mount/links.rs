@@ -13,7 +13,7 @@ fn uncached_mount(user: &User) -> Driver {
 
 #[test]
 fn writer_and_reader_follow_a_rotated_log() {
-    let user = User::new("rotation");
+    let user = User::new("followed-log");
     user.upload("log", b"one ");
     let mounts = [(); 3].map(|()| uncached_mount(&user));
     let [writer, reader, rotator] = &mounts;

@@ -49,7 +49,8 @@ impl Args {
 /// The mode of a registration that is a WebDAV lock.
 const WEBDAV: &str = "webdav";
 /// The mode of a mount with `--write-back`, and the kind of its delegations.
-const WRITE_BACK: &str = "write-back";
+/// The mode of a shared mount that queues changes.
+pub const WRITE_BACK: &str = "write-back";
 /// The delegated paths that the table shows for one mount.
 const DELEGATIONS_SHOWN_MAX: usize = 3;
 

@@ -21,7 +21,7 @@ use crate::state::policy::Policy;
 
 /// Queued changes must leave this many entries of the owner's limit, because directories and metadata count too.
 const SPARE_ENTRIES: u64 = 64;
-const ENTRIES_PER_CHANGE: u64 = 2;
+pub(super) const ENTRIES_PER_CHANGE: u64 = 2;
 
 impl Filesystem {
     /// Creates the entry `name`, which must be unused.
@@ -131,7 +131,7 @@ impl Filesystem {
     fn add_node(&self, state: &mut State, node: Node, parent: NodeId, name: &str) -> Result<Entry> {
         self.touch_directory(state, parent, node.properties.changed);
         if !state.tree.policy(parent).queues_changes() {
-            state.space.free_entries = state.space.free_entries.saturating_sub(ENTRIES_PER_CHANGE);
+            state.charge_space(0, ENTRIES_PER_CHANGE);
         }
         let id = state.tree.insert(node, parent, name)?;
         state.tree.mark_changed(id);

@@ -4,7 +4,7 @@
 
 use proto::mounts::LINKS_MAX;
 
-use super::create::has_spare_entries;
+use super::create::{ENTRIES_PER_CHANGE, has_spare_entries};
 use super::lookup::check_name;
 use crate::attributes::Kind;
 use crate::delegation::request::Intent;
@@ -52,6 +52,7 @@ impl Filesystem {
         state.tree.node(id)?.set_other_names(outcome.other_names);
         let entry = self.add_link(state, id, to, change.time)?;
         state.tree.node(id)?.record_link(to, outcome.version);
+        state.charge_space(entry.attributes.size, ENTRIES_PER_CHANGE);
         Ok(entry)
     }
 

@@ -145,7 +145,9 @@ impl Filesystem {
         let _change = self.begin_change(&mut self.state.lock(), id);
         let job = self.take_job(&mut *self.working_state()?, id)?;
         if let Some(job) = job {
-            return self.finish_job(id, &job, self.store(&job).await);
+            let outcome = self.store(&job).await;
+            self.state.lock().charge_space(job.content.size - job.content.base_bytes(), 0);
+            return self.finish_job(id, &job, outcome);
         }
         let (time, action) = {
             let mut state = self.working_state()?;

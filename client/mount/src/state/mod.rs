@@ -59,6 +59,14 @@ pub(crate) struct State {
     pub(crate) last_nanos: i64,
 }
 
+impl State {
+    /// Subtracts a change that has bypassed the queue from the known space.
+    pub(crate) const fn charge_space(&mut self, bytes: u64, entries: u64) {
+        self.space.free_bytes = self.space.free_bytes.saturating_sub(bytes);
+        self.space.free_entries = self.space.free_entries.saturating_sub(entries);
+    }
+}
+
 pub(crate) struct RefusedFile {
     pub(crate) content: Content,
     pub(crate) location: Location,
