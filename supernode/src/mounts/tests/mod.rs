@@ -210,6 +210,7 @@ pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
     }
     registration::by_id(tables, HOLDER.1)?;
     registration::by_id(tables, 9)?;
+    registration::by_id(tables, 10)?;
     crate::model::delegations::table::of_mount(tables, 10)?;
     for number in row::all::<u64>(tables, "SELECT number FROM file_names", [])? {
         file_name::with_number(tables, number)?;

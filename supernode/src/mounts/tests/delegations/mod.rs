@@ -3,6 +3,7 @@
 mod grants;
 mod recalls;
 
+use proto::buckets::v1::change_snapshot_request::Action as SnapshotAction;
 use proto::mounts::v1::DelegationKind::{self, Create, Read, WriteBack};
 use proto::names_log::v1::change_access::Change as AccessChange;
 use proto::names_log::v1::change_delegations::Change as DelegationChange;
@@ -66,7 +67,11 @@ impl TestGroup {
     }
 
     fn take_snapshot(&mut self) -> String {
-        let action = Some(proto::buckets::v1::change_snapshot_request::Action::Create(Default::default()));
+        self.act_on_snapshot(SnapshotAction::Create(Default::default()))
+    }
+
+    fn act_on_snapshot(&mut self, action: SnapshotAction) -> String {
+        let action = Some(action);
         let request =
             Some(proto::buckets::v1::ChangeSnapshotRequest { bucket: "ada".into(), name: "s".into(), action });
         let caller = Some(self.caller("ada"));

@@ -36,6 +36,21 @@ fn lifecycle_rule_recalls() {
 }
 
 #[test]
+fn scheduled_snapshot_recalls_as_a_reader_and_a_restore_as_a_writer() {
+    let mut group = mounted();
+    let snapshots = Some(proto::objects::v1::SnapshotSchedule { hourly: 1, ..Default::default() });
+    assert_eq!(group.configure_ada(proto::buckets::v1::BucketConfig { snapshots, ..Default::default() }), "ok");
+    assert_eq!(group.take_snapshot(), "ok");
+    assert!(group.delegate(DELEGATE, ROOT, Create).is_some());
+    let bucket_id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id.get();
+    let maintenance = log::MaintainSnapshots { bucket_id, wall_millis: 1 << 40, ..Default::default() };
+    assert_eq!(group.code(Command::MaintainSnapshots(maintenance)), "E_BUSY");
+    assert_eq!(group.allowed(DELEGATE), [Read]);
+    assert_eq!(group.act_on_snapshot(SnapshotAction::Restore(Default::default())), "E_BUSY");
+    assert_eq!((group.allowed(DELEGATE), group.count("snapshots")), (vec![NONE], 1));
+}
+
+#[test]
 fn denied_and_unrelated_changes_recall_nothing() {
     let mut group = delegated(WriteBack);
     assert_eq!([group.try_put("bob", "/ada/up/d/x", 1), group.delete("bob", "/ada/up", true)], ["E_NOT_FOUND"; 2]);
