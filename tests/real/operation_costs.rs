@@ -22,7 +22,6 @@ const LONG_TRUST: Overrides = &[("DBFS__SUPERNODE__TIMINGS__DELEGATION_TRUST", "
 const NAMES_COMMIT: &str = "commit of the supernodes";
 const CLUSTER_COMMIT: &str = "commit of the cluster";
 const SHARD_COMMIT: &str = "commit of a shard";
-const SHARD_CALL: &str = "call to a shard";
 
 /// On a slow machine, the servers make these calls as often as the test makes its own.
 const PERIODIC_CALLS: &[&str] = &["Heartbeat", "Hello", "GetTicketRules", "LeaseCopies", "PollCopies", "PollFolds"];
@@ -49,7 +48,6 @@ impl Meter<'_> {
             for (series, value) in metrics.lines().filter_map(|line| line.rsplit_once(' ')) {
                 let step = match series.split('{').next().unwrap() {
                     "dbfs_requests_total" => series.split_once("call=\"").unwrap().1.split('"').next().unwrap(),
-                    "dbfs_kv_requests_total" | "dbfs_kv_forwarded_total" => SHARD_CALL,
                     "dbfs_raft_fsyncs_total" if leads && process.role == Role::Supernode => NAMES_COMMIT,
                     "dbfs_raft_fsyncs_total" if leads => CLUSTER_COMMIT,
                     _ => continue,
@@ -134,7 +132,8 @@ fn single_operations_take_a_fixed_number_of_calls_and_commits() {
     let meter = Meter { installation, names_used: Cell::new(0) };
     create_store(installation, "store", 1, 3);
     let store = block_on(open_store(installation, "store"));
-    meter.expect("a key-value put", &[SHARD_CALL, SHARD_COMMIT], &[], |key| block_on(store.put(key, "value")).unwrap());
+    meter
+        .expect("a key-value put", &["KvExecute", SHARD_COMMIT], &[], |key| block_on(store.put(key, "value")).unwrap());
     check_s3(&meter);
     check_mounts(&meter);
 }

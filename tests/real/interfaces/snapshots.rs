@@ -90,7 +90,10 @@ impl Bucket {
             let origin = diff.origin(path);
             let was = old.get(&origin).unwrap_or_else(|| panic!("{path} is not listed in {context}"));
             let is_changed = was.map(File::without_version) != file.map(File::without_version);
-            assert_eq!(diff.find(DifferenceKind::Changed, path).is_some(), is_changed, "{path} in {context}");
+            // A mount with a queue stores the time of a directory in its metadata.
+            if file.is_some() || !matches!(self.mode, Mode::WriteBack | Mode::Exclusive) {
+                assert_eq!(diff.find(DifferenceKind::Changed, path).is_some(), is_changed, "{path} in {context}");
+            }
             assert!(kept.insert(origin), "{path} in {context}");
         }
         let mut deleted = Vec::new();

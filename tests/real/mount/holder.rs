@@ -143,14 +143,14 @@ impl Holder {
         change: impl FnOnce(&Driver) -> Result<(), Errno>,
         observe: impl Fn() -> T,
     ) -> Result<(), Errno> {
-        let begun = Clock::real().now();
+        let window = Window::begin();
         let outcome = change(self);
         match self.mode() {
             Mode::Shared | Mode::NoDelegations => outcome,
             Mode::Exclusive => outcome.and(self.sync()),
             Mode::WriteBack => {
                 println!("{} queued changes", self.filesystem.statistics().queued_changes);
-                let early = observe_in_time(begun, &observe);
+                let early = window.observe(&observe);
                 let outcome = outcome.and(self.sync());
                 if let Some(early) = early {
                     assert_eq!(early, observe(), "another client has missed a queued change");
@@ -182,9 +182,22 @@ impl Holder {
     }
 }
 
-/// Runs another client's `observe`, and returns its result if that must include the changes that a holder has delayed
-/// since `begun`. Later, the supernodes may have given up on the holder, also because the machine is busy.
-pub(crate) fn observe_in_time<T>(begun: Instant, observe: impl FnOnce() -> T) -> Option<T> {
-    let seen = observe();
-    (Clock::real().now().since(begun) < TRUST).then_some(seen)
+/// The time in which other clients are sure to see the changes that a holder delays from now on. Later, the supernodes
+/// may have given up on the holder, also because the machine is busy.
+pub(super) struct Window {
+    clock: Clock,
+    end: Instant,
+}
+
+impl Window {
+    pub(super) fn begin() -> Self {
+        let clock = Clock::real();
+        Self { end: clock.now() + TRUST, clock }
+    }
+
+    /// Returns the result of `observe` if it arrives within the window.
+    pub(super) fn observe<T>(&self, observe: impl FnOnce() -> T) -> Option<T> {
+        let seen = observe();
+        (self.clock.now() < self.end).then_some(seen)
+    }
 }

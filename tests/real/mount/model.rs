@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 
 use common::random::Random;
-use common::time::Clock;
 use common::units::ByteCount;
 use mount::{AttributeChange, Errno, Kind, Time};
 
 use super::driver::{APPEND, OpenFile, READ, REPLACE, UPDATE};
-use super::holder::{Condition, Holder, observe_in_time};
+use super::holder::{Condition, Holder, Window};
 use super::{Mode, User, assert_same, random_bytes};
 use crate::old_reader::OldReader;
 
@@ -338,7 +337,7 @@ impl<'a> Run<'a> {
         self.driver.wait_for_delegation();
         (0..STEPS_PER_INTERFERENCE).for_each(|_| self.step());
         self.driver.wait_for_delegation();
-        let begun = Clock::real().now();
+        let window = Window::begin();
         self.driver.sync().unwrap();
         (0..UNSYNCED_STEPS).for_each(|_| self.step());
         if self.driver.next_condition() == Condition::Killed {
@@ -350,7 +349,7 @@ impl<'a> Run<'a> {
         if self.driver.mode() == Mode::Exclusive {
             assert_eq!(self.user.try_upload(&name, b"new").unwrap_err().error_code(), client::ErrorCode::Leased);
         } else {
-            if let Some(paths) = observe_in_time(begun, || self.user.paths()) {
+            if let Some(paths) = window.observe(|| self.user.paths()) {
                 self.check_stored_paths(&paths);
             }
             self.user.upload(&name, b"new");
