@@ -218,12 +218,12 @@ impl Filesystem {
         Ok(())
     }
 
-    /// Without a lease, the failure of the whole request counts as a refusal of each change.
+    /// Without a lease, or on a full disk, the failure of the whole request counts as a refusal of each change.
     pub(super) async fn send_queued(&self, changes: Vec<wire::Change>) -> Result<Vec<Result<wire::Outcome>>> {
         let count = changes.len();
         match self.send(changes).await {
             Ok(outcomes) => Ok(outcomes.into_iter().map(|it| it.map_err(|error| self.to_error(&error))).collect()),
-            Err(error) if self.options.exclusive => Err(error),
+            Err(error) if self.options.exclusive && error.errno != Errno::NOSPC => Err(error),
             Err(error) => Ok(vec![Err(error); count]),
         }
     }
