@@ -27,6 +27,6 @@ pub(crate) const SCRUB_SOON: Overrides = &[("DBFS__CHUNKSERVER__TIMINGS__SCRUB_P
 pub(crate) const SMALL_ALLOWANCE: Overrides = &[("DBFS__CHUNKSERVER__LIMITS__QUOTA_SPARE_BYTES", "8MiB")];
 
 /// The time for which a mount trusts a delegation under [`SHORT_TRUST`].
-pub(crate) const TRUST: std::time::Duration = std::time::Duration::from_millis(400);
+pub(crate) const TRUST: std::time::Duration = std::time::Duration::from_secs(1);
 /// For tests that wait until a delegation is revoked, or granted again. On a busy machine, any mount may lose one.
-pub(crate) const SHORT_TRUST: Overrides = &[("DBFS__SUPERNODE__TIMINGS__DELEGATION_TRUST", "400ms")];
+pub(crate) const SHORT_TRUST: Overrides = &[("DBFS__SUPERNODE__TIMINGS__DELEGATION_TRUST", "1s")];

@@ -1,7 +1,7 @@
 //! The modes of the mount, and the steps that meet its delegations.
 
 use client::names::ListOptions;
-use mount::Errno;
+use mount::{AttributeChange, Errno, Time};
 
 use super::Bucket;
 use super::s3::elements;
@@ -29,6 +29,15 @@ impl Bucket {
         }
         let list = self.pick([Self::list_in_library, Self::list_in_s3, Self::list_in_rest]).unwrap();
         self.mount.change(change, || list(self))
+    }
+
+    /// Call this after the mount has added or removed the name `path`. If the change was queued, the mount has stored
+    /// the time of the directory, which makes it explicit. This makes that independent of timing.
+    pub(super) fn touch_parent(&mut self, path: &str) {
+        let Some((parent, _)) = path.rsplit_once('/').filter(|_| self.mode.has_queue()) else { return };
+        let change = AttributeChange { modified: Some(Time::Now), ..AttributeChange::default() };
+        self.change_in_mount(|mount| mount.set_attributes(parent, change).map(drop)).unwrap();
+        self.model.directories.insert(parent.to_owned(), true);
     }
 
     fn list_in_library(&self) -> Vec<String> {

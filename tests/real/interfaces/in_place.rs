@@ -43,6 +43,7 @@ impl Bucket {
         println!("linking to {to}");
         let is_accepted = is_within_quota(self.change_in_mount(|mount| mount.link(&model.path(from), to)));
         self.record(to, model.current(from).unwrap().without_version(), is_accepted);
+        self.touch_parent(to);
         if is_accepted {
             let group = *self.model.links.entry(from.to_owned()).or_insert(self.random.number());
             self.model.links.insert(to.to_owned(), group);

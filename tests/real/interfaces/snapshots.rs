@@ -91,7 +91,7 @@ impl Bucket {
             let was = old.get(&origin).unwrap_or_else(|| panic!("{path} is not listed in {context}"));
             let is_changed = was.map(File::without_version) != file.map(File::without_version);
             // A mount with a queue stores the time of a directory in its metadata.
-            if file.is_some() || !matches!(self.mode, Mode::WriteBack | Mode::Exclusive) {
+            if file.is_some() || !self.mode.has_queue() {
                 assert_eq!(diff.find(DifferenceKind::Changed, path).is_some(), is_changed, "{path} in {context}");
             }
             assert!(kept.insert(origin), "{path} in {context}");

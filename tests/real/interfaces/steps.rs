@@ -215,11 +215,13 @@ impl Bucket {
         }
     }
 
-    fn rename(&self, interface: Interface, from: &str, to: &str) {
+    fn rename(&mut self, interface: Interface, from: &str, to: &str) {
         // A mount creates no missing directories.
         let has_parent = self.model.has_parent(to);
         if interface == Interface::Mount && has_parent {
-            return self.change_in_mount(|mount| mount.rename(from, to)).unwrap();
+            self.change_in_mount(|mount| mount.rename(from, to)).unwrap();
+            self.touch_parent(from);
+            return self.touch_parent(to);
         }
         let (from, to) = (self.path(from), self.path(to));
         let dav = |path: &common::path::RemotePath| format!("/dav{}", path.as_str().replace('%', "%25"));
@@ -276,6 +278,9 @@ impl Bucket {
                 self.change_in_mount(|mount| mount.remove(&self.model.path(key))).map(|()| true).unwrap(),
             _ => self.library(self.client.delete(&self.path(&self.model.path(key)), DeleteOptions::default())),
         });
+        if interface == Interface::Mount && !is_s3 {
+            self.touch_parent(&self.model.path(key));
+        }
         // Like a rename, the removal of one of several names begins no history.
         if interface == Interface::Mount && self.model.names_of(key).len() > 1 && self.model.keys[key].len() == 1 {
             return self.model.delete_version(key, 0);

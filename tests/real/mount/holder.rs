@@ -8,7 +8,8 @@ use std::time::Duration;
 use common::path::RemotePath;
 use common::time::{Clock, Instant};
 use dbfs_tests::within;
-use mount::{Errno, Options, Report};
+use futures::FutureExt;
+use mount::{Errno, NodeId, Options, Report};
 
 use super::Mode;
 use super::driver::Driver;
@@ -103,20 +104,23 @@ impl Holder {
         self.driver = self.setup.attach((self.mode() == Mode::Exclusive).then(|| self.filesystem.id()));
     }
 
-    /// Reads the root until the mount answers from its cache, if its mode has delegations.
-    pub(crate) fn wait_for_delegation(&self) {
+    /// Reads the root, and returns whether the mount then answers from its cache, or its mode has no delegations.
+    pub(crate) fn seek_delegation(&self) -> bool {
         self.machine.recover();
-        if self.mode().has_delegations() {
-            within(PATIENCE, "a delegation", || {
-                (0..CALLS_PER_REQUEST).for_each(|_| drop(self.list("").unwrap()));
-                self.knows_absent_names() && self.filesystem.statistics().delegations > 0
-            });
+        if !self.mode().has_delegations() {
+            return true;
         }
+        (0..CALLS_PER_REQUEST).for_each(|_| drop(self.list("").unwrap()));
+        self.knows_absent_names() && self.filesystem.statistics().delegations > 0
+    }
+
+    pub(crate) fn wait_for_delegation(&self) {
+        within(PATIENCE, "a delegation", || self.seek_delegation());
     }
 
     fn knows_absent_names(&self) -> bool {
         let _runtime = self.machine.enter();
-        futures::FutureExt::now_or_never(Box::pin(self.filesystem.lookup(mount::NodeId::ROOT, "absent"))).is_some()
+        Box::pin(self.filesystem.lookup(NodeId::ROOT, "absent")).now_or_never().is_some()
     }
 
     /// The conditions take turns, so that every seed has all of them.

@@ -46,6 +46,10 @@ pub(crate) enum Mode {
 }
 
 impl Mode {
+    pub(crate) const fn has_queue(self) -> bool {
+        matches!(self, Self::WriteBack | Self::Exclusive)
+    }
+
     pub(crate) const fn has_delegations(self) -> bool {
         matches!(self, Self::Shared | Self::WriteBack)
     }

@@ -105,7 +105,8 @@ impl LoadClient {
 
     /// First makes up for the conditions that a short run has not reached.
     pub(super) fn unmount(&mut self) {
-        while self.mount.as_ref().is_some_and(|mount| !mount.has_met_everything()) {
+        while let Some(mount) = self.mount.as_ref().filter(|mount| !mount.has_met_everything()) {
+            mount.wait_for_delegation();
             let Some(path) = self.paths.iter().position(|tracked| !tracked.is_open) else { break };
             self.meet_holder(path);
         }
@@ -144,7 +145,7 @@ impl LoadClient {
             let (what, succeeded) = match self.random.below(10) {
                 0..5 if !self.paths[path].is_open => ("upload", self.upload(path, Route::Mount)),
                 5 if !self.paths[path].is_open => ("delete", self.delete(path)),
-                6..8 if self.mount.is_some() => ("recall", self.meet_holder(path)),
+                6..9 if self.mount.as_ref().is_some_and(Holder::seek_delegation) => ("recall", self.meet_holder(path)),
                 _ => ("download", self.read(path)),
             };
             if begun.elapsed() > SLOW_AFTER {
@@ -162,7 +163,6 @@ impl LoadClient {
     /// Lets a command replace a file that the mount has cached, and reads the file in the mount. The mount may be
     /// paused, cut off or killed in between. Below a lease, the command only reads.
     fn meet_holder(&mut self, path: usize) -> bool {
-        self.mount.as_ref().unwrap().wait_for_delegation();
         self.read_through(path, Route::Mount);
         let mount = self.mount.as_mut().unwrap();
         mount.enter_next_condition();
