@@ -25,7 +25,7 @@ async fn store_at(installation: &Installation, client: &Client, node: &str, seed
     let gets = || installation.metric(node, "dbfs_data_gets_total");
     eventually("a read without a manifest", async || {
         *seed += 1;
-        write_generated(&source, 100_000, *seed);
+        write_generated(&source, 200_000, *seed);
         installation.run(["upload", source.to_str().unwrap(), PATH]).ok();
         let manifests_before = manifests();
         let gets_before = gets();
@@ -47,7 +47,7 @@ async fn small_read_needs_a_manifest_only_if_the_hinted_replica_fails() {
     let mut seed = 0;
 
     let content = store_at(&installation, &clients[0], node, &mut seed).await;
-    damage(&installation, node, &content[80_000..84_096]);
+    damage(&installation, node, &content[64 << 10..68 << 10]);
     read(&installation, &clients[0]).await;
 
     store_at(&installation, &clients[1], node, &mut seed).await;
