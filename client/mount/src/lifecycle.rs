@@ -220,7 +220,7 @@ impl Filesystem {
             self.state.lock().is_closed = true;
             self.rescue_all().await;
             self.forget_delegations();
-            self.cache.close();
+            self.cache.close().await;
             self.shutdown.trigger();
             let request = registration(self.id, &self.options, wire::Step::End, 0, &self.cache, None);
             self.clock.timeout(END_WAIT, self.client.mounts().register(request)).await;

@@ -26,7 +26,7 @@ use common::time::{Clock, Instant};
 use common::units::ByteCount;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::buffer::BufferPool;
 use directory::Directory;
@@ -72,6 +72,8 @@ struct Shared {
     reads: Lane,
     writes: Lane,
     state: Mutex<State>,
+    /// Each open store has a receiver.
+    in_use: watch::Sender<()>,
 }
 
 /// Admits one kind of operation.
@@ -95,6 +97,13 @@ struct State {
     next_warning: Instant,
 }
 
+impl State {
+    fn close(&mut self) {
+        self.is_closed = true;
+        self.store = None;
+    }
+}
+
 impl DiskCache {
     /// Opens the cache in the directory `path`, and shrinks it to `bytes_max`. A limit of 0 deletes it. A directory
     /// that cannot be used is logged, and tried again in the background.
@@ -106,6 +115,7 @@ impl DiskCache {
             reads: Lane::new(READS_IN_FLIGHT_MAX),
             writes: Lane::new(WRITES_IN_FLIGHT_MAX),
             state: Mutex::default(),
+            in_use: watch::Sender::new(()),
         }));
         Box::pin(async move {
             cache.0.clock.timeout(DISK_WAIT, cache.start_maintenance()).await;
@@ -113,11 +123,10 @@ impl DiskCache {
         })
     }
 
-    /// Releases the directory. Later reads are misses.
-    pub fn close(&self) {
-        let mut state = self.0.state.lock();
-        state.is_closed = true;
-        state.store = None;
+    /// Waits for the operations in progress, and releases the directory. Later reads are misses.
+    pub async fn close(&self) {
+        self.0.state.lock().close();
+        self.0.clock.timeout(DISK_WAIT, self.0.in_use.closed()).await;
     }
 
     /// The current state.
@@ -246,7 +255,7 @@ impl DiskCache {
     /// Blocks.
     fn maintain(&self) -> io::Result<()> {
         if !self.is_enabled() {
-            self.close();
+            self.0.state.lock().close();
             return self.delete_directory();
         }
         if self.store().is_none_or(|store| store.directory.is_deleted()) {
@@ -255,7 +264,7 @@ impl DiskCache {
             if Directory::open(&self.0.path)?.own_bytes()? > self.0.bytes_max / 4 {
                 self.delete_directory()?;
             }
-            let store = Store::open(&self.0.path, self.0.bytes_max, self.0.clock.clone())?;
+            let store = Store::open(&self.0.path, self.0.bytes_max, self.0.clock.clone(), self.0.in_use.subscribe())?;
             let mut state = self.0.state.lock();
             state.store = (!state.is_closed).then(|| Arc::new(store));
         }

@@ -12,6 +12,7 @@ use common::ids::AttemptId;
 use common::time::{Clock, WallTime};
 use parking_lot::Mutex;
 use rustix::fs::OFlags;
+use tokio::sync::watch;
 
 use super::directory::Directory;
 use super::file::Blocks;
@@ -33,12 +34,21 @@ pub(super) struct Store {
     index: OnceLock<Mutex<Index>>,
     /// Held while files are scanned, written or deleted.
     changing: Mutex<()>,
+    /// Dropped after `directory`, which tells the sender that the lock is free.
+    _in_use: watch::Receiver<()>,
 }
 
 impl Store {
-    pub(super) fn open(path: &Path, bytes_max: u64, clock: Clock) -> io::Result<Self> {
+    pub(super) fn open(path: &Path, bytes_max: u64, clock: Clock, in_use: watch::Receiver<()>) -> io::Result<Self> {
         let limit = Usage { bytes: bytes_max, files: FILES_MAX };
-        Ok(Self { directory: Directory::open(path)?, limit, clock, index: OnceLock::new(), changing: Mutex::new(()) })
+        Ok(Self {
+            directory: Directory::open(path)?,
+            limit,
+            clock,
+            index: OnceLock::new(),
+            changing: Mutex::new(()),
+            _in_use: in_use,
+        })
     }
 
     pub(super) fn usage(&self) -> Usage {

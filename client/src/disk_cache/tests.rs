@@ -104,12 +104,12 @@ async fn smaller_limit_keeps_protected_pieces_and_no_limit_deletes_only_pieces()
         pass(&cache, piece..piece + 1).await;
         assert!(fixture.disk_bytes() <= 4 << 20);
     }
-    cache.close();
+    cache.close().await;
 
     let cache = fixture.open(3).await;
     assert!(fixture.disk_bytes() <= 3 << 20);
     assert_eq!(pass(&cache, 0..25).await, 25);
-    cache.close();
+    cache.close().await;
 
     fs::write(fixture.path().join("notes.piece"), "").unwrap();
     fixture.open(0).await;
@@ -140,7 +140,7 @@ async fn directory_is_private_and_has_one_user_at_a_time() {
     fixture.open(0).await;
     let second = fixture.open(1).await;
     assert_eq!(pass(&second, 0..4).await, 0);
-    first.close();
+    first.close().await;
     second.maintain().unwrap();
     assert_eq!(pass(&second, 0..4).await, 2);
 }

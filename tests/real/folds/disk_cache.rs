@@ -22,7 +22,7 @@ impl FoldFixture {
         }
         let after = cache.statistics();
         assert!(after.miss_bytes == missed && after.hit_bytes > 0 && after.errors == 0, "{path}: {after:?}");
-        cache.close();
+        cache.close().await;
         missed as usize
     }
 }
