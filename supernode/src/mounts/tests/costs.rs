@@ -90,7 +90,13 @@ impl Meter {
 
     /// Applies `actions` under an idempotency key, as a mount sends them.
     fn change(&mut self, actions: Vec<Action>) -> Cost {
-        let body = Command::ChangeFiles(self.group.command_in_place(SHARED, actions));
+        let mut command = self.group.command_in_place(SHARED, actions);
+        // SQLite would not write a directory's time if it stayed the same.
+        self.group.now += 1;
+        for change in &mut command.request.as_mut().unwrap().changes {
+            change.time_nanos += self.group.now as i64;
+        }
+        let body = Command::ChangeFiles(command);
         let command_digest = fingerprint::of_request(&body);
         let user_id = self.group.caller("ada").user_id;
         let dedupe =
@@ -124,21 +130,21 @@ fn changes_of_a_mount_stay_within_their_statements_and_pages() {
     let rename = wire::Rename { from: place("f"), to: place("g"), ..Default::default() };
     let link = wire::Link { from: place("g"), number: CHOSEN, to: place("h") };
     for (name, action, statements_max, pages_max) in [
-        ("mkdir", Action::MakeDirectory(mkdir), 99, 30),
-        ("rmdir", remove("d", true), 99, 30),
-        ("create", create("f", CHOSEN), 99, 30),
-        ("lock", Action::SetLock(lock(LockMode::Exclusive)), 99, 30),
-        ("unlock", Action::SetLock(lock(LockMode::None)), 99, 30),
-        ("rename", Action::Rename(rename), 99, 30),
-        ("link", Action::Link(link), 99, 30),
-        ("unlink", remove("existing", false), 99, 30),
+        ("mkdir", Action::MakeDirectory(mkdir), 40, 14),
+        ("rmdir", remove("d", true), 45, 14),
+        ("create", create("f", CHOSEN), 56, 14),
+        ("lock", Action::SetLock(lock(LockMode::Exclusive)), 34, 8),
+        ("unlock", Action::SetLock(lock(LockMode::None)), 15, 8),
+        ("rename", Action::Rename(rename), 54, 12),
+        ("link", Action::Link(link), 80, 19),
+        ("unlink", remove("existing", false), 48, 16),
     ] {
         meter.change(vec![action]).assert_at_most(name, statements_max, pages_max);
     }
     let creations = (1..=64).map(|index| create(&index.to_string(), CHOSEN + index));
-    meter.change(creations.collect()).assert_at_most("64 creations", 64 * 99, 99);
+    meter.change(creations.collect()).assert_at_most("64 creations", 64 * 44, 38);
     let removals = (1..=64).map(|index: u64| remove(&index.to_string(), false));
-    meter.change(removals.collect()).assert_at_most("64 removals", 64 * 99, 99);
+    meter.change(removals.collect()).assert_at_most("64 removals", 64 * 36, 20);
 }
 
 #[test]
@@ -147,21 +153,21 @@ fn uploads_stay_within_their_statements_and_pages() {
     let small = meter.group.put_command("ada", &format!("{DIRECTORY}/small"), &[7; 1000]);
     let command =
         log::Command { body: Some(Command::PutFile(small)), source: Some(Default::default()), ..Default::default() };
-    meter.measure(|group| assert_eq!(group.apply(command).refusal, None)).assert_at_most("put", 99, 30);
+    meter.measure(|group| assert_eq!(group.apply(command).refusal, None)).assert_at_most("put", 51, 13);
     let upload = meter.group.open_command("ada", &format!("{DIRECTORY}/large"));
     let open = meter.measure(|group| {
         open_upload::precheck(ApplyContext::new(&group.tables, group.time(), u64::MAX), &upload).unwrap().unwrap();
     });
-    open.assert_at_most("open", 99, 0);
+    open.assert_at_most("open", 18, 0);
     let opening = meter.group.open_in_memory(upload);
-    meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 99, 30);
+    meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 58, 12);
 }
 
 #[test]
 fn lookups_stay_within_their_statements() {
     let mut meter = Meter::new();
     let ada = meter.group.as_caller("ada");
-    for (name, with_content, statements_max) in [("absent", false, 99), ("existing", false, 99), ("existing", true, 99)]
+    for (name, with_content, statements_max) in [("absent", false, 11), ("existing", false, 13), ("existing", true, 18)]
     {
         let request = wire::LookupRequest { place: place(name), with_content, in_place: true, ..Default::default() };
         let cost = meter.measure(|group| {
@@ -171,7 +177,7 @@ fn lookups_stay_within_their_statements() {
     }
     let path = format!("{DIRECTORY}/existing").parse().unwrap();
     let cost = meter.measure(|group| drop(resolve(&group.tables, ada, &path, None, Reading::default()).unwrap()));
-    cost.assert_at_most("resolve", 99, 0);
+    cost.assert_at_most("resolve", 13, 0);
 }
 
 #[test]

@@ -21,13 +21,17 @@ fn list(group: &TestGroup, user: &str, path: &str, names: &[&str]) -> Result<Vec
 
 #[test]
 fn chosen_names_show_exactly_the_entries_of_the_whole_listing() {
-    let mut group = TestGroup::with_file(&["/ada/a", "/ada/b", "/ada/d/f"]);
+    let mut group = TestGroup::with_file(&["/ada/e/f"]);
     let names = ["", "..", "a", "absent", "ada", "b", "bob", "d", "d/f", "e", "root"];
     assert_eq!(code(list(&group, "bob", "/ada", &names)), "E_NOT_FOUND");
     group.grant("ada", "/ada", "bob", Rights::WRITE);
     assert_eq!(code(list(&group, "bob", "/ada", &names)), "E_DENIED");
     for path in ["/ada/a", "/ada/b/below-a-file", "/ada/d/f"] {
         assert_eq!(group.grant("ada", path, "bob", Rights::LIST), "ok");
+    }
+    // A grant cannot be made for an existing file.
+    for path in ["/ada/a", "/ada/b"] {
+        assert_eq!(group.act_in_place(SHARED, group.link_action("/ada/e/f", path)), "ok");
     }
     for (user, path, count) in [("ada", "/ada", 4), ("bob", "/ada", 2), ("ada", "/", 1)] {
         let whole = list(&group, user, path, &[]).unwrap();
