@@ -79,8 +79,10 @@ impl Bucket {
     /// The differences must explain every entry of both states, and name no unchanged one. `None` is the live state.
     fn check_diff(&self, from: Option<&String>, to: Option<&String>) {
         let request = DiffRequest::new(&self.name, from.map(String::as_str), to.map(String::as_str));
-        let page = block_on(self.client.diff_snapshots(&request, None)).unwrap();
+        let mut page = block_on(self.client.diff_snapshots(&request, None)).unwrap();
         assert_eq!(page.next_page_token, None);
+        // A mount with a queue stores the time of a directory in its metadata.
+        page.differences.retain(|it| !(self.mode.has_queue() && it.directory && it.kind == DifferenceKind::Changed));
         let [old, new] = [from, to].map(|name| name.map_or(&self.model, |name| &self.snapshots[name]).tree());
         let diff = Diff { top: format!("/{}/", self.name), differences: page.differences };
         let context = format!("{request:?}: {:#?}", diff.differences);
@@ -90,10 +92,7 @@ impl Bucket {
             let origin = diff.origin(path);
             let was = old.get(&origin).unwrap_or_else(|| panic!("{path} is not listed in {context}"));
             let is_changed = was.map(File::without_version) != file.map(File::without_version);
-            // A mount with a queue stores the time of a directory in its metadata.
-            if file.is_some() || !self.mode.has_queue() {
-                assert_eq!(diff.find(DifferenceKind::Changed, path).is_some(), is_changed, "{path} in {context}");
-            }
+            assert_eq!(diff.find(DifferenceKind::Changed, path).is_some(), is_changed, "{path} in {context}");
             assert!(kept.insert(origin), "{path} in {context}");
         }
         let mut deleted = Vec::new();
