@@ -24,7 +24,11 @@ const CLUSTER_COMMIT: &str = "commit of the cluster";
 const SHARD_COMMIT: &str = "commit of a shard";
 
 /// On a slow machine, the servers make these calls as often as the test makes its own.
-const PERIODIC_CALLS: &[&str] = &["Heartbeat", "Hello", "GetTicketRules", "LeaseCopies", "PollCopies", "PollFolds"];
+const PERIODIC_CALLS: &[&str] =
+    &["Heartbeat", "GatewayHeartbeat", "Hello", "GetTicketRules", "LeaseCopies", "PollCopies", "PollFolds"];
+
+/// The test's S3 client uses Signature Version 2. With Version 4, the gateway checks signatures itself.
+const SIGNATURE_CHECK: &str = "Authenticate";
 
 const CHANGE: &[&str] = &["ChangeFiles", NAMES_COMMIT];
 const UPLOAD: &[&str] = &["OpenUpload", "PlanChunks", "Seal", CLUSTER_COMMIT, "Publish", NAMES_COMMIT];
@@ -44,7 +48,7 @@ impl Meter<'_> {
         let mut totals = BTreeMap::from([(SHARD_COMMIT.to_owned(), committed_writes(installation))]);
         for process in installation.processes.iter().filter(|process| process.role != Role::Gateway) {
             let metrics = installation.metrics(&process.name);
-            let leads = metrics.lines().any(|line| line == "dbfs_raft_leads 1");
+            let leads = metrics.lines().any(|line| line.starts_with("dbfs_raft_leads{") && line.ends_with(" 1"));
             for (series, value) in metrics.lines().filter_map(|line| line.rsplit_once(' ')) {
                 let step = match series.split('{').next().unwrap() {
                     "dbfs_requests_total" => series.split_once("call=\"").unwrap().1.split('"').next().unwrap(),
@@ -115,15 +119,17 @@ fn check_s3(meter: &Meter) {
     let s3 = S3::new(&meter.installation.s3_url(0), "admin", &key);
     let content = vec![1; 100 << 10];
     let put = |name: &str| drop(s3.send("PUT", name, &[], &content).expect(200));
-    meter.expect("a PUT of 100 KiB", UPLOAD, AFTER_UPLOAD, put);
+    let put_steps = [UPLOAD, &[SIGNATURE_CHECK]].concat();
+    let get_steps: &[&str] = &["BatchGetObject", SIGNATURE_CHECK];
+    meter.expect("a PUT of 100 KiB", &put_steps, AFTER_UPLOAD, put);
     // Each object is read only once, so that no cache can save a call.
-    let steps = [UPLOAD, &["BatchGetObject"]].concat();
+    let steps = [put_steps.as_slice(), get_steps].concat();
     meter.expect("a PUT and a GET of 100 KiB", &steps, AFTER_UPLOAD, |name| {
         put(name);
         assert!(s3.get(name).body == content);
     });
     put("read");
-    meter.expect("a GET of 100 KiB", &["BatchGetObject"], &[], |_| assert!(s3.get("read").body == content));
+    meter.expect("a GET of 100 KiB", get_steps, &[], |_| assert!(s3.get("read").body == content));
 }
 
 #[test]
