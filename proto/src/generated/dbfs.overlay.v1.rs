@@ -90,7 +90,7 @@ pub struct CacheRead {
     /// asked node has stored for it: 8 bytes each, big-endian, then zeros. The other fields are then unused.
     #[prost(bytes = "bytes", tag = "6")]
     pub checksums_grant: ::prost::bytes::Bytes,
-    /// A read ticket whose ReplicaHint names the asked node, which serves its own replica. The other fields are then unused.
+    /// A read ticket whose ReplicaHint names the asked node, which serves its own replica. Replaces the other fields.
     #[prost(bytes = "bytes", tag = "7")]
     pub replica_ticket: ::prost::bytes::Bytes,
 }
