@@ -136,8 +136,7 @@ impl Inner {
             let reason = "the peer's certificate has a different role";
             return Err(unreachable(io::Error::new(io::ErrorKind::PermissionDenied, reason)));
         }
-        let (socket, session) = stream.get_mut();
-        transport::enlarge_tls_buffers(socket, session);
+        transport::buffer_reads(stream.get_mut().0);
         let stream: Box<dyn Duplex> = Box::new(stream);
         let (reading, writing) = tokio::io::split(stream);
         let activity = Activity::default();

@@ -10,7 +10,6 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BytesMut};
 use common::net::Connection;
-use rustls::ConnectionCommon;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 use super::activity::Activity;
@@ -22,15 +21,14 @@ const READ_BUFFER_BYTES: usize = 32 << 10;
 const GATHERED_BYTES_MAX: usize = 16 << 10;
 /// The most encrypted bytes that one system call receives.
 const SOCKET_READ_BYTES_MAX: usize = 64 << 10;
-/// The most encrypted bytes that wait for the socket, and that one system call sends.
-const SOCKET_WRITE_BYTES_MAX: usize = 256 << 10;
 
-/// Prepares an established TLS connection for bulk data. By default, rustls needs a system call for each record that it
-/// receives, and for every four that it sends.
-pub fn enlarge_tls_buffers<Side>(socket: &mut Connection, session: &mut ConnectionCommon<Side>) {
+/// Buffers the socket below a TLS connection, because rustls reads only about one record at a time.
+///
+/// Rejected alternative: also raising its limit on unsent bytes. It allocates each record, so glibc would shrink and
+/// grow the heap for every write, and the page faults cost more than the saved system calls.
+pub fn buffer_reads(socket: &mut Connection) {
     let unbuffered = std::mem::replace(socket, Box::new(tokio::io::empty()));
     *socket = Box::new(BufReader::with_capacity(SOCKET_READ_BYTES_MAX, unbuffered));
-    session.set_buffer_limit(Some(SOCKET_WRITE_BYTES_MAX));
 }
 
 /// A frame could not be read or written. The stream cannot be used any more.

@@ -13,7 +13,7 @@ use proto::bulk::activity::Activity;
 use proto::bulk::frame::RequestNumber;
 use proto::bulk::handshake;
 use proto::bulk::message::{Goodbye, Hello};
-use proto::bulk::transport::{Error as TransportError, FrameReader, FrameWriter, enlarge_tls_buffers};
+use proto::bulk::transport::{Error as TransportError, FrameReader, FrameWriter, buffer_reads};
 use server::slots::{ConnectionSlot, ConnectionSlots};
 use tokio::io::{AsyncWrite, ReadHalf, WriteHalf};
 use tokio_util::task::TaskTracker;
@@ -86,8 +86,7 @@ impl Acceptor {
     ) -> Result<HandshakenConnection, handshake::Error> {
         let mut stream = slot.accept_tls(self.tls.current(), stream).await.map_err(TransportError::from)?;
         let certificates = stream.get_ref().1.peer_certificates().map(<[_]>::to_vec);
-        let (socket, session) = stream.get_mut();
-        enlarge_tls_buffers(socket, session);
+        buffer_reads(stream.get_mut().0);
         let stream: Box<dyn Duplex> = stream;
         let (reading, writing) = tokio::io::split(stream);
         let activity = Activity::default();
