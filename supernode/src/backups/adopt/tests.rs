@@ -9,6 +9,7 @@ use proto::backup::v1::{Origin, StoredVersion, Versions};
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
 use proto::names_log::v1::reply::Body as Reply;
+use proto::objects::v1::change::Action;
 use proto::rights::Rights;
 
 use super::*;
@@ -16,6 +17,7 @@ use crate::machine::fixture::{ALPHA, TestGroup, id_of};
 use crate::model::backups::{origin, staged};
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
+use crate::objects::tests::objects::change;
 
 const BETA: [u8; 16] = [0xb2; 16];
 const TIMELINE: u64 = 1_000_000;
@@ -188,6 +190,16 @@ fn origin_names_the_path_the_bucket_and_the_uploader() {
     let id = group.put("ada", "/ada/a");
     let expected = Origin { user_id: id_of(&group, "ada").get(), ..origin_at(&group, id.get(), "/ada/a") };
     assert_eq!(origin::of_upload(&group.tables, id.upload()).unwrap(), expected);
+}
+
+#[test]
+fn origin_of_a_part_names_its_key_its_upload_and_its_number() {
+    let mut group = TestGroup::new();
+    let create = change("big", None, Action::CreateMultipart(Default::default()));
+    let upload = group.change_object("ada", create).unwrap().version;
+    let part = VersionId::new(group.put_part(upload, 2, 7));
+    let origin = origin::of_upload(&group.tables, part.upload()).unwrap();
+    assert_eq!((origin.key.as_str(), origin.multipart_id, origin.part_number), ("big", upload, 2));
 }
 
 #[test]

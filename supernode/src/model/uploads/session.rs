@@ -8,6 +8,7 @@ use common::lifecycle::{Session as State, SessionEvent};
 use common::time::ClusterTime;
 use consensus::level_of_tables;
 use proto::names_log::v1 as log;
+use proto::objects::v1::Write;
 use proto::ticket::Principal;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, amount, sql, unreadable};
@@ -161,7 +162,7 @@ pub(crate) fn insert_ended(
     end: &End,
     now: ClusterTime,
 ) -> rusqlite::Result<()> {
-    let ended = end.apply_to(session, now)?;
+    let ended = end.apply_to(connection, session, now)?;
     ended.insert(connection)?;
     user::adjust_usage(
         connection,
@@ -193,20 +194,34 @@ pub(crate) enum End {
 
 impl End {
     /// Returns `session` in its ended state.
-    fn apply_to(&self, session: &UploadSession, now: ClusterTime) -> rusqlite::Result<UploadSession> {
+    fn apply_to(
+        &self,
+        tables: &Connection,
+        session: &UploadSession,
+        now: ClusterTime,
+    ) -> rusqlite::Result<UploadSession> {
         let (event, recorded, code, message) = match self {
             End::Published { recorded } => (SessionEvent::Publish, *recorded, "", ""),
             End::Refused(refusal) => (SessionEvent::Refuse, false, refusal.code(), refusal.message()),
             End::Aborted { recorded } => (SessionEvent::Abort, *recorded, "", ""),
         };
+        // The version holds the metadata, but the origin that its cluster records also needs the key and the part.
+        let needs_origin =
+            matches!(self, End::Published { recorded: false }) && level_of_tables(tables)? >= levels::SAFEGUARDS;
+        let by_key = session.metadata.0.write.as_ref().filter(|it| it.by_path.is_none() && it.mount.is_none());
+        let write = by_key.filter(|_| needs_origin).map(|write| Write {
+            key: write.key.clone(),
+            multipart_id: write.multipart_id,
+            part_number: write.part_number,
+            ..Write::default()
+        });
         let kept = message.floor_char_boundary(REFUSED_MESSAGE_BYTES_MAX);
         Ok(UploadSession {
             state: session.state.next(event).map_err(unreadable)?,
             recorded,
             refused_code: code.to_owned(),
             ended: now,
-            // An ended session only needs to keep its outcome. If it was published, the version holds its metadata.
-            metadata: Encoded::default(),
+            metadata: Encoded(log::MetadataList { write, ..Default::default() }),
             refused_message: message.get(..kept).unwrap_or_default().to_owned(),
             ..session.clone()
         })
@@ -223,12 +238,12 @@ pub(crate) fn end(
     end: &End,
     now: ClusterTime,
 ) -> rusqlite::Result<()> {
-    let ended = end.apply_to(session, now)?;
+    let ended = end.apply_to(connection, session, now)?;
     held::discard(connection, session.id)?;
     row::execute(
         connection,
         "UPDATE uploads SET state = ?2, recorded = ?3, refused_code = ?4, refused_message = ?5, ended_millis = ?6,
-         metadata = x'', path = ?7 WHERE upload_id = ?1",
+         path = ?7, metadata = ?8 WHERE upload_id = ?1",
         (
             sql(ended.id),
             sql(ended.state),
@@ -237,6 +252,7 @@ pub(crate) fn end(
             &ended.refused_message,
             sql(ended.ended),
             &ended.path,
+            sql(ended.metadata.clone()),
         ),
     )?;
     let reserved = -amount(session.reserved_bytes)?;
