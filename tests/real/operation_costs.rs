@@ -5,11 +5,13 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::process::Command;
 
-use dbfs_tests::{Installation, Role, Shape, until};
+use aws_lc_rs::{digest, hmac};
+use dbfs_tests::{Installation, Ran, Role, Shape, until};
 use mount::Errno;
 
-use crate::interfaces::s3::S3;
+use crate::gateway::web::{Reply, Web};
 use crate::kv::setup::{committed_writes, create_store, open_store};
 use crate::mount::Mode;
 use crate::mount::driver::{Driver, block_on};
@@ -26,9 +28,6 @@ const SHARD_COMMIT: &str = "commit of a shard";
 /// On a slow machine, the servers make these calls as often as the test makes its own.
 const PERIODIC_CALLS: &[&str] =
     &["Heartbeat", "GatewayHeartbeat", "Hello", "GetTicketRules", "LeaseCopies", "PollCopies", "PollFolds"];
-
-/// The test's S3 client uses Signature Version 2. With Version 4, the gateway checks signatures itself.
-const SIGNATURE_CHECK: &str = "Authenticate";
 
 const CHANGE: &[&str] = &["ChangeFiles", NAMES_COMMIT];
 const UPLOAD: &[&str] = &["OpenUpload", "PlanChunks", "Seal", CLUSTER_COMMIT, "Publish", NAMES_COMMIT];
@@ -114,22 +113,47 @@ fn check_mounts(meter: &Meter) {
     mount.unmount();
 }
 
+/// Signs with Signature Version 4, as current clients do. Version 2 costs a login at the supernodes for each request.
+fn send_to_s3(url: &str, key: &serde_json::Value, method: &str, name: &str, body: &[u8]) -> Reply {
+    const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
+    const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
+    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+    let [key_id, secret] = ["access_key_id", "secret_access_key"].map(|field| key[field].as_str().unwrap());
+    let now = Ran::from(Command::new("date").args(["-u", "+%Y%m%dT%H%M%SZ"]).output().unwrap()).ok().out;
+    let now = now.trim();
+    let host = url.trim_start_matches("http://").trim_end_matches('/');
+    let path = format!("/admin/{name}");
+
+    let headers = format!("host:{host}\nx-amz-content-sha256:{PAYLOAD}\nx-amz-date:{now}\n");
+    let request = format!("{method}\n{path}\n\n{headers}\n{SIGNED}\n{PAYLOAD}");
+    let request_digest = hex(digest::digest(&digest::SHA256, request.as_bytes()).as_ref());
+    let scope = format!("{}/us-east-1/s3/aws4_request", now.split_at(8).0);
+    let text = format!("AWS4-HMAC-SHA256\n{now}\n{scope}\n{request_digest}");
+    let mut signature = format!("AWS4{secret}").into_bytes();
+    for part in scope.split('/').chain([text.as_str()]) {
+        signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &signature), part.as_bytes()).as_ref().to_vec();
+    }
+    let authorization =
+        format!("AWS4-HMAC-SHA256 Credential={key_id}/{scope},SignedHeaders={SIGNED},Signature={}", hex(&signature));
+    let web = Web::new(url).with("x-amz-content-sha256", PAYLOAD).with("x-amz-date", now);
+    web.with("authorization", &authorization).send(method, &path, body).expect(200)
+}
+
 fn check_s3(meter: &Meter) {
+    const GET: &[&str] = &["BatchGetObject"];
     let key = meter.installation.run(["--json", "key", "create"]).ok().json();
-    let s3 = S3::new(&meter.installation.s3_url(0), "admin", &key);
+    let url = meter.installation.s3_url(0);
     let content = vec![1; 100 << 10];
-    let put = |name: &str| drop(s3.send("PUT", name, &[], &content).expect(200));
-    let put_steps = [UPLOAD, &[SIGNATURE_CHECK]].concat();
-    let get_steps: &[&str] = &["BatchGetObject", SIGNATURE_CHECK];
-    meter.expect("a PUT of 100 KiB", &put_steps, AFTER_UPLOAD, put);
+    let put = |name: &str| drop(send_to_s3(&url, &key, "PUT", name, &content));
+    let get = |name: &str| assert!(send_to_s3(&url, &key, "GET", name, b"").body == content);
+    meter.expect("a PUT of 100 KiB", UPLOAD, AFTER_UPLOAD, put);
     // Each object is read only once, so that no cache can save a call.
-    let steps = [put_steps.as_slice(), get_steps].concat();
-    meter.expect("a PUT and a GET of 100 KiB", &steps, AFTER_UPLOAD, |name| {
+    meter.expect("a PUT and a GET of 100 KiB", &[UPLOAD, GET].concat(), AFTER_UPLOAD, |name| {
         put(name);
-        assert!(s3.get(name).body == content);
+        get(name);
     });
     put("read");
-    meter.expect("a GET of 100 KiB", get_steps, &[], |_| assert!(s3.get("read").body == content));
+    meter.expect("a GET of 100 KiB", GET, &[], |_| get("read"));
 }
 
 #[test]

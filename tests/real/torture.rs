@@ -370,6 +370,8 @@ impl Torture {
         loop {
             // An upload whose outcome was unknown may still appear.
             clients.iter_mut().for_each(LoadClient::delete_all);
+            // A killed mount stays registered, so the trash keeps its successor's skipped versions for an hour.
+            self.installation.run(["--yes", "trash", "empty"]);
             let left = self.describe_leftovers();
             if left.is_empty() || begun.elapsed() > PATIENCE {
                 eprintln!("{} orphans after {:.1?}", if left.is_empty() { "no" } else { "some" }, begun.elapsed());
