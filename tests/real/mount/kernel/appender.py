@@ -1,7 +1,7 @@
 """Appends numbered records to MOUNT/log until the file `stop` exists. Any error ends it.
 
 A record is one line that repeats "NAME NUMBER SIZE ". The size of the local file NAME.acknowledged is the number of
-records that `fsync` or `close` has confirmed.
+records that `fsync` or `close` has confirmed. It rests while the file NAME.rest exists.
 """
 
 import os
@@ -30,4 +30,6 @@ while not os.path.exists("stop"):
         os.close(log)
         log = os.open(path, flags)
     os.truncate(f"{name}.acknowledged", number)
+    while os.path.exists(f"{name}.rest"):
+        time.sleep(0.1)
 os.close(log)

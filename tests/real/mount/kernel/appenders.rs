@@ -9,6 +9,8 @@ use dbfs_tests::{Foreground, Installation, until};
 use super::shell;
 
 pub(super) const LOG: &str = "/admin/log";
+/// How many records an appender may add while the test waits for another one.
+const LEAD_MAX: u64 = 20;
 
 struct Appender {
     name: String,
@@ -21,6 +23,16 @@ struct Appender {
 impl Appender {
     fn acknowledged(&self) -> u64 {
         self.acknowledgements.metadata().unwrap().len()
+    }
+
+    fn rest_file(&self) -> PathBuf {
+        self.acknowledgements.with_extension("rest")
+    }
+
+    fn has_ended(&mut self) -> bool {
+        let Some(process) = &mut self.process else { return true };
+        assert_eq!(process.0.try_wait().unwrap(), None, "{} has failed", self.name);
+        false
     }
 }
 
@@ -39,15 +51,22 @@ impl Appenders {
         self.0.push(Appender { name, mount: mount.to_owned(), acknowledgements, process });
     }
 
-    /// Waits until each running appender has further records acknowledged.
+    /// Waits until each running appender has further records acknowledged. Without patches, the race between mounts
+    /// is not fair, so appenders that are far ahead rest meanwhile.
     pub(super) fn wait_for_progress(&mut self) {
         let before: Vec<_> = self.0.iter().map(Appender::acknowledged).collect();
-        for (appender, before) in self.0.iter_mut().zip(before) {
-            until(&format!("further records of {}", appender.name), || {
-                let Some(process) = &mut appender.process else { return true };
-                assert_eq!(process.0.try_wait().unwrap(), None, "{} has failed", appender.name);
-                appender.acknowledged() > before + 1
+        for index in 0..self.0.len() {
+            until(&format!("further records of {}", self.0[index].name), || {
+                for (appender, before) in self.0.iter().zip(&before) {
+                    if appender.acknowledged() > before + LEAD_MAX {
+                        std::fs::write(appender.rest_file(), "").unwrap();
+                    }
+                }
+                self.0[index].has_ended() || self.0[index].acknowledged() > before[index] + 1
             });
+        }
+        for file in self.0.iter().map(Appender::rest_file).filter(|file| file.exists()) {
+            std::fs::remove_file(file).unwrap();
         }
     }
 
