@@ -80,6 +80,30 @@ fn open_new_file_can_be_renamed_locked_and_removed_and_fills_its_directory() {
 }
 
 #[test]
+fn open_new_file_keeps_its_name_from_other_new_entries() {
+    for mode in DELEGATING {
+        let user = new_user("deferred-taken", mode);
+        user.upload("outside", b"other");
+        let holder = user.mount(mode);
+        occupy_new(&holder, "d");
+        for path in ["d/directory", "d/symlink", "d/link"] {
+            let file = holder.create(path, REPLACE).unwrap();
+            file.write_at(0, b"data").unwrap();
+            let outcome = match path {
+                "d/directory" => holder.make_directory(path),
+                "d/symlink" => holder.symlink(b"target", path),
+                _ => holder.link("outside", path),
+            };
+            assert_eq!(outcome, Err(Errno::EXIST), "{path}");
+            file.close().unwrap();
+            holder.sync().unwrap();
+            user.assert_stored(path, b"data");
+        }
+        holder.unmount();
+    }
+}
+
+#[test]
 fn entries_that_leave_a_delegation_are_shared_again() {
     for mode in DELEGATING {
         let user = new_user("leaving", mode);

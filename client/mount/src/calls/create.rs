@@ -79,6 +79,7 @@ impl Filesystem {
             }
             (node, location)
         };
+        self.store_creation_at(parent, name).await?;
         self.drain().await?;
         let _parent = self.begin_change(&mut self.state.lock(), parent);
         let store = async {

@@ -34,6 +34,7 @@ impl Filesystem {
         }
         self.check_cached_name(id).await?;
         self.save(id).await?;
+        self.store_creation_at(to.parent, &to.name).await?;
         self.drain().await?;
         let _leaving = self.leave_delegation(id, &[to.parent]).await?;
         let _turn = self.take_turn(Some(id)).await;

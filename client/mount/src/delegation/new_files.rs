@@ -56,6 +56,12 @@ impl Filesystem {
         Ok(())
     }
 
+    /// Prepares a request that the supernodes must refuse if the name is in use.
+    pub(crate) async fn store_creation_at(&self, parent: NodeId, name: &str) -> Result<()> {
+        let id = self.working_state()?.tree.child(parent, name)?;
+        self.store_creations(id).await
+    }
+
     /// Stores the new files that would exist already without a delegation. A queue makes no such promise.
     pub(crate) async fn store_deferred_creations(&self) -> Result<()> {
         let deferred: Vec<_> =
