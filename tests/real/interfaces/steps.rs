@@ -127,7 +127,10 @@ impl Bucket {
         let content_type = format!("test/{number}");
         let is_accepted = if interface == Interface::S3 || !self.model.has_path(key) {
             (file.metadata, file.header_and_tag) = (Some(number), Some(number));
-            file.size = if key.ends_with('/') { 0 } else { file.size };
+            if key.ends_with('/') {
+                file.size = 0;
+                file.writes = vec![(0..0, 0)];
+            }
             let headers = [
                 ("content-type", content_type),
                 ("cache-control", format!("max-age={number}")),
