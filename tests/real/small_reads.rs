@@ -46,6 +46,13 @@ async fn small_read_needs_a_manifest_only_if_the_hinted_replica_fails() {
     let clients = [connect(&installation).await, connect(&installation).await, connect(&installation).await];
     let mut seed = 0;
 
+    let other = connect(&installation).await;
+    store_at(&installation, &other, node, &mut seed).await;
+    let (_, mut version) = other.objects().resolve(&PATH.parse().unwrap(), None).await.unwrap();
+    version.entry.as_mut().unwrap().digest = vec![1; blake3::OUT_LEN].into();
+    let outcome = other.objects().read(version, None, Sink::discard()).await;
+    assert!(outcome.is_err(), "an intact replica with other content was accepted");
+
     let content = store_at(&installation, &clients[0], node, &mut seed).await;
     damage(&installation, node, &content[64 << 10..68 << 10]);
     read(&installation, &clients[0]).await;

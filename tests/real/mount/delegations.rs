@@ -14,6 +14,12 @@ fn new_user(name: &str, mode: Mode) -> User {
     User::new(&format!("{name}-{mode:?}").to_lowercase())
 }
 
+fn knows_absent_names(mount: &Driver, directory: &str) -> bool {
+    let _runtime = mount.machine.enter();
+    let id = mount.node(directory).unwrap();
+    Box::pin(mount.filesystem.lookup(id, "absent")).now_or_never().is_some()
+}
+
 /// Works in `directory` until the mount holds back new files there, and removes the traces.
 fn occupy(mount: &Driver, directory: &str) {
     let path = format!("{directory}/scratch");
@@ -23,9 +29,7 @@ fn occupy(mount: &Driver, directory: &str) {
             mount.remove(&path).unwrap();
         }
         mount.list(directory).unwrap();
-        let _runtime = mount.machine.enter();
-        let id = mount.node(directory).unwrap();
-        Box::pin(mount.filesystem.lookup(id, "absent")).now_or_never().is_some()
+        knows_absent_names(mount, directory)
     });
     mount.sync().unwrap();
 }
@@ -121,6 +125,23 @@ fn entries_that_leave_a_delegation_are_shared_again() {
             assert_eq!(holder.read(&path).unwrap(), b"foreign");
         }
         holder.unmount();
+    }
+}
+
+#[test]
+fn new_delegation_trusts_nothing_from_an_earlier_one() {
+    let user = User::new("granted-again");
+    user.upload("d/changed", b"old");
+    let holder = user.mount(Mode::Shared);
+    occupy(&holder, "d");
+    let paths = ["d/added", "d/changed"];
+    paths.into_iter().for_each(|path| user.upload(path, b"foreign"));
+    until("another delegation", || {
+        (0..4).for_each(|_| assert_eq!(holder.stat("d/absent"), Err(Errno::NOENT)));
+        knows_absent_names(&holder, "d")
+    });
+    for path in paths {
+        assert_eq!(holder.read(path), Ok(b"foreign".to_vec()), "{path}");
     }
 }
 
