@@ -50,7 +50,8 @@ impl<W: Write> Write for JsonLines<W> {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(event);
         let line = serde_json::json!({ "log": text.trim_end() });
-        writeln!(self.0, "{line}").map(|()| event.len())
+        // Stderr has no buffer, and another thread may end the process between two writes.
+        self.0.write_all(format!("{line}\n").as_bytes()).map(|()| event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -95,6 +96,26 @@ mod tests {
         let line: serde_json::Value = serde_json::from_slice(&written).unwrap();
         assert_eq!(line["log"], "WARN a \"name\"\n  cause");
         assert_eq!(written.iter().filter(|byte| **byte == b'\n').count(), 1);
+    }
+
+    #[test]
+    fn json_line_takes_one_write() {
+        struct WriteCount(usize);
+
+        impl Write for WriteCount {
+            fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+                self.0 += 1;
+                Ok(bytes.len())
+            }
+
+            fn flush(&mut self) -> io::Result<()> {
+                Ok(())
+            }
+        }
+
+        let mut count = WriteCount(0);
+        JsonLines(&mut count).write_all(b"INFO stopped\n").unwrap();
+        assert_eq!(count.0, 1);
     }
 
     #[test]
