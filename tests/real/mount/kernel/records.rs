@@ -50,7 +50,11 @@ fn append_under_faults(patches: Patches, rounds: usize) {
     let old_reader = OldReader::new(&installation);
     let mut mounts = MOUNTS.map(|name| Some(Mounted::new(&installation, name, FLAGS)));
     let follower = Mounted::new(&installation, "follower", &[]);
-    let mut appenders = Appenders::default();
+    let mut appenders = match patches {
+        Patches::On => Appenders::default(),
+        // The race between the uploads of several mounts is not fair.
+        Patches::Off => Appenders::with_lead_max(20),
+    };
     // The first mount has two appenders.
     MOUNTS.iter().chain(&MOUNTS[..1]).for_each(|name| appenders.start(&installation, name));
     appenders.wait_for_progress();
