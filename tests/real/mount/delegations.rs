@@ -2,7 +2,6 @@
 
 use client::names::DeleteOptions;
 use dbfs_tests::until;
-use futures::FutureExt;
 use mount::{Errno, LockKind};
 
 use super::driver::{Driver, READ, REPLACE, UPDATE, block_on};
@@ -14,12 +13,6 @@ fn new_user(name: &str, mode: Mode) -> User {
     User::new(&format!("{name}-{mode:?}").to_lowercase())
 }
 
-fn knows_absent_names(mount: &Driver, directory: &str) -> bool {
-    let _runtime = mount.machine.enter();
-    let id = mount.node(directory).unwrap();
-    Box::pin(mount.filesystem.lookup(id, "absent")).now_or_never().is_some()
-}
-
 /// Works in `directory` until the mount holds back new files there, and removes the traces.
 fn occupy(mount: &Driver, directory: &str) {
     let path = format!("{directory}/scratch");
@@ -29,7 +22,7 @@ fn occupy(mount: &Driver, directory: &str) {
             mount.remove(&path).unwrap();
         }
         mount.list(directory).unwrap();
-        knows_absent_names(mount, directory)
+        mount.knows_absent_names(directory)
     });
     mount.sync().unwrap();
 }
@@ -138,7 +131,7 @@ fn new_delegation_trusts_nothing_from_an_earlier_one() {
     paths.into_iter().for_each(|path| user.upload(path, b"foreign"));
     until("another delegation", || {
         (0..4).for_each(|_| assert_eq!(holder.stat("d/absent"), Err(Errno::NOENT)));
-        knows_absent_names(&holder, "d")
+        holder.knows_absent_names("d")
     });
     for path in paths {
         assert_eq!(holder.read(path), Ok(b"foreign".to_vec()), "{path}");

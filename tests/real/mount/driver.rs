@@ -11,6 +11,7 @@ use std::sync::{Arc, LazyLock};
 
 use client::Client;
 use common::path::RemotePath;
+use futures::FutureExt;
 use mount::{
     AttributeChange, Attributes, EntryName, Errno, Filesystem, HandleId, Kind, Lock, LockKind, NewEntry, NodeId,
     OpenMode, Options, Owner, Report, XattrMode,
@@ -176,6 +177,13 @@ impl Driver {
 
     pub(super) fn node(&self, path: &str) -> Result<NodeId> {
         if path.is_empty() { Ok(NodeId::ROOT) } else { self.child(&self.place(path)?)?.ok_or(Errno::NOENT) }
+    }
+
+    /// Whether the mount answers the lookup of an unused name from its cache.
+    pub(super) fn knows_absent_names(&self, directory: &str) -> bool {
+        let _runtime = self.machine.enter();
+        let id = self.node(directory).unwrap();
+        Box::pin(self.filesystem.lookup(id, "absent")).now_or_never().is_some()
     }
 
     fn with_node<T, F: Future<Output = Result<T, mount::Error>>>(

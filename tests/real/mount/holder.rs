@@ -8,8 +8,7 @@ use std::time::Duration;
 use common::path::RemotePath;
 use common::time::{Clock, Instant};
 use dbfs_tests::within;
-use futures::FutureExt;
-use mount::{Errno, NodeId, Options, Report};
+use mount::{Errno, Options, Report};
 
 use super::Mode;
 use super::driver::Driver;
@@ -111,16 +110,11 @@ impl Holder {
             return true;
         }
         (0..CALLS_PER_REQUEST).for_each(|_| drop(self.list("").unwrap()));
-        self.knows_absent_names() && self.filesystem.statistics().delegations > 0
+        self.knows_absent_names("") && self.filesystem.statistics().delegations > 0
     }
 
     pub(crate) fn wait_for_delegation(&self) {
         within(PATIENCE, "a delegation", || self.seek_delegation());
-    }
-
-    fn knows_absent_names(&self) -> bool {
-        let _runtime = self.machine.enter();
-        Box::pin(self.filesystem.lookup(NodeId::ROOT, "absent")).now_or_never().is_some()
     }
 
     /// The conditions take turns, so that every seed has all of them.
