@@ -84,7 +84,7 @@ impl GatewayLink {
             sent_bytes,
         } = report.clone();
         let load = wire::GatewayLoad { cpu_permille, memory_permille, requests_active, received_bytes, sent_bytes };
-        let request = wire::HeartbeatRequest { name, url, s3_url, stopping, load: Some(load) };
+        let request = wire::HeartbeatRequest { name, url, s3_url, stopping, load: Some(load), ..Default::default() };
         let spec = CallSpec {
             give_up_after: Some(HEARTBEAT_RETRY_MAX),
             ..CallSpec::leader("gateway heartbeat", self.0.supernodes())

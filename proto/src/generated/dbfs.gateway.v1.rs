@@ -16,6 +16,12 @@ pub struct HeartbeatRequest {
     /// The S3 endpoint, in the format of `url`. Absent if the gateway does not serve S3.
     #[prost(string, optional, tag = "5")]
     pub s3_url: ::core::option::Option<::prost::alloc::string::String>,
+    /// The control addresses of the servers that the gateway cannot connect to, at most 64.
+    #[prost(string, repeated, tag = "60")]
+    pub unreachable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The gateway sends this heartbeat to every supernode, so that the next leader knows the gateway too.
+    #[prost(bool, tag = "61")]
+    pub is_broadcast: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatReply {}

@@ -112,6 +112,9 @@ pub struct ReplicaStatus {
     /// Another replica is replacing this one.
     #[prost(bool, tag = "4")]
     pub leaving: bool,
+    /// The ids of the nodes whose replicas this replica cannot connect to.
+    #[prost(uint64, repeated, tag = "60")]
+    pub unreachable_nodes: ::prost::alloc::vec::Vec<u64>,
     /// Why the replica cannot run; may be empty.
     #[prost(string, tag = "5")]
     pub error: ::prost::alloc::string::String,

@@ -821,6 +821,12 @@ pub struct StatusReply {
     /// In order of names. Without links, all clusters are neighbours.
     #[prost(message, repeated, tag = "11")]
     pub links: ::prost::alloc::vec::Vec<ClusterLink>,
+    /// Collected from the reports of all groups and gateways.
+    #[prost(message, repeated, tag = "60")]
+    pub broken_links: ::prost::alloc::vec::Vec<BrokenLink>,
+    /// The node id of the supernode that answers; 0 from builds that do not report it.
+    #[prost(uint64, tag = "61")]
+    pub answered_by: u64,
     /// Only for administrators.
     #[prost(message, repeated, tag = "12")]
     pub tiers: ::prost::alloc::vec::Vec<super::super::tier::v1::TierStatus>,
@@ -842,6 +848,33 @@ pub struct StatusReply {
     /// Only for administrators, from feature level 20.
     #[prost(message, optional, tag = "200")]
     pub patches: ::core::option::Option<PatchStatus>,
+}
+/// One direction between two servers in which connections fail.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokenLink {
+    #[prost(message, optional, tag = "1")]
+    pub from: ::core::option::Option<LinkEnd>,
+    #[prost(message, optional, tag = "2")]
+    pub to: ::core::option::Option<LinkEnd>,
+    /// The address of `to` that `from` cannot connect to.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// Whether that is a data address, rather than a control address.
+    #[prost(bool, tag = "4")]
+    pub is_data: bool,
+    /// Nothing shows that `to` runs, so it may be down instead.
+    #[prost(bool, tag = "5")]
+    pub unconfirmed: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkEnd {
+    #[prost(enumeration = "ServerKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Empty unless the server is a node.
+    #[prost(string, tag = "3")]
+    pub cluster: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PatchStatus {
@@ -1176,6 +1209,9 @@ pub struct ClusterStatus {
     /// An administrator has paused the regular verification of the disks.
     #[prost(bool, tag = "19")]
     pub scrub_paused: bool,
+    /// The control addresses of the supernodes that the cluster's leader cannot connect to.
+    #[prost(string, repeated, tag = "60")]
+    pub unreachable_supernodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Chunks whose copies span fewer zones or hosts than the cluster's nodes allow. Absent if they are not counted yet.
     #[prost(uint64, optional, tag = "40")]
     pub misplaced_chunks: ::core::option::Option<u64>,
@@ -1524,6 +1560,38 @@ impl ListOrder {
             "LIST_ORDER_NAME" => Some(Self::Name),
             "LIST_ORDER_SIZE" => Some(Self::Size),
             "LIST_ORDER_MODIFIED" => Some(Self::Modified),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ServerKind {
+    Unspecified = 0,
+    Supernode = 1,
+    Node = 2,
+    Gateway = 3,
+}
+impl ServerKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SERVER_KIND_UNSPECIFIED",
+            Self::Supernode => "SERVER_KIND_SUPERNODE",
+            Self::Node => "SERVER_KIND_NODE",
+            Self::Gateway => "SERVER_KIND_GATEWAY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SERVER_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "SERVER_KIND_SUPERNODE" => Some(Self::Supernode),
+            "SERVER_KIND_NODE" => Some(Self::Node),
+            "SERVER_KIND_GATEWAY" => Some(Self::Gateway),
             _ => None,
         }
     }

@@ -359,6 +359,9 @@ pub struct KvReplicaReport {
     /// From a leader: the members of the group.
     #[prost(message, repeated, tag = "8")]
     pub members: ::prost::alloc::vec::Vec<KvMember>,
+    /// The ids of the replicas that this replica cannot connect to.
+    #[prost(uint64, repeated, tag = "60")]
+    pub unreachable_replicas: ::prost::alloc::vec::Vec<u64>,
     /// It has no usable data, and can get it only from a leader.
     #[prost(bool, tag = "130")]
     pub lacks_data: bool,

@@ -19,6 +19,12 @@ pub struct InspectReply {
     /// The id of its current master key. Empty if it does not encrypt its data.
     #[prost(string, tag = "40")]
     pub master_key_id: ::prost::alloc::string::String,
+    /// Its id in its group; 0 from builds that do not report it.
+    #[prost(uint64, tag = "60")]
+    pub node_id: u64,
+    /// The ids of the members of its group that it cannot connect to.
+    #[prost(uint64, repeated, tag = "61")]
+    pub unreachable_members: ::prost::alloc::vec::Vec<u64>,
 }
 crate::control::unary_service! {
     "dbfs.server.v1.Server", server_client::ServerClient, server_server::{Server, ServerServer};

@@ -23,6 +23,8 @@ impl<M: Machine> Server for InspectService<M> {
             let status = group.status();
             Ok(InspectReply {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
+                node_id: status.node_id.get(),
+                unreachable_members: Vec::new(),
                 feature_level: status.level.get(),
                 feature_level_known: status.member(status.node_id).map_or(0, |own| own.level.get()),
                 wall_time_millis: clock.wall().as_millis(),

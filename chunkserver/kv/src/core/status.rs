@@ -67,11 +67,14 @@ fn shard_status(shard: &ShardPlacement, nodes: &Nodes, lost: bool) -> ShardStatu
         // A live node reports a new replica only with its next heartbeat.
         let is_starting = report.is_none() && nodes.availability(replica.node_id) == Availability::Live;
         let is_empty = lost && report.is_some_and(|report| report.lacks_data);
+        let unreachable =
+            shard.replicas.iter().filter(|other| report.is_some_and(|it| it.unreachable_replicas.contains(&other.id)));
         ReplicaStatus {
             node_id: replica.node_id,
             node: node_name(replica),
             state: if is_starting { ReplicaState::Joining } else { state(report.filter(|_| !is_empty), leader) }.into(),
             leaving: replica.leaving,
+            unreachable_nodes: unreachable.map(|other| other.node_id).collect(),
             error: match is_empty {
                 true => "its data is missing or damaged".to_owned(),
                 false => report.map(|report| report.error.clone()).unwrap_or_default(),

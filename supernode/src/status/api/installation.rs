@@ -105,6 +105,8 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         replication: facts.replication.map(|overview| replication::api::admin::status(context, &overview)),
         gateways: gateways::status(context, facts.uploads_open.is_some()),
         links: context.read_local(|tables| Ok(cluster_link::all(tables)?)).await?,
+        broken_links: Vec::new(),
+        answered_by: context.group.status().node_id.get(),
         tiers: facts.tiers.status(context),
         retired_clusters: facts.clusters.iter().filter(|one| one.retired).map(|one| one.name.clone()).collect(),
         group_conflicts: context.conflicts.current(),
