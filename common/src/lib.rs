@@ -22,6 +22,7 @@ pub mod text;
 
 pub mod error;
 pub mod lifecycle;
+pub mod spread;
 
 pub mod checksum;
 pub mod random;

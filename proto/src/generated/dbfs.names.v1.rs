@@ -1011,6 +1011,9 @@ pub struct GroupStatus {
     /// The target number of voters; 0 if unknown.
     #[prost(uint32, tag = "5")]
     pub voters_wanted: u32,
+    /// Whether the group spreads its voters over hosts and zones by itself. Older builds do not.
+    #[prost(bool, tag = "40")]
+    pub spreads_voters: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupMember {
@@ -1202,6 +1205,12 @@ pub struct ClusterStatus {
     /// The target number of voters; 0 if unknown.
     #[prost(uint32, tag = "16")]
     pub voters_wanted: u32,
+    /// The leader's setting `voters`; 0 for automatic. Absent from builds that do not spread voters over hosts and zones.
+    #[prost(uint32, optional, tag = "41")]
+    pub voters_configured: ::core::option::Option<u32>,
+    /// Whether an erasure code or a replication factor promises to survive two failures. Only for administrators.
+    #[prost(bool, tag = "42")]
+    pub promises_two_failures: bool,
     #[prost(message, optional, tag = "17")]
     pub repair: ::core::option::Option<RepairStatus>,
     #[prost(message, optional, tag = "18")]

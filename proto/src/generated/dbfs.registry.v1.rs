@@ -179,6 +179,9 @@ pub struct HeartbeatReply {
     /// The supernodes hold patches: call PollFolds.
     #[prost(bool, tag = "15")]
     pub has_patches: bool,
+    /// Whether the erasure code or the replication factor of any bucket promises to survive two failures. Absent if unknown.
+    #[prost(bool, optional, tag = "40")]
+    pub promises_two_failures: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginMovesRequest {

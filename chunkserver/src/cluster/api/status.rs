@@ -72,6 +72,8 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         refuses_because,
         site: cluster.config.site.clone(),
         voters_wanted: cluster.config.voters,
+        voters_configured: None,
+        promises_two_failures: false,
         repair: Some(wire::RepairStatus {
             unreadable_unknown_because: unknown_because.unwrap_or_default(),
             misplaced_held_because: misplaced_held_because(misplaced_chunks, counted.rebalance_paused, &findings),

@@ -267,6 +267,7 @@ fn group_status(context: &Context) -> wire::GroupStatus {
         leader_node_id: leader.map(|leader| leader.node_id.get()),
         members: status.members.iter().map(member).collect(),
         voters_wanted: context.config.voters,
+        spreads_voters: false,
     }
 }
 
