@@ -16,7 +16,7 @@ pub struct Command {
     pub buckets_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 240"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -148,6 +148,9 @@ pub mod command {
         TrimPatches(super::TrimPatches),
         #[prost(message, tag = "202")]
         ChangeDelegations(super::ChangeDelegations),
+        /// Only stores `dedupe.rpc_reply`, unless the key already has one.
+        #[prost(message, tag = "240")]
+        StoreReply(super::Done),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -163,6 +166,9 @@ pub struct Reply {
     /// once they are returned. Not part of a stored reply.
     #[prost(message, optional, tag = "3")]
     pub recall: ::core::option::Option<Recall>,
+    /// The encoded reply to the caller's request, without secrets. Only if the command has a `request_digest`.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub rpc_reply: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(
         oneof = "reply::Body",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110, 150, 151, 180"
@@ -235,6 +241,13 @@ pub struct Dedupe {
     /// Digest of the caller's request, 32 bytes. A different command under the same key is refused.
     #[prost(bytes = "bytes", tag = "5")]
     pub command_digest: ::prost::bytes::Bytes,
+    /// Digest of the RPC's name and request, which does not depend on the state. If set, it is stored in place of
+    /// `command_digest`, and the reply gets an `rpc_reply`. Since feature level 20.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub request_digest: ::prost::bytes::Bytes,
+    /// The part of the encoded reply that the proposer knows. Only with `request_digest`.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub rpc_reply: ::core::option::Option<::prost::bytes::Bytes>,
 }
 /// The user who made the request. Applying the command checks again that the user is enabled and the login has not
 /// ended.

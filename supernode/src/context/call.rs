@@ -75,6 +75,7 @@ impl RequestKey {
             key: scope_idempotency_key(principal.login, self.key).bytes().to_vec().into(),
             key_born_millis: self.born_millis,
             command_digest: fingerprint::of_request(command),
+            ..log::Dedupe::default()
         }
     }
 }

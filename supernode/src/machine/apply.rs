@@ -168,6 +168,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ChangeAccess(command) => Reply::AccessChanged(change_access::apply(at, &command)?),
         Command::ForgetStores(command) => Reply::Done(stores::dropped::apply::forget(at, &command)?),
         Command::ExpireStores(command) => Reply::Done(stores::dropped::apply::expire(at, &command)?),
+        Command::StoreReply(done) => Reply::Done(done),
         Command::AppendAudit(command) => {
             for record in command.records {
                 key_use::record(at.tables, &record)?;

@@ -72,7 +72,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
             levels::BACKUP_KEYS
         }
         Command::ForgetStores(_) => levels::KV_STORES,
-        Command::ExpireStores(_) | Command::LeaseFolds(_) | Command::TrimPatches(_) | Command::ChangeDelegations(_) => {
+        Command::StoreReply(_) | Command::ExpireStores(_) | Command::LeaseFolds(_) | Command::TrimPatches(_) | Command::ChangeDelegations(_) => {
             levels::SAFEGUARDS
         }
         Command::SaveProgress(_) => levels::UPLOAD_PROGRESS,

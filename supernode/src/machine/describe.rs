@@ -91,6 +91,7 @@ pub(crate) fn describe(
         | Command::Forget(_)
         | Command::ForgetStores(_)
         | Command::ExpireStores(_)
+        | Command::StoreReply(_)
         | Command::ForgetTier(_)
         | Command::MaintainSnapshots(_)
         | Command::RequireEncryption(_)

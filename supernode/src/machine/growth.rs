@@ -75,6 +75,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::ChangeTiers(_)
         | Command::ForgetTier(_)
         | Command::SsoLogin(_)
+        | Command::StoreReply(_)
         | Command::RequireEncryption(_)
         | Command::RegisterCluster(_)
         | Command::RotateSigningKey(_) => SpaceUse::Frees,

@@ -15,7 +15,7 @@ use crate::core::refusal::Refusal;
 /// Checks every integer field of `command`. Errors: `Invalid` if a value is too large.
 pub(super) fn check(command: &log::Command) -> Result<(), Refusal> {
     let mut largest = LargestNumber::default();
-    if let Some(log::Dedupe { user_id, key: _, key_born_millis, command_digest: _ }) = &command.dedupe {
+    if let Some(log::Dedupe { user_id, key: _, key_born_millis, command_digest: _, request_digest: _, rpc_reply: _ }) = &command.dedupe {
         largest.observe(None, &[*user_id, *key_born_millis]);
     }
     if let Some(body) = &command.body {
@@ -188,7 +188,7 @@ impl LargestNumber {
             Command::SsoLogin(it) => self.observe(None, &[it.quota_bytes.unwrap_or(0), it.wall_millis]),
             Command::RequireEncryption(log::RequireEncryption { required: _ }) => self.observe(None, &[]),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.observe(None, store_ids),
-            Command::ExpireStores(log::ExpireStores { window_millis: _ }) => {}
+            Command::ExpireStores(log::ExpireStores { window_millis: _ }) | Command::StoreReply(log::Done {}) => {}
             // `change_replication.rs` checks the limit, and `location.rs` checks the ids of damaged files.
             Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.observe(*caller, &[]),
             Command::PlanCopies(log::PlanCopies { conditions: _, scan_limit: _ })

@@ -289,6 +289,7 @@ fn keyed_delete(bench: &TestGroup, path: &str, born: u64) -> log::Command {
             key: vec![5; 16].into(),
             key_born_millis: born,
             command_digest: fingerprint::of_request(&body),
+            ..log::Dedupe::default()
         }),
         body: Some(body),
         entries_per_user_max: None,
@@ -393,6 +394,7 @@ fn the_replies_to_one_user_take_a_bounded_space() {
             key: vec![5; 16].into(),
             key_born_millis: begun,
             command_digest: vec![5; 32].into(),
+            ..log::Dedupe::default()
         }),
         body: Some(Command::MakeDirectory(making)),
         ..log::Command::default()

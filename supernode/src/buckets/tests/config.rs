@@ -170,6 +170,7 @@ fn retry_gets_the_first_reply_and_changes_nothing() {
             key: vec![5; 16].into(),
             key_born_millis: group.now,
             command_digest: fingerprint::of_request(&body),
+            ..log::Dedupe::default()
         };
         group.apply(log::Command { dedupe: Some(dedupe), body: Some(body), ..log::Command::default() }).refusal
     };

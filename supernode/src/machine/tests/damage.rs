@@ -118,6 +118,7 @@ fn populated_group() -> TestGroup {
             key: vec![9; 16].into(),
             key_born_millis: bench.now,
             command_digest: vec![1; 32].into(),
+            ..log::Dedupe::default()
         }),
         body: Some(Command::MakeDirectory(making)),
         entries_per_user_max: None,

@@ -136,6 +136,7 @@ fn keyed_directory(bench: &TestGroup, path: &str, key: u64) -> log::Command {
             key: u128::from(key).to_be_bytes().to_vec().into(),
             key_born_millis: bench.now,
             command_digest: fingerprint::of_request(&body),
+            ..log::Dedupe::default()
         }),
         body: Some(body),
         entries_per_user_max: None,

@@ -127,6 +127,7 @@ fn recall_neither_splits_a_batch_nor_is_stored_under_its_key() {
         key: vec![9; 16].into(),
         key_born_millis: group.now,
         command_digest: vec![1; 32].into(),
+        ..log::Dedupe::default()
     };
     let command = log::Command { dedupe: Some(dedupe), body: Some(Command::ChangeFiles(batch)), ..Default::default() };
     assert_eq!(group.apply(command.clone()).refusal.unwrap().code, "E_BUSY");
