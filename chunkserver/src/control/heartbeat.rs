@@ -213,6 +213,7 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
         read_micros: micros(disk.latency.read),
         write_micros: micros(disk.latency.write),
         sync_micros: micros(disk.latency.sync),
+        waiting_millis: 0,
         latency_is_fresh: disk.latency.is_fresh,
         unverified_millis: beat.scrubbed.age(disk, now).map(|age| micros(age) / 1000),
         file_system: disk.file_system.file_system.map(|id| FileSystemSpace {
@@ -232,6 +233,7 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
     let suspect = unreported.suspect.iter().take(REPORTS_PER_REQUEST_MAX);
     let hot = (beat.hot_chunks)(usage.iter().map(|disk| disk.records).sum());
     wire::HeartbeatRequest {
+        broken_links: Vec::new(),
         hot_attempts: id_list::encode(hot.into_iter().map(AttemptId::to_bytes)),
         cluster_id: beat.cluster.cluster_id().bytes().to_vec().into(),
         node_id: beat.cluster.node_id().get(),

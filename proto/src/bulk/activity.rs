@@ -8,8 +8,8 @@
 //! Invariant: only payload triggers PROGRESS. If both sides are waiting for each other, neither receives anything, so
 //! they time out.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use common::time::Clock;
@@ -26,6 +26,8 @@ struct Counts {
     read: AtomicU64,
     written: AtomicU64,
     payload: AtomicU64,
+    /// The bytes received on all connections to the same node.
+    total_read: OnceLock<Arc<AtomicU64>>,
 }
 
 impl Activity {
@@ -44,7 +46,15 @@ impl Activity {
         self.0.payload.load(Ordering::Relaxed)
     }
 
+    /// Also counts received bytes in `total` from now on.
+    pub(super) fn add_reads_to(&self, total: Arc<AtomicU64>) {
+        self.0.total_read.get_or_init(|| total);
+    }
+
     pub(super) fn add_read(&self, bytes: usize) {
+        if let Some(total) = self.0.total_read.get() {
+            total.fetch_add(bytes as u64, Ordering::Relaxed);
+        }
         self.0.read.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 

@@ -12,6 +12,7 @@ use common::ids::{AttemptId, ClusterId, NodeId};
 use common::net::{Duplex, Network};
 use common::time::{Clock, Instant};
 use common::tls::{self, Reloadable, Role};
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{ReadHalf, WriteHalf};
@@ -22,6 +23,7 @@ use super::blocks;
 use super::error::Error;
 use super::frame::{DataHead, FrameType, Malformed, RequestNumber};
 use super::handshake;
+use super::link::{self, Link};
 use super::message::Hello;
 use super::transport::{self, Frame, FrameReader, FrameWriter};
 
@@ -158,6 +160,7 @@ impl Inner {
                 request: RequestNumber::CONNECTION,
                 idle: true,
                 torn: false,
+                link: None,
             }),
             found => Err(Error::WrongNode {
                 node: target.node,
@@ -182,6 +185,8 @@ pub struct Connection {
     idle: bool,
     /// A frame is being written, or was written only in part: the stream cannot be used again.
     pub(super) torn: bool,
+    /// If set, requests fail as soon as this link is broken.
+    pub(super) link: Option<Arc<Link>>,
 }
 
 impl std::fmt::Debug for Connection {
@@ -207,6 +212,7 @@ impl Connection {
             request: RequestNumber::CONNECTION,
             idle: true,
             torn: false,
+            link: None,
         }
     }
 
@@ -246,7 +252,11 @@ impl Connection {
     pub(super) async fn await_reply(&mut self, what: &'static str, limit: Duration) -> Result<Frame, Error> {
         loop {
             let count = || self.activity.read();
-            let next = while_moving(&self.clock, limit, count, self.reader.next(), || {}).await;
+            let next = tokio::select! {
+                biased;
+                next = while_moving(&self.clock, limit, count, self.reader.next(), || {}) => next,
+                error = link::watch(self.link.as_ref(), || {}) => return Err(error),
+            };
             let node = self.target.node;
             let next = next.ok_or(Error::Timeout { node, what, limit })?;
             if let Some(frame) = self.classify_frame(next)? {
@@ -268,7 +278,13 @@ impl Connection {
             }
         };
         let count = || self.activity.moved();
-        while_moving(&self.clock, limit, count, writing, || reader.buffer_arrived()).await
+        let reader = Mutex::new(reader);
+        let read_progress = || reader.lock().buffer_arrived();
+        tokio::select! {
+            biased;
+            written = while_moving(&self.clock, limit, count, writing, read_progress) => written,
+            error = link::watch(self.link.as_ref(), read_progress) => Some(Err(io::Error::other(error))),
+        }
     }
 
     /// Reads the data of the last frame into `into` and verifies it against the checksums in `head` (P3). Reports
@@ -287,7 +303,11 @@ impl Connection {
             }
         };
         let (limit, count) = (self.deadlines.frame, || activity.read());
-        let received = while_moving(&self.clock, limit, count, reader.data(into), report).await;
+        let received = tokio::select! {
+            biased;
+            received = while_moving(&self.clock, limit, count, reader.data(into), report) => received,
+            error = link::watch(self.link.as_ref(), || {}) => return Err(error),
+        };
         let received = received.ok_or(Error::Timeout { node, what: "send the rest of a frame", limit })?;
         received.map_err(|error| Error::from_transport(node, error))?;
         let verified = blocks::verify(attempt, head.first_block, into, &head.checksums);

@@ -2,8 +2,8 @@
 //!
 //! [`grant`] defines what a node may be asked to do, and [`receipt`] proves what a node has stored. [`frame`] and
 //! [`message`] define the bytes on the wire, and [`transport`] reads and writes them. The client side is [`dial`]
-//! (connect), [`put`], [`get`], [`pipeline`] (many small puts on one connection) and [`pool`]. The server side is in
-//! the chunkserver.
+//! (connect), [`put`], [`get`], [`pipeline`] (many small puts on one connection), [`pool`] and [`link`] (whether a
+//! node can be reached). The server side is in the chunkserver.
 //!
 //! # Requests
 //!
@@ -55,6 +55,7 @@ pub mod transport;
 
 pub mod dial;
 pub mod get;
+pub mod link;
 pub mod pipeline;
 pub mod pool;
 pub mod put;

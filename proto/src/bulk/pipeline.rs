@@ -14,6 +14,7 @@ use super::blocks;
 use super::dial::Connection;
 use super::error::Error;
 use super::frame::{DATA_BYTES_MAX, DataHead, FrameType, Malformed, RequestNumber};
+use super::link::{self, Link};
 use super::message::{GetRequest, Goodbye, PutBegin, PutEnd};
 use super::receipt::Receipt;
 use super::transport::{self, Frame};
@@ -59,6 +60,7 @@ pub struct Pipeline {
     node: NodeId,
     jobs: mpsc::Sender<Job>,
     activity: Activity,
+    link: Option<Arc<Link>>,
     _alive: Arc<()>,
 }
 
@@ -74,6 +76,7 @@ impl Pipeline {
     pub fn start(connection: Connection) -> Self {
         let node = connection.target.node;
         let activity = connection.activity.clone();
+        let link = connection.link.clone();
         let (jobs, queue) = mpsc::channel(QUEUE_JOBS_MAX);
         let task = PipelineTask {
             inactivity: InactivityCounter::new(0),
@@ -85,7 +88,7 @@ impl Pipeline {
         };
         tokio::spawn(task.run());
         let _alive = Arc::new(());
-        Self { node, jobs, activity, _alive }
+        Self { node, jobs, activity, link, _alive }
     }
 
     /// The connection's byte counters.
@@ -127,8 +130,15 @@ impl Pipeline {
     async fn run<T>(&self, job: impl FnOnce(ResultSender<T>) -> Job) -> Result<T, Error> {
         let (done, outcome) = oneshot::channel();
         let broken = || Error::Broken { node: self.node, source: io::ErrorKind::BrokenPipe.into() };
-        self.jobs.send(job(done)).await.map_err(|_| broken())?;
-        outcome.await.map_err(|_| broken())?
+        let answer = async {
+            self.jobs.reserve().await.map_err(|_| broken())?.send(job(done));
+            outcome.await.map_err(|_| broken())?
+        };
+        tokio::select! {
+            biased;
+            answer = answer => answer,
+            error = link::watch(self.link.as_ref(), || {}) => Err(error),
+        }
     }
 }
 

@@ -2,19 +2,22 @@
 //!
 //! Invariant (P10): at most [`Limits::connections_max`] connections exist at once, idle ones included. Beyond that a
 //! caller waits for a limited time and then gets Busy. A connection whose last request did not complete cleanly is
-//! never reused.
+//! never reused, and neither is one whose [link](super::link) has broken. The one probe of each link does not count
+//! towards the limit, because the connections that wait for its result may fill the pool.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::ids::NodeId;
 use common::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
 use super::dial::{Connection, Dialer, Target};
 use super::error::Error;
+use super::link::{Link, Outage};
 use super::pipeline::Pipeline;
 
 common::settings! {
@@ -32,6 +35,8 @@ common::settings! {
         pub age_max: Duration = Duration::from_secs(30 * 60),
         /// How long a caller waits for a free connection.
         pub wait_max: Duration = Duration::from_secs(5),
+        /// Whether requests probe a silent node, and fail as soon as its link is broken instead of at their deadlines.
+        pub fails_fast: bool = false,
     }
 }
 
@@ -48,6 +53,8 @@ struct Inner {
     idle: Mutex<BTreeMap<Target, Vec<IdleConnection>>>,
     /// One pipeline per target and direction. Each pipeline is created on first use.
     pipelines: Mutex<BTreeMap<(Target, Direction), PipelineCell>>,
+    /// The link to the latest address of each node.
+    links: Mutex<BTreeMap<NodeId, Arc<Link>>>,
 }
 
 type PipelineCell = Arc<OnceCell<SharedPipeline>>;
@@ -82,6 +89,7 @@ impl Pool {
             free: Arc::new(Semaphore::new(limits.connections_max)),
             idle: Mutex::default(),
             pipelines: Mutex::default(),
+            links: Mutex::default(),
         }))
     }
 
@@ -91,12 +99,15 @@ impl Pool {
     /// The target cannot be reached, or no connection becomes free in time.
     pub async fn connection(&self, target: &Target) -> Result<Pooled, Error> {
         let inner = &self.0;
-        if let Some(idle) = inner.take_idle(target) {
+        let link = inner.link(target);
+        if let Some(idle) = inner.take_idle(&link) {
             return Ok(Pooled { held: Some((idle.connection, idle.permit)), pool: self.clone() });
         }
-        let permit = inner.acquire_permit(target).await?;
-        let connection = inner.dialer.connect(target).await?;
-        Ok(Pooled { held: Some((connection, permit)), pool: self.clone() })
+        tokio::select! {
+            biased;
+            opened = inner.open(&link) => Ok(Pooled { held: Some(opened?), pool: self.clone() }),
+            error = link.wait_until_broken(), if inner.limits.fails_fast => Err(error),
+        }
     }
 
     /// Opens a new connection to check that `target` responds; a hung process cannot accept one. The connection is
@@ -105,10 +116,25 @@ impl Pool {
     /// # Errors
     /// The same as for [`Pool::connection`].
     pub async fn probe(&self, target: &Target) -> Result<(), Error> {
-        let permit = self.0.acquire_permit(target).await?;
-        let connection = self.0.dialer.connect(target).await?;
+        let (connection, permit) = self.0.open(&self.0.link(target)).await?;
         self.0.release(connection, permit);
         Ok(())
+    }
+
+    /// Finds out in the background whether the link to `target` is broken, and if so, when it heals. Must be called
+    /// within a tokio runtime.
+    pub fn check_link(&self, target: &Target) {
+        self.0.link(target).start_probing();
+    }
+
+    /// Whether the link to `target` is known to be broken.
+    pub fn is_broken(&self, target: &Target) -> bool {
+        self.0.link(target).outage().is_some()
+    }
+
+    /// The nodes whose links are known to be broken.
+    pub fn outages(&self) -> BTreeMap<NodeId, Outage> {
+        self.0.links.lock().iter().filter_map(|(node, link)| Some((*node, link.outage()?))).collect()
     }
 
     /// Returns the pipeline to `target`, which all callers with small puts share.
@@ -126,16 +152,18 @@ impl Pool {
 
     async fn shared_pipeline(&self, target: &Target, direction: Direction) -> Result<Pipeline, Error> {
         let inner = &self.0;
-        let cell = inner.pipeline_cell(target, direction);
-        let shared = cell
-            .get_or_try_init(|| async {
-                let permit = inner.acquire_permit(target).await?;
-                let connection = inner.dialer.connect(target).await?;
-                let opened = connection.opened;
-                Ok::<_, Error>(SharedPipeline { pipeline: Pipeline::start(connection), opened, _permit: permit })
-            })
-            .await?;
-        Ok(shared.pipeline.clone())
+        let link = inner.link(target);
+        let cell = inner.pipeline_cell(&link, direction);
+        let start = || async {
+            let (connection, permit) = inner.open(&link).await?;
+            let opened = connection.opened;
+            Ok::<_, Error>(SharedPipeline { pipeline: Pipeline::start(connection), opened, _permit: permit })
+        };
+        tokio::select! {
+            biased;
+            shared = cell.get_or_try_init(start) => Ok(shared?.pipeline.clone()),
+            error = link.wait_until_broken(), if inner.limits.fails_fast => Err(error),
+        }
     }
 
     /// The number of open connections, idle ones included.
@@ -145,25 +173,44 @@ impl Pool {
 }
 
 impl Inner {
-    fn take_idle(&self, target: &Target) -> Option<IdleConnection> {
+    fn link(&self, target: &Target) -> Arc<Link> {
+        let mut links = self.links.lock();
+        if let Some(link) = links.get(&target.node).filter(|link| link.target == *target) {
+            link.record_use();
+            return Arc::clone(link);
+        }
+        links.retain(|_, link| !link.is_unused());
+        let link = Link::new(self.dialer.clone(), target.clone());
+        links.insert(target.node, Arc::clone(&link));
+        link
+    }
+
+    async fn open(&self, link: &Arc<Link>) -> Result<(Connection, OwnedSemaphorePermit), Error> {
+        let permit = self.acquire_permit(&link.target).await?;
+        let mut connection = Box::pin(link.connect()).await?;
+        connection.link = self.limits.fails_fast.then(|| Arc::clone(link));
+        Ok((connection, permit))
+    }
+
+    fn take_idle(&self, link: &Link) -> Option<IdleConnection> {
         drop(self.evict_idle());
         loop {
-            let mut found = self.idle.lock().get_mut(target)?.pop()?;
-            if found.connection.is_reusable() && !self.is_old(found.connection.opened) {
+            let mut found = self.idle.lock().get_mut(&link.target)?.pop()?;
+            if found.connection.is_reusable() && !self.is_old(link, found.connection.opened) {
                 return Some(found);
             }
         }
     }
 
-    fn is_old(&self, opened: Instant) -> bool {
-        self.dialer.clock().now().since(opened) > self.limits.age_max
+    fn is_old(&self, link: &Link, opened: Instant) -> bool {
+        self.dialer.clock().now().since(opened) > self.limits.age_max || link.broke_after(opened)
     }
 
-    fn pipeline_cell(&self, target: &Target, direction: Direction) -> PipelineCell {
+    fn pipeline_cell(&self, link: &Link, direction: Direction) -> PipelineCell {
         let mut pipelines = self.pipelines.lock();
-        let cell = pipelines.entry((target.clone(), direction)).or_default();
+        let cell = pipelines.entry((link.target.clone(), direction)).or_default();
         // Requests in progress on an old pipeline continue. The pipeline's connection closes when they complete.
-        if cell.get().is_some_and(|shared| !shared.pipeline.is_open() || self.is_old(shared.opened)) {
+        if cell.get().is_some_and(|shared| !shared.pipeline.is_open() || self.is_old(link, shared.opened)) {
             *cell = Arc::default();
         }
         Arc::clone(cell)

@@ -268,6 +268,9 @@ pub struct ReplicaLocation {
     pub from_tier: bool,
     #[prost(bool, tag = "11")]
     pub decodes: bool,
+    /// The node sends heartbeats, but its data port or this disk does not respond. Try other locations first.
+    #[prost(bool, tag = "50")]
+    pub unresponsive: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChunkLocation {

@@ -1097,6 +1097,13 @@ pub struct NodeStatus {
     /// The node's last heartbeat said that it has a master key.
     #[prost(bool, tag = "8")]
     pub encrypted: bool,
+    /// The ids of running nodes whose data port this node cannot connect to.
+    #[prost(uint64, repeated, tag = "50")]
+    pub unreachable_data_nodes: ::prost::alloc::vec::Vec<u64>,
+    /// The node sends heartbeats, but most other nodes, and at least two, cannot connect to its data port. New chunks
+    /// avoid it. If that lasts, its replicas are copied to other nodes.
+    #[prost(bool, tag = "51")]
+    pub data_unreachable: bool,
 }
 /// One disk of a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -36,6 +36,9 @@ pub struct DiskReport {
     /// Absent if unknown.
     #[prost(message, optional, tag = "35")]
     pub file_system: ::core::option::Option<super::super::names::v1::FileSystemSpace>,
+    /// How long its oldest unfinished operation has been running.
+    #[prost(uint64, tag = "50")]
+    pub waiting_millis: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatRequest {
@@ -77,6 +80,20 @@ pub struct HeartbeatRequest {
     /// Those of `verified_replicas` that were not found intact, for any reason.
     #[prost(bytes = "bytes", repeated, tag = "14")]
     pub failed_verifications: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The nodes whose data port this node cannot connect to.
+    #[prost(message, repeated, tag = "50")]
+    pub broken_links: ::prost::alloc::vec::Vec<BrokenLink>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokenLink {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The time since the link was found broken.
+    #[prost(uint64, tag = "2")]
+    pub age_millis: u64,
+    /// The time since the latest failed attempt to connect began.
+    #[prost(uint64, tag = "3")]
+    pub probe_age_millis: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataPlaneKey {
@@ -129,6 +146,13 @@ pub struct HeartbeatReply {
     /// Present if the request had a `kv` report.
     #[prost(message, optional, tag = "14")]
     pub kv: ::core::option::Option<KvDirectory>,
+    /// Disks of the cluster that do not respond while enough others do. Writes stop waiting for them, and reads try them
+    /// last.
+    #[prost(bytes = "bytes", repeated, tag = "50")]
+    pub stalled_disks: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The nodes whose data port most other nodes cannot connect to.
+    #[prost(uint64, repeated, tag = "51")]
+    pub unreachable_nodes: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseCopiesRequest {

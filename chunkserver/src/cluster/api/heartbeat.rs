@@ -284,6 +284,8 @@ async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Resu
     };
     Ok(wire::HeartbeatReply {
         kv: None,
+        stalled_disks: Vec::new(),
+        unreachable_nodes: Vec::new(),
         cluster_time_millis: cluster.group.now().as_millis(),
         epoch: leadership.epoch.get(),
         keys: overview

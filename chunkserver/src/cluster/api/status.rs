@@ -262,6 +262,8 @@ fn nodes(
             needed_because: String::new(),
         };
         wire::NodeStatus {
+            unreachable_data_nodes: Vec::new(),
+            data_unreachable: false,
             member: Some(member),
             state: node_state(row.state).into(),
             load: said.map(|said| said.load),

@@ -170,6 +170,7 @@ fn reply(outcome: Outcome) -> SealReply {
 fn locate(world: &World, state: &mut State, receipt: &Receipt) -> ChunkLocation {
     let (statement, code) = (&receipt.statement, state.code);
     let mut replica = |node: u64, decodes| ReplicaLocation {
+        unresponsive: false,
         from_tier: decodes,
         decodes,
         node_id: node,

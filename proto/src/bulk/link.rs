@@ -1,0 +1,197 @@
+//! Whether one node can be reached, as all connections of a pool to that node see it.
+//!
+//! A network that drops packets leaves open connections silent, and so does a node that is merely slow. A new
+//! connection (a probe) tells the two apart. A link is *broken* from the time that a new connection fails while no byte
+//! arrives from the node, until a new connection succeeds.
+//!
+//! Invariant (P10, P16): at most one probe per link runs at a time. It runs in the background, so no request has to
+//! wait to find out that a link is still broken.
+
+use std::io::{self, ErrorKind};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use common::time::Instant;
+use parking_lot::Mutex;
+
+use super::dial::{Connection, Dialer, Target};
+use super::error::Error;
+
+/// How long a node may be silent during a request before it is probed. PROGRESS frames come more often.
+const SILENCE_MAX: Duration = Duration::from_millis(1250);
+/// How often a waiting request checks whether its link is broken.
+const CHECK_PERIOD: Duration = Duration::from_millis(250);
+const PROBE_PAUSE: Duration = Duration::from_millis(500);
+/// After this many failed probes in a row, a link is broken even if bytes still arrive. A stateful firewall blocks only
+/// new connections.
+const FAILED_PROBES_MAX: u32 = 3;
+/// An unused link is forgotten after this time, because its node may have been retired or have a new address.
+const UNUSED_MAX: Duration = Duration::from_secs(300);
+/// `ENFILE` and `EMFILE`.
+const OUT_OF_DESCRIPTORS: [i32; 2] = [23, 24];
+
+/// The evidence that a link is broken.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Outage {
+    /// When the link was found broken.
+    pub since: Instant,
+    /// When the latest failed attempt to connect began.
+    pub probed: Instant,
+}
+
+#[derive(Debug)]
+pub(super) struct Link {
+    pub(super) target: Target,
+    dialer: Dialer,
+    /// Changes whenever bytes arrive from the node, on any connection.
+    received: Arc<AtomicU64>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    outage: Option<Outage>,
+    /// When the latest outage was found, even if it is over.
+    last_broken: Option<Instant>,
+    used: Instant,
+    is_probing: bool,
+}
+
+impl Link {
+    pub(super) fn new(dialer: Dialer, target: Target) -> Arc<Self> {
+        let state = State { used: dialer.clock().now(), ..State::default() };
+        Arc::new(Self { target, dialer, received: Arc::default(), state: Mutex::new(state) })
+    }
+
+    pub(super) fn record_use(&self) {
+        self.state.lock().used = self.dialer.clock().now();
+    }
+
+    pub(super) fn is_unused(&self) -> bool {
+        self.dialer.clock().now().since(self.state.lock().used) > UNUSED_MAX
+    }
+
+    pub(super) fn outage(&self) -> Option<Outage> {
+        self.state.lock().outage
+    }
+
+    /// Whether the link broke after `opened`. A connection from that time may stay in TCP's retransmission backoff long
+    /// after the link has healed.
+    pub(super) fn broke_after(&self, opened: Instant) -> bool {
+        self.state.lock().last_broken.is_some_and(|broken| broken > opened)
+    }
+
+    /// Opens a connection, and records the outcome.
+    pub(super) async fn connect(self: &Arc<Self>) -> Result<Connection, Error> {
+        let began = self.dialer.clock().now();
+        let received = self.received();
+        let outcome = self.dialer.connect(&self.target).await;
+        match &outcome {
+            Ok(connection) => {
+                connection.activity.add_reads_to(Arc::clone(&self.received));
+                self.received.fetch_add(1, Ordering::Relaxed);
+                self.state.lock().outage = None;
+            }
+            Err(error) if is_unreachable(error) => {
+                if self.received() == received {
+                    self.record_outage(began);
+                }
+                self.start_probing();
+            }
+            Err(_) => {}
+        }
+        outcome
+    }
+
+    /// Probes the node in the background until it answers.
+    pub(super) fn start_probing(self: &Arc<Self>) {
+        let was_probing = std::mem::replace(&mut self.state.lock().is_probing, true);
+        if !was_probing {
+            tokio::spawn(probe_until_reachable(Arc::downgrade(self)));
+        }
+    }
+
+    /// Returns once the link is broken. It waits briefly even then, so that a node that is back can be used at once.
+    pub(super) async fn wait_until_broken(&self) -> Error {
+        loop {
+            self.dialer.clock().sleep(CHECK_PERIOD).await;
+            if self.outage().is_some() {
+                return self.error();
+            }
+        }
+    }
+
+    fn record_outage(&self, probed: Instant) {
+        let now = self.dialer.clock().now();
+        let mut state = self.state.lock();
+        let known = state.outage.unwrap_or(Outage { since: now, probed });
+        state.outage = Some(Outage { since: known.since, probed: probed.max(known.probed) });
+        state.last_broken = Some(known.since);
+    }
+
+    fn received(&self) -> u64 {
+        self.received.load(Ordering::Relaxed)
+    }
+
+    fn error(&self) -> Error {
+        let source = io::Error::new(ErrorKind::TimedOut, "it does not answer new connections");
+        Error::Connect { node: self.target.node, address: self.target.address.clone(), source }
+    }
+}
+
+/// Runs beside a request: probes the node whenever it is silent, and returns once the link is both silent and broken.
+/// Never returns without a link. A request that is not reading receives the waiting bytes in `before_check`.
+pub(super) async fn watch(link: Option<&Arc<Link>>, before_check: impl Fn()) -> Error {
+    let Some(link) = link else {
+        return std::future::pending().await;
+    };
+    let clock = link.dialer.clock();
+    loop {
+        let received = link.received();
+        clock.sleep(SILENCE_MAX).await;
+        before_check();
+        while link.received() == received {
+            if link.outage().is_some() {
+                return link.error();
+            }
+            link.record_use();
+            link.start_probing();
+            clock.sleep(CHECK_PERIOD).await;
+            before_check();
+        }
+    }
+}
+
+async fn probe_until_reachable(link: Weak<Link>) {
+    let mut failures = 0;
+    while let Some(link) = link.upgrade() {
+        let clock = link.dialer.clock();
+        let began = clock.now();
+        let has_failed = link.connect().await.is_err_and(|error| is_unreachable(&error));
+        failures = if has_failed { failures + 1 } else { 0 };
+        if failures >= FAILED_PROBES_MAX {
+            link.record_outage(began);
+        }
+        clock.sleep(PROBE_PAUSE).await;
+        let is_unused = link.is_unused();
+        let mut state = link.state.lock();
+        if is_unused || (!has_failed && state.outage.is_none()) {
+            state.outage = None;
+            state.is_probing = false;
+            return;
+        }
+    }
+}
+
+/// Whether a failure to connect lies with the path. A node that rejects or closes the connection was reached.
+fn is_unreachable(error: &Error) -> bool {
+    let Error::Connect { source, .. } = error else {
+        return matches!(error, Error::Timeout { .. } | Error::WrongNode { .. });
+    };
+    let was_reached = matches!(
+        source.kind(),
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::InvalidData
+    );
+    !was_reached && !source.raw_os_error().is_some_and(|code| OUT_OF_DESCRIPTORS.contains(&code))
+}
