@@ -9,6 +9,7 @@ use common::ids::{AttemptId, ClusterId, ClusterUploadSeq, Digest, DiskId, Epoch,
 use common::time::ClusterTime;
 use dbfs_tests::allocated;
 use dbfs_tests::fuzz::{Target, run};
+use futures::FutureExt;
 use prost::Message;
 use prost::bytes::Bytes;
 use tonic::{Code, Status};
@@ -19,7 +20,7 @@ use crate::bulk::grant::{Grant, Operation};
 use crate::bulk::message::{Body, Failure, GetEnd, GetRequest, Goodbye, Hello, PutBegin, PutEnd};
 use crate::bulk::receipt::{Copy, Receipt, Statement};
 use crate::bulk::transport::{Frame, FrameReader};
-use crate::control::{decoded_bytes, example, fuzz_targets};
+use crate::control::{decoded_bytes, example, fuzz_targets, tunnel};
 use crate::erasure::{self, Label};
 use crate::error::{ErrorCode, RpcError};
 use crate::metadata::{format_seconds, parse_seconds};
@@ -82,6 +83,13 @@ fn receipt(statement: &Statement) -> Receipt {
 fn genuine_statement(bytes: &[u8]) -> Option<Statement> {
     let Receipt { statement, copies } = Receipt::decode(bytes).ok()?;
     copies.iter().any(|copy| copy.is_genuine(&statement, &keys())).then_some(statement)
+}
+
+#[test]
+fn tunnel_headers_are_refused_or_round_trip() {
+    let examples = [tunnel::Header::To("s1:7001".to_owned()), tunnel::Header::From("[::1]:40000".parse().unwrap())];
+    let read = |mut bytes: &[u8]| tunnel::Header::read(&mut bytes).now_or_never()?.ok();
+    run(&[Target::new("tunnel header", examples, tunnel::Header::encode, read)]);
 }
 
 #[test]

@@ -2,20 +2,24 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use common::ids::Digest;
 use common::net::Network;
 use common::tls::{self, Reloadable, Role};
+use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tonic::Status;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::coalescing_writer::CoalescingWriter;
+use super::tunnel::{self, Header};
 use super::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -65,17 +69,6 @@ pub(super) struct Handshakes {
     pub(super) other_role: Mutex<Option<Role>>,
 }
 
-/// Like [`connect`], and records the outcomes in `handshakes`.
-pub(super) fn connect_recorded(
-    network: &Network,
-    address: &str,
-    role: &Role,
-    config: Reloadable<ClientConfig>,
-    handshakes: Arc<Handshakes>,
-) -> Result<Channel, tls::Error> {
-    open(network, address, role, config, Arc::new(|_| true), handshakes)
-}
-
 /// Like [`connect`], but accepts only a process whose public key passes `check`. Every new connection of the channel is
 /// checked.
 pub fn connect_to_key(
@@ -85,58 +78,90 @@ pub fn connect_to_key(
     config: impl Into<Reloadable<ClientConfig>>,
     check: ServerCheck,
 ) -> Result<Channel, tls::Error> {
-    open(network, address, role, config.into(), check, Arc::default())
+    let connector = PeerConnector::new(network, address, role, config.into(), check)?;
+    Ok(endpoint().connect_with_connector_lazy(connector))
 }
 
-fn open(
-    network: &Network,
-    address: &str,
-    role: &Role,
-    config: Reloadable<ClientConfig>,
-    check: ServerCheck,
-    handshakes: Arc<Handshakes>,
-) -> Result<Channel, tls::Error> {
-    let reach = PeerConnector {
-        network: network.clone(),
-        address: address.to_owned(),
-        name: tls::expected_name(role)?,
-        role: role.clone(),
-        config,
-        is_untrusted: Arc::default(),
-        check,
-        handshakes,
-    };
-    let connector = tower::service_fn(move |_: Uri| {
-        let reach = reach.clone();
-        async move { reach.open().await.map(CoalescingWriter::new).map(TokioIo::new) }
-    });
+fn endpoint() -> Endpoint {
     // The URI only fills HTTP/2's `:authority`. The connector chooses the address and verifies the certificate.
-    Ok(Endpoint::from_static("https://dbfs.internal")
+    Endpoint::from_static("https://dbfs.internal")
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .connect_with_connector_lazy(connector))
 }
 
+/// Opens the connections of a channel.
 #[derive(Clone)]
-struct PeerConnector {
+pub(super) struct PeerConnector {
     network: Network,
     address: String,
+    /// The member that forwards the connections, if they are not direct.
+    relay: Option<String>,
     name: ServerName<'static>,
     role: Role,
     config: Reloadable<ClientConfig>,
     check: ServerCheck,
     /// Whether the last handshake failed because of the certificate. If so, the failure is already logged.
     is_untrusted: Arc<AtomicBool>,
-    handshakes: Arc<Handshakes>,
+    pub(super) handshakes: Arc<Handshakes>,
+}
+
+impl tower::Service<Uri> for PeerConnector {
+    type Response = TokioIo<CoalescingWriter<TlsStream<common::net::Connection>>>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
+
+    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _uri: Uri) -> Self::Future {
+        let connector = self.clone();
+        Box::pin(async move { Ok(TokioIo::new(CoalescingWriter::new(connector.open().await?))) })
+    }
 }
 
 impl PeerConnector {
+    pub(super) fn new(
+        network: &Network,
+        address: &str,
+        role: &Role,
+        config: Reloadable<ClientConfig>,
+        check: ServerCheck,
+    ) -> Result<Self, tls::Error> {
+        Ok(Self {
+            network: network.clone(),
+            address: address.to_owned(),
+            relay: None,
+            name: tls::expected_name(role)?,
+            role: role.clone(),
+            config,
+            is_untrusted: Arc::default(),
+            check,
+            handshakes: Arc::default(),
+        })
+    }
+
+    /// Opens a channel, through `relay` if one is given, and waits until it is connected.
+    pub(super) fn connect(&self, relay: Option<String>) -> BoxFuture<'static, Result<Channel, Status>> {
+        let connector = Self { relay, ..self.clone() };
+        Box::pin(async move {
+            endpoint().connect_with_connector(connector).await.map_err(|error| Status::from_error(Box::new(error)))
+        })
+    }
+
     async fn open(self) -> Result<TlsStream<common::net::Connection>, BoxError> {
-        let stream = self.network.connect(&self.address).await?;
+        let stream = match &self.relay {
+            None => self.network.connect(&self.address).await?,
+            Some(relay) => {
+                tracing::debug!(address = self.address, relay, "connecting through another member");
+                let header = Header::To(self.address.clone());
+                tunnel::open(&self.network, relay, &self.role, &self.config.current(), &header).await?
+            }
+        };
         let name = self.name.to_str().into_owned();
         let outcome = TlsConnector::from(self.config.current()).connect(self.name, stream).await;
         let reason = match &outcome {

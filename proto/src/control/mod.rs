@@ -9,11 +9,12 @@ mod channels;
 mod coalescing_writer;
 mod connect;
 mod follow;
+mod link;
 mod service;
 mod shape;
+pub mod tunnel;
 pub(crate) mod unary;
 
-pub use channels::ChannelPool;
 pub use coalescing_writer::CoalescingWriter;
 pub(crate) use connect::UntrustedPeer;
 pub use connect::{ServerCheck, connect, connect_to_key};

@@ -48,6 +48,9 @@ struct UnansweredCall {
 }
 
 impl RemoteGroup {
+    /// A placeholder address for a caller that is a member itself, and answers its own attempts. It is never dialed.
+    pub const THIS_PROCESS: &'static str = "this node";
+
     /// Creates a group that knows only the addresses in `seeds`. Replies never replace the seeds.
     pub fn new(whom: impl Into<String>, role: Role, seeds: Vec<String>) -> Self {
         Self { whom: whom.into(), role, state: Mutex::new(State { seeds, ..State::default() }) }

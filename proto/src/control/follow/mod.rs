@@ -11,7 +11,7 @@
 //!
 //! Consecutive calls to one group share the deadline. If the group has no quorum, a caller therefore waits for one
 //! deadline in total, not one per call. An unresponsive member delays a call by at most `FIRST_TRY_MAX` before the next
-//! member is asked. Everything in [`RemoteGroup`] is only a hint.
+//! member is asked. `route.rs` avoids broken network paths. Everything in [`RemoteGroup`] is only a hint.
 //!
 //! A lost attempt (no answer, or an "outcome unknown" answer) may have been applied. Requests that change state are
 //! therefore idempotent, or carry a key by which the servers recognise a retry (P4).
@@ -19,10 +19,10 @@
 //! Control requests carry the caller's deadline. Just before the deadline, the server replies `E_DEADLINE` if its group
 //! has a quorum, and `E_NO_LEADER` otherwise. By default, a client gives up after 7 s without any response. That limit
 //! rises to 35 s once the client has sent or received file data, or if the server appears overloaded rather than dead.
-//! A server with a hung disk appears overloaded, so a request to it takes 35 s to fail.
 
 mod group;
 mod retry;
+mod route;
 #[cfg(test)]
 mod tests;
 
@@ -34,18 +34,19 @@ use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
 use common::tls::{Reloadable, Role};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use rustls::ClientConfig;
 use tonic::transport::Channel;
-use tonic::{Code, Request};
+use tonic::{Code, Request, Status};
 
-use super::ChannelPool;
+use super::channels::ChannelPool;
 use super::unary::{Answer, Rpc, malformed, send_encoded};
 use crate::error::{ErrorCode, RpcError};
 use crate::trace::{TRACE_PARENT_HEADER, TraceParent};
 pub use group::RemoteGroup;
 pub use retry::CallError;
 use retry::{FIRST_TRY_MAX, RetryState};
+use route::RouteFinder;
 
 /// The group, member and time limits of a call.
 #[derive(Clone, Copy)]
@@ -127,7 +128,8 @@ impl Patience {
 pub struct MemberChannel {
     /// The member's control address.
     pub address: String,
-    channel: Channel,
+    /// The connection, or the reason why there is none.
+    channel: Result<Channel, Status>,
     time_limit: Duration,
 }
 
@@ -144,7 +146,10 @@ impl MemberChannel {
 
     /// Sends `request` to the RPC `path` of this member.
     pub fn send(&self, path: &'static str, request: Request<Bytes>) -> Answer<'static, Bytes> {
-        send_encoded(self.channel.clone(), path, request)
+        match self.channel.clone() {
+            Ok(channel) => send_encoded(channel, path, request),
+            Err(status) => Box::pin(std::future::ready(Err(status))),
+        }
     }
 }
 
@@ -163,7 +168,7 @@ pub struct GroupClient {
 impl GroupClient {
     /// A client with its own connections. For the requirements on `tls`, see [`super::connect`].
     pub fn new(network: Network, tls: impl Into<Reloadable<ClientConfig>>, clock: Clock, random: Random) -> Self {
-        Self { channels: ChannelPool::new(network, tls), clock, random, shares_deadlines: true }
+        Self { channels: ChannelPool::new(network, tls.into(), clock.clone()), clock, random, shares_deadlines: true }
     }
 
     /// Gives every call its own deadline. Use it if the calls belong to different users, so that one user's failed call
@@ -175,7 +180,21 @@ impl GroupClient {
 
     /// If the last handshake with `address` showed a role other than `expected`, returns that role.
     pub fn other_role_at(&self, address: &str, expected: &Role) -> Option<Role> {
-        self.channels.get_or_open(address, expected).ok()?.handshakes.other_role.lock().clone()
+        self.channels.link(address, expected).ok()?.handshakes().other_role.lock().clone()
+    }
+
+    /// Returns those of `addresses` at which no process of `role` answers this caller directly within `time_limit`.
+    /// Pings all of them at once, over the pooled connections.
+    pub async fn find_unreachable(&self, role: &Role, addresses: &[String], time_limit: Duration) -> Vec<String> {
+        let mut pings = Vec::new();
+        for address in addresses {
+            pings.push(async move {
+                let link = self.channels.link(address, role).ok()?;
+                let answer = self.clock.timeout(time_limit, link.answers_directly()).await;
+                (answer != Some(true)).then(|| address.clone())
+            });
+        }
+        join_all(pings).await.into_iter().flatten().collect()
     }
 
     /// Sends `request` until a member answers or the time is up.
@@ -221,13 +240,13 @@ impl GroupClient {
         // Set when a member does not answer but is known to be alive. Cleared when any member reports a specific error.
         let mut is_slow = false;
         loop {
-            let Some(address) = retries.pick(&ask.group.order(ask.of_leader)) else {
+            let Some(mut address) = retries.pick(&ask.group.order(ask.of_leader)) else {
                 let nobody = RpcError::new(Kind::Retry, ErrorCode::Transport, "no address is known");
                 return Err(retries.into_error(nobody));
             };
             let left = patience().limit(ask, is_slow).saturating_sub(self.clock.now().since(since));
             let time_limit = retries.time_limit(patience().call_timeout, left) + ask.server_wait;
-            let error = match self.try_once(ask, &address, time_limit, send).await {
+            let error = match self.try_once(ask, &mut address, &mut retries, time_limit, send).await {
                 Ok(value) => {
                     ask.group.record_answer(&address, ask.of_leader);
                     if ask.of_group {
@@ -242,12 +261,12 @@ impl GroupClient {
                 }
                 Err(Failure::Silence { lives }) => {
                     is_slow |= lives;
-                    self.channels.forget(&address, &ask.group.role);
                     retries.record_timeout(&address, self.clock.now());
                     RpcError::new(Kind::Retry, ErrorCode::Transport, format!("{address} does not answer"))
                 }
             };
             let now = self.clock.now();
+            retries.record_leader_hint(&address, &error, now);
             let leader = retries.redirect_target(&address, &error, now);
             tracing::debug!(call = ask.call, %address, %error, code = %error.code, leader, "attempt failed");
             if matches!(error.kind, Kind::NotLeader | Kind::Retry) || error.code == ErrorCode::Untrusted {
@@ -262,6 +281,7 @@ impl GroupClient {
             let is_busy =
                 error.kind == Kind::Busy || matches!(error.error_code(), ErrorCode::TicketKey | ErrorCode::Deadline);
             let limit = patience().limit(ask, is_busy || is_slow);
+            let limit = retries.extend_for_election(limit, since).min(patience().limit(ask, true)).max(limit);
             let counted_from = if is_busy { begun } else { since };
             // The wait counts toward the limit, and no attempt begins after the limit. The exception is an immediate
             // redirect, which shows that the group has a leader again.
@@ -281,26 +301,46 @@ impl GroupClient {
         }
     }
 
+    /// Makes one attempt. If another member connects sooner than `address`, asks that member and updates `address`.
     async fn try_once(
         &self,
         ask: CallSpec<'_>,
-        address: &str,
+        address: &mut String,
+        retries: &mut RetryState,
         time_limit: Duration,
         send: &SendAttempt<'_>,
     ) -> Result<Bytes, Failure> {
-        let pooled = self.channels.get_or_open(address, &ask.group.role);
-        let pooled =
-            pooled.map_err(|error| Failure::Error(RpcError::new(Kind::Fatal, ErrorCode::Tls, chain(&error))))?;
-        let connections = pooled.handshake_count();
-        let member = MemberChannel { address: address.to_owned(), channel: pooled.channel.clone(), time_limit };
-        match self.clock.timeout(time_limit, send(member)).await {
+        let routes = RouteFinder { channels: &self.channels, clock: &self.clock, group: ask.group };
+        let route = routes.find(address, retries, time_limit).await;
+        let route = route.map_err(|error| Failure::Error(RpcError::new(Kind::Fatal, ErrorCode::Tls, chain(&error))))?;
+        if route.address != *address {
+            ask.group.record_failure(address, None);
+            retries.record_asked(&route.address);
+            address.clone_from(&route.address);
+        }
+        let channel = route.path.as_ref().map(|path| path.channel.clone()).map_err(Status::clone);
+        let member = MemberChannel { address: address.clone(), channel, time_limit };
+        let answer = tokio::select! {
+            biased;
+            answer = self.clock.timeout(time_limit, send(member)) => answer,
+            () = routes.wait_until_broken(&route, time_limit) => None,
+        };
+        match answer {
             Some(Ok(response)) => Ok(response.into_inner()),
             // The server or the transport may report the timeout before the local timer fires. That counts as no answer
             // too.
             Some(Err(status)) if !matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) => {
-                Err(Failure::Error(status.into()))
+                let error = RpcError::from(status);
+                let is_lost = error.kind == Kind::Retry && error.code == ErrorCode::Transport;
+                if is_lost || error.code == ErrorCode::Untrusted {
+                    route.discard();
+                }
+                Err(Failure::Error(error))
             }
-            _ => Err(Failure::Silence { lives: pooled.handshake_count() > connections }),
+            _ => {
+                route.discard();
+                Err(Failure::Silence { lives: route.has_new_handshake() })
+            }
         }
     }
 }

@@ -24,6 +24,10 @@ const REDIRECTS_AT_ONCE_MAX: u32 = 3;
 /// How long to ignore redirects to a member that timed out. An election takes up to 2 s.
 const BACKED_OFF_FOR: Duration = Duration::from_secs(2);
 
+/// How long a call continues after a member has last named a leader, even beyond its deadline. A group needs some
+/// seconds to notice that its leader is unreachable, and only then holds the election.
+const ELECTION_GRACE: Duration = Duration::from_secs(3);
+
 /// Why a call failed.
 #[derive(Debug)]
 pub enum CallError {
@@ -46,6 +50,15 @@ impl From<CallError> for RpcError {
     }
 }
 
+/// One member's statement that another member leads.
+struct Redirect {
+    witness: String,
+    leader: String,
+    at: Instant,
+    /// Whether the witness has since answered that it knows no leader.
+    is_withdrawn: bool,
+}
+
 pub(super) struct RetryState {
     backoff: Backoff,
     /// The members asked in the current round. A round ends when all members have been asked.
@@ -56,6 +69,7 @@ pub(super) struct RetryState {
     next: Option<String>,
     /// Redirects followed since the last wait.
     redirects: u32,
+    last_redirect: Option<Redirect>,
     silences: u32,
     /// Members that timed out, each with a deadline. Redirects to a member are ignored until its deadline, because the
     /// group may be electing a new leader.
@@ -74,6 +88,7 @@ impl RetryState {
             tried: Vec::new(),
             next: None,
             redirects: 0,
+            last_redirect: None,
             silences: 0,
             backed_off: Vec::new(),
             answer: None,
@@ -91,12 +106,42 @@ impl RetryState {
             };
             fresh.or_else(again).cloned()
         })?;
+        self.record_asked(&address);
+        Some(address)
+    }
+
+    pub(super) fn record_asked(&mut self, address: &str) {
         for seen in [&mut self.asked, &mut self.tried] {
-            if !seen.contains(&address) {
-                seen.push(address.clone());
+            if !seen.iter().any(|seen| seen == address) {
+                seen.push(address.to_owned());
             }
         }
-        Some(address)
+    }
+
+    /// Whether `address` was asked in the current round.
+    pub(super) fn has_asked(&self, address: &str) -> bool {
+        self.asked.iter().any(|asked| asked == address)
+    }
+
+    /// Records the leader that the member at `address` names in `error`, or that it names none.
+    pub(super) fn record_leader_hint(&mut self, address: &str, error: &RpcError, now: Instant) {
+        if let Some(leader) = error.leader.clone().filter(|leader| leader != address) {
+            self.last_redirect = Some(Redirect { witness: address.to_owned(), leader, at: now, is_withdrawn: false });
+        } else if let Some(last) = &mut self.last_redirect {
+            last.is_withdrawn |= last.witness == address;
+        }
+    }
+
+    /// The member that names `address` as the leader, and therefore probably reaches it.
+    pub(super) fn witness_of(&self, address: &str) -> Option<&str> {
+        let last = self.last_redirect.as_ref()?;
+        (last.leader == address && !last.is_withdrawn).then_some(last.witness.as_str())
+    }
+
+    /// Extends `limit`, which counts from `since`, by at most [`ELECTION_GRACE`].
+    pub(super) fn extend_for_election(&self, limit: Duration, since: Instant) -> Duration {
+        let Some(last) = &self.last_redirect else { return limit };
+        limit.max(last.at.since(since).min(limit) + ELECTION_GRACE.min(limit / 2))
     }
 
     /// The timeout of the next attempt. `left` is the time remaining until the call's deadline.

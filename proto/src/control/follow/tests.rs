@@ -6,7 +6,7 @@ use std::sync::Arc;
 use common::tls::{self, Role};
 use parking_lot::Mutex;
 use rustls::RootCertStore;
-use tonic::{Response, Status};
+use tonic::Response;
 
 use super::*;
 use crate::names::v1::Endpoint;
@@ -17,6 +17,10 @@ enum Behavior {
     Yes,
     /// Another member leads.
     Leads(&'static str),
+    /// Like `Leads` for this many milliseconds of the call, then like `NoLeader`.
+    LeadsUntil(&'static str, u128),
+    /// Like `NoLeader` for this many milliseconds of the call, then like `Yes`.
+    ElectedAt(u128),
     NoLeader,
     /// Busy; retry after this many milliseconds.
     Busy(u64),
@@ -35,10 +39,12 @@ enum Behavior {
     Lost,
 }
 
-use Behavior::{Busy, Down, Late, Leads, Lost, NoLeader, Nothing, Refuses, Slow, Untrusted, Yes};
+use Behavior::{
+    Busy, Down, ElectedAt, Late, Leads, LeadsUntil, Lost, NoLeader, Nothing, Refuses, Slow, Untrusted, Yes,
+};
 
 impl Behavior {
-    async fn answer(self) -> Result<Response<Bytes>, Status> {
+    async fn answer(self, elapsed: Duration) -> Result<Response<Bytes>, Status> {
         let error = match self {
             Yes => return Ok(Response::new(Bytes::new())),
             Nothing | Slow => return std::future::pending().await,
@@ -46,7 +52,11 @@ impl Behavior {
             Untrusted => RpcError::new(Kind::Denied, "E_UNTRUSTED", "invalid peer certificate"),
             Lost => return Err(Status::unknown("connection reset")),
             Leads(leader) => RpcError::not_leader(Some(leader.to_owned())),
-            NoLeader => RpcError::not_leader(None),
+            LeadsUntil(leader, millis) => {
+                RpcError::not_leader((elapsed.as_millis() < millis).then(|| leader.to_owned()))
+            }
+            ElectedAt(millis) if elapsed.as_millis() >= millis => return Ok(Response::new(Bytes::new())),
+            NoLeader | ElectedAt(_) => RpcError::not_leader(None),
             Busy(millis) => RpcError::new(Kind::Busy, "E_BUSY", "later").retry_after(Duration::from_millis(millis)),
             Late => RpcError::new(Kind::Retry, "E_DEADLINE", "later"),
             Refuses => RpcError::new(Kind::Denied, "E_DENIED", "no"),
@@ -118,6 +128,12 @@ const SITUATIONS: &[Situation] = &[
         Some("a"),
         [&[Slow, NoLeader], &[Down], &[Down]],
         &["a@0, b@1.5, c@1.5, a@1.5, b@1.5, .., E_NO_LEADER after 6 s"],
+    ),
+    (
+        "the leader refuses connections, and its successor is elected just after the deadline",
+        Some("b"),
+        [&[LeadsUntil("b", 6000)], &[Down], &[ElectedAt(7500)]],
+        &["b@0, a@0, b@0, c@0, a@0, .., ok"],
     ),
     ("the leader refuses", Some("b"), [&[], &[Refuses], &[]], &["b@0, E_DENIED after 0 s"]),
     (
@@ -208,14 +224,14 @@ impl Installation {
             asked.lock().push(format!("{}@{}", member.address, halves as f64 / 2.0));
             let says = self.next(&member.address);
             if matches!(says, Slow) {
-                let pooled = self.client.channels.get_or_open(&member.address, &self.group.role).unwrap();
-                pooled.handshakes.completed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+                let link = self.client.channels.link(&member.address, &self.group.role).unwrap();
+                link.handshakes().completed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             }
             Box::pin(async move {
                 if matches!(says, Late) {
                     clock.sleep(member.time_limit * 2 / 3).await;
                 }
-                says.answer().await
+                says.answer(clock.now().since(begun)).await
             })
         };
         let outcome = self.client.call(CallSpec::leader("test", &self.group), &|| patience, &send).await;
