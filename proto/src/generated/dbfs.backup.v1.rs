@@ -373,6 +373,87 @@ pub struct BackupStatus {
     #[prost(string, optional, tag = "130")]
     pub key_without_backup: ::core::option::Option<::prost::alloc::string::String>,
 }
+/// Identifies the entries that a group has applied up to one log index (`runtime/consensus/src/history/`). A persistent
+/// format: a new field needs a new feature level.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryMark {
+    #[prost(uint64, tag = "1")]
+    pub timeline: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// A checksum over all entries up to `index`.
+    #[prost(fixed32, tag = "3")]
+    pub fingerprint: u32,
+    /// The fingerprint of the first entry of the era that `index` belongs to. Every leader begins an era.
+    #[prost(fixed32, tag = "4")]
+    pub era: u32,
+}
+/// A contradiction in the metadata of a group. A persistent format: a new field needs a new feature level.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Divergence {
+    /// Random.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// As in ReadSnapshotRequest. Empty inside the group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// The member that differs from the majority, and its name. 0 and empty if the finding concerns the whole group.
+    #[prost(uint64, tag = "3")]
+    pub node_id: u64,
+    #[prost(string, tag = "4")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "DivergenceCause", tag = "5")]
+    pub cause: i32,
+    /// The evidence, as a phrase.
+    #[prost(string, tag = "6")]
+    pub detail: ::prost::alloc::string::String,
+    /// The log index and the time at which it was recorded.
+    #[prost(uint64, tag = "7")]
+    pub index: u64,
+    #[prost(uint64, tag = "8")]
+    pub wall_millis: u64,
+    /// An administrator has accepted the state of the majority.
+    #[prost(bool, tag = "9")]
+    pub confirmed: bool,
+    /// The member has since joined with an empty database.
+    #[prost(bool, tag = "10")]
+    pub rejoined: bool,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DivergenceCause {
+    Unspecified = 0,
+    /// The group's log lacks entries that a member or another group has seen.
+    History = 1,
+    /// The same entries have resulted in different tables.
+    Tables = 2,
+    /// A running member has lost entries that it had acknowledged.
+    Rollback = 3,
+}
+impl DivergenceCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DIVERGENCE_CAUSE_UNSPECIFIED",
+            Self::History => "DIVERGENCE_CAUSE_HISTORY",
+            Self::Tables => "DIVERGENCE_CAUSE_TABLES",
+            Self::Rollback => "DIVERGENCE_CAUSE_ROLLBACK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DIVERGENCE_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "DIVERGENCE_CAUSE_HISTORY" => Some(Self::History),
+            "DIVERGENCE_CAUSE_TABLES" => Some(Self::Tables),
+            "DIVERGENCE_CAUSE_ROLLBACK" => Some(Self::Rollback),
+            _ => None,
+        }
+    }
+}
 crate::control::unary_service! {
     "dbfs.backup.v1.Backups", backups_client::BackupsClient, backups_server::{Backups, BackupsServer};
     read_snapshot "/dbfs.backup.v1.Backups/ReadSnapshot" (crate::backup::v1::ReadSnapshotRequest) -> crate::backup::v1::SnapshotPiece, is_idempotent: true;

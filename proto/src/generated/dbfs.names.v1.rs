@@ -848,6 +848,9 @@ pub struct StatusReply {
     /// Only for administrators, from feature level 20.
     #[prost(message, optional, tag = "200")]
     pub patches: ::core::option::Option<PatchStatus>,
+    /// The divergences of all groups that no administrator has confirmed.
+    #[prost(message, repeated, tag = "30")]
+    pub divergences: ::prost::alloc::vec::Vec<super::super::backup::v1::Divergence>,
 }
 /// One direction between two servers in which connections fail.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1242,6 +1245,9 @@ pub struct ClusterStatus {
     /// Absent if no bucket has an erasure policy and no chunk is coded.
     #[prost(message, optional, tag = "22")]
     pub erasure: ::core::option::Option<super::super::erasure::v1::ClusterReport>,
+    /// The unconfirmed divergences of the cluster and of its key-value stores. Only in heartbeats.
+    #[prost(message, repeated, tag = "30")]
+    pub divergences: ::prost::alloc::vec::Vec<super::super::backup::v1::Divergence>,
 }
 /// How evenly the disks of a cluster are filled.
 #[derive(Clone, PartialEq, ::prost::Message)]

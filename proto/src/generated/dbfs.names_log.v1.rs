@@ -1244,7 +1244,7 @@ pub struct Recovery {
     /// The cluster that the step concerns, if any.
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
-    #[prost(oneof = "recovery::Step", tags = "2, 3, 4, 5, 6, 7, 8, 110, 111, 112")]
+    #[prost(oneof = "recovery::Step", tags = "2, 3, 4, 5, 6, 7, 8, 110, 111, 112, 30")]
     pub step: ::core::option::Option<recovery::Step>,
 }
 /// Nested message and enum types in `Recovery`.
@@ -1277,6 +1277,10 @@ pub mod recovery {
         /// Withdraws the confirmation, because more content from the lost history has appeared. Feature level 20.
         #[prost(message, tag = "112")]
         Reopen(super::Done),
+        /// The cluster reports an unconfirmed divergence. The value is the supernodes' log index that it had seen by then.
+        /// Feature level 20.
+        #[prost(uint64, tag = "30")]
+        ClusterDiverged(u64),
     }
 }
 /// Gives names to the oldest of the staged versions. Feature level 14.

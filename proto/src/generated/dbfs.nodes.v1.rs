@@ -399,6 +399,9 @@ pub struct KvReplicaReport {
     pub last_term: u64,
     #[prost(uint64, tag = "134")]
     pub last_index: u64,
+    /// The unconfirmed divergences of its group.
+    #[prost(message, repeated, tag = "30")]
+    pub divergences: ::prost::alloc::vec::Vec<super::super::backup::v1::Divergence>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KvMember {
@@ -420,6 +423,9 @@ pub struct KvDirectory {
     pub leaders: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, repeated, tag = "130")]
     pub lost: ::prost::alloc::vec::Vec<KvLostShard>,
+    /// The ids of reported divergences that an administrator has confirmed.
+    #[prost(fixed64, repeated, tag = "30")]
+    pub confirmed_divergences: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KvLostShard {

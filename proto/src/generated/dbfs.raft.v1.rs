@@ -61,6 +61,9 @@ pub struct VoteReply {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last_log: ::core::option::Option<LogId>,
+    /// The entries that the voter has applied. A candidate that lacks them does not count the vote.
+    #[prost(message, optional, tag = "30")]
+    pub applied: ::core::option::Option<super::super::backup::v1::HistoryMark>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeadRequest {
@@ -195,6 +198,9 @@ pub struct SnapshotReply {
 pub struct ReadIndexRequest {
     #[prost(message, optional, tag = "1")]
     pub envelope: ::core::option::Option<Envelope>,
+    /// The entries that the caller has applied. The request is refused if the leader lacks them.
+    #[prost(message, optional, tag = "30")]
+    pub applied: ::core::option::Option<super::super::backup::v1::HistoryMark>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexReply {
@@ -253,6 +259,9 @@ pub struct DescribeReply {
     /// 0 until the group is rebuilt (`runtime/consensus/src/timeline.rs`).
     #[prost(uint64, tag = "70")]
     pub timeline: u64,
+    /// The divergences in the member's tables.
+    #[prost(message, repeated, tag = "30")]
+    pub divergences: ::prost::alloc::vec::Vec<super::super::backup::v1::Divergence>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {
@@ -322,6 +331,39 @@ pub struct AnnounceRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnnounceReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InspectRequest {
+    #[prost(message, optional, tag = "1")]
+    pub envelope: ::core::option::Option<Envelope>,
+    /// The log index of the CompareTables entry whose digest is wanted; 0 for none.
+    #[prost(uint64, tag = "2")]
+    pub digest_index: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InspectReply {
+    /// Absent if the member records no history yet.
+    #[prost(message, optional, tag = "1")]
+    pub applied: ::core::option::Option<super::super::backup::v1::HistoryMark>,
+    /// The first entries of the log after `applied`, in order.
+    #[prost(message, repeated, tag = "2")]
+    pub unapplied: ::prost::alloc::vec::Vec<EntryChecksum>,
+    /// The index of the member's last entry.
+    #[prost(uint64, tag = "3")]
+    pub last_index: u64,
+    /// The member's term, read after the other fields.
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    /// Empty if the member has not computed the digest.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub digest: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntryChecksum {
+    #[prost(message, optional, tag = "1")]
+    pub log_id: ::core::option::Option<LogId>,
+    #[prost(fixed64, tag = "2")]
+    pub checksum: u64,
+}
 /// Generated client implementations.
 pub mod raft_client {
     #![allow(
@@ -612,6 +654,27 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("dbfs.raft.v1.Raft", "Announce"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the receiver's history and digest, for the caller to compare with its own. Changes nothing.
+        pub async fn inspect(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InspectRequest>,
+        ) -> std::result::Result<tonic::Response<super::InspectReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/dbfs.raft.v1.Raft/Inspect",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("dbfs.raft.v1.Raft", "Inspect"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -685,6 +748,11 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::AnnounceRequest>,
         ) -> std::result::Result<tonic::Response<super::AnnounceReply>, tonic::Status>;
+        /// Returns the receiver's history and digest, for the caller to compare with its own. Changes nothing.
+        async fn inspect(
+            &self,
+            request: tonic::Request<super::InspectRequest>,
+        ) -> std::result::Result<tonic::Response<super::InspectReply>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct RaftServer<T> {
@@ -1141,6 +1209,49 @@ pub mod raft_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AnnounceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/dbfs.raft.v1.Raft/Inspect" => {
+                    #[allow(non_camel_case_types)]
+                    struct InspectSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::InspectRequest>
+                    for InspectSvc<T> {
+                        type Response = super::InspectReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InspectRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::inspect(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = InspectSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

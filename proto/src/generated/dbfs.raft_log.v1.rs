@@ -29,6 +29,10 @@ pub struct Identity {
     /// The log and the state machine are from an earlier timeline. The member keeps them aside when it rejoins.
     #[prost(bool, tag = "71")]
     pub superseded: bool,
+    /// If not 0, the log index at which the group has recorded that this member diverged. The member does not open its
+    /// databases, and rejoins once an administrator has confirmed the divergence.
+    #[prost(uint64, tag = "30")]
+    pub diverged_at: u64,
 }
 /// The member that owns a `log.db`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -57,7 +61,7 @@ pub struct Voters {
     pub nodes: ::prost::alloc::vec::Vec<u64>,
 }
 /// The position of the state machine: one row, written with every transaction.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Position {
     #[prost(uint32, tag = "1")]
     pub format: u32,
@@ -80,6 +84,9 @@ pub struct Position {
     /// 0 until the group is rebuilt (`runtime/consensus/src/timeline.rs`).
     #[prost(uint64, tag = "70")]
     pub timeline: u64,
+    /// Absent before the first BeginEra entry of the timeline.
+    #[prost(message, optional, tag = "30")]
+    pub history: ::core::option::Option<HistoryState>,
 }
 /// The leadership in force.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -108,7 +115,7 @@ pub struct Entry {
     /// Set by the leader, in milliseconds. Applying an entry never lowers the cluster time.
     #[prost(uint64, tag = "2")]
     pub cluster_time: u64,
-    #[prost(oneof = "entry::Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "entry::Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 30")]
     pub kind: ::core::option::Option<entry::Kind>,
 }
 /// Nested message and enum types in `Entry`.
@@ -143,6 +150,9 @@ pub mod entry {
         /// Records an administrator's vote policy for a member.
         #[prost(message, tag = "11")]
         SetVotePolicy(super::SetVotePolicy),
+        /// Needs the feature level `Machine::HISTORY_LEVEL`.
+        #[prost(message, tag = "30")]
+        History(super::HistoryStep),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -237,6 +247,84 @@ pub struct Record {
     pub level: u32,
     #[prost(bytes = "bytes", repeated, tag = "7")]
     pub public_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// A step in the detection of diverged members.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HistoryStep {
+    #[prost(oneof = "history_step::Step", tags = "1, 2, 3, 4")]
+    pub step: ::core::option::Option<history_step::Step>,
+}
+/// Nested message and enum types in `HistoryStep`.
+pub mod history_step {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Step {
+        #[prost(message, tag = "1")]
+        BeginEra(super::BeginEra),
+        #[prost(message, tag = "2")]
+        CompareTables(super::CompareTables),
+        #[prost(message, tag = "3")]
+        Record(super::super::super::backup::v1::Divergence),
+        #[prost(message, tag = "4")]
+        Confirm(super::ConfirmDivergences),
+    }
+}
+/// Distinguishes a leadership from one with the same term in a lost history.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginEra {
+    #[prost(fixed64, tag = "1")]
+    pub nonce: u64,
+}
+/// Every member computes a digest of a limited number of rows, as they are after this entry.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareTables {
+    /// The table in which the rows begin; empty for the first table.
+    #[prost(string, tag = "1")]
+    pub table: ::prost::alloc::string::String,
+    /// The primary key after which they begin; empty for the first row.
+    #[prost(message, repeated, tag = "2")]
+    pub after: ::prost::alloc::vec::Vec<KeyValue>,
+    #[prost(uint32, tag = "3")]
+    pub rows_max: u32,
+}
+/// One column of a primary key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyValue {
+    #[prost(oneof = "key_value::Value", tags = "1, 2, 3, 4")]
+    pub value: ::core::option::Option<key_value::Value>,
+}
+/// Nested message and enum types in `KeyValue`.
+pub mod key_value {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Value {
+        #[prost(sint64, tag = "1")]
+        Integer(i64),
+        /// The bits of an IEEE 754 number.
+        #[prost(fixed64, tag = "2")]
+        Real(u64),
+        #[prost(bytes, tag = "3")]
+        Text(::prost::bytes::Bytes),
+        #[prost(bytes, tag = "4")]
+        Blob(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmDivergences {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// The part of a group's history that is stored with its position.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HistoryState {
+    /// The fingerprints of the latest entries, which do not fill a row of `consensus_fingerprints` yet.
+    #[prost(fixed32, repeated, tag = "1")]
+    pub fingerprints: ::prost::alloc::vec::Vec<u32>,
+    #[prost(message, repeated, tag = "2")]
+    pub divergences: ::prost::alloc::vec::Vec<super::super::backup::v1::Divergence>,
+    /// The latest comparison, and its cluster time. A new leader continues there.
+    #[prost(message, optional, tag = "3")]
+    pub compared: ::core::option::Option<CompareTables>,
+    #[prost(uint64, tag = "4")]
+    pub compared_millis: u64,
 }
 /// The setup stages of a member. Each is durable before the next begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -47,6 +47,12 @@ pub struct HeartbeatRequest {
     /// Acknowledges ids from `dropped_stores`. For each, the cluster has committed the drop or never placed the store.
     #[prost(uint64, repeated, tag = "9")]
     pub stores_dropped: ::prost::alloc::vec::Vec<u64>,
+    /// Marks from earlier replies. Supernodes whose history lacks one of them were rolled back.
+    #[prost(message, repeated, tag = "30")]
+    pub names_marks: ::prost::alloc::vec::Vec<super::super::backup::v1::HistoryMark>,
+    /// The cluster's current mark.
+    #[prost(message, optional, tag = "31")]
+    pub cluster_mark: ::core::option::Option<super::super::backup::v1::HistoryMark>,
 }
 /// An administrator's order to the cluster; repeated until the cluster reports the outcome.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -182,6 +188,15 @@ pub struct HeartbeatReply {
     /// Whether the erasure code or the replication factor of any bucket promises to survive two failures. Absent if unknown.
     #[prost(bool, optional, tag = "40")]
     pub promises_two_failures: ::core::option::Option<bool>,
+    /// The supernodes' current mark.
+    #[prost(message, optional, tag = "30")]
+    pub names_mark: ::core::option::Option<super::super::backup::v1::HistoryMark>,
+    /// Marks from earlier requests. A cluster whose history lacks one of them was rolled back.
+    #[prost(message, repeated, tag = "31")]
+    pub cluster_marks: ::prost::alloc::vec::Vec<super::super::backup::v1::HistoryMark>,
+    /// Identifies the latest unconfirmed divergence of the supernodes; 0 if there is none.
+    #[prost(uint64, tag = "32")]
+    pub names_divergence: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginMovesRequest {
@@ -339,6 +354,9 @@ pub struct PublishRequest {
     pub outcomes_recorded: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, optional, tag = "45")]
     pub affiliation: ::core::option::Option<Affiliation>,
+    /// A mark that covers the seals.
+    #[prost(message, optional, tag = "30")]
+    pub cluster_mark: ::core::option::Option<super::super::backup::v1::HistoryMark>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishOutcome {
@@ -367,6 +385,9 @@ pub struct PublishReply {
     /// One per item, in order.
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<PublishOutcome>,
+    /// A mark that covers the outcomes.
+    #[prost(message, optional, tag = "30")]
+    pub names_mark: ::core::option::Option<super::super::backup::v1::HistoryMark>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PollCopiesRequest {

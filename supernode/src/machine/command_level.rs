@@ -84,7 +84,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         Command::Recovery(log::Recovery { step: Some(Step::StageAdoptions(_) | Step::AdoptFiles(_)), .. }) => {
             levels::ADOPTION
         }
-        Command::Recovery(log::Recovery { step: Some(Step::Reopen(_)), .. }) => levels::SAFEGUARDS,
+        Command::Recovery(log::Recovery { step: Some(Step::Reopen(_) | Step::ClusterDiverged(_)), .. }) => levels::SAFEGUARDS,
         Command::Recovery(_) => levels::BACKUPS,
         Command::BeginMoves(_) => levels::INLINE_MOVES,
         Command::PutFile(_) => levels::INLINE_FILES,

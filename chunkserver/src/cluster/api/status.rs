@@ -96,8 +96,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         unreachable_supernodes: Vec::new(),
         erasure,
         tiers: tiers::report(cluster, leadership, &counted.tiering),
-        stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)),
-    })
+        stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)), divergences: Vec::new()})
 }
 
 /// Lists the damaged copies. `unreadable` must be sorted.

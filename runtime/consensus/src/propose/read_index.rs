@@ -146,7 +146,7 @@ impl LeaderReadIndex {
             return self.here.index().await;
         }
         let mut client = self.peers.client(leader)?;
-        let mut request = tonic::Request::new(pb::ReadIndexRequest { envelope: self.peers.identity.envelope(leader) });
+        let mut request = tonic::Request::new(pb::ReadIndexRequest { envelope: self.peers.identity.envelope(leader), applied: None});
         request.set_timeout(self.limit);
         match client.read_index(request).await {
             Ok(reply) => Ok(reply.into_inner().index),

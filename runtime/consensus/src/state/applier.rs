@@ -486,6 +486,7 @@ impl<M: Machine> Batch<'_, M> {
                 tables::set_vote_policy(self.tx, set.node, set.policy).map_err(failure)?;
             }
             Kind::RaiseLevel(raise) => self.raise_level(FeatureLevel::new(raise.level))?,
+            Kind::History(_) => {}
             Kind::Tick(_) => self.changes.ticks += 1,
         }
         Ok(ApplyResult::Applied)

@@ -273,8 +273,13 @@ impl RaftRpc for RaftService {
             applied: self.state.position.borrow().index().get(),
             superseded: claimed.is_some_and(|node| self.is_superseded(node, &request.nonce)),
             vote: self.gate.progress.log.vote().as_ref().map(engine::vote_to_schema),
-            last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_to_schema),
-        }))
+            last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_to_schema), divergences: Vec::new()}))
+    }
+
+    async fn inspect(&self, request: Request<pb::InspectRequest>) -> Reply<pb::InspectReply> {
+        let caller = self.admit(&request)?;
+        self.gate.check_sender(&caller, request.get_ref().envelope.as_ref())?;
+        Ok(Response::new(pb::InspectReply::default()))
     }
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Reply<pb::JoinReply> {

@@ -120,8 +120,7 @@ pub(crate) fn encode_vote_reply(reply: &VoteResponse<Types>) -> pb::VoteReply {
     pb::VoteReply {
         vote: Some(engine::vote_to_schema(&reply.vote)),
         granted: reply.vote_granted,
-        last_log: reply.last_log_id.as_ref().map(engine::log_id_to_schema),
-    }
+        last_log: reply.last_log_id.as_ref().map(engine::log_id_to_schema), applied: None}
 }
 
 pub(crate) fn decode_vote_reply(reply: &pb::VoteReply) -> Result<VoteResponse<Types>, Status> {

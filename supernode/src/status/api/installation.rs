@@ -115,8 +115,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
                 let audit_bytes_max = context.config.limits.audit_bytes_max.get();
                 wire::AccessStatus { buckets, groups, grants, access_keys, audit_bytes, audit_bytes_max }
             },
-        ),
-    })
+        ), divergences: Vec::new()})
 }
 
 /// In the damage reports, replaces the upload ids of moved and copied files with their version ids. A cluster knows
