@@ -320,7 +320,7 @@ impl Installation {
         let request = wire::PlanChunksRequest {
             ticket: self.names.upload_ticket(self.cluster_id(), upload, CHUNK as u64),
             upload_id: upload,
-            chunks: vec![wire::ChunkRequest { index, length_hint: None, avoid_nodes: avoid.to_vec() }],
+            chunks: vec![wire::ChunkRequest { index, avoid_nodes: avoid.to_vec(), ..Default::default() }],
             hold: false,
         };
         let reply = self.call_any_node(|mut files| {

@@ -158,6 +158,7 @@ impl PlanCache {
                 .size
                 .map(|size| size.saturating_sub(start).min(self.chunk_bytes))
                 .filter(|length| *length != 0),
+            avoid_primaries: Vec::new(),
             avoid_nodes: avoid.iter().take(AVOID_NODES_MAX).map(|node| node.get()).collect(),
         }
     }

@@ -10,6 +10,9 @@ pub struct ChunkRequest {
     /// Nodes that failed earlier attempts at this chunk.
     #[prost(uint64, repeated, tag = "3")]
     pub avoid_nodes: ::prost::alloc::vec::Vec<u64>,
+    /// Nodes that the caller cannot connect to. They are the last choice as the primary, but can be the delegate.
+    #[prost(uint64, repeated, tag = "50")]
+    pub avoid_primaries: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlanChunksRequest {

@@ -173,11 +173,13 @@ impl Upload<'_> {
         let offset = u64::from(index) * self.chunk_bytes;
         let length = self.size.saturating_sub(offset).min(self.chunk_bytes);
         let _memory = self.budget.admit(length, content.is_urgent()).await?;
-        let request = files::ChunkRequest { index, length_hint: Some(length), avoid_nodes };
+        let own = self.links.own_cluster()?;
+        let avoid_primaries = own.pool.outages().keys().map(|node| node.get()).collect();
+        let request = files::ChunkRequest { index, length_hint: Some(length), avoid_nodes, avoid_primaries };
         let plan = self.plan(vec![request]).await?.pop().unwrap_or_default();
         let put = ChunkPut { offset, length, plan, path_hint: self.path_hint.to_owned() };
         let frames = content.open(index, offset..offset + length);
-        let task = self.links.data.spawn(Box::pin(put.run(self.links.own_cluster()?, frames)));
+        let task = self.links.data.spawn(Box::pin(put.run(own, frames)));
         AbortOnDropHandle::new(task).await.map_err(transfer_error)?
     }
 
