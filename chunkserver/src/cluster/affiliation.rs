@@ -42,7 +42,7 @@ impl Cluster {
         }
         let known = self.overview.current().await?;
         if names_timeline > known.names_timeline || releases_forgotten > known.releases_recorded {
-            let command = FollowNames { names_timeline, reclaim_paused, releases_forgotten, ..FollowNames::default()};
+            let command = FollowNames { names_timeline, reclaim_paused, releases_forgotten, ..FollowNames::default() };
             self.commit(epoch, C::FollowNames(command)).await?;
             tracing::warn!(names_timeline, "realigned the cluster with the supernodes after a rebuild");
         }

@@ -1051,6 +1051,15 @@ pub struct GroupMember {
     /// For a supernode that an administrator has excluded from voting: why its machine cannot be switched off yet.
     #[prost(string, tag = "13")]
     pub needed_because: ::prost::alloc::string::String,
+    /// The members whose control address this member cannot connect to.
+    #[prost(uint64, repeated, tag = "20")]
+    pub unreachable_members: ::prost::alloc::vec::Vec<u64>,
+    /// A write to the member's log or tables has not finished for several seconds.
+    #[prost(bool, tag = "21")]
+    pub disk_stalled: bool,
+    /// The member runs: it calls the reporting member, which may be unable to call it back.
+    #[prost(bool, tag = "22")]
+    pub calls_leader: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Load {

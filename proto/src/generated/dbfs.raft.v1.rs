@@ -104,12 +104,17 @@ pub struct AppendRequest {
     /// The leader's cluster time when it sent this, in milliseconds.
     #[prost(uint64, tag = "6")]
     pub cluster_time: u64,
+    /// No majority answers the sender. Its messages then do not postpone an election.
+    #[prost(bool, tag = "20")]
+    pub without_quorum: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {
     /// Space on the disk that holds the receiver's log. Absent until it is measured.
     #[prost(message, optional, tag = "4")]
     pub space: ::core::option::Option<Space>,
+    #[prost(message, optional, tag = "20")]
+    pub report: ::core::option::Option<MemberReport>,
     #[prost(oneof = "append_reply::Outcome", tags = "1, 2, 3")]
     pub outcome: ::core::option::Option<append_reply::Outcome>,
 }
@@ -127,6 +132,19 @@ pub mod append_reply {
         #[prost(message, tag = "3")]
         HigherVote(super::Vote),
     }
+}
+/// A member's observations of its links and its disk.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberReport {
+    /// The members that it cannot connect to.
+    #[prost(uint64, repeated, tag = "1")]
+    pub unreachable: ::prost::alloc::vec::Vec<u64>,
+    /// How long it has been waiting for its log or its tables to be written.
+    #[prost(uint64, tag = "2")]
+    pub write_wait_millis: u64,
+    /// How long its slow log writes took recently.
+    #[prost(uint64, tag = "3")]
+    pub sync_millis: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Space {
@@ -256,6 +274,8 @@ pub struct DescribeReply {
     /// The last entry of the member's log. A member that has just started does not vote for a candidate with an older log.
     #[prost(message, optional, tag = "12")]
     pub last_log: ::core::option::Option<LogId>,
+    #[prost(message, optional, tag = "20")]
+    pub report: ::core::option::Option<MemberReport>,
     /// 0 until the group is rebuilt (`runtime/consensus/src/timeline.rs`).
     #[prost(uint64, tag = "70")]
     pub timeline: u64,

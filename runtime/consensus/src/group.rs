@@ -7,6 +7,7 @@ mod queries;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use common::encryption::{Cipher, MasterKeys};
 use common::ids::{Digest, Epoch, LogIndex, NodeId};
@@ -42,7 +43,7 @@ use crate::propose::log_proposer::LogProposer;
 use crate::propose::read_index::{self, ReadIndexBatcher};
 use crate::settings::Settings;
 use crate::state::StateMachine;
-use crate::status::{GroupStatus, Member, Reachability};
+use crate::status::{GroupStatus, Member, MemberFaults, Reachability};
 use crate::timeline::Timeline;
 use crate::transport::{MESSAGE_BYTES_MAX, MessageFilter, Peers, RaftService};
 
@@ -131,6 +132,7 @@ impl<M: Machine> Group<M> {
             timekeeper: Arc::clone(&started.timekeeper),
             identity: started.peers.identity.clone(),
             health: started.health.clone(),
+            liveness: Arc::clone(&started.peers.liveness),
             timings: settings.timings,
             departures: Mutex::default(),
             targets: MembershipTargets::from_settings(&settings),
@@ -388,6 +390,16 @@ impl<M: Machine> Group<M> {
     /// The reachability of each member, as the leader sees it; empty if this member is not the leader.
     pub fn reach(&self) -> BTreeMap<NodeId, Reachability> {
         self.inner.proposer.member_view.reachability()
+    }
+
+    /// The partial failures of `node`, which may be this member. Only the leader knows those of all members.
+    pub fn member_faults(&self, node: NodeId) -> MemberFaults {
+        self.inner.proposer.member_view.faults_of(node)
+    }
+
+    /// The time that this member adds to its timeouts because it or a majority is slow: at most 15 s.
+    pub fn delay_allowance(&self) -> Duration {
+        self.inner.peers.liveness.allowance()
     }
 
     /// Sets the members that should leave. While this member is the leader, it moves leadership and votes from

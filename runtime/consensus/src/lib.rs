@@ -43,6 +43,7 @@ mod fuzz;
 
 mod blocking;
 mod engine;
+mod liveness;
 mod raft;
 mod transport;
 
@@ -66,5 +67,5 @@ pub use proto::names::v1::VotePolicy;
 pub use settings::{Limits, Settings, Timings};
 pub use sqlite::open_in_memory;
 pub use state::{level_of_tables, set_level_of_tables};
-pub use status::{Condition, GroupStatus, Member, MemberRecord, Reachability, Role};
+pub use status::{Condition, GroupStatus, Member, MemberFaults, MemberRecord, Reachability, Role};
 pub use timeline::Timeline;

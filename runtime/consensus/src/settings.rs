@@ -67,7 +67,7 @@ common::settings! {
         /// The shortest election timeout. A follower that receives no heartbeat stands for election after a random time
         /// between `election_min` and `election_max`.
         pub election_min: Duration = Duration::from_secs(1),
-        /// The longest election timeout.
+        /// The longest election timeout without load. See [`crate::Group::delay_allowance`].
         pub election_max: Duration = Duration::from_secs(2),
         /// An idle leader commits an entry at this interval, so that cluster time advances.
         pub tick: Duration = Duration::from_secs(2),
@@ -90,6 +90,13 @@ common::settings! {
         /// Every page of the member's databases is read and verified within this time, including pages that no query
         /// reads.
         pub scrub_period: Duration = Duration::from_secs(14 * 24 * 3600),
+    }
+}
+
+impl Timings {
+    /// The shortest time between the end of a leader's lease, which is half of `election_max`, and an election.
+    pub(crate) fn candidate_timeout_min(&self) -> Duration {
+        self.election_min.saturating_sub(self.election_max / 2).max(self.heartbeat * 2)
     }
 }
 

@@ -80,6 +80,17 @@ pub struct Reachability {
     pub condition: Condition,
 }
 
+/// The partial failures of a member, as far as its reports have arrived.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct MemberFaults {
+    /// The members that it cannot connect to. Every member probes the voters, and the leader probes all members.
+    pub unreachable: Vec<NodeId>,
+    /// Whether a write to its log or tables has not finished for several seconds.
+    pub disk_stalled: bool,
+    /// Whether its probes arrive here. They show that it runs, even if no member can connect to it.
+    pub is_calling: bool,
+}
+
 /// The condition of a member, as the leader judges it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Condition {

@@ -17,7 +17,7 @@ use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -212,6 +212,8 @@ struct OpenConnection {
 
 /// The slot of one connection. Dropping it frees the slot.
 pub struct ConnectionSlot {
+    /// The peer closed the connection before a TLS greeting, as a check of the port does. That is not a refusal.
+    is_probe: AtomicBool,
     slots: ConnectionSlots,
     number: u64,
     address: String,
@@ -276,7 +278,15 @@ impl ConnectionSlots {
         loop {
             let freed = self.0.freed.notified();
             match self.try_acquire(&source) {
-                Ok((number, end)) => return ConnectionSlot { slots: self.clone(), number, address, end },
+                Ok((number, end)) => {
+                    return ConnectionSlot {
+                        is_probe: AtomicBool::new(false),
+                        slots: self.clone(),
+                        number,
+                        address,
+                        end,
+                    };
+                }
                 Err(wait_max) => {
                     let _ = self.0.clock.timeout(wait_max, freed).await;
                 }
@@ -415,7 +425,10 @@ impl ConnectionSlot {
     ) -> io::Result<Box<TlsStream<Connection>>> {
         // Boxed, because the handshake buffers would otherwise enlarge every future that awaits this one.
         let handshake = async {
-            let begun = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
+            let begun = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await;
+            let begun = begun.inspect_err(|error| {
+                self.is_probe.store(error.kind() == io::ErrorKind::UnexpectedEof, Ordering::Relaxed);
+            })?;
             if let Some(open) = self.slots.0.state.lock().unauthenticated.open.get_mut(&self.number) {
                 open.is_silent = false;
             }
@@ -434,6 +447,7 @@ impl ConnectionSlot {
         let limited = self.slots.0.clock.timeout(time_max, handshake);
         let reason = match self.end.guard(limited).await {
             Some(Some(Ok(done))) => return Some(done),
+            Some(Some(Err(_))) if self.is_probe.load(Ordering::Relaxed) => return None,
             Some(Some(Err(error))) => error.to_string(),
             Some(None) => format!("it took longer than {time_max:?}"),
             None => "evicted by another connection".to_owned(),

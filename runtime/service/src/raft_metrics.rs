@@ -15,6 +15,8 @@ server::metrics! {
         term: ReadGauge = "dbfs_raft_term",
         /// Times that the process became leader.
         leaderships: ReadCounter = "dbfs_raft_leaderships_total",
+        /// Time that the process adds to its election timeouts, because it or a majority of its group is slow.
+        delay_allowance: ReadGauge = "dbfs_raft_delay_allowance_seconds",
         /// Log entries that are not known to be committed.
         commit_lag: ReadGauge = "dbfs_raft_commit_lag_entries",
         /// Committed log entries that the process has not applied.
@@ -79,6 +81,7 @@ pub(crate) fn register_group<M: Machine>(registry: &Registry, group: &Group<M>) 
         }
         metrics.wal_bytes.set([], status.wal_bytes as f64);
         metrics.reads_held.set([], status.reads_held as f64);
+        metrics.delay_allowance.set([], group.delay_allowance().as_secs_f64());
         metrics.leaderships.set([], figures.leaderships as f64);
         metrics.commit_lag.set([], figures.commit_lag_entries as f64);
         metrics.apply_lag.set([], figures.apply_lag_entries as f64);

@@ -72,9 +72,11 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
             levels::BACKUP_KEYS
         }
         Command::ForgetStores(_) => levels::KV_STORES,
-        Command::StoreReply(_) | Command::ExpireStores(_) | Command::LeaseFolds(_) | Command::TrimPatches(_) | Command::ChangeDelegations(_) => {
-            levels::SAFEGUARDS
-        }
+        Command::StoreReply(_)
+        | Command::ExpireStores(_)
+        | Command::LeaseFolds(_)
+        | Command::TrimPatches(_)
+        | Command::ChangeDelegations(_) => levels::SAFEGUARDS,
         Command::SaveProgress(_) => levels::UPLOAD_PROGRESS,
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => levels::REPLICATION,
         Command::AppendAudit(_) | Command::TrimAudit(_) => levels::AUDIT_LOG,
@@ -84,7 +86,9 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         Command::Recovery(log::Recovery { step: Some(Step::StageAdoptions(_) | Step::AdoptFiles(_)), .. }) => {
             levels::ADOPTION
         }
-        Command::Recovery(log::Recovery { step: Some(Step::Reopen(_) | Step::ClusterDiverged(_)), .. }) => levels::SAFEGUARDS,
+        Command::Recovery(log::Recovery { step: Some(Step::Reopen(_) | Step::ClusterDiverged(_)), .. }) => {
+            levels::SAFEGUARDS
+        }
         Command::Recovery(_) => levels::BACKUPS,
         Command::BeginMoves(_) => levels::INLINE_MOVES,
         Command::PutFile(_) => levels::INLINE_FILES,

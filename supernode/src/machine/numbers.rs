@@ -15,7 +15,9 @@ use crate::core::refusal::Refusal;
 /// Checks every integer field of `command`. Errors: `Invalid` if a value is too large.
 pub(super) fn check(command: &log::Command) -> Result<(), Refusal> {
     let mut largest = LargestNumber::default();
-    if let Some(log::Dedupe { user_id, key: _, key_born_millis, command_digest: _, request_digest: _, rpc_reply: _ }) = &command.dedupe {
+    if let Some(log::Dedupe { user_id, key: _, key_born_millis, command_digest: _, request_digest: _, rpc_reply: _ }) =
+        &command.dedupe
+    {
         largest.observe(None, &[*user_id, *key_born_millis]);
     }
     if let Some(body) = &command.body {

@@ -37,7 +37,9 @@ pub fn directory(placements: &[Placement], nodes: &Nodes) -> KvDirectory {
     KvDirectory {
         nodes: resp_nodes(nodes).map(describe).collect(),
         leaders: shards.filter_map(|shard| nodes.leader_of(shard)).map(|leader| leader.replica_id).collect(),
-        lost: placements.iter().flat_map(|placement| lost_shards(placement, nodes)).collect(), confirmed_divergences: Vec::new()}
+        lost: placements.iter().flat_map(|placement| lost_shards(placement, nodes)).collect(),
+        confirmed_divergences: Vec::new(),
+    }
 }
 
 fn lost_shards(placement: &Placement, nodes: &Nodes) -> impl Iterator<Item = KvLostShard> {

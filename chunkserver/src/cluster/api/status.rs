@@ -96,7 +96,9 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         unreachable_supernodes: Vec::new(),
         erasure,
         tiers: tiers::report(cluster, leadership, &counted.tiering),
-        stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)), divergences: Vec::new()})
+        stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)),
+        divergences: Vec::new(),
+    })
 }
 
 /// Lists the damaged copies. `unreadable` must be sorted.
@@ -245,6 +247,7 @@ fn nodes(
         let node = row.node;
         let needed_because =
             if row.drain_ordered { needed_because(cluster, topology, &row, findings) } else { String::new() };
+        let faults = cluster.group.member_faults(node);
         let member = wire::GroupMember {
             node_id: row.node.get(),
             name: row.name,
@@ -259,6 +262,9 @@ fn nodes(
             public_keys: group.member(row.node).map_or_else(Vec::new, public_keys),
             vote_policy: group.member(row.node).map_or(0, |member| member.vote_policy.into()),
             needed_because: String::new(),
+            unreachable_members: faults.unreachable.iter().map(|node| node.get()).collect(),
+            disk_stalled: faults.disk_stalled,
+            calls_leader: faults.is_calling,
         };
         wire::NodeStatus {
             unreachable_data_nodes: Vec::new(),

@@ -57,7 +57,10 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         releases_recorded,
         stores_dropped,
         last_order: Some(leadership.last_order.lock().clone()),
-        abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(), names_marks: Vec::new(), cluster_mark: None};
+        abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(),
+        names_marks: Vec::new(),
+        cluster_mark: None,
+    };
     let reply = cluster.supernodes.heartbeat(&request).await?;
     cluster.follow_names_timeline(leadership.epoch, &reply).await?;
     cluster.bind_names_group(leadership.epoch, reply.names_group_id).await?;

@@ -244,7 +244,9 @@ async fn request_publish(
         generation: GENERATION,
         epoch: leadership.epoch.get(),
         items: items.collect(),
-        outcomes_recorded: acknowledged.iter().map(|version| version.upload().get()).collect(), cluster_mark: None};
+        outcomes_recorded: acknowledged.iter().map(|version| version.upload().get()).collect(),
+        cluster_mark: None,
+    };
     let reply = cluster.supernodes.publish(&request).await?;
     let in_order = reply.outcomes.len() == request.items.len()
         && reply.outcomes.iter().zip(&request.items).all(|(outcome, item)| outcome.upload_id == item.upload_id);

@@ -293,6 +293,6 @@ impl Registry for FakeNames {
             state.lost_answers -= 1;
             return Err(Status::unavailable("the answer is lost"));
         }
-        Ok(Response::new(wire::PublishReply { outcomes, names_mark: None}))
+        Ok(Response::new(wire::PublishReply { outcomes, names_mark: None }))
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! | loop | period | runs on | may change |
 //! |---|---|---|---|
+//! | `elections` | `timings.election_min / 2` | every member | stands for election |
+//! | `probes` | `timings.election_max` | every member | the known delays and broken links |
+//! | `watchdog` | 500 ms | every member | the timeouts; hands over if this leader is unfit |
 //! | `leadership` | on each leader change, and every `timings.tick` | the leader | commits `LeaderStarted` and `Tick` |
 //! | `voters` | 500 ms | the leader | adds, promotes, replaces and removes members |
 //! | `levels` | 1 s | the leader | raises the feature level once all members know a higher one |
@@ -9,16 +12,19 @@
 //! | `fencing` | 2 s | every member | stops this member if the group was rebuilt without it |
 //! | `maintenance` | 1 s | every member | fsyncs the state, purges the log, scrubs pages, measures disk space |
 //! | `ticks` | `timings.heartbeat` | the leader | sends heartbeats |
-//! | `roles` | on each change of Raft's metrics | every member | wakes `leadership`, `ticks` and `publish` |
+//! | `roles` | on each change of Raft's metrics | every member | wakes the loops that depend on the role |
 //! | `publish` | on each change, and every 500 ms | every member | the status that watchers receive |
 
+pub(crate) mod elections;
 pub(crate) mod fencing;
 pub(crate) mod leadership;
 pub(crate) mod levels;
 pub(crate) mod maintenance;
 pub(crate) mod presence;
+pub(crate) mod probes;
 pub(crate) mod publish;
 pub(crate) mod roles;
 pub(crate) mod scrub;
 pub(crate) mod ticks;
 pub(crate) mod voters;
+pub(crate) mod watchdog;

@@ -17,12 +17,19 @@ pub(crate) async fn run(proposer: LogProposer, mut roles: watch::Receiver<()>, t
     proposer.raft.runtime_config().tick(false);
     let idle_period = timings.election_min / 2;
     let metrics = proposer.raft.server_metrics();
+    let view = &proposer.member_view;
+    let mut elected_at = None;
     loop {
         let leads = metrics.borrow_watched().state == ServerState::Leader;
+        let now = proposer.clock.now();
+        elected_at = leads.then(|| elected_at.unwrap_or(now));
+        // A leader that reaches only a minority must not keep those members from electing another one.
+        let is_established = elected_at.is_some_and(|at| now.since(at) > view.quorum_timeout());
+        view.liveness.set_leads_without_quorum(is_established && !view.has_quorum());
         if leads && proposer.raft.trigger().heartbeat().await.is_err() {
             return;
         }
-        let period = if leads && !proposer.member_view.is_idle() { timings.heartbeat } else { idle_period };
+        let period = if leads && !view.is_idle() { timings.heartbeat } else { idle_period };
         tokio::select! {
             changed = roles.changed() => if changed.is_err() { return },
             () = proposer.clock.tick(period) => {}

@@ -51,6 +51,8 @@ pub(crate) async fn run(proposer: LogProposer) {
 /// Collects the inputs for a membership decision. If set, `changed` overrides the recorded vote policy of one member. A
 /// member that has not responded to this leader counts as silent since the leadership began.
 pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, changed: Option<(u64, VotePolicy)>) -> View {
+    let unfit = proposer.member_view.unfit();
+    let reports = proposer.member_view.liveness.reports();
     let metrics = proposer.raft.metrics();
     let metrics = metrics.borrow_watched();
     let membership = metrics.membership_config.membership();
@@ -62,7 +64,10 @@ pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, change
         .iter()
         .map(|node| {
             let answered = heartbeats.get(node).copied().flatten();
-            (*node, answered.map_or(leading_for, |at| at.elapsed()))
+            // A voter with a hung disk still answers heartbeats, but must be replaced like a silent one.
+            let report = reports.get(node).filter(|_| membership.voter_ids().any(|voter| voter == *node));
+            let stalled_for = report.map_or(Duration::ZERO, |report| report.write_wait);
+            (*node, answered.map_or(leading_for, |at| at.elapsed()).max(stalled_for))
         })
         .collect();
     let caught_up = replication
@@ -81,6 +86,7 @@ pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, change
         aside: aside.collect(),
         silent,
         caught_up: caught_up.collect(),
+        unfit,
         departures: proposer.member_view.departures.lock().clone(),
         preferred: BTreeSet::new(),
     };
@@ -135,6 +141,9 @@ async fn change_voters(proposer: &LogProposer, change: VoterChange) -> Result<()
     let (current, mut last_membership_log_id) = (observed.membership(), *observed.log_id());
     if change.remove.is_some_and(|node| current.get_node(&node).is_none()) {
         return Ok(());
+    }
+    if !proposer.member_view.has_quorum() {
+        return Err("no quorum responded".to_owned());
     }
     let before = current.get_joint_config().last().cloned().unwrap_or_default();
     let staying = before.iter().copied().filter(|node| ![change.demote, change.remove].contains(&Some(*node)));

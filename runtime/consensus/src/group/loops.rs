@@ -5,9 +5,10 @@ use std::sync::Arc;
 use common::shutdown::Shutdown;
 use tokio::sync::watch;
 
+use crate::background::elections::ElectionTimer;
 use crate::background::maintenance::Maintenance;
 use crate::background::presence::Presence;
-use crate::background::{fencing, leadership, levels, publish, roles, ticks, voters};
+use crate::background::{fencing, leadership, levels, probes, publish, roles, ticks, voters, watchdog};
 use crate::member::start::StartedMember;
 use crate::propose::log_proposer::LogProposer;
 use crate::settings::Settings;
@@ -36,10 +37,19 @@ pub(super) fn spawn_loops(
         scrub_period: timings.scrub_period,
         space: Arc::clone(&started.space),
     };
+    let elections = ElectionTimer {
+        proposer: proposer.clone(),
+        log: started.log.clone(),
+        random: settings.random.clone(),
+        elects_after: started.elects_after,
+    };
     let (status, watched) = watch::channel(proposer.member_view.status());
     let roles = roles::watch_changes(&proposer.raft);
     let publish =
         publish::run(Arc::clone(&proposer.member_view), roles.clone(), status, settings.clock.clone(), loops.clone());
+    spawn(loops, elections.run(roles.clone()));
+    spawn(loops, probes::run(proposer.clone(), Arc::clone(&started.peers)));
+    spawn(loops, watchdog::run(proposer.clone(), started.log.clone()));
     spawn(loops, leadership::run(proposer.clone(), roles.clone()));
     spawn(loops, leadership::tick(proposer.clone(), timings.tick));
     spawn(loops, ticks::run(proposer.clone(), roles, timings));

@@ -64,7 +64,7 @@ impl<M: Machine> Group<M> {
         let index = self.inner.reads.index().await?;
         let mut position = self.inner.state.shared.position.subscribe();
         let applied = position.wait_for(|applied| applied.index().get() >= index);
-        let limit = self.inner.settings.timings.read_timeout;
+        let limit = self.inner.settings.timings.read_timeout + self.delay_allowance();
         match self.inner.settings.clock.timeout(limit, applied).await {
             Some(Ok(_)) => Ok(()),
             Some(Err(_)) => Err(self.stopped_error()),

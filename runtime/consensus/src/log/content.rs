@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use openraft::entry::RaftEntry;
 use parking_lot::Mutex;
@@ -26,6 +26,8 @@ pub(super) struct Shared {
     pub(super) durable: Arc<AtomicU64>,
     /// Bytes of payload appended since the log was opened.
     pub(super) appended_bytes: AtomicU64,
+    /// Whether Raft waits for a vote, a truncation or a purge to be written.
+    pub(super) is_awaited: AtomicBool,
     /// Transactions committed since the log was opened, and their total duration in microseconds.
     pub(super) fsyncs: Count,
     pub(super) fsync_micros: Count,

@@ -25,7 +25,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::encryption::Cipher;
@@ -95,6 +95,7 @@ impl LogStore {
             cache_bytes_max,
             durable,
             appended_bytes: AtomicU64::new(0),
+            is_awaited: AtomicBool::new(false),
             fsyncs: Count::default(),
             fsync_micros: Count::default(),
             free_pages: FreePages::default(),
@@ -140,6 +141,13 @@ impl LogStore {
         (self.shared.fsyncs.get(), Duration::from_micros(self.shared.fsync_micros.get()))
     }
 
+    /// If a write is unfinished, returns the number of the transaction that it waits for.
+    pub(crate) fn pending_transaction(&self) -> Option<u64> {
+        let view = self.shared.view.lock();
+        let has_unflushed = view.cache.back().is_some_and(|entry| entry.index() > view.flushed);
+        (has_unflushed || self.shared.is_awaited.load(Ordering::Relaxed)).then(|| self.shared.fsyncs.get())
+    }
+
     /// If the log has more than `bytes` of payload, returns the index up to which it must be purged to fit.
     pub(crate) async fn purge_index_for(&self, bytes: u64) -> io::Result<Option<u64>> {
         let shared = Arc::clone(&self.shared);
@@ -167,7 +175,10 @@ impl LogStore {
     async fn write<T>(&self, make: impl FnOnce(oneshot::Sender<io::Result<T>>) -> Write) -> io::Result<T> {
         let (done, outcome) = oneshot::channel();
         self.writes.send(make(done)).await.map_err(|_| self.shared.stopped_error())?;
-        outcome.await.map_err(|_| self.shared.stopped_error())?
+        self.shared.is_awaited.store(true, Ordering::Relaxed);
+        let outcome = outcome.await;
+        self.shared.is_awaited.store(false, Ordering::Relaxed);
+        outcome.map_err(|_| self.shared.stopped_error())?
     }
 }
 

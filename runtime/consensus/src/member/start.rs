@@ -34,6 +34,7 @@ use tonic::{Code, Request};
 
 use crate::cluster_time::Timekeeper;
 use crate::error::Error;
+use crate::liveness::Liveness;
 use crate::log::LogStore;
 use crate::machine::Machine;
 use crate::member::data_dir::{DataDir, damage_refusal, refusal};
@@ -75,6 +76,8 @@ pub(crate) struct StartedMember {
     pub(crate) health: Health,
     /// The nonce with which this member joined or founded the group.
     pub(crate) nonce: Bytes,
+    /// The log index of its join.
+    pub(crate) elects_after: u64,
     pub(crate) space: Arc<MemberSpace>,
 }
 
@@ -325,7 +328,8 @@ fn run(
             incarnation: settings.random.bytes(),
         };
         let keys = MemberKeys::new(state.shared.members.subscribe(), state.shared.position.subscribe());
-        let peers = Arc::new(Peers::new(seed, member, keys, state.shared.members.subscribe()));
+        let liveness = Liveness::new(identity.node, settings.clock.clone(), settings.timings.election_max);
+        let peers = Arc::new(Peers::new(seed, member, keys, liveness, state.shared.members.subscribe()));
         let progress = Arc::new(PlausibleProgress { log: log.clone(), timeline, timekeeper: Arc::clone(&timekeeper) });
         if identity.stage() == Stage::Member {
             let members = state.shared.members.borrow().clone();
@@ -352,17 +356,12 @@ fn run(
             clock: settings.clock.clone(),
             snapshot_timeout: settings.timings.snapshot_timeout,
         };
-        let (elects_after, last) = (identity.elects_after, log.last().map_or(0, |last| last.index()));
-        let config = Config { enable_elect: last >= elects_after, ..config(settings, cluster)? };
-        let config = Arc::new(config);
+        let config = Arc::new(config(settings, cluster)?);
         // Starting Raft reads more entries and tables than opening the stores did. If Raft fails to start, the marker
         // makes the next start check all data.
         let raft = Raft::new(identity.node, config, links, log.clone(), state.clone())
             .await
             .map_err(|fatal| directory.fail_start(fatal))?;
-        if last < elects_after {
-            tokio::spawn(elect_once_caught_up(raft.clone(), elects_after));
-        }
         // By now Raft has applied all entries that this member knows to be committed.
         peers.keys.read_log(log.clone()).await.map_err(|error| directory.fail_start(error))?;
         if identity.stage() == Stage::Founding && log.is_pristine() {
@@ -401,17 +400,10 @@ fn run(
             timekeeper,
             health,
             nonce,
+            elects_after: identity.elects_after,
             space,
         })
     })
-}
-
-/// Lets a member that has joined stand for election once its log has reached `index`.
-async fn elect_once_caught_up(raft: Raft, index: u64) {
-    // Waiting fails only if Raft has stopped.
-    if raft.wait(None).log_index_at_least(Some(index), "the join").await.is_ok() {
-        raft.runtime_config().elect(true);
-    }
 }
 
 fn cluster_of(directory: &DataDir, identity: &Identity) -> Result<ClusterId, Error> {
@@ -458,15 +450,13 @@ fn open_stores<M: Machine>(
 fn config(settings: &Settings, cluster: ClusterId) -> Result<Config, Error> {
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let timings = &settings.timings;
-    // Before an openraft follower stands for election, it waits for the leader's lease (`election_timeout_max`) and
-    // then for a random timeout. Choose both so that their sum lies between `election_min` and `election_max`.
-    let lease = timings.election_max / 2;
-    let election_min = timings.election_min.saturating_sub(lease).max(timings.heartbeat * 2);
     Config {
         cluster_name: format!("{}-{cluster}", settings.label),
         heartbeat_interval: millis(timings.heartbeat),
-        election_timeout_min: millis(election_min),
-        election_timeout_max: millis(lease),
+        election_timeout_min: millis(timings.candidate_timeout_min()),
+        // `background/elections.rs` starts elections. This is only the longest round trip at which writes succeed.
+        election_timeout_max: millis(timings.election_max * 4),
+        enable_elect: false,
         install_snapshot_timeout: millis(timings.snapshot_timeout),
         max_payload_entries: ENTRIES_PER_MESSAGE_MAX,
         // `background/maintenance.rs` triggers snapshots instead, after a set number of log entries or bytes.

@@ -12,12 +12,13 @@ use parking_lot::Mutex;
 
 use crate::cluster_time::Timekeeper;
 use crate::error::Error;
+use crate::liveness::{Liveness, fitness};
 use crate::member::health::Health;
 use crate::membership::{Departures, LAG_ENTRIES_MAX, MembershipTargets};
 use crate::raft::Raft;
 use crate::settings::Timings;
 use crate::state::{MemberRow, Shared};
-use crate::status::{Condition, GroupStatus, Member, Reachability, Role};
+use crate::status::{Condition, GroupStatus, Member, MemberFaults, Reachability, Role};
 use crate::transport::Identity;
 
 pub(crate) struct MemberView {
@@ -26,6 +27,7 @@ pub(crate) struct MemberView {
     pub(crate) timekeeper: Arc<Timekeeper>,
     pub(crate) identity: Identity,
     pub(crate) health: Health,
+    pub(crate) liveness: Arc<Liveness>,
     pub(crate) timings: Timings,
     /// The members that should leave, as set by [`crate::Group::set_departures`].
     pub(crate) departures: Mutex<Departures>,
@@ -81,12 +83,37 @@ impl MemberView {
     }
 
     /// Whether a quorum answered this leader recently.
-    fn has_quorum(&self) -> bool {
+    pub(crate) fn has_quorum(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let alone = metrics.membership_config.voter_ids().eq([metrics.id]);
-        let limit = self.timings.election_max + self.timings.heartbeat;
-        alone || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < limit.max(Duration::from_millis(1)))
+        alone || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < self.quorum_timeout())
+    }
+
+    pub(crate) fn quorum_timeout(&self) -> Duration {
+        self.timings.election_max + self.timings.heartbeat + self.liveness.allowance()
+    }
+
+    /// The members that cannot serve as the leader. Only the leader has the reports of all members.
+    pub(crate) fn unfit(&self) -> BTreeSet<u64> {
+        let voters = self.voter_ids();
+        let reports = self.liveness.reports();
+        let allowance = self.liveness.allowance();
+        let members = self.state.members.borrow();
+        members
+            .iter()
+            .map(|row| row.node)
+            .filter(|node| !fitness::is_fit(*node, &voters, &reports, allowance))
+            .collect()
+    }
+
+    pub(crate) fn faults_of(&self, node: NodeId) -> MemberFaults {
+        let report = self.liveness.reports().remove(&node.get()).unwrap_or_default();
+        MemberFaults {
+            unreachable: report.unreachable.into_iter().map(NodeId::new).collect(),
+            disk_stalled: report.write_wait > fitness::STALLED_AFTER + self.silence_max(),
+            is_calling: self.liveness.is_calling(node.get()),
+        }
     }
 
     /// This member's epoch, if it is the established leader and a quorum answered recently.
@@ -128,7 +155,7 @@ impl MemberView {
 
     /// After this much silence, an election is either over or cannot succeed.
     fn silence_max(&self) -> Duration {
-        self.timings.election_max * 2
+        self.timings.election_max * 2 + self.liveness.allowance()
     }
 
     /// The reachability of each member, including this one; empty if this member is not the leader.

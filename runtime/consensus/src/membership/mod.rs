@@ -43,6 +43,8 @@ pub(crate) struct View {
     pub(crate) silent: BTreeMap<u64, Duration>,
     /// Members that have the whole log, or nearly.
     pub(crate) caught_up: BTreeSet<u64>,
+    /// Members that lack connections with a majority, or whose disk is stalled.
+    pub(crate) unfit: BTreeSet<u64>,
     pub(crate) departures: Departures,
     /// Members that an administrator prefers as voters.
     pub(crate) preferred: BTreeSet<u64>,
@@ -92,6 +94,7 @@ impl View {
         self.active.get(&node).copied().unwrap_or(false)
             && self.caught_up.contains(&node)
             && self.is_alive(wanted, node)
+            && !self.unfit.contains(&node)
             && !self.departures.leaving.contains(&node)
     }
 
@@ -167,6 +170,7 @@ pub(crate) fn next_step(view: &View, wanted: &MembershipTargets) -> Option<Step>
     if (view.departures.leaving.contains(&view.us) || view.blocks_preferred_learner(wanted, &voters))
         && let Some(next) = next_leader(view).filter(|next| !view.departures.leaving.contains(next))
         && view.is_alive(wanted, next)
+        && !view.unfit.contains(&next)
     {
         return Some(Step::HandOver(next));
     }
@@ -214,13 +218,13 @@ fn next_voter_step(view: &View, wanted: &MembershipTargets, voters: &BTreeSet<u6
     old.map(|old| Step::Replace { old, new })
 }
 
-/// Chooses the next leader among the voters that have caught up. Prefers voters that are not leaving, then the one that
-/// responded most recently.
+/// Chooses the next leader among the voters that have caught up. Prefers voters that are fit and not leaving, then
+/// the one that responded most recently.
 pub(crate) fn next_leader(view: &View) -> Option<u64> {
     let others = view.voters().into_iter().filter(|node| *node != view.us && view.caught_up.contains(node));
     others.min_by_key(|node| {
         let silence = view.silent.get(node).copied().unwrap_or(Duration::MAX);
-        (view.departures.leaving.contains(node), silence)
+        (view.unfit.contains(node), view.departures.leaving.contains(node), silence)
     })
 }
 

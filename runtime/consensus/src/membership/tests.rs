@@ -21,6 +21,7 @@ pub(super) fn view(voters: &[u64], learners: &[u64]) -> View {
         aside: BTreeMap::new(),
         silent: all.clone().map(|node| (*node, Duration::ZERO)).collect(),
         caught_up: all.copied().collect(),
+        unfit: BTreeSet::new(),
         departures: Departures::default(),
         preferred: BTreeSet::new(),
     }
@@ -176,6 +177,7 @@ impl Group {
             aside: BTreeMap::new(),
             silent: self.nodes.iter().map(|node| (*node, silence(node))).collect(),
             caught_up: self.nodes.intersection(alive).copied().collect(),
+            unfit: BTreeSet::new(),
             departures: self.departures.clone(),
             preferred: self.preferred.clone(),
         }

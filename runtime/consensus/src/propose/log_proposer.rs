@@ -48,6 +48,9 @@ impl LogProposer {
     /// [`LogProposer::outcome`], this function returns a boxed future so that openraft is compiled only in this crate.
     pub(crate) fn append(&self, term: u64, payload: Bytes) -> BoxFuture<'_, Result<PendingEntry, Error>> {
         Box::pin(async move {
+            if !self.member_view.has_quorum() {
+                return Err(self.member_view.not_leader());
+            }
             let (responder, outcome) = ProgressResponder::complete_only();
             self.raft
                 .write(Payload(payload))
@@ -62,7 +65,7 @@ impl LogProposer {
     /// Waits until this member has applied the entry, and returns its result.
     pub(crate) fn outcome(&self, pending: PendingEntry) -> BoxFuture<'_, Result<ApplyResult, Error>> {
         Box::pin(async move {
-            match self.clock.timeout(self.timeout, pending.0).await {
+            match self.clock.timeout(self.timeout + self.member_view.liveness.allowance(), pending.0).await {
                 Some(Ok(Ok(written))) => Ok(written.data),
                 // Refused before it was appended.
                 Some(Ok(Err(WriteError::ForwardToLeader(forward)))) => Err(match forward.leader_id {

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::time::Clock;
-use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::{LinearizerOption, ReadPolicy};
 use proto::error::RpcError;
 use proto::raft::v1 as pb;
 use tokio::sync::{mpsc, oneshot};
@@ -89,8 +89,10 @@ pub(crate) fn open(
 /// Runs one ReadIndex round on this member, which must be the leader.
 async fn confirm_leading(proposer: &LogProposer, limit: Duration) -> Result<u64, Error> {
     proposer.member_view.health.check()?;
-    let round = proposer.raft.get_read_linearizer(ReadPolicy::ReadIndex);
-    match proposer.clock.timeout(limit, round).await {
+    let liveness = &proposer.member_view.liveness;
+    let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(liveness.leader_lease());
+    let round = proposer.raft.get_read_linearizer(option);
+    match proposer.clock.timeout(limit + liveness.allowance(), round).await {
         Some(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
         Some(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_)))) => {
             Err(proposer.member_view.not_leader())
@@ -124,10 +126,13 @@ impl LeaderReadIndex {
                 return outcome;
             }
             let waited = clock.now().since(began);
+            if self.proposer.member_view.leader_id().is_some_and(|leader| self.is_unreachable(leader)) {
+                return Err(Error::retry("this member cannot connect to the leader"));
+            }
             if waited >= NO_QUORUM_WAIT && self.proposer.member_view.lost_quorum() {
                 return Err(Error::retry("the group has lost its quorum"));
             }
-            if waited > self.limit {
+            if waited > self.limit + self.peers.liveness.allowance() {
                 return Err(Error::retry("no leader confirmed the read index in time"));
             }
             clock.sleep(ASK_AGAIN).await;
@@ -146,12 +151,31 @@ impl LeaderReadIndex {
             return self.here.index().await;
         }
         let mut client = self.peers.client(leader)?;
-        let mut request = tonic::Request::new(pb::ReadIndexRequest { envelope: self.peers.identity.envelope(leader), applied: None});
-        request.set_timeout(self.limit);
-        match client.read_index(request).await {
-            Ok(reply) => Ok(reply.into_inner().index),
-            Err(status) => Err(Error::retry(RpcError::from(status).message)),
+        let mut request =
+            tonic::Request::new(pb::ReadIndexRequest { envelope: self.peers.identity.envelope(leader), applied: None });
+        request.set_timeout(self.limit + self.peers.liveness.allowance());
+        tokio::select! {
+            biased;
+            reply = client.read_index(request) => match reply {
+                Ok(reply) => Ok(reply.into_inner().index),
+                Err(status) => Err(Error::retry(RpcError::from(status).message)),
+            },
+            () = self.until_lost(leader) => Err(Error::retry("the leader does not answer")),
         }
+    }
+
+    /// Returns when `leader` is replaced or unreachable, because all later reads wait behind the call to it.
+    async fn until_lost(&self, leader: u64) {
+        loop {
+            self.proposer.clock.sleep(self.proposer.member_view.timings.heartbeat).await;
+            if self.proposer.member_view.leader_id() != Some(leader) || self.is_unreachable(leader) {
+                return;
+            }
+        }
+    }
+
+    fn is_unreachable(&self, node: u64) -> bool {
+        self.peers.liveness.own_report().unreachable.contains(&node)
     }
 }
 

@@ -85,6 +85,10 @@ impl PeerNetwork {
         PeerConnection { links: self.clone(), target, pace: self.pacing.of(target), heartbeats: None }
     }
 
+    fn time_limit(&self, option: &RPCOption) -> Duration {
+        option.soft_ttl().max(CALL_TIMEOUT_MIN) + self.peers.liveness.allowance()
+    }
+
     /// Checks the vote in a reply of member `target`, because Raft adopts any higher vote.
     fn check_reply(&self, target: u64, vote: &Vote) -> RpcResult<()> {
         self.progress.check_vote(vote).map_err(|reason| {
@@ -105,7 +109,7 @@ impl PeerConnection {
         option: &RPCOption,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> RpcResult<T> {
-        let limit = option.soft_ttl().max(CALL_TIMEOUT_MIN);
+        let limit = self.links.time_limit(option);
         let peers = &self.links.peers;
         match self.links.clock.timeout(limit, call).await {
             Some(Ok(reply)) => {
@@ -169,13 +173,18 @@ impl PeerConnection {
             let replied = links.clone();
             let requests = input.map(move |request| {
                 let time = links.timekeeper.now().as_millis();
-                wire::encode_append(&links.peers.identity, target, time, request)
+                let without_quorum = links.peers.liveness.leads_without_quorum();
+                pb::AppendRequest {
+                    without_quorum,
+                    ..wire::encode_append(&links.peers.identity, target, time, request)
+                }
             });
             let requests: BoxStream<'static, pb::AppendRequest> = Box::pin(requests);
             let calling: BoxFuture<'_, _> = Box::pin(client.append(requests));
             let replies = link.call_with_timeout(RPCTypes::AppendEntries, &option, calling).await?;
             let results = replies.map(move |reply| -> RpcResult<_> {
                 let reply = reply.map_err(|status| to_rpc_error(&status))?;
+                replied.peers.liveness.record_report(target, wire::decode_report(reply.report.as_ref()));
                 if let Some(space) = wire::space(&reply) {
                     replied.space.record(target, space, replied.clock.now());
                 }
@@ -299,7 +308,7 @@ impl RaftNetworkV2<Types> for PeerConnection {
         let (links, target) = (&self.links, self.target);
         let pace = &self.pace;
         // openraft sends no further heartbeat until this one returns, and sets no time limit itself.
-        let heartbeat_limit = option.soft_ttl().max(CALL_TIMEOUT_MIN);
+        let heartbeat_limit = links.time_limit(&option);
         let open = move |requests| Self::open_stream(links, target, requests, &option);
         let (mut input, heartbeats) = (input.boxed(), self.heartbeats.as_mut());
         Box::pin(async move {

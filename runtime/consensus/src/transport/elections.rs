@@ -120,14 +120,18 @@ impl AnnouncedTransfer {
         self.election.send_replace(Some((*leader, to)));
     }
 
-    /// If a leader announced that the candidate of `vote` takes over, returns that leader's vote. Waits up to
-    /// [`ANNOUNCED_WITHIN`] for the announcement.
-    pub(crate) async fn announcer(&self, vote: &Vote) -> Option<Vote> {
+    /// Whether the leader of `vote` has announced a transfer.
+    pub(crate) fn is_from(&self, vote: &Vote) -> bool {
+        self.election.borrow().is_some_and(|(leader, _)| leader == *vote)
+    }
+
+    /// Waits up to [`ANNOUNCED_WITHIN`] for a leader to announce that the candidate of `vote` takes over.
+    pub(crate) async fn wait_for(&self, vote: &Vote) {
         let is_it = |(leader, to): (Vote, u64)| {
             (leader.leader_id.term.saturating_add(1), to) == (vote.leader_id.term, vote.leader_id.voted_for)
         };
         let mut elections = self.election.subscribe();
         let announced = elections.wait_for(|announced| announced.is_some_and(is_it));
-        self.clock.timeout(ANNOUNCED_WITHIN, announced).await?.ok()?.map(|(leader, _)| leader)
+        self.clock.timeout(ANNOUNCED_WITHIN, announced).await;
     }
 }

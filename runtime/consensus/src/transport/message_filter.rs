@@ -165,7 +165,7 @@ impl MessageFilter {
         request: pb::AppendRequest,
     ) -> Result<AppendEntriesRequest<Types>, Status> {
         let vote = self.check_leader(caller, request.envelope.as_ref(), request.vote.as_ref()).await?;
-        let cluster_time = request.cluster_time;
+        let pb::AppendRequest { cluster_time, without_quorum, .. } = request;
         let mut request = wire::decode_append(request)?;
         if self.is_stale(&vote) {
             return Ok(AppendEntriesRequest { entries: Vec::new(), ..request });
@@ -186,6 +186,9 @@ impl MessageFilter {
             request.entries.clear();
         }
         progress.timekeeper.record_leader_time(cluster_time);
+        if !without_quorum {
+            self.peers.liveness.restart_election_timer();
+        }
         Ok(request)
     }
 

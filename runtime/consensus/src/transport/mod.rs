@@ -26,6 +26,7 @@ mod probation;
 mod receiving;
 pub(crate) mod retirement;
 mod service;
+mod votes;
 pub(crate) mod wire;
 
 pub(crate) use client::PeerNetwork;

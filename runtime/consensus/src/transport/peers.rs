@@ -22,6 +22,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::error::Error;
+use crate::liveness::Liveness;
 use crate::settings::Settings;
 use crate::state::MemberRow;
 use crate::transport::MESSAGE_BYTES_MAX;
@@ -52,6 +53,7 @@ pub(crate) struct Peers {
     seed: SeedClient,
     pub(crate) identity: Identity,
     pub(crate) keys: Arc<MemberKeys>,
+    pub(crate) liveness: Arc<Liveness>,
     members: watch::Receiver<Arc<[MemberRow]>>,
     known: Mutex<PeerCache>,
     /// Whether an unknown process has called, which is a sign that this member may lag behind the group.
@@ -176,6 +178,7 @@ impl Peers {
         seed: SeedClient,
         identity: Identity,
         keys: MemberKeys,
+        liveness: Liveness,
         members: watch::Receiver<Arc<[MemberRow]>>,
     ) -> Self {
         let (keys, known) = (Arc::new(keys), Mutex::new(PeerCache::default()));
@@ -183,6 +186,7 @@ impl Peers {
             seed,
             identity,
             keys,
+            liveness: Arc::new(liveness),
             members,
             known,
             has_unknown_callers: AtomicBool::new(false),
@@ -196,9 +200,17 @@ impl Peers {
 
     /// Asks member `node` to describe itself; `None` if it does not respond.
     pub(crate) async fn describe(&self, node: u64) -> Option<pb::DescribeReply> {
-        let request = pb::DescribeRequest { envelope: self.seed.envelope(), ..pb::DescribeRequest::default() };
+        let request = pb::DescribeRequest { envelope: self.identity.envelope(node), ..pb::DescribeRequest::default() };
         let said = self.client(node).ok()?.describe(request).await.ok()?.into_inner();
         (said.node == node && said.timeline == self.identity.timeline.get()).then_some(said)
+    }
+
+    /// Whether a new connection to member `node` can be opened.
+    pub(crate) async fn accepts_connections(&self, node: u64) -> bool {
+        match self.address(node) {
+            Ok(address) => self.seed.network.connect(&address).await.is_ok(),
+            Err(_) => false,
+        }
     }
 
     /// Calls member `node` over the connection that all calls share.

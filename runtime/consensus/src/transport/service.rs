@@ -29,6 +29,7 @@ use crate::transport::message_filter::{Caller, MessageFilter, retired_error, wro
 use crate::transport::pacing::Pacing;
 use crate::transport::receiving;
 use crate::transport::retirement;
+use crate::transport::votes;
 use crate::transport::wire;
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -131,17 +132,16 @@ impl RaftRpc for RaftService {
         let caller = self.admit(&request)?;
         let request = request.into_inner();
         let vote = self.gate.check_voter(&caller, request.envelope.as_ref(), request.vote.as_ref(), false)?;
-        let mut asked = wire::decode_vote_request(&request)?;
+        let asked = wire::decode_vote_request(&request)?;
         if request.lead_transferred {
-            asked.leadership_transfer_from = self.gate.transfer.announcer(&vote).await;
+            self.gate.transfer.wait_for(&vote).await;
         }
         let checked = self.gate.progress.check_position(&vote, asked.last_log_id);
         self.gate.refuse_if_implausible(&vote, &caller, checked)?;
         if !self.gate.probation.may_elect(vote.leader_id.voted_for, asked.last_log_id).await {
             return Err(Status::unavailable("another voter has a longer log"));
         }
-        let reply =
-            if request.rehearsal { self.gate.raft.pre_vote(asked).await } else { self.gate.raft.vote(asked).await };
+        let reply = votes::answer(&self.gate, asked, request.rehearsal).await;
         Ok(Response::new(wire::encode_vote_reply(&reply.map_err(fatal)?)))
     }
 
@@ -185,9 +185,10 @@ impl RaftRpc for RaftService {
                 async move { next }
             });
         let space = Arc::clone(&self.space);
+        let liveness = Arc::clone(&self.gate.peers.liveness);
         let replies = self.gate.raft.stream_append(requests).map(move |result| {
             let result = result.map_err(fatal)?;
-            Ok(wire::encode_append_reply(&result, space.local()))
+            Ok(wire::encode_append_reply(&result, space.local(), &liveness.own_report()))
         });
         let last = stream::once(async move { refusal.lock().take() });
         let last = last.filter_map(|status| async move { status.map(Err) });
@@ -248,9 +249,13 @@ impl RaftRpc for RaftService {
     }
 
     async fn describe(&self, request: Request<pb::DescribeRequest>) -> Reply<pb::DescribeReply> {
-        self.admit(&request)?;
+        let caller = self.admit(&request)?;
         let request = request.into_inner();
-        wire::check_kind(&self.gate.peers.identity.label, request.envelope.as_ref())?;
+        let envelope = wire::check_kind(&self.gate.peers.identity.label, request.envelope.as_ref())?;
+        // Only a running member names the recipient.
+        if envelope.to_node != 0 && self.gate.peers.keys.has_key(envelope.from_node, caller.public_key) {
+            self.gate.peers.liveness.record_call(envelope.from_node);
+        }
         self.log_duplicate(&request);
         let (leader, members) = self.peer_requests.describe();
         let claimed = self.claimed_node(&request);
@@ -273,7 +278,10 @@ impl RaftRpc for RaftService {
             applied: self.state.position.borrow().index().get(),
             superseded: claimed.is_some_and(|node| self.is_superseded(node, &request.nonce)),
             vote: self.gate.progress.log.vote().as_ref().map(engine::vote_to_schema),
-            last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_to_schema), divergences: Vec::new()}))
+            report: Some(wire::encode_report(&self.gate.peers.liveness.own_report())),
+            last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_to_schema),
+            divergences: Vec::new(),
+        }))
     }
 
     async fn inspect(&self, request: Request<pb::InspectRequest>) -> Reply<pb::InspectReply> {

@@ -1,5 +1,7 @@
 //! Validated conversions between `raft.proto` and openraft's messages.
 
+use std::time::Duration;
+
 use common::ids::{ClusterId, NodeId};
 use openraft::entry::RaftEntry;
 use openraft::raft::{
@@ -9,11 +11,15 @@ use proto::raft::v1 as pb;
 use tonic::Status;
 
 use crate::engine::{self, Entry, Types, Vote};
+use crate::liveness::fitness::Report;
 use crate::machine::FeatureLevel;
 use crate::member::space::Space;
 use crate::schema::{encode_public_keys, public_keys};
 use crate::status::{Member, MemberRecord};
 use crate::timeline::Timeline;
+
+/// The most unreachable members that are read from one report.
+const UNREACHABLE_MAX: usize = 256;
 
 /// The identity of a member in its messages.
 #[derive(Clone, Debug)]
@@ -120,7 +126,9 @@ pub(crate) fn encode_vote_reply(reply: &VoteResponse<Types>) -> pb::VoteReply {
     pb::VoteReply {
         vote: Some(engine::vote_to_schema(&reply.vote)),
         granted: reply.vote_granted,
-        last_log: reply.last_log_id.as_ref().map(engine::log_id_to_schema), applied: None}
+        last_log: reply.last_log_id.as_ref().map(engine::log_id_to_schema),
+        applied: None,
+    }
 }
 
 pub(crate) fn decode_vote_reply(reply: &pb::VoteReply) -> Result<VoteResponse<Types>, Status> {
@@ -166,6 +174,7 @@ pub(crate) fn encode_append(
         entries: entries.collect(),
         committed: request.leader_commit.as_ref().map(engine::log_id_to_schema),
         cluster_time,
+        without_quorum: false,
     }
 }
 
@@ -193,7 +202,11 @@ pub(crate) fn decode_append(request: pb::AppendRequest) -> Result<AppendEntriesR
     })
 }
 
-pub(crate) fn encode_append_reply(result: &AppendResult<Types>, space: Option<Space>) -> pb::AppendReply {
+pub(crate) fn encode_append_reply(
+    result: &AppendResult<Types>,
+    space: Option<Space>,
+    report: &Report,
+) -> pb::AppendReply {
     use pb::append_reply::Outcome;
     let outcome = match result {
         Ok(stored) => Outcome::Stored(pb::Stored { up_to: stored.as_ref().map(engine::log_id_to_schema) }),
@@ -202,8 +215,27 @@ pub(crate) fn encode_append_reply(result: &AppendResult<Types>, space: Option<Sp
     };
     pb::AppendReply {
         outcome: Some(outcome),
+        report: Some(encode_report(report)),
         space: space.map(|space| pb::Space { free_bytes: space.free_bytes, reserve_bytes: space.reserve_bytes }),
     }
+}
+
+pub(crate) fn encode_report(report: &Report) -> pb::MemberReport {
+    let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+    pb::MemberReport {
+        unreachable: report.unreachable.iter().copied().collect(),
+        write_wait_millis: millis(report.write_wait),
+        sync_millis: millis(report.sync),
+    }
+}
+
+/// A member of an earlier release sends no report, and counts as having no faults.
+pub(crate) fn decode_report(report: Option<&pb::MemberReport>) -> Report {
+    report.map_or_else(Report::default, |report| Report {
+        unreachable: report.unreachable.iter().take(UNREACHABLE_MAX).copied().collect(),
+        write_wait: Duration::from_millis(report.write_wait_millis),
+        sync: Duration::from_millis(report.sync_millis),
+    })
 }
 
 /// The free disk space that the replying member reports.

@@ -515,7 +515,7 @@ async fn send_all_requests(
         digest: vec![0; 32].into(),
         ..pb::SnapshotHeldRequest::default()
     };
-    let read = pb::ReadIndexRequest { envelope: envelope.clone(), applied: None};
+    let read = pb::ReadIndexRequest { envelope: envelope.clone(), applied: None };
     let announce =
         pb::AnnounceRequest { envelope: envelope.clone(), member: member.clone(), ..pb::AnnounceRequest::default() };
     let join = pb::JoinRequest { envelope, nonce: vec![9; 16].into(), member, unencrypted: true };

@@ -229,5 +229,9 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         names_group_id: affiliation::own_group(&call.context).bytes().to_vec().into(),
         has_patches: call.context.read_local(|tables| Ok(PATCH_BYTES.get(tables)? > 0)).await?,
         promises_two_failures: None,
-        moves_wait: call.context.has_moves_for(id).await?, names_mark: None, cluster_marks: Vec::new(), names_divergence: 0})
+        moves_wait: call.context.has_moves_for(id).await?,
+        names_mark: None,
+        cluster_marks: Vec::new(),
+        names_divergence: 0,
+    })
 }

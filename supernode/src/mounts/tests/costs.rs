@@ -99,8 +99,13 @@ impl Meter {
         let body = Command::ChangeFiles(command);
         let command_digest = fingerprint::of_request(&body);
         let user_id = self.group.caller("ada").user_id;
-        let dedupe =
-            log::Dedupe { user_id, key: command_digest.slice(..16), key_born_millis: self.group.now, command_digest, ..log::Dedupe::default() };
+        let dedupe = log::Dedupe {
+            user_id,
+            key: command_digest.slice(..16),
+            key_born_millis: self.group.now,
+            command_digest,
+            ..log::Dedupe::default()
+        };
         self.measure(|group| {
             let reply = group.apply(log::Command { body: Some(body), dedupe: Some(dedupe), ..Default::default() });
             let Some(Reply::FilesChanged(changed)) = &reply.body else { panic!("{reply:?}") };

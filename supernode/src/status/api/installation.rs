@@ -115,7 +115,9 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
                 let audit_bytes_max = context.config.limits.audit_bytes_max.get();
                 wire::AccessStatus { buckets, groups, grants, access_keys, audit_bytes, audit_bytes_max }
             },
-        ), divergences: Vec::new()})
+        ),
+        divergences: Vec::new(),
+    })
 }
 
 /// In the damage reports, replaces the upload ids of moved and copied files with their version ids. A cluster knows
@@ -241,6 +243,7 @@ fn group_status(context: &Context) -> wire::GroupStatus {
     let (status, mut reach) = (context.group.status(), context.group.reach());
     let member = |member: &consensus::Member| {
         let reach = reach.remove(&member.node_id);
+        let faults = context.group.member_faults(member.node_id);
         let is_to_vote = [VotePolicy::Automatic, VotePolicy::Preferred].contains(&member.vote_policy);
         wire::GroupMember {
             node_id: member.node_id.get(),
@@ -256,6 +259,9 @@ fn group_status(context: &Context) -> wire::GroupStatus {
             public_keys: Vec::new(),
             vote_policy: member.vote_policy.into(),
             needed_because: if is_to_vote { String::new() } else { shutdown_blocker(context, member.node_id) },
+            unreachable_members: faults.unreachable.iter().map(|node| node.get()).collect(),
+            disk_stalled: faults.disk_stalled,
+            calls_leader: faults.is_calling,
         }
     };
     // A leader without a quorum cannot commit anything, so it is not reported as leader.

@@ -77,7 +77,7 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     if has_backlog {
         context.copies.backlog_changed.notify_waiters();
     }
-    Ok(wire::PublishReply { outcomes, names_mark: None})
+    Ok(wire::PublishReply { outcomes, names_mark: None })
 }
 
 /// Creates a span for each item, in the trace of the client's seal request.

@@ -448,7 +448,9 @@ impl Cluster {
             epoch: self.epoch,
             items: uploads.iter().map(item).collect(),
             outcomes_recorded: Vec::new(),
-            affiliation: None, cluster_mark: None}
+            affiliation: None,
+            cluster_mark: None,
+        }
     }
 
     pub async fn publish(&self, request: registry::PublishRequest) -> Outcome<registry::PublishReply> {

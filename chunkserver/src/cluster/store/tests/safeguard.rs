@@ -146,7 +146,12 @@ fn confirmation_gives_up_only_the_strays_of_the_disks_that_it_names() {
 #[test]
 fn version_that_restored_supernodes_refuse_can_be_recovered() {
     let mut log = with_sealed_version();
-    log.apply(C::FollowNames(wire::FollowNames { names_timeline: 1000, reclaim_paused: true, releases_forgotten: 0, ..Default::default()}));
+    log.apply(C::FollowNames(wire::FollowNames {
+        names_timeline: 1000,
+        reclaim_paused: true,
+        releases_forgotten: 0,
+        ..Default::default()
+    }));
     log.record_outcome(1, false);
     assert_eq!(refused_after(&log.connection, VersionId::new(0), 9).unwrap(), [(VersionId::new(1), 10)]);
     let command = wire::RebuildVersion { version: 1, digest: vec![1; 32].into(), copies: 2, ..Default::default() };

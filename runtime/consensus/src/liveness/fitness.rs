@@ -1,0 +1,39 @@
+//! Decides from the members' reports which members cannot serve as the leader.
+//!
+//! Every leader applies the same rule to itself and to its successor, so leadership does not move back and forth.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A disk is stalled if a write has waited this long, plus the allowance.
+pub(crate) const STALLED_AFTER: Duration = Duration::from_secs(2);
+/// A stalled disk makes its member unfit only if the disks of a majority are this many times faster.
+const SLOWER_FACTOR: u32 = 4;
+
+/// A member's observations of its links and its disk.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Report {
+    /// The members that it cannot connect to.
+    pub(crate) unreachable: BTreeSet<u64>,
+    /// How long it has been waiting for its log or its tables to be written.
+    pub(crate) write_wait: Duration,
+    /// How long its slow log writes took recently.
+    pub(crate) sync: Duration,
+}
+
+/// Whether `node` has a working disk, and connections in both directions with a majority of `voters`.
+pub(crate) fn is_fit(node: u64, voters: &BTreeSet<u64>, reports: &BTreeMap<u64, Report>, allowance: Duration) -> bool {
+    let Some(own) = reports.get(&node) else {
+        return false;
+    };
+    let is_majority =
+        |test: &dyn Fn(&u64) -> bool| voters.iter().filter(|voter| test(voter)).count() * 2 > voters.len();
+    let is_connected = |voter: &u64| {
+        !own.unreachable.contains(voter) && reports.get(voter).is_none_or(|other| !other.unreachable.contains(&node))
+    };
+    let is_much_faster = |voter: &u64| {
+        reports.get(voter).is_some_and(|other| other.write_wait.max(other.sync) < own.write_wait / SLOWER_FACTOR)
+    };
+    let is_stalled = own.write_wait > STALLED_AFTER + allowance && is_majority(&is_much_faster);
+    !is_stalled && is_majority(&is_connected)
+}
