@@ -1277,10 +1277,9 @@ pub mod recovery {
         /// Withdraws the confirmation, because more content from the lost history has appeared. Feature level 20.
         #[prost(message, tag = "112")]
         Reopen(super::Done),
-        /// The cluster reports an unconfirmed divergence. The value is the supernodes' log index that it had seen by then.
-        /// Feature level 20.
-        #[prost(uint64, tag = "30")]
-        ClusterDiverged(u64),
+        /// The cluster reports an unconfirmed divergence. Feature level 20.
+        #[prost(message, tag = "30")]
+        ClusterDiverged(super::Done),
     }
 }
 /// Gives names to the oldest of the staged versions. Feature level 14.

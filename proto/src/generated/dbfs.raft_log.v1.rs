@@ -320,11 +320,9 @@ pub struct HistoryState {
     pub fingerprints: ::prost::alloc::vec::Vec<u32>,
     #[prost(message, repeated, tag = "2")]
     pub divergences: ::prost::alloc::vec::Vec<super::super::backup::v1::Divergence>,
-    /// The latest comparison, and its cluster time. A new leader continues there.
+    /// The latest comparison. A new leader continues there.
     #[prost(message, optional, tag = "3")]
     pub compared: ::core::option::Option<CompareTables>,
-    #[prost(uint64, tag = "4")]
-    pub compared_millis: u64,
 }
 /// The setup stages of a member. Each is durable before the next begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -194,7 +194,7 @@ pub struct HeartbeatReply {
     /// Marks from earlier requests. A cluster whose history lacks one of them was rolled back.
     #[prost(message, repeated, tag = "31")]
     pub cluster_marks: ::prost::alloc::vec::Vec<super::super::backup::v1::HistoryMark>,
-    /// Identifies the latest unconfirmed divergence of the supernodes; 0 if there is none.
+    /// While a divergence of the supernodes is unconfirmed: a number above all ids of their lost history. Otherwise 0.
     #[prost(uint64, tag = "32")]
     pub names_divergence: u64,
 }
