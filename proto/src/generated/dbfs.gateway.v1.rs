@@ -23,8 +23,19 @@ pub struct HeartbeatRequest {
     #[prost(bool, tag = "61")]
     pub is_broadcast: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HeartbeatReply {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeartbeatReply {
+    /// In the leader's reply to a broadcast. The gateway checks that it reaches them.
+    #[prost(message, repeated, tag = "60")]
+    pub cluster_leaders: ::prost::alloc::vec::Vec<ClusterLeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterLeader {
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub control: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayLoad {
     #[prost(uint32, tag = "1")]

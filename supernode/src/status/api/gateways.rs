@@ -11,7 +11,7 @@ pub(crate) async fn heartbeat(call: Call, request: wire::HeartbeatRequest) -> Re
     call.require_gateway()?;
     let context = &call.context;
     context.gateways.record(context.require_leader()?, context.clock.now(), request)?;
-    Ok(wire::HeartbeatReply {})
+    Ok(wire::HeartbeatReply::default())
 }
 
 pub(crate) async fn locate(call: Call, _: wire::LocateRequest) -> Result<wire::LocateReply, RpcError> {
