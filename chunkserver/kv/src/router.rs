@@ -194,7 +194,7 @@ impl Node {
                     let first = if route.operation.0 == SCRIPT { FIRST_SCRIPT_TIMEOUT } else { FIRST_ATTEMPT_TIMEOUT };
                     let timeout = first + clock.now().since(begun) / 2;
                     let target = Target { redirect: true, ..route.target.clone() };
-                    self.forward(address, timeout, &forward(target)).await
+                    self.forward(view, address, timeout, &forward(target)).await
                 }
                 (None, _) => Err(self.redirect(view)),
             };
@@ -240,10 +240,19 @@ impl Node {
         outcome
     }
 
-    /// Makes one attempt at `address`, and follows its redirects.
-    async fn forward<Q: Rpc>(&self, address: &str, timeout: Duration, request: &Q) -> Result<Q::Reply, RpcError> {
+    /// Makes one attempt at `address`, and follows its redirects. The other replicas are used if `address` is
+    /// unreachable.
+    async fn forward<Q: Rpc>(
+        &self,
+        view: &ShardView,
+        address: &str,
+        timeout: Duration,
+        request: &Q,
+    ) -> Result<Q::Reply, RpcError> {
         self.metrics.forwarded.inc();
-        let group = RemoteGroup::new("replicas of the shard", self.role(), vec![address.to_owned()]);
+        let others = view.others.values().filter(|other| *other != address).cloned();
+        let addresses = std::iter::once(address.to_owned()).chain(others).collect();
+        let group = RemoteGroup::new("replicas of the shard", self.role(), addresses);
         let call = CallSpec::leader("key-value request", &group).within(timeout);
         self.peers.ask(call, Patience::of(Duration::ZERO), request).await
     }

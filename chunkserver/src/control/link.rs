@@ -10,6 +10,7 @@ use common::tls::{Reloadable, Role};
 use futures::future::BoxFuture;
 use proto::control::{Answer, CallSpec, GroupClient, MemberChannel, Patience, RemoteGroup, Rpc};
 use proto::error::{ErrorCode, RpcError};
+use proto::names::v1::Endpoint;
 use proto::nodes::v1 as wire;
 use rustls::ClientConfig;
 use tonic::Response;
@@ -17,8 +18,6 @@ use tonic::Response;
 use crate::cluster::Cluster;
 use crate::cluster::api::{heartbeat, lease_copies, report_inventory};
 
-/// A placeholder address for this process. Calls to it need no connection.
-const HERE: &str = "this node";
 /// Timeout of a heartbeat. It is shorter than the time after which a silent node is declared dead.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A heartbeat is retried only briefly, because the next one carries newer state.
@@ -30,16 +29,20 @@ const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 const INVENTORY_PATIENCE: Patience = Patience::of(Duration::from_secs(35));
 
 /// Sends each call to this process first. If this process is not the leader, the call is redirected to the leader that
-/// the local Raft group knows.
+/// the local Raft group knows. If it knows none, the other voters are asked, because only the link between this node
+/// and the leader may be broken.
 pub(crate) struct LeaderLink {
     cluster: Arc<Cluster>,
     client: GroupClient,
+    /// The targets of calls while this node hears no leader. They remember which member answered.
+    voters: Arc<RemoteGroup>,
 }
 
 impl LeaderLink {
     pub(crate) fn new(cluster: Arc<Cluster>, network: Network, tls: impl Into<Reloadable<ClientConfig>>) -> Self {
         let client = GroupClient::new(network, tls, cluster.clock.clone(), cluster.random.clone());
-        Self { cluster, client }
+        let voters = this_process_and(&cluster, []);
+        Self { cluster, client, voters }
     }
 
     pub(crate) async fn heartbeat(&self, request: wire::HeartbeatRequest) -> Result<wire::HeartbeatReply, RpcError> {
@@ -76,7 +79,7 @@ impl LeaderLink {
         request: Q,
         handler: fn(Arc<Cluster>, Q) -> F,
     ) -> Result<Q::Reply, RpcError> {
-        let send = |member: MemberChannel| match member.address == HERE {
+        let send = |member: MemberChannel| match member.address == RemoteGroup::THIS_PROCESS {
             true => {
                 let reply = handler(Arc::clone(&self.cluster), request.clone());
                 in_own_task(Box::pin(async move { reply.await.map(Q::encode_reply) }))
@@ -86,11 +89,23 @@ impl LeaderLink {
         self.client.ask_with::<Q>(call, patience, &send).await
     }
 
-    /// Returns a fresh target list for each call, so that this process is asked before a previously known leader.
-    fn group(&self) -> RemoteGroup {
-        let role = Role::Chunkserver(self.cluster.config.cluster.clone());
-        RemoteGroup::new("members of the cluster", role, vec![HERE.to_owned()])
+    /// Returns the targets of one call. While this node knows the leader, the list is fresh, so that this process is
+    /// asked before a previously known leader. The other voters then serve as relays.
+    fn group(&self) -> Arc<RemoteGroup> {
+        let status = self.cluster.group.status();
+        let others = status.members.iter().filter(|member| member.voter && member.node_id != status.node_id);
+        let others = others.map(|member| member.control.clone());
+        if status.epoch.is_some() || self.cluster.group.other_leader().is_some() {
+            return this_process_and(&self.cluster, others);
+        }
+        self.voters.learn(&others.map(|control| Endpoint { control, ..Endpoint::default() }).collect::<Vec<_>>());
+        Arc::clone(&self.voters)
     }
+}
+
+fn this_process_and(cluster: &Cluster, others: impl IntoIterator<Item = String>) -> Arc<RemoteGroup> {
+    let addresses = std::iter::once(RemoteGroup::THIS_PROCESS.to_owned()).chain(others).collect();
+    Arc::new(RemoteGroup::new("members of the cluster", Role::Chunkserver(cluster.config.cluster.clone()), addresses))
 }
 
 /// Runs the leader's handler locally in a separate task, so that a timeout cannot cancel a commit.

@@ -6,7 +6,8 @@
 //!
 //! Callers send their timeout. Shortly before the timeout expires, the server replies with an error that says whether
 //! its group has a quorum. The caller can thus distinguish an overloaded server, which is worth waiting for, from a
-//! server that cannot make progress.
+//! server that cannot make progress. If the server loses its quorum during a request, it replies without waiting for
+//! the timeout, so that the caller looks for the new leader (P16).
 
 use std::any::Any;
 use std::future::Future;
@@ -31,6 +32,10 @@ use tracing::Instrument;
 
 use crate::admission::Admission;
 use crate::metrics::RequestMetrics;
+
+/// Requests that end within this time never check the quorum.
+const FIRST_QUORUM_CHECK_AFTER: Duration = Duration::from_millis(100);
+const QUORUM_CHECK_PERIOD: Duration = Duration::from_millis(500);
 
 /// Implements a gRPC service for a tuple struct around an `Arc<$state>`. Each call is given as a closure that takes
 /// that `Arc` and the request, and returns an [`Answer`].
@@ -158,7 +163,11 @@ impl Dispatcher {
         };
         let admitted = self.admit_and_run(lane, holder, handler).instrument(span.clone());
         let outcome = match answer_within {
-            Some(limit) => self.clock.timeout(limit, admitted).await.unwrap_or_else(|| Err(self.deadline_error())),
+            Some(limit) => tokio::select! {
+                biased;
+                outcome = admitted => outcome,
+                () = self.wait_for_deadline_or_quorum_loss(limit) => Err(self.deadline_error()),
+            },
             None => admitted.await,
         };
         let outcome = outcome.map_err(|error| match error.error_code() {
@@ -220,6 +229,25 @@ impl Dispatcher {
                 Err(RpcError::new(Kind::Retry, ErrorCode::Panic, "the request could not be handled"))
             }
             None => Err(self.deadline_error()),
+        }
+    }
+
+    /// Returns after `limit`, or once two consecutive checks miss a quorum that an earlier check saw. A request that
+    /// began without a quorum gets its whole time, because it may not need one.
+    async fn wait_for_deadline_or_quorum_loss(&self, limit: Duration) {
+        let deadline = self.clock.now() + limit;
+        self.clock.sleep(limit.min(FIRST_QUORUM_CHECK_AFTER)).await;
+        let mut had_quorum = false;
+        let mut was_missing = false;
+        loop {
+            let is_missing = !(self.has_quorum.0)();
+            let left = deadline.since(self.clock.now());
+            if left.is_zero() || (had_quorum && was_missing && is_missing) {
+                return;
+            }
+            had_quorum |= !is_missing;
+            was_missing = is_missing;
+            self.clock.sleep(left.min(QUORUM_CHECK_PERIOD)).await;
         }
     }
 
@@ -382,6 +410,24 @@ mod tests {
             RpcError::from(served.unwrap_err()).code
         };
         assert_eq!((late(true).await, late(false).await), ("E_DEADLINE".to_owned(), "E_NO_LEADER".to_owned()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lasting_loss_of_the_quorum_ends_a_waiting_request() {
+        for (lost_millis, seconds, code) in [(2000..60_000, 2, "E_NO_LEADER"), (2000..2400, 29, "E_DEADLINE")] {
+            let clock = Clock::real();
+            let begun = clock.now();
+            let time = clock.clone();
+            let has_quorum = QuorumCheck::new(move || !lost_millis.contains(&time.now().since(begun).as_millis()));
+            let dispatcher = Dispatcher { has_quorum, ..dispatcher(&clock) };
+            let lane = Admission::new(1, 9, Duration::ZERO, clock.clone());
+            let mut request = deletion(true);
+            request.set_timeout(Duration::from_secs(30));
+            let handler = |_| std::future::pending::<Result<Entry, RpcError>>();
+            let status = dispatcher.serve(&lane, "Delete", request, handler).await.unwrap_err();
+            assert_eq!(RpcError::from(status).code, code);
+            assert_eq!(clock.now().since(begun).as_secs(), seconds);
+        }
     }
 
     #[tokio::test]

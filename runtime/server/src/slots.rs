@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustls::ServerConfig;
+use rustls::server::ClientHello;
 use tokio::sync::Notify;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -273,7 +274,8 @@ impl ConnectionSlots {
         self.0.closing.trigger();
     }
 
-    async fn acquire(&self, address: String) -> ConnectionSlot {
+    /// Waits for a slot for an unauthenticated connection from `address`.
+    pub(crate) async fn acquire(&self, address: String) -> ConnectionSlot {
         let source = Holder::Source(network_of(&address));
         loop {
             let freed = self.0.freed.notified();
@@ -423,6 +425,15 @@ impl ConnectionSlot {
         tls: Arc<ServerConfig>,
         stream: Connection,
     ) -> io::Result<Box<TlsStream<Connection>>> {
+        self.accept_tls_with(|_| tls, stream).await
+    }
+
+    /// Like [`ConnectionSlot::accept_tls`], with a configuration that depends on the peer's first message.
+    pub(crate) async fn accept_tls_with(
+        &self,
+        choose: impl FnOnce(&ClientHello<'_>) -> Arc<ServerConfig>,
+        stream: Connection,
+    ) -> io::Result<Box<TlsStream<Connection>>> {
         // Boxed, because the handshake buffers would otherwise enlarge every future that awaits this one.
         let handshake = async {
             let begun = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await;
@@ -432,6 +443,7 @@ impl ConnectionSlot {
             if let Some(open) = self.slots.0.state.lock().unauthenticated.open.get_mut(&self.number) {
                 open.is_silent = false;
             }
+            let tls = choose(&begun.client_hello());
             begun.into_stream(tls).await.map(Box::new)
         };
         Box::pin(handshake).await
@@ -523,6 +535,11 @@ impl ConnectionSlot {
     /// Counts a refused connection or request.
     pub fn count_refused(&self, why: Refused) {
         self.slots.0.counts.0.refusal_counter(why).fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// All slots of the listener.
+    pub(crate) fn listener(&self) -> &ConnectionSlots {
+        &self.slots
     }
 
     /// The clock of the listener.

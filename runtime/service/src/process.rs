@@ -18,15 +18,17 @@ use std::time::Duration;
 
 use common::encryption::MasterKeys;
 use common::error::{Kind, chain};
+use common::ids::Digest;
 use common::net::{Listen, Network, reject_connections_until};
 use common::reload::follow_identity;
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::{self, Identity, Reloadable};
-use consensus::{Group, HostedGroups, Machine, MemberRecord, Settings};
+use consensus::{Group, GroupStatus, HostedGroups, Machine, MemberRecord, Settings};
 use parking_lot::Mutex;
-use server::control::{Limits, Routes, serve};
+use server::control::{Limits, Membership, Relay, Routes, serve};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::encryption_metrics::register_encryption;
@@ -34,6 +36,7 @@ use crate::raft_metrics::register_group;
 use server::config::Invalid;
 use server::metrics::{CertificateState, register_certificate, register_connections};
 use server::seams::Seams;
+use server::slots::ConnectionCounts;
 use server::threads::Threads;
 
 /// Longest time to hand over leadership at shutdown.
@@ -99,6 +102,18 @@ pub fn member_record(control: String, data: String, name: &str, host: &str, zone
     MemberRecord { zone: or(zone, &host), host, name, control, data, ..MemberRecord::default() }
 }
 
+struct CommittedMembers(watch::Receiver<GroupStatus>);
+
+impl Membership for CommittedMembers {
+    fn has_address(&self, address: &str) -> bool {
+        self.0.borrow().members.iter().any(|member| member.control == address)
+    }
+
+    fn has_key(&self, public_key: Digest) -> bool {
+        self.0.borrow().members.iter().any(|member| member.public_keys.contains(&public_key))
+    }
+}
+
 /// A server process whose Raft member is open.
 pub struct Process<M: Machine> {
     pub group: Group<M>,
@@ -108,6 +123,7 @@ pub struct Process<M: Machine> {
     /// Triggered when the parts must stop.
     pub ending: Shutdown,
     role: &'static str,
+    certificate_role: tls::Role,
     seams: Seams,
     parts: JoinSet<Result<&'static str, Error>>,
     threads: Threads,
@@ -124,6 +140,7 @@ impl<M: Machine> Process<M> {
         seams: Seams,
     ) -> Result<Option<Self>, Error> {
         let (greeting, record) = (settings.greeting(), settings.record.clone());
+        let certificate_role = settings.role.clone();
         let opening = Box::pin(seams.shutdown.guard(Group::open(settings, machine)));
         let Some(opened) = reject_connections_until(listener, greeting, opening).await else {
             return Ok(None);
@@ -139,7 +156,16 @@ impl<M: Machine> Process<M> {
             "{role} started"
         );
         let (parts, threads) = (JoinSet::new(), Threads::default());
-        Ok(Some(Self { group, hosted: HostedGroups::default(), ending: Shutdown::new(), role, seams, parts, threads }))
+        Ok(Some(Self {
+            group,
+            hosted: HostedGroups::default(),
+            ending: Shutdown::new(),
+            role,
+            certificate_role,
+            seams,
+            parts,
+            threads,
+        }))
     }
 
     /// Serves `routes` and the RPCs of the other members. Client requests run on a separate runtime of the same size as
@@ -147,6 +173,7 @@ impl<M: Machine> Process<M> {
     pub fn serve(&mut self, listener: Box<dyn Listen>, tls: Reloadable, routes: Routes) -> Result<(), Error> {
         let limits = Limits::default();
         register_connections(&self.seams.metrics, "control", &limits.counts)?;
+        let routes = routes.with_relay(self.relay()?);
         let (routes, clock) = (self.group.routes_with(routes, self.hosted.clone()), self.seams.clock.clone());
         let clients = self.threads.start("dbfs-clients", Handle::current().metrics().num_workers());
         let clients = clients.map_err(Error::part("starting threads"))?;
@@ -154,6 +181,20 @@ impl<M: Machine> Process<M> {
         let part = "the control server";
         self.parts.spawn(async move { serving.await.map(|()| part).map_err(Error::part(part)) });
         Ok(())
+    }
+
+    /// The relay among the members of the group. It also serves the hosted groups, whose replicas run in those members.
+    fn relay(&self) -> Result<Relay, Error> {
+        let counts = ConnectionCounts::default();
+        register_connections(&self.seams.metrics, "relay", &counts)?;
+        Ok(Relay::new(
+            Box::new(CommittedMembers(self.group.watch())),
+            self.certificate_role.clone(),
+            self.seams.network.clone(),
+            self.group.client_tls(),
+            counts,
+            self.seams.clock.clone(),
+        ))
     }
 
     /// Runs a part on `runtime`. The part must stop by itself once `ending` is triggered.

@@ -43,7 +43,10 @@ pub(crate) async fn commit(context: Arc<Context>) -> Result<Step, RpcError> {
 }
 
 async fn forward(context: &Context, leader: String, records: Vec<Record>) -> Result<(), RpcError> {
-    let group = RemoteGroup::new("supernodes", Role::Supernode, vec![leader]);
+    let status = context.group.status();
+    let others = status.members.iter().filter(|member| member.node_id != status.node_id);
+    let addresses = std::iter::once(leader).chain(others.map(|member| member.control.clone())).collect();
+    let group = RemoteGroup::new("supernodes", Role::Supernode, addresses);
     context.peers.ask(CallSpec::leader("append audit records", &group), PATIENCE, &AppendRequest { records }).await?;
     Ok(())
 }

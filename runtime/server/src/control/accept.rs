@@ -18,7 +18,8 @@ use common::time::{Clock, Instant};
 use common::tls::{self, Reloadable};
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
-use proto::control::{CONNECTION_WINDOW_BYTES, CoalescingWriter, STREAM_WINDOW_BYTES};
+use proto::control::{CONNECTION_WINDOW_BYTES, CoalescingWriter, STREAM_WINDOW_BYTES, tunnel};
+use rustls::server::ClientHello;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -27,6 +28,7 @@ use tokio_rustls::server::TlsStream;
 use tonic::transport::server::{Connected, Server};
 
 use super::peer::Peer;
+use super::relay::{self, Relay};
 use super::routes::Routes;
 
 /// How many connections may be queued for the gRPC server after their handshake.
@@ -95,6 +97,7 @@ pub async fn serve(
     };
     let acceptor = Acceptor {
         tls,
+        relay: routes.relay.clone(),
         clock: clock.clone(),
         handshake_timeout: limits.handshake_timeout,
         clients: start_server(&clients, 1),
@@ -152,6 +155,7 @@ async fn serve_accepted(
 
 struct Acceptor {
     tls: Reloadable,
+    relay: Option<Arc<Relay>>,
     clock: Clock,
     handshake_timeout: Duration,
     clients: mpsc::Sender<AcceptedConnection>,
@@ -171,12 +175,38 @@ async fn accept_until(mut listener: Box<dyn Listen>, slots: ConnectionSlots, acc
 }
 
 impl Acceptor {
-    async fn admit(&self, stream: Connection, slot: ConnectionSlot) {
+    async fn handshake(
+        &self,
+        stream: Connection,
+        slot: &ConnectionSlot,
+        allows_tunnel: bool,
+    ) -> Option<Box<TlsStream<Connection>>> {
+        let config = self.tls.current();
+        let choose = |hello: &ClientHello<'_>| if allows_tunnel { relay::config_for(hello, config) } else { config };
         let handshake = async {
-            let accepted = slot.accept_tls(self.tls.current(), stream).await;
+            let accepted = slot.accept_tls_with(choose, stream).await;
             accepted.inspect_err(|error| self.log_untrusted(slot.address(), error))
         };
-        let Some(mut stream) = slot.handshake(self.handshake_timeout, handshake).await else {
+        slot.handshake(self.handshake_timeout, handshake).await
+    }
+
+    /// Returns the TLS session with the caller, which may arrive inside a tunnel. Returns `None` if the connection
+    /// failed, or was a tunnel to another member.
+    async fn open_session(
+        &self,
+        stream: Connection,
+        slot: ConnectionSlot,
+    ) -> Option<(Box<TlsStream<Connection>>, ConnectionSlot)> {
+        let stream = self.handshake(stream, &slot, self.relay.is_some()).await?;
+        if stream.get_ref().1.alpn_protocol() != Some(tunnel::ALPN) {
+            return Some((stream, slot));
+        }
+        let (stream, slot) = Box::pin(self.relay.as_ref()?.serve(stream, slot)).await?;
+        Some((self.handshake(stream, &slot, false).await?, slot))
+    }
+
+    async fn admit(&self, stream: Connection, slot: ConnectionSlot) {
+        let Some((mut stream, slot)) = self.open_session(stream, slot).await else {
             return;
         };
         let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();

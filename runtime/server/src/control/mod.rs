@@ -7,10 +7,12 @@
 mod accept;
 mod messages;
 mod peer;
+mod relay;
 mod routes;
 
 pub use accept::{Limits, serve};
 pub use peer::Peer;
+pub use relay::{Membership, Relay};
 pub use routes::{GrpcService, Routes};
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use tonic::codegen::{BoxFuture, Service};
 use tonic::server::NamedService;
 
 use super::messages::{self, Route};
+use super::relay::Relay;
 
 /// A generated `...Server`.
 pub trait GrpcService:
@@ -38,6 +39,7 @@ impl<S> GrpcService for S where
 #[derive(Clone, Default)]
 pub struct Routes {
     services: Arc<BTreeMap<&'static str, Arc<Route>>>,
+    pub(super) relay: Option<Arc<Relay>>,
 }
 
 impl Routes {
@@ -57,6 +59,12 @@ impl Routes {
     #[must_use]
     pub fn with_internal<S: GrpcService>(self, service: S) -> Self {
         self.add(service, true)
+    }
+
+    /// Accepts tunnels to and from the other members of the server's group.
+    #[must_use]
+    pub fn with_relay(self, relay: Relay) -> Self {
+        Self { relay: Some(Arc::new(relay)), ..self }
     }
 
     fn add<S: GrpcService>(mut self, service: S, for_members: bool) -> Self {
