@@ -45,6 +45,7 @@ mod blocking;
 mod engine;
 mod liveness;
 mod raft;
+pub mod simulation;
 mod transport;
 
 mod cluster_time;

@@ -8,6 +8,7 @@ use super::Group;
 use crate::engine::log_id_to_schema;
 use crate::error::Error;
 use crate::machine::Machine;
+use crate::simulation::{self, Bug};
 use crate::state::{AnyQuery, AnyResult, QueryKind};
 
 /// The commands that a query is guaranteed to see.
@@ -63,7 +64,7 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.health.check()?;
         let index = self.inner.reads.index().await?;
         let mut position = self.inner.state.shared.position.subscribe();
-        let applied = position.wait_for(|applied| applied.index().get() >= index);
+        let applied = position.wait_for(|applied| applied.index().get() >= index || simulation::has_bug(Bug::EarlyRead));
         let limit = self.inner.settings.timings.read_timeout + self.delay_allowance();
         match self.inner.settings.clock.timeout(limit, applied).await {
             Some(Ok(_)) => Ok(()),

@@ -11,12 +11,14 @@ use openraft::storage::IOFlushed;
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::blocking::{receive, spawn_thread};
 use crate::engine::{self, LogId, Types};
 use crate::log::content::Shared;
 use crate::log::end_mark::{EndMark, LogEnd};
 use crate::log::rows::{self, Row};
 use crate::member::health::Health;
 use crate::schema::{self, meta_key};
+use crate::simulation::{self, Bug, Worker};
 use crate::sqlite::{self, failure};
 
 /// The maximum number of writes in one transaction.
@@ -76,7 +78,7 @@ pub(super) fn spawn(
 ) -> io::Result<()> {
     let committed_written = shared.view.lock().committed;
     let writer = Writer { connection, mark, shared, health, clock, committed_written, wal_transactions: 0 };
-    std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || writer.run(waiting)).map(drop)
+    spawn_thread("raft-log", async move || writer.run(waiting).await)
 }
 
 struct Writer {
@@ -92,8 +94,8 @@ struct Writer {
 }
 
 impl Writer {
-    fn run(mut self, mut waiting: mpsc::Receiver<Write>) {
-        while let Some(first) = waiting.blocking_recv() {
+    async fn run(mut self, mut waiting: mpsc::Receiver<Write>) {
+        while let Some(first) = receive(&mut waiting).await {
             let mut batch = Batch::default();
             batch.push(first);
             while batch.has_room() {
@@ -102,6 +104,12 @@ impl Writer {
                     Err(_) => break,
                 }
             }
+            if simulation::has_bug(Bug::EarlyAcknowledgement)
+                && let Some(Write::Append { done, .. }) = batch.writes.first_mut()
+            {
+                std::mem::replace(done, IOFlushed::noop()).io_completed(Ok(()));
+            }
+            simulation::wait_for_disk(Worker::LogWriter).await;
             let outcome = self.write(&batch);
             if let Err(error) = &outcome {
                 self.health.fail(format!("the Raft log cannot be written: {error}"));

@@ -21,11 +21,13 @@ use openraft::entry::RaftEntry;
 use rusqlite::{Connection, Transaction};
 use tokio::sync::mpsc;
 
+use crate::blocking::spawn_thread;
 use crate::engine::{self, ApplyResult, Entry, JoinRefusal, Outcome, Payload, SnapshotMeta};
 use crate::error::Error;
 use crate::log::entry_bytes;
 use crate::machine::{CommandContext, FeatureLevel, Machine};
 use crate::schema::{self, Kind, Leadership, Position, STATE_FORMAT};
+use crate::simulation::{self, Bug};
 use crate::sqlite::{self, Sync, failure};
 use crate::state::files::with_suffix;
 use crate::state::job::{Done, Entries, Job};
@@ -106,14 +108,14 @@ impl<M: Machine> Applier<M> {
     }
 
     pub(crate) fn spawn(self, jobs: mpsc::Receiver<Job>, shared: Arc<Shared>) -> io::Result<()> {
-        std::thread::Builder::new().name("raft-apply".to_owned()).spawn(move || self.run(jobs, &shared)).map(drop)
+        spawn_thread("raft-apply", async move || self.run(jobs, &shared).await)
     }
 
-    fn run(mut self, mut jobs: mpsc::Receiver<Job>, shared: &Shared) {
+    async fn run(mut self, mut jobs: mpsc::Receiver<Job>, shared: &Shared) {
         let mut next = None;
-        while let Some(job) = next.take().or_else(|| jobs.blocking_recv()) {
+        while let Some(job) = if next.is_some() { next.take() } else { Job::receive(&mut jobs).await } {
             match job {
-                Job::Apply { entries, done } => next = self.transaction(entries, done, &mut jobs, shared),
+                Job::Apply { entries, done } => next = self.transaction(entries, done, &mut jobs, shared).await,
                 Job::Install { meta, snapshot, done } => {
                     let outcome = self.install(&meta, *snapshot, shared);
                     finish(outcome, "replaced by a snapshot", done, shared);
@@ -141,7 +143,7 @@ impl<M: Machine> Applier<M> {
 
     /// Applies `entries` and all further batches in one transaction, and answers queries in it, until another kind of
     /// job arrives or the transaction is full. Returns the job that ended the transaction, if any.
-    fn transaction(
+    async fn transaction(
         &mut self,
         entries: Entries,
         done: Done,
@@ -182,7 +184,7 @@ impl<M: Machine> Applier<M> {
                 next = None;
                 break;
             }
-            next = jobs.blocking_recv();
+            next = Job::receive(jobs).await;
         }
         // Clear the flag now, so that a request made during this commit triggers another commit.
         shared.asked.store(false, Ordering::SeqCst);
@@ -390,7 +392,8 @@ impl<M: Machine> Batch<'_, M> {
         self.entries += count;
         self.changes = Changes::default();
         let mut answers = Vec::new();
-        for (entry, responder) in entries {
+        let skipped = usize::from(simulation::has_bug(Bug::SkippedEntry) && count > 4);
+        for (entry, responder) in entries.into_iter().skip(skipped) {
             self.bytes += entry_bytes(&entry);
             let answer = self.apply_entry(entry, responder.is_some())?;
             if let Some(responder) = responder {

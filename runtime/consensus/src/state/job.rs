@@ -3,9 +3,11 @@
 use std::io;
 
 use openraft::storage::ApplyResponder;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
+use crate::blocking::receive;
 use crate::engine::{Entry, SnapshotMeta, Types};
+use crate::simulation::{self, Worker};
 use crate::state::query::QueuedQuery;
 use crate::state::snapshot_file::SnapshotFile;
 
@@ -37,6 +39,14 @@ pub(crate) enum Job {
     Close {
         done: oneshot::Sender<()>,
     },
+}
+
+impl Job {
+    pub(super) async fn receive(jobs: &mut mpsc::Receiver<Self>) -> Option<Self> {
+        let job = receive(jobs).await;
+        simulation::wait_for_disk(Worker::Applier).await;
+        job
+    }
 }
 
 /// Entries, each with the responder of its proposer, if there is one.

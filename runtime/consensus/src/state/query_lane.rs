@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::blocking::spawn_blocking;
+
 type Query = Box<dyn FnOnce() + Send>;
 
 /// A queue with its threads. Clones share both.
@@ -41,7 +43,7 @@ impl QueryLane {
             state.running += 1;
         }
         let lane = self.clone();
-        tokio::task::spawn_blocking(move || {
+        spawn_blocking(move || {
             while let Some(query) = lane.next() {
                 // After a panic the reply channel closes, which tells the caller.
                 let _ = catch_unwind(AssertUnwindSafe(query));

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use common::encryption::Cipher;
 use parking_lot::Mutex;
 use rusqlite::Connection;
-use tokio::runtime::Handle;
 
+use crate::blocking::block_on;
 use crate::error::Error;
 use crate::settings::Settings;
 use crate::sqlite;
@@ -124,7 +124,7 @@ impl Readers {
         let runner = self.runner.clone();
         let run = move |query| {
             // The gate counts running queries only.
-            let _running = Handle::current().block_on(gate.enter());
+            let _running = block_on(gate.enter());
             Some(run_query(&pool, &runner, query))
         };
         self.runner.submit(query, |queued| lane.submit(move || queued.answer(run))).await

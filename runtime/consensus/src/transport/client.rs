@@ -1,7 +1,9 @@
 //! The client side of openraft's network: sends votes, log streams and snapshots to one member.
 
+use std::fs::File;
 use std::future::Future;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,9 +22,9 @@ use openraft::raft::{
 use openraft::{EmptyNode, OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use prost::Message;
 use proto::raft::v1 as pb;
-use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tonic::{Code, Status};
 
+use crate::blocking::blocking;
 use crate::cluster_time::Timekeeper;
 use crate::engine::{self, Types, Vote};
 use crate::member::space::MemberSpace;
@@ -35,7 +37,6 @@ use crate::transport::peers::{Client, Peers};
 use crate::transport::plausible_progress::PlausibleProgress;
 use crate::transport::probation::Probation;
 use crate::transport::wire;
-use crate::vfs::PAGE_BYTES;
 use crate::vfs::layout::PAGES;
 
 /// Snapshot parts read ahead of the network.
@@ -230,11 +231,11 @@ impl PeerConnection {
             offset: held,
         };
         tracing::info!(target_node = self.target, bytes = copy.length, held, "sending a snapshot");
-        let opening = tokio::fs::File::open(copy.file.path()).await;
-        let file = opening.map_err(|error| to_streaming_error(&error))?;
+        let path = copy.file.path().to_owned();
+        let file = blocking(|| File::open(path)).await.map_err(|error| to_streaming_error(&error))?;
         let first = pb::SnapshotPart { part: Some(pb::snapshot_part::Part::Header(header)) };
         let (parts, receiver) = tokio::sync::mpsc::channel(SNAPSHOT_PARTS_AHEAD);
-        let feeding = send_parts(file, self.links.state.files.cipher(), held, first, parts);
+        let feeding = send_parts(file, self.links.state.files.cipher(), held..copy.length, first, parts);
         let parts = futures::stream::unfold(receiver, |mut receiver| async move {
             receiver.recv().await.map(|part| (part, receiver))
         });
@@ -248,40 +249,29 @@ impl PeerConnection {
     }
 }
 
-/// Sends `first`, then the decrypted file from `offset`, through `parts`. Stops early if the receiver is dropped.
+/// Sends `first`, then `range` of the decrypted file, through `parts`. Stops early if the receiver is dropped.
 async fn send_parts(
-    mut file: tokio::fs::File,
+    file: File,
     cipher: &Cipher,
-    mut offset: u64,
+    range: Range<u64>,
     first: pb::SnapshotPart,
     parts: tokio::sync::mpsc::Sender<pb::SnapshotPart>,
 ) -> io::Result<()> {
     if parts.send(first).await.is_err() {
         return Ok(());
     }
-    // A resumed transfer may start in the middle of a page, but only whole pages can be decrypted. Read from the start
-    // of that page, and skip the bytes that the receiver already has.
-    let mut skip = (offset % PAGE_BYTES as u64) as usize;
-    offset = file.seek(io::SeekFrom::Start(offset - skip as u64)).await?;
-    loop {
-        let mut buffer = prost::bytes::BytesMut::with_capacity(SNAPSHOT_PART_BYTES);
-        while buffer.len() < SNAPSHOT_PART_BYTES {
-            let room = SNAPSHOT_PART_BYTES - buffer.len();
-            if (&mut file).take(room as u64).read_buf(&mut buffer).await? == 0 {
-                break;
-            }
-        }
-        if buffer.is_empty() {
-            return Ok(());
-        }
-        cipher.decrypt(PAGES, offset, &mut buffer);
-        offset += buffer.len() as u64;
-        let bytes = buffer.split_off(std::mem::take(&mut skip).min(buffer.len())).freeze();
-        let part = pb::SnapshotPart { part: Some(pb::snapshot_part::Part::Bytes(bytes)) };
+    let file = Arc::new(file);
+    for offset in range.clone().step_by(SNAPSHOT_PART_BYTES) {
+        let length = (range.end - offset).min(SNAPSHOT_PART_BYTES as u64) as usize;
+        let file = Arc::clone(&file);
+        let cipher = cipher.clone();
+        let bytes = blocking(move || cipher.read_at(PAGES, &file, offset, length)).await?;
+        let part = pb::SnapshotPart { part: Some(pb::snapshot_part::Part::Bytes(bytes.into())) };
         if parts.send(part).await.is_err() {
-            return Ok(());
+            break;
         }
     }
+    Ok(())
 }
 
 impl RaftNetworkV2<Types> for PeerConnection {

@@ -1,13 +1,12 @@
 //! Receives a snapshot. It is written to a file named after the digest of the whole snapshot, so that a transfer that
 //! broke off can resume. A member with an encrypted directory writes only whole pages.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use common::encryption::Cipher;
 use common::ids::Digest;
 use proto::raft::v1 as pb;
-use tokio::io::AsyncWriteExt;
 use tonic::Streaming;
 
 use crate::blocking::blocking;
@@ -57,9 +56,8 @@ pub(crate) async fn receive(
         let offset = received - unwritten.len() as u64;
         let rest = unwritten.split_off(align_down(&cipher, unwritten.len() as u64) as usize);
         cipher.encrypt(PAGES, offset, &mut unwritten);
-        file.write_all(&std::mem::replace(&mut unwritten, rest)).await?;
-        // Flushed after each part, so that the bytes count as received even if the next part never comes.
-        file.flush().await?;
+        let pages = std::mem::replace(&mut unwritten, rest);
+        file = blocking(move || file.write_all(&pages).map(|()| file)).await?;
     }
     drop(file);
     if received != header.length {
@@ -82,10 +80,10 @@ async fn begin(
     files: &Files,
     reserve_bytes: u64,
     header: &pb::SnapshotHeader,
-) -> io::Result<tokio::fs::File> {
+) -> io::Result<std::fs::File> {
     let (path, directory, cipher) = (path.to_owned(), files.directory().to_owned(), files.cipher().clone());
     let (offset, length) = (header.offset, header.length);
-    let file = blocking(move || {
+    blocking(move || {
         if offset == 0 {
             remove_unfinished(&directory)?;
         }
@@ -96,8 +94,8 @@ async fn begin(
         }
         file.set_len(offset)?;
         Ok(file)
-    });
-    Ok(tokio::fs::File::from_std(file.await?))
+    })
+    .await
 }
 
 fn remove_unfinished(directory: &Path) -> io::Result<()> {
