@@ -65,6 +65,7 @@ mod run;
 mod fuzz;
 
 pub use config::Config;
+pub use context::names_group::NamesMachine;
 pub use machine::names_machine;
 pub use run::{open_stopped, run};
 pub use server::seams::Seams;

@@ -18,6 +18,7 @@ mod cleanup;
 mod disk_faults;
 mod files;
 pub mod fuzz;
+pub mod history;
 mod hosts;
 mod installation;
 mod isolation;

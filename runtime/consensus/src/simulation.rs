@@ -1,4 +1,4 @@
-//! Lets a test run members deterministically (`supernode/tests/simulation`).
+//! Lets a test run members deterministically (`tests/simulation/`).
 //!
 //! Time, randomness and the network come from [`crate::Settings`]. This module replaces the remaining source of
 //! nondeterminism, threads: while a [`Host`] is set, the work of a member's threads runs in tasks of the current

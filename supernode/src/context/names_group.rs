@@ -279,4 +279,4 @@ pub(crate) fn group_error(error: consensus::Error) -> RpcError {
 /// The state machine of the names group. Its only state is in the tables. `machine/` implements it, above the features
 /// to which it dispatches.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct NamesMachine;
+pub struct NamesMachine;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use client::kv::Store;
 use common::random::Random;
 use common::time::Clock;
+use dbfs_tests::history::{Call, History, Reply};
 use dbfs_tests::{Effect, Installation, Relay, Rule, signal, until};
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -19,7 +20,6 @@ use redis::aio::MultiplexedConnection;
 use tokio::runtime::Builder;
 
 use super::direct::{DirectClient, Mode};
-use super::history::{Call, History, Reply};
 use super::setup::{create_key, create_store, open_store, resp_addresses, start, wait_until_healthy};
 
 const NODES: [&str; 3] = ["alpha-1", "alpha-2", "alpha-3"];

@@ -6,7 +6,6 @@ mod contents;
 mod direct;
 mod dropped;
 mod full_disk;
-mod history;
 mod linearizable;
 mod loss;
 mod moves;

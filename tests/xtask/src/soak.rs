@@ -36,6 +36,7 @@ const RUNS: [Run; 13] = [
     ),
     Run::once("upgrade", "--test real", "--ignored rolling_upgrade"),
     Run::once("torture", "--test real", "--include-ignored --nocapture a_plan_of_"),
+    Run::once("simulation", "--test simulation", "--ignored --nocapture new_seeds_"),
     Run::repeated("fuzz", "--lib --bins", "fuzz::", &[("DBFS_FUZZ_SECONDS", "10")]),
     Run::repeated("properties", "--lib", "", &[]),
     Run::repeated("interfaces", "--test real", "--include-ignored interfaces_agree", &[]),
@@ -46,7 +47,6 @@ const RUNS: [Run; 13] = [
         &[],
     ),
     Run::repeated("logs", "--test whole_group", "replay::random_log", &[]),
-    Run::repeated("linearizability", "--test whole_group", "histories_under_partitions", &[]),
     Run::repeated(
         "kv",
         "--test real",
@@ -156,7 +156,8 @@ impl Run {
             let mut round = self.cargo_test(root);
             round.envs(previous.iter().map(|program| (PREVIOUS, program)));
             round.envs(["DBFS_SEED", "DBFS_FUZZ_SEED", "PROPTEST_RNG_SEED"].map(|name| (name, seed.to_string())));
-            let status = round.env("DBFS_TORTURE_SECONDS", seconds.to_string()).status().context("run cargo")?;
+            round.envs(["DBFS_TORTURE_SECONDS", "DBFS_SIMULATION_SECONDS"].map(|name| (name, seconds.to_string())));
+            let status = round.status().context("run cargo")?;
             ensure!(
                 status.success(),
                 "failed; to repeat: cargo xtask soak --seconds {seconds} --seed {seed} {}",

@@ -64,7 +64,8 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.health.check()?;
         let index = self.inner.reads.index().await?;
         let mut position = self.inner.state.shared.position.subscribe();
-        let applied = position.wait_for(|applied| applied.index().get() >= index || simulation::has_bug(Bug::EarlyRead));
+        let applied =
+            position.wait_for(|applied| applied.index().get() >= index || simulation::has_bug(Bug::EarlyRead));
         let limit = self.inner.settings.timings.read_timeout + self.delay_allowance();
         match self.inner.settings.clock.timeout(limit, applied).await {
             Some(Ok(_)) => Ok(()),

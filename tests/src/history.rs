@@ -8,7 +8,7 @@ const REPLIES_PER_KEY: usize = 12;
 
 /// An operation on one key. No two writes use the same value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Call {
+pub enum Call {
     Get,
     Put(u64),
     Delete,
@@ -16,7 +16,7 @@ pub(super) enum Call {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Reply {
+pub enum Reply {
     Value(Option<u64>),
     Changed(bool),
 }
@@ -44,7 +44,7 @@ impl SequentialSpec for Register {
 
 /// Identifies a call by its key and its position among the key's events.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct CallId {
+pub struct CallId {
     key: usize,
     position: usize,
 }
@@ -58,39 +58,39 @@ enum Event {
 
 /// The events of each key, in real-time order.
 #[derive(Default)]
-pub(super) struct History {
+pub struct History {
     keys: Vec<Vec<Event>>,
     replies: usize,
 }
 
 impl History {
     /// The key that clients should use now. All earlier keys have a lower number.
-    pub(super) fn current_key(&self) -> usize {
+    pub fn current_key(&self) -> usize {
         self.replies / REPLIES_PER_KEY
     }
 
     /// Guesses the current value of `key` from the latest call that may have set it. Clients use the guess as the
     /// expected value, so that many compare-and-set calls succeed.
-    pub(super) fn likely_value(&self, key: usize) -> Option<u64> {
+    pub fn likely_value(&self, key: usize) -> Option<u64> {
         self.keys.get(key)?.iter().rev().find_map(|event| match event {
             Event::Called(Call::Put(value) | Call::CompareAndSet(_, value)) => Some(*value),
             _ => None,
         })
     }
 
-    pub(super) fn call(&mut self, key: usize, call: Call) -> CallId {
+    pub fn call(&mut self, key: usize, call: Call) -> CallId {
         self.keys.resize(self.keys.len().max(key + 1), Vec::new());
         self.keys[key].push(Event::Called(call));
         CallId { key, position: self.keys[key].len() - 1 }
     }
 
-    pub(super) fn reply(&mut self, id: CallId, reply: Reply) {
+    pub fn reply(&mut self, id: CallId, reply: Reply) {
         self.keys[id.key].push(Event::Replied(id.position, reply));
         self.replies += 1;
     }
 
     /// Describes the first key whose history is not linearizable.
-    pub(super) fn violation(&self) -> Option<String> {
+    pub fn violation(&self) -> Option<String> {
         let key = self.keys.iter().position(|events| !is_linearizable(events))?;
         Some(format!("key {key}: {:?}", self.keys[key].iter().enumerate().collect::<Vec<_>>()))
     }
@@ -103,8 +103,8 @@ fn is_linearizable(events: &[Event]) -> bool {
         match *event {
             // A failed read has no effect, and would only slow down the search.
             Event::Called(Call::Get) if !has_reply(position) => continue,
-            Event::Called(call) => tester.on_invoke(position, call).unwrap(),
-            Event::Replied(call, reply) => tester.on_return(call, reply).unwrap(),
+            Event::Called(call) => tester.on_invoke(position, call).expect("each call has its own position"),
+            Event::Replied(call, reply) => tester.on_return(call, reply).expect("a call has one reply"),
         };
     }
     tester.is_consistent()

@@ -1,0 +1,143 @@
+//! Named scenarios. Every run checks all invariants, so a scenario asserts only its additional expectations.
+
+use std::time::Duration;
+
+use consensus::Timings;
+use consensus::simulation::Worker;
+
+use crate::faults::Fault;
+use crate::schedule;
+use crate::world::World;
+
+/// Long enough to violate the progress invariant.
+const FAULT_LENGTH: Duration = Duration::from_secs(30);
+
+/// Registers the scenarios, and defines a test for each.
+macro_rules! scenarios {
+    ($($name:ident,)*) => {
+        pub fn by_name(name: &str) -> fn(&mut World) {
+            match name {
+                "random" => |world| schedule::run(world, Duration::from_mins(15)),
+                "random_short" => |world| schedule::run(world, Duration::from_mins(3)),
+                $(stringify!($name) => $name,)*
+                _ => panic!("there is no scenario {name}"),
+            }
+        }
+
+        mod tests {
+            $(#[test]
+            fn $name() {
+                crate::runner::run_seeds(stringify!($name), (dbfs_tests::seed(1)..).take(2));
+            })*
+        }
+    };
+}
+
+scenarios! {
+    leader_behind_firewall_hands_over,
+    leader_with_hung_log_hands_over,
+    leader_with_hung_applier_hands_over,
+    overload_causes_few_elections_and_no_stall,
+    deposed_leader_serves_no_stale_read,
+    crashed_follower_causes_no_flood_of_connections,
+    returning_follower_does_not_disrupt_the_leader,
+    leader_replaced_while_isolated_follows_again,
+}
+
+fn leader_behind_firewall_hands_over(world: &mut World) {
+    assert_hand_over(world, Fault::Firewall);
+}
+
+fn leader_with_hung_log_hands_over(world: &mut World) {
+    assert_hand_over(world, Fault::HungDisk(Worker::LogWriter));
+}
+
+fn leader_with_hung_applier_hands_over(world: &mut World) {
+    assert_hand_over(world, Fault::HungDisk(Worker::Applier));
+}
+
+fn assert_hand_over(world: &mut World, fault: Fault) {
+    world.voters = world.environment.one_of(&[3, 5]);
+    world.start(world.voters);
+    let old = world.leader();
+    world.inject(old, fault);
+    world.run_for(FAULT_LENGTH);
+    let new = world.leader();
+    assert_ne!(new, old, "the leader did not hand over");
+    let term = world.status(new).term;
+    world.run_for(FAULT_LENGTH);
+    assert_eq!(world.status(new).term, term, "the new leader was disrupted");
+}
+
+fn overload_causes_few_elections_and_no_stall(world: &mut World) {
+    const ELECTIONS_MAX: u64 = 10;
+    world.start(3);
+    let latest_term = |world: &World| world.hosts.keys().map(|host| world.status(*host).term).max().unwrap();
+    let first_term = latest_term(world);
+    for host in world.host_ids() {
+        world.inject(host, Fault::Starved(Duration::from_secs(2)));
+        world.inject(host, Fault::SlowNetwork(Duration::from_millis(500)));
+        world.inject(host, Fault::SlowDisk(Duration::from_millis(200)));
+    }
+    let served = [(); 5].map(|()| {
+        let before = world.clients.requests_served;
+        world.run_for(Duration::from_mins(1));
+        world.clients.requests_served - before
+    });
+    let elections = latest_term(world) - first_term;
+    tracing::info!(elections, ?served, "the overload ends");
+    assert!(
+        elections <= ELECTIONS_MAX && !served.contains(&0),
+        "{elections} elections; requests per minute: {served:?}"
+    );
+}
+
+/// The old leader has long election timeouts, so it still believes in its lease after the others have replaced it.
+fn deposed_leader_serves_no_stale_read(world: &mut World) {
+    world.timings.election_min = Duration::from_secs(20);
+    world.timings.election_max = Duration::from_secs(40);
+    let old = world.add_host();
+    world.timings = Timings::default();
+    world.start(3);
+    world.inject(old, Fault::Isolated);
+    world.inject(old, Fault::Paused);
+    world.run_until("a new leader", |world| world.find_leader().is_some_and(|leader| leader != old));
+    world.change_faults(|faults| faults.retain(|(_, fault)| *fault != Fault::Paused));
+    assert!(world.call(old, async |group| group.barrier().await).is_err());
+    assert!(world.status(old).epoch.is_some(), "the old leader's lease ended too early for this scenario");
+}
+
+fn crashed_follower_causes_no_flood_of_connections(world: &mut World) {
+    world.start(3);
+    let follower = world.leader() % 3 + 1;
+    let before = world.network.lock().connections_opened;
+    world.inject(follower, Fault::Crashed);
+    world.run_for(FAULT_LENGTH);
+    let per_second = (world.network.lock().connections_opened - before) / FAULT_LENGTH.as_secs();
+    assert!(per_second < 50, "{per_second} connections per second");
+}
+
+fn returning_follower_does_not_disrupt_the_leader(world: &mut World) {
+    world.start(3);
+    let leader = world.leader();
+    let epoch = world.status(leader).epoch;
+    let follower = leader % 3 + 1;
+    world.inject(follower, Fault::Isolated);
+    world.run_for(FAULT_LENGTH);
+    assert_eq!(world.hosts[&follower].group().unwrap().other_leader(), None);
+    world.settle();
+    assert_eq!(world.status(leader).epoch, epoch);
+}
+
+/// The others do not call a member that they have set aside, and they refuse its Raft messages.
+fn leader_replaced_while_isolated_follows_again(world: &mut World) {
+    world.timings.voter_replace_after = Duration::from_secs(15);
+    world.start(4);
+    let old = world.leader();
+    world.inject(old, Fault::Isolated);
+    world.run_until("the old leader to be set aside", |world| {
+        world.find_leader().and_then(|leader| world.member(leader, old)).is_some_and(|member| !member.active)
+    });
+    world.run_for(FAULT_LENGTH);
+    world.settle();
+}
