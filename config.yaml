@@ -53,8 +53,9 @@ supernode:
   found: false
   # Addresses of the supernodes through which a new supernode joins.
   join: []
-  # Number of voting supernodes: 1, 3 or 5.
-  voters: 3
+  # Number of voting supernodes: 1, 3 or 5. 0: three, or five once the erasure code or the copies of a bucket promise to
+  # survive two failures. Use the same value on all nodes of a cluster.
+  voters: 0
   # Whether rights can be granted to everyone. If false, existing grants to everyone have no effect. Use the same value
   # on all supernodes.
   public_read: true

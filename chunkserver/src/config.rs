@@ -48,8 +48,8 @@ common::settings! {
         pub found: bool = false,
         /// Control addresses of nodes of the cluster that this node joins if it is new.
         pub join: Vec<String> = Vec::new(),
-        /// Number of voters: 1, 3 or 5.
-        pub voters: u32 = 3,
+        /// Number of voters: 1, 3 or 5. 0: three, or five once a bucket promises to survive two failures.
+        pub voters: u32 = 0,
         /// Control addresses of supernodes. One that answers is enough.
         pub supernodes: Vec<String> = Vec::new(),
         /// Whether an upload may be acknowledged with fewer than two copies.
@@ -204,9 +204,9 @@ impl Config {
             "name the directory with ca.pem, node.pem and node.key",
         )?;
         self.check_addresses()?;
-        require(matches!(self.voters, 1 | 3 | 5), "voters", "must be 1, 3 or 5")?;
+        require(matches!(self.voters, 0 | 1 | 3 | 5), "voters", "must be 1, 3 or 5, or 0 for automatic")?;
         require(
-            self.voters > 1 || self.durability == Durability::Reduced,
+            self.voters != 1 || self.durability == Durability::Reduced,
             "voters",
             "a single voter tolerates no failure: use 3, or set `durability: reduced`",
         )?;

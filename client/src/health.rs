@@ -8,6 +8,7 @@ mod replication;
 mod safety;
 mod stores;
 mod tiers;
+mod voters;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -165,7 +166,7 @@ fn check_member(name: &str, member: &Member, found: &mut Vec<Problem>) {
 fn check_voters<'a>(group: &str, wanted: u32, members: impl IntoIterator<Item = &'a Member>, found: &mut Vec<Problem>) {
     let voters = members.into_iter().filter(|member| member.voter).count();
     if voters < wanted as usize {
-        let text = format!("{group} has {voters} of the {wanted} voters that it is configured for");
+        let text = format!("{group} has {voters} of the {wanted} voters that it should have");
         found.push(Problem::new(
             Health::Degraded,
             text,

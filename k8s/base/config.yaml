@@ -20,7 +20,6 @@ chunkserver:
   # The Redis protocol. The port opens once the cluster has a key-value store.
   kv: {listen: "0.0.0.0:7103"}
   supernodes: ["supernode-0.supernodes:7001", "supernode-1.supernodes:7001", "supernode-2.supernodes:7001"]
-  voters: 3
   store:
     # Use a directory below the mount point, because a file system's root contains lost+found.
     directories: [{path: /var/lib/dbfs/chunks/store}]

@@ -205,6 +205,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         clock: clock.clone(),
         random: seams.random.clone(),
         metrics,
+        tolerance_search: parking_lot::Mutex::default(),
         census: parking_lot::Mutex::default(),
         tiers: parking_lot::Mutex::default(),
         names: NamesGroup {

@@ -78,6 +78,7 @@ mod traces;
 mod updates;
 mod upgrade;
 mod versions;
+mod voters;
 
 /// Tests start in alphabetical order. This one takes the longest, so its name makes it start first.
 #[test]

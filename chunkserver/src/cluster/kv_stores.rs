@@ -95,8 +95,15 @@ pub(super) async fn revise_placements(Leader { cluster, leadership }: Leader) ->
     let found = loss::unplaced(&nodes).filter_map(|(_, stored)| stored.definition.as_ref());
     let found: BTreeMap<u64, &StoreDefinition> = found.map(|definition| (definition.id, definition)).collect();
     if !(topology.stores.is_empty() && found.is_empty()) && cluster.group.level() >= cluster_levels::KV_STORES {
+        let overview = cluster.overview.current().await?;
+        let may_spread = !overview.rebalance_paused && !overview.recovery_unconfirmed;
+        let full = topology.nodes.keys().filter(|node| cluster.group.is_short_of_space(**node));
+        let full = full.map(|node| node.get()).collect();
         let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {
             let mut planned = Vec::from_iter(placements.iter().map(|placement| planner.revise(placement.clone())));
+            if may_spread {
+                planner.spread(&mut planned, &full);
+            }
             let forgotten = found.values().filter(|store| placements.iter().all(|it| store_id(it) != store.id));
             planned.extend(forgotten.map(|definition| planner.place_again(definition, None)));
             planned

@@ -6,9 +6,10 @@ use common::human::count;
 use proto::COPIES_DEFAULT;
 use proto::erasure::{Code, v1 as wire};
 
+use super::voters::growth_obstacle;
 use crate::buckets::BucketConfig;
 use crate::erasure::{Erasure, ErasureStatus};
-use crate::names::{ClusterState, NodeState, Report};
+use crate::names::{ClusterState, NodeState, Report, Safety};
 
 impl Report {
     /// The state of the cluster `name`. All figures are 0 if it does not use erasure coding.
@@ -21,7 +22,8 @@ impl Report {
     pub fn erasure_warnings(&self, codes: impl IntoIterator<Item = Code>) -> Vec<String> {
         let codes = BTreeSet::from_iter(codes);
         let reporting = self.installation.clusters.iter().filter(|cluster| cluster.report_age.is_some());
-        reporting.flat_map(|cluster| codes.iter().flat_map(|code| warnings(cluster, *code))).collect()
+        let warn = |cluster: &ClusterState, code: Code| warnings(cluster, &self.safety_of(&cluster.name), code);
+        reporting.flat_map(|cluster| codes.iter().flat_map(|code| warn(cluster, *code))).collect()
     }
 
     /// One sentence for each cluster in which `change` to the `current` settings of `bucket` lowers the tolerance.
@@ -82,7 +84,7 @@ fn best_tolerance(cluster: &ClusterState, needed: u32, width: u32) -> Option<wir
     })
 }
 
-fn warnings(cluster: &ClusterState, code: Code) -> Vec<String> {
+fn warnings(cluster: &ClusterState, safety: &Safety, code: Code) -> Vec<String> {
     let (name, width, parity) = (&cluster.name, u64::from(code.width()), u64::from(code.parity()));
     let mut hosts = BTreeMap::<&str, u64>::new();
     for node in &cluster.nodes {
@@ -96,10 +98,15 @@ fn warnings(cluster: &ClusterState, code: Code) -> Vec<String> {
     }
     let mut found = Vec::new();
     let (voters, wanted) = (cluster.nodes.iter().filter(|node| node.member.voter).count() as u64, 2 * parity + 1);
-    if voters < wanted {
+    let obstacle = match parity {
+        1 => Some("see `chunkserver.voters`"),
+        2 => growth_obstacle(cluster, safety),
+        _ => Some("a cluster has at most 5"),
+    };
+    if let Some(obstacle) = obstacle.filter(|_| voters < wanted) {
         found.push(format!(
             "{code} survives the loss of {}, but cluster {name} needs {wanted} voters to accept uploads then, and has \
-             {voters} (`chunkserver.voters`, at most 5)",
+             {voters}: {obstacle}",
             count(parity, "node")
         ));
     }

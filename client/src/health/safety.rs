@@ -18,6 +18,7 @@ impl Report {
         if let Some(status) = &self.replication {
             super::replication::check(status, &mut found);
         }
+        super::voters::check(self, &mut found);
         self.stores.iter().for_each(|store| super::stores::check(store, &mut found));
         self.tiers.iter().for_each(|tier| super::tiers::check(tier, &mut found));
         for text in self.erasure.iter().filter_map(ErasureStatus::describe_hold) {

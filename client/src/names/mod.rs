@@ -16,6 +16,7 @@ mod pages;
 mod repair_step;
 mod replication;
 mod report;
+mod shard_spread;
 mod sso;
 mod trash;
 mod tree;

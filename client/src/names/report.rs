@@ -7,6 +7,7 @@ use proto::names::v1 as wire;
 
 use super::gateways::GatewayStatus;
 use super::installation::Installation;
+use super::shard_spread::count_misplaced_shards;
 use crate::access::AccessStatus;
 use crate::backup::BackupStatus;
 use crate::client::Client;
@@ -28,6 +29,8 @@ pub struct Report {
     pub installation: Installation,
     /// More details, by cluster name.
     pub safety: BTreeMap<String, Safety>,
+    /// False if the supernodes are too old to spread their voters over hosts and zones.
+    pub(crate) supernodes_spread_voters: bool,
     /// One message for each running Raft group that the installation refuses. A group is refused if it was founded
     /// twice or belongs to another installation.
     pub group_conflicts: Vec<String>,
@@ -73,6 +76,14 @@ pub struct Safety {
     pub unreadable_unknown_because: String,
     /// Why the drain of a disk is blocked, by node and directory.
     pub blocked_disk_drains: BTreeMap<(NodeId, String), String>,
+    /// The setting `chunkserver.voters` of the cluster's leader; 0 for automatic. `None` if the servers are too old to
+    /// spread voters over hosts and zones.
+    pub voters_configured: Option<u32>,
+    /// Whether an erasure code or a replication factor promises to survive two failures. Only for administrators.
+    pub promises_two_failures: bool,
+    /// For each key-value store that has any, the number of shards whose quorum depends on one host or zone although
+    /// the live nodes allow better. Only for administrators.
+    pub misplaced_shards: BTreeMap<String, u64>,
 }
 
 /// The snapshots of all buckets.
@@ -129,6 +140,7 @@ impl From<Installation> for Report {
         Self {
             installation,
             safety: BTreeMap::new(),
+            supernodes_spread_voters: false,
             backup: None,
             losses: None,
             snapshots: None,
@@ -173,6 +185,7 @@ impl TryFrom<wire::StatusReply> for Report {
             wire.clusters.iter().filter_map(|it| Some(ErasureStatus::new(&it.name, it.erasure.as_ref()?))).collect();
         Ok(Self {
             dropped_stores: wire.dropped_stores,
+            supernodes_spread_voters: wire.names.as_ref().is_some_and(|names| names.spreads_voters),
             patches: wire.patches.map(PatchStatus::from),
             installation: Installation::try_from(wire)?,
             safety,
@@ -204,7 +217,12 @@ impl From<&wire::ClusterStatus> for Safety {
     fn from(wire: &wire::ClusterStatus) -> Self {
         let repair = wire.repair.clone().unwrap_or_default();
         let drains = repair.blocked_disk_drains.into_iter();
+        let stores = wire.stores.iter().filter(|store| !store.dropped);
+        let misplaced = stores.map(|store| (store.name.clone(), count_misplaced_shards(wire, store)));
         Self {
+            voters_configured: wire.voters_configured,
+            promises_two_failures: wire.promises_two_failures,
+            misplaced_shards: misplaced.filter(|(_, shards)| *shards > 0).collect(),
             misplaced_chunks: wire.misplaced_chunks,
             misplaced_held_because: repair.misplaced_held_because,
             unreadable_unknown_because: repair.unreadable_unknown_because,

@@ -17,7 +17,7 @@ use serde_json::json;
 
 use crate::cert::identity::open_authority;
 use crate::config::Config;
-use crate::local::layout::{Durability, InstallationDir, Size, connected_installation, voters};
+use crate::local::layout::{Durability, InstallationDir, Size, connected_installation, voters_setting};
 use crate::local::provision::{create_cluster, create_for_server, write_config};
 use crate::local::{clusters, encrypt};
 use crate::node::new_server::{CONTROL_PORT, KeyArgs, NewNode, absolute, check_absent, check_identity, issue_identity};
@@ -177,6 +177,12 @@ async fn add_on_hosts(context: &Context, args: &Args) -> Result<AddedCluster, Fa
     })
 }
 
+/// The setting `voters` for nodes on `hosts`. Five voters are not fixed where one host might have to hold three.
+fn voters(hosts: &[&str]) -> u32 {
+    let shares_hosts = hosts.iter().any(|host| hosts.iter().filter(|other| *other == host).count() >= 3);
+    if shares_hosts { consensus::VOTERS_AUTOMATIC as u32 } else { voters_setting(hosts.len() as u32) }
+}
+
 /// The host of each node.
 fn hosts(args: &Args) -> Result<Vec<&str>, Failure> {
     let given = u32::try_from(args.host.len()).unwrap_or(u32::MAX);
@@ -216,7 +222,7 @@ fn configure(args: &Args, hosts: &[&str], parent: &Path, installation: &Installa
     }
     let join = Vec::from_iter(configs.iter().map(|config| config.chunkserver.listen.control.clone()));
     for (at, Config { chunkserver: own, .. }) in configs.iter_mut().enumerate() {
-        (own.join, own.found, own.voters) = (join.clone(), at == 0, voters(join.len() as u32));
+        (own.join, own.found, own.voters) = (join.clone(), at == 0, voters(hosts));
         args.site.iter().for_each(|site| own.site.clone_from(site));
         if args.durability == Some(Durability::Reduced) {
             own.durability = chunkserver::config::Durability::Reduced;

@@ -123,17 +123,18 @@ fn check_quorum_margin<'a>(group: &str, members: impl Iterator<Item = &'a Member
     }
 }
 
-/// Reports a group that runs on several machines, but loses its quorum if one of them fails.
+/// Reports a group that runs on two machines, and so loses its quorum with one of them. With more machines that is
+/// avoidable, and the status reports it.
 fn check_voter_hosts<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Option<Finding> {
     let members: Vec<&Member> = members.collect();
     let hosts: BTreeSet<&str> = members.iter().map(|member| member.host.as_str()).collect();
     let voters = members.iter().filter(|member| member.voter).count();
     let voters_on = |host: &str| members.iter().filter(|member| member.voter && member.host == host).count();
     let (there, host) = hosts.iter().map(|host| (voters_on(host), host)).max()?;
-    (hosts.len() > 1 && there > 1 && there * 2 >= voters).then(|| {
+    (hosts.len() == 2 && there > 1 && there * 2 >= voters).then(|| {
         let text =
             format!("{there} of {voters} voters of {group} are on host {host}: its failure would lose the quorum");
-        Finding::hint(text, "run the voters on at least three machines; `dbfs cluster add-voter` chooses them")
+        Finding::hint(text, "add a member on a third machine")
     })
 }
 

@@ -7,7 +7,7 @@ use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use serde_json::{Value, json};
 
-use crate::local::layout::{Durability, Size, cluster_name, voters};
+use crate::local::layout::{Durability, Size, cluster_name, voters_setting};
 
 /// The image name used in `k8s/`.
 pub(super) const IMAGE: &str = "dbfs";
@@ -48,7 +48,7 @@ pub(super) fn render(size: Size, gateways: u32, durability: Durability, image: &
         let mut nodes = cluster(&cluster_name(at));
         let mut settings = Vec::new();
         let join = addresses("$(CLUSTER)-node", "$(CLUSTER)-nodes", 7101, size.nodes);
-        let voters = voters(size.nodes).to_string();
+        let voters = voters_setting(size.nodes).to_string();
         if size.supernodes != WRITTEN_FOR {
             settings.push(("CHUNKSERVER__SUPERNODES", supernodes.as_str()));
         }

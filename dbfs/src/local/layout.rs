@@ -153,6 +153,15 @@ pub(crate) const fn voters(nodes: u32) -> u32 {
     }
 }
 
+/// The setting `chunkserver.voters` for a new cluster of `nodes`. A cluster that begins with three voters chooses their
+/// number automatically, so that it can have five once it has grown.
+pub(crate) const fn voters_setting(nodes: u32) -> u32 {
+    match voters(nodes) {
+        3 => consensus::VOTERS_AUTOMATIC as u32,
+        fixed => fixed,
+    }
+}
+
 /// The name of the cluster with the zero-based index `at`.
 pub(crate) fn cluster_name(at: u32) -> String {
     let name = CLUSTER_NAMES.get(at as usize);

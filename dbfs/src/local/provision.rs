@@ -16,7 +16,7 @@ use common::units::ByteCount;
 use proto::error::ErrorCode;
 use serde_json::Value;
 
-use super::layout::{Cluster, Durability, InstallationDir, Kind, Plan, Process, threads_per_runtime, voters};
+use super::layout::{Cluster, Durability, InstallationDir, Kind, Plan, Process, threads_per_runtime, voters_setting};
 use super::ready::ADMIN;
 use crate::config::{Config, host};
 
@@ -188,7 +188,7 @@ fn chunkserver(
     own.listen.data.clone_from(&process.data);
     own.kv.listen.clone_from(&process.resp);
     own.join = peer_addresses(&cluster.nodes, process);
-    own.voters = voters(cluster.nodes.len() as u32);
+    own.voters = voters_setting(cluster.nodes.len() as u32);
     let threads = threads_per_runtime();
     own.limits.control_threads = own.limits.control_threads.min(threads);
     own.limits.data_threads = own.limits.data_threads.min(threads);

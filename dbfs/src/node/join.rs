@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use chunkserver::config::Durability;
 use cli::context::Context;
 use cli::output::failure::Failure;
-use client::names::{GroupState, Installation, Member};
+use client::names::{GroupState, Member, Report};
 use common::tls::Role;
 use proto::SUPERNODES;
 use proto::error::ErrorCode;
@@ -16,7 +16,7 @@ use serde_json::json;
 use super::new_server::{KeyArgs, NewNode, absolute, address, check_absent, issue_identity};
 use crate::config::Config;
 use crate::local::encrypt::configured_source;
-use crate::local::layout::connected_installation;
+use crate::local::layout::{connected_installation, voters_setting};
 use crate::local::provision::{create_for_server, write_config};
 
 const SUPERNODE_PORT: u16 = 7001;
@@ -68,17 +68,17 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let directory = absolute(&args.directory)?;
     let file = directory.join("config.yaml");
     check_absent(&file)?;
-    let installation = context.connection(None).await?.client.status().await?;
+    let report = context.connection(None).await?.client.report().await?;
     let (mut config, role, command, heading) = if args.cluster == SUPERNODES {
-        let config = configure_supernode(&args, &directory, &installation.names)?;
+        let config = configure_supernode(&args, &directory, &report.installation.names)?;
         (config, Role::Supernode, "supernode", format!("Supernode {}.", args.name))
     } else {
-        let config = configure_node(&args, &directory, &installation)?;
+        let config = configure_node(&args, &directory, &report)?;
         let heading = format!("Node {} of cluster {}.", args.name, args.cluster);
         (config, Role::Chunkserver(args.cluster.clone()), "chunkserver", heading)
     };
     let inherited = connected_installation(context).and_then(|home| configured_source(context, &home));
-    config.encryption = args.keys.choose(context, inherited, Some(&installation)).await?;
+    config.encryption = args.keys.choose(context, inherited, Some(&report.installation)).await?;
     if !args.dry_run {
         create_for_server(&directory)?;
         issue_identity(args.ca_dir.as_deref(), role, &args.host, &directory.join("identity"))?;
@@ -117,7 +117,8 @@ fn configure_supernode(args: &Args, directory: &Path, names: &GroupState) -> Res
     Ok(config)
 }
 
-fn configure_node(args: &Args, directory: &Path, installation: &Installation) -> Result<Config, Failure> {
+fn configure_node(args: &Args, directory: &Path, report: &Report) -> Result<Config, Failure> {
+    let installation = &report.installation;
     let unknown =
         || Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster {}", args.cluster)).at(&args.cluster);
     let cluster = installation.clusters.iter().find(|cluster| cluster.name == args.cluster).ok_or_else(unknown)?;
@@ -127,7 +128,12 @@ fn configure_node(args: &Args, directory: &Path, installation: &Installation) ->
     let mut config = node.configure(installation)?;
     let own = &mut config.chunkserver;
     own.join = cluster.nodes.iter().map(|node| node.member.control.clone()).collect();
-    own.voters = cluster.voters_wanted;
+    if cluster.voters_wanted == 0 {
+        let message = format!("cluster {} has not reported its number of voters", cluster.name);
+        return Err(Failure::of(ErrorCode::Config, message).hint("start a majority of its voters, and try again"));
+    }
+    // Older builds do not report their setting, and have three voters by default.
+    own.voters = report.safety_of(&cluster.name).voters_configured.unwrap_or(voters_setting(cluster.voters_wanted));
     if cluster.durability.reduced {
         own.durability = Durability::Reduced;
     }

@@ -3,6 +3,7 @@
 
 mod loops;
 mod queries;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -135,6 +136,7 @@ impl<M: Machine> Group<M> {
             liveness: Arc::clone(&started.peers.liveness),
             timings: settings.timings,
             departures: Mutex::default(),
+            promises_two_failures: false.into(),
             targets: MembershipTargets::from_settings(&settings),
             renewed: tokio::sync::Notify::new(),
         });

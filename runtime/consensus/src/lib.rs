@@ -65,7 +65,7 @@ pub use machine::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUs
 pub use member::restore::{Restored, restore_member};
 pub use membership::order_validation::MemberOrder;
 pub use proto::names::v1::VotePolicy;
-pub use settings::{Limits, Settings, Timings};
+pub use settings::{Limits, Settings, Timings, VOTERS_AUTOMATIC};
 pub use sqlite::open_in_memory;
 pub use state::{level_of_tables, set_level_of_tables};
 pub use status::{Condition, GroupStatus, Member, MemberFaults, MemberRecord, Reachability, Role};

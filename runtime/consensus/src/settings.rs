@@ -16,6 +16,9 @@ use crate::error::Error;
 use crate::status::MemberRecord;
 use crate::transport::MESSAGE_BYTES_MAX;
 
+/// A value of [`Settings::voters`]: three voters, or five after [`crate::Group::set_promises_two_failures`].
+pub const VOTERS_AUTOMATIC: usize = 0;
+
 /// Bytes of a message that are reserved for overhead and cannot hold commands.
 const MESSAGE_OVERHEAD_BYTES: usize = 2 << 20;
 
@@ -42,7 +45,8 @@ pub struct Settings {
     /// Whether this process may found the group. It does so only if the directory is empty and the processes at all
     /// other addresses in `join` report that they belong to no group. Ignored if the directory already holds a member.
     pub found: bool,
-    /// Number of voters: 1, 3 or 5. Further members are learners, and replace voters that stay unreachable.
+    /// Number of voters: 1, 3, 5 or [`VOTERS_AUTOMATIC`]. Further members are learners, and replace voters that stay
+    /// unreachable.
     pub voters: usize,
     /// Periods and deadlines.
     pub timings: Timings,
@@ -155,8 +159,8 @@ impl Settings {
     pub(crate) fn check(&self) -> Result<(), Error> {
         let fail = |reason: &str| Err(Error::Settings { reason: reason.to_owned() });
         let timings = &self.timings;
-        if !matches!(self.voters, 1 | 3 | 5) {
-            return fail("voters must be 1, 3 or 5");
+        if !matches!(self.voters, VOTERS_AUTOMATIC | 1 | 3 | 5) {
+            return fail("voters must be 1, 3 or 5, or 0 for automatic");
         }
         if self.label.is_empty() || self.record.control.is_empty() {
             return fail("label and control address must be given");

@@ -58,6 +58,7 @@ use crate::context::names_group::NamesGroup;
 use crate::core::placement::Policy;
 use crate::metrics::Metrics;
 use crate::model::access::key;
+use crate::model::buckets::tolerance::ToleranceSearch;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::search::index::SearchIndex;
 use crate::model::totals::UsageStats;
@@ -119,6 +120,8 @@ pub(crate) struct Context {
     pub(crate) metrics: Metrics,
     /// Guards the last count of files and users.
     pub(crate) census: Mutex<Option<UsageStats>>,
+    /// Guards the position and the result of the search.
+    pub(crate) tolerance_search: Mutex<ToleranceSearch>,
     /// Guards the status of the tiers that the metrics show.
     pub(crate) tiers: Mutex<Vec<proto::tier::v1::TierStatus>>,
     /// Wakes the trash expiry loop when an item is expired early.

@@ -20,6 +20,7 @@ use super::policies::Policies;
 use crate::context::memory::cluster_reports::ReportView;
 use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::audit::audit_log;
+use crate::model::buckets::tolerance::ToleranceSearch;
 use crate::model::buckets::{bucket, settings};
 use crate::model::clusters::cluster;
 use crate::model::levels;
@@ -173,5 +174,23 @@ fn cluster_is_busy_until_a_recent_report_has_the_current_revision() {
         assert_eq!([busy(Some(&at(2))), busy(Some(&at(1)))], [Some(false), Some(true)]);
         assert_eq!(busy(Some(&ReportView { age: Duration::from_secs(60), ..at(2) })), Some(true));
         assert_eq!([busy(None), busy(Some(&report(&[], None)))], [uses_erasure.then_some(true); 2]);
+    }
+}
+
+#[test]
+fn two_parity_fragments_or_three_copies_promise_two_failures() {
+    let mut group = TestGroup::new();
+    let mut search = ToleranceSearch::default();
+    for (name, erasure, copies, found) in
+        [("bob", NARROW, 2, false), ("bob", WIDE, 2, true), ("bob", OFF, 2, false), ("ada", OFF, 3, true)]
+    {
+        let config = Some(BucketConfig { erasure, copies: Some(copies), ..BucketConfig::default() });
+        let caller = Some(group.caller("root"));
+        let command = log::ConfigureBucket { caller, name: name.into(), config, ..Default::default() };
+        assert_eq!(group.code(Command::ConfigureBucket(command)), "ok");
+        for _ in 0..2 {
+            search = search.advance(&group.tables).unwrap();
+            assert_eq!(search.found, Some(found), "{erasure:?}, {copies} copies");
+        }
     }
 }

@@ -7,8 +7,11 @@
 //! Invariant (P6): a replica is removed in only four cases: its group has retired it, its group has not been founded
 //! yet, its store is purged, or an administrator has reset its lost shard.
 
+mod spread;
+
 use std::collections::BTreeMap;
 
+use common::spread::{Concentration, Location};
 use proto::kv::v1::StoreDefinition;
 use proto::kv_log::v1::{Placement, RemovedReplica, ReplicaPlacement, ShardPlacement};
 
@@ -181,25 +184,37 @@ impl<'a> Planner<'a> {
             if let Some(replaced) = unwanted.filter(|_| !is_short).and_then(|at| shard.replicas.get_mut(at)) {
                 replaced.leaving = true;
             }
-            *self.replicas.entry(node_id).or_default() += 1;
-            shard.replicas.push(ReplicaPlacement { id: (self.new_id)(), node_id, leaving: false, lost: false });
+            self.add_replica(shard, node_id);
         }
     }
 
-    /// Chooses the node for a new replica. Prefers a host that the shard's other replicas do not use, then a zone that
-    /// they do not use, then the node with the fewest replicas.
+    fn add_replica(&mut self, shard: &mut ShardPlacement, node_id: u64) {
+        *self.replicas.entry(node_id).or_default() += 1;
+        shard.replicas.push(ReplicaPlacement { id: (self.new_id)(), node_id, leaving: false, lost: false });
+    }
+
+    /// Chooses the node for a new replica. Prefers the best spread over hosts and zones, then the node with the fewest
+    /// replicas.
     fn spare_node(&self, shard: &ShardPlacement) -> Option<u64> {
         let staying = shard.replicas.iter().filter(|replica| !replica.leaving && !self.is_unwanted(replica));
-        let neighbors: Vec<_> = staying.filter_map(|replica| self.nodes.0.get(&replica.node_id)).collect();
-        let spare = self.nodes.0.iter().filter(|(id, node)| {
-            node.availability == Availability::Live && shard.replicas.iter().all(|replica| replica.node_id != **id)
-        });
-        let best = spare.min_by_key(|(id, node)| {
-            let on_host = neighbors.iter().filter(|other| other.host == node.host).count();
-            let in_zone = neighbors.iter().filter(|other| other.zone == node.zone).count();
-            (on_host, in_zone, self.replicas.get(id).copied().unwrap_or(0))
-        });
-        best.map(|(id, _)| *id)
+        let staying = staying.map(|replica| replica.node_id);
+        self.spare_nodes(shard)
+            .min_by_key(|id| (self.concentration(staying.clone().chain([*id])), self.replicas_on(*id)))
+    }
+
+    /// The live nodes without a replica of `shard`.
+    fn spare_nodes(&self, shard: &ShardPlacement) -> impl Iterator<Item = u64> {
+        let live = self.nodes.0.iter().filter(|(_, node)| node.availability == Availability::Live);
+        live.map(|(id, _)| *id).filter(|id| shard.replicas.iter().all(|replica| replica.node_id != *id))
+    }
+
+    fn concentration(&self, node_ids: impl Iterator<Item = u64>) -> Concentration {
+        let nodes = node_ids.filter_map(|id| self.nodes.0.get(&id));
+        Concentration::of(&Vec::from_iter(nodes.map(|node| Location { host: &node.host, zone: &node.zone })))
+    }
+
+    fn replicas_on(&self, node_id: u64) -> usize {
+        self.replicas.get(&node_id).copied().unwrap_or(0)
     }
 
     /// Chooses the shard's preferred leader. The current choice changes only if the chosen replica is leaving, or if

@@ -71,9 +71,9 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         accepts_files: refuses_because.is_empty(),
         refuses_because,
         site: cluster.config.site.clone(),
-        voters_wanted: cluster.config.voters,
-        voters_configured: None,
-        promises_two_failures: false,
+        voters_wanted: cluster.group.voters_wanted() as u32,
+        voters_configured: Some(cluster.config.voters),
+        promises_two_failures: cluster.group.promises_two_failures(),
         repair: Some(wire::RepairStatus {
             unreadable_unknown_because: unknown_because.unwrap_or_default(),
             misplaced_held_because: misplaced_held_because(misplaced_chunks, counted.rebalance_paused, &findings),

@@ -240,6 +240,11 @@ impl StripeSummary {
         Ok(Self { has_policies: counter::USES_ERASURE.get(tables)? > 0, totals, next_due, settles })
     }
 
+    /// Whether any chunk has, or waits for, two or more parity fragments.
+    pub(crate) fn promises_two_failures(&self) -> bool {
+        self.totals.iter().flat_map(|total| [total.wanted.0, total.code.0]).flatten().any(|code| code.parity() >= 2)
+    }
+
     pub(crate) fn is_in_use(&self) -> bool {
         self.has_policies || !self.totals.is_empty()
     }

@@ -1,6 +1,8 @@
 //! Executes the membership changes that [`crate::membership`] decides, one step at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -10,17 +12,23 @@ use proto::names::v1::VotePolicy;
 
 use crate::engine::{Membership, RaftError, WriteError};
 use crate::error::Error;
-use crate::membership::{self, LAG_ENTRIES_MAX, Step, View};
+use crate::member::space::MemberSpace;
+use crate::membership::planner::next_step;
+use crate::membership::steadiness::Steadiness;
+use crate::membership::voter_choice::VoterChoice;
+use crate::membership::{self, FailureDomains, LAG_ENTRIES_MAX, Step, View};
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{Deactivate, Forget, Kind};
+use crate::status::MemberRecord;
 
 const PERIOD: Duration = Duration::from_millis(500);
 /// The pause after a successful step. It is short because the next step is often due already.
 const PAUSE: Duration = Duration::from_millis(50);
 
-pub(crate) async fn run(proposer: LogProposer) {
+pub(crate) async fn run(proposer: LogProposer, space: Arc<MemberSpace>) {
     let wanted = proposer.member_view.targets;
     let mut leading_since = None;
+    let mut steadiness = Steadiness::default();
     let mut pause = PERIOD;
     loop {
         proposer.clock.tick(std::mem::replace(&mut pause, PERIOD)).await;
@@ -31,11 +39,17 @@ pub(crate) async fn run(proposer: LogProposer) {
         let now = proposer.clock.now();
         let since = match leading_since {
             Some((term, since)) if term == leading.term => since,
-            _ => now,
+            _ => {
+                steadiness = Steadiness::default();
+                now
+            }
         };
         leading_since = Some((leading.term, since));
-        let view = collect_view(&proposer, now.since(since), None);
-        let Some(step) = membership::next_step(&view, &wanted) else {
+        let mut view = collect_view(&proposer, now.since(since), None);
+        view.unsteady = steadiness.observe(&view, &wanted, now.since(since));
+        // A voter with a full disk would stop the group's writes.
+        view.unsteady.extend(view.learners.iter().filter(|node| space.is_short(**node, now)));
+        let Some(step) = next_step(&view, &wanted) else {
             continue;
         };
         match execute(&proposer, step).await {
@@ -78,11 +92,15 @@ pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, change
     let rows = proposer.member_view.state.members.borrow().clone();
     let aside = rows.iter().filter(|row| !row.active);
     let aside = aside.map(|row| (row.node, now.since(row.aside_since)));
+    let domains = |record: &MemberRecord| FailureDomains { host: record.host.clone(), zone: record.zone.clone() };
     let mut view = View {
         us: metrics.id,
         configs: membership.get_joint_config().clone(),
         learners: membership.non_write_voter_ids().collect(),
         active: rows.iter().map(|row| (row.node, row.active)).collect(),
+        domains: rows.iter().map(|row| (row.node, domains(&row.record))).collect(),
+        unsteady: BTreeSet::new(),
+        promises_two_failures: proposer.member_view.promises_two_failures.load(Ordering::Relaxed),
         aside: aside.collect(),
         silent,
         caught_up: caught_up.collect(),
@@ -95,15 +113,22 @@ pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, change
     view
 }
 
+/// The number of voters that this leader works towards.
+pub(crate) fn count_wanted(proposer: &LogProposer) -> usize {
+    let leading_for = proposer.member_view.timekeeper.leading_for().unwrap_or_default();
+    VoterChoice::new(&collect_view(proposer, leading_for, None), &proposer.member_view.targets).count()
+}
+
 async fn execute(proposer: &LogProposer, step: Step) -> Result<(), String> {
     let raft = &proposer.raft;
     let change = |promote, demote| change_voters(proposer, VoterChange { promote, demote, remove: None });
     let changed = match step {
-        Step::Settle => return change(None, None).await,
+        Step::Settle => return change(Vec::new(), None).await,
         Step::AddLearner(node) => raft.add_learner(node, EmptyNode {}, false).await,
-        Step::Promote(node) => return change(Some(node), None).await,
-        Step::Replace { old, new } => return change(Some(new), Some(old)).await,
-        Step::Demote(node) => return change(None, Some(node)).await,
+        Step::Promote(node) => return change(vec![node], None).await,
+        Step::PromoteTwo(pair) => return change(pair.into(), None).await,
+        Step::Replace { old, new } => return change(vec![new], Some(old)).await,
+        Step::Demote(node) => return change(Vec::new(), Some(node)).await,
         Step::RemoveLearner(node) => {
             let change = ChangeMembers::RemoveNodes(BTreeSet::from([node]));
             raft.change_membership(change, true).await
@@ -125,9 +150,9 @@ async fn execute(proposer: &LogProposer, step: Step) -> Result<(), String> {
     changed.map(drop).map_err(|error: RaftError<WriteError>| error.to_string())
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct VoterChange {
-    promote: Option<u64>,
+    promote: Vec<u64>,
     demote: Option<u64>,
     /// Like `demote`, but the member does not remain a learner.
     remove: Option<u64>,

@@ -53,7 +53,7 @@ pub(super) fn spawn_loops(
     spawn(loops, leadership::run(proposer.clone(), roles.clone()));
     spawn(loops, leadership::tick(proposer.clone(), timings.tick));
     spawn(loops, ticks::run(proposer.clone(), roles, timings));
-    spawn(loops, voters::run(proposer.clone()));
+    spawn(loops, voters::run(proposer.clone(), Arc::clone(&started.space)));
     spawn(loops, levels::run(proposer.clone(), settings.record.level));
     spawn(loops, presence.run());
     spawn(loops, fencing::run(settings.clone(), Arc::clone(&proposer.member_view), Arc::clone(&started.peers)));

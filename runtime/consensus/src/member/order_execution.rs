@@ -120,6 +120,7 @@ fn describe(step: Step, name: impl Fn(u64) -> String) -> Option<String> {
         Step::HandOver(next) => format!("{} becomes the leader", name(next)),
         Step::Replace { old, new } => format!("{} votes in place of {}", name(new), name(old)),
         Step::Promote(new) => format!("{} gets a vote", name(new)),
+        Step::PromoteTwo([first, second]) => format!("{} and {} get votes", name(first), name(second)),
         Step::Demote(old) => format!("{} loses its vote without a replacement", name(old)),
         _ => return None,
     })

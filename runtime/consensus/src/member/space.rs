@@ -93,6 +93,11 @@ impl MemberSpace {
         }
     }
 
+    /// Whether `node` would block commands that add data if it were a voter.
+    pub(crate) fn is_short(&self, node: u64, now: Instant) -> bool {
+        self.voter_short_of_space(SpaceUse::Adds, now, || [node]).is_some()
+    }
+
     /// Returns the first of `voters` whose disk has no room for `need`. Calls `voters` only if some member's free space
     /// is below its reserve.
     pub(crate) fn voter_short_of_space<V>(

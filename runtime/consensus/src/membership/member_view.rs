@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use common::ids::{Epoch, NodeId};
@@ -31,6 +32,7 @@ pub(crate) struct MemberView {
     pub(crate) timings: Timings,
     /// The members that should leave, as set by [`crate::Group::set_departures`].
     pub(crate) departures: Mutex<Departures>,
+    pub(crate) promises_two_failures: AtomicBool,
     pub(crate) targets: MembershipTargets,
     /// Notified when this member's leadership must start again with a new epoch.
     pub(crate) renewed: tokio::sync::Notify,

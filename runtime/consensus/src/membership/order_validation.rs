@@ -11,7 +11,8 @@ use common::ids::Digest;
 use proto::error::ErrorCode;
 use proto::names::v1::VotePolicy;
 
-use crate::membership::{MembershipTargets, Step, View, next_step};
+use crate::membership::planner::next_step;
+use crate::membership::{MembershipTargets, Step, View};
 
 /// The maximum number of simulated steps. No order needs this many.
 const STEPS_MAX: usize = 32;
@@ -179,7 +180,10 @@ fn simulate(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
             break;
         };
         apply_step(&mut view, step);
-        if matches!(step, Step::Promote(_) | Step::Replace { .. } | Step::Demote(_) | Step::HandOver(_)) {
+        if matches!(
+            step,
+            Step::Promote(_) | Step::PromoteTwo(_) | Step::Replace { .. } | Step::Demote(_) | Step::HandOver(_)
+        ) {
             steps.push(step);
         }
     }
@@ -187,13 +191,14 @@ fn simulate(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
 }
 
 /// Applies the effect of `step` to `view`.
-fn apply_step(view: &mut View, step: Step) {
+pub(super) fn apply_step(view: &mut View, step: Step) {
     let mut voters = view.voters();
     match step {
         Step::Settle => {}
         Step::AddLearner(node) => drop(view.learners.insert(node)),
         Step::RemoveLearner(node) => drop(view.learners.remove(&node)),
         Step::Promote(new) => drop(voters.insert(new)),
+        Step::PromoteTwo(pair) => voters.extend(pair),
         Step::Demote(old) => drop(voters.remove(&old)),
         Step::Replace { old, new } => {
             voters.remove(&old);

@@ -1,15 +1,17 @@
 //! Tests single membership decisions, and interrupts each membership change at every possible point.
 
 use super::*;
+use crate::membership::planner::next_step;
 
 pub(super) const WANTED: MembershipTargets = MembershipTargets {
     voters: 3,
+    may_grow: false,
     alive_within: Duration::from_secs(2),
     away_after: Duration::from_secs(300),
     forget_after: Duration::from_secs(3600),
     aside_max: 4,
 };
-const AWAY: Duration = Duration::from_secs(301);
+pub(super) const AWAY: Duration = Duration::from_secs(301);
 
 pub(super) fn view(voters: &[u64], learners: &[u64]) -> View {
     let all = voters.iter().chain(learners);
@@ -24,6 +26,7 @@ pub(super) fn view(voters: &[u64], learners: &[u64]) -> View {
         unfit: BTreeSet::new(),
         departures: Departures::default(),
         preferred: BTreeSet::new(),
+        ..View::default()
     }
 }
 
@@ -180,6 +183,7 @@ impl Group {
             unfit: BTreeSet::new(),
             departures: self.departures.clone(),
             preferred: self.preferred.clone(),
+            ..View::default()
         }
     }
 
@@ -194,6 +198,7 @@ impl Group {
             Step::RemoveLearner(node) => drop(next.nodes.remove(&node)),
             Step::Deactivate(node) => drop(next.active.insert(node, false)),
             Step::Promote(new) => return self.change_voters(&target | &BTreeSet::from([new])),
+            Step::PromoteTwo(pair) => return self.change_voters(&target | &BTreeSet::from(pair)),
             Step::Demote(old) => return self.change_voters(&target - &BTreeSet::from([old])),
             Step::Replace { old, new } => {
                 let without = &target - &BTreeSet::from([old]);
@@ -271,7 +276,7 @@ fn walk(group: &Group, alive: &BTreeSet<u64>, path: &mut Vec<Group>, done: &mut 
 }
 
 /// The subsets of `nodes`, smallest first.
-fn subsets(nodes: &[u64]) -> Vec<BTreeSet<u64>> {
+pub(super) fn subsets(nodes: &[u64]) -> Vec<BTreeSet<u64>> {
     let count = 1_u32 << nodes.len();
     let chosen = |bits: u32| {
         let all = nodes.iter().enumerate();

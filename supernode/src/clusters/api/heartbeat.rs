@@ -213,6 +213,9 @@ fn read_pending_notices(tables: &Connection, id: ClusterId, now: ClusterTime) ->
 async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::HeartbeatReply, RpcError> {
     let now = call.context.now();
     let unrecorded = call.context.read_local(move |tables| read_pending_notices(tables, id, now)).await?;
+    let search = call.context.tolerance_search.lock().clone();
+    let search = call.context.read_local(move |tables| Ok(search.advance(tables)?)).await?;
+    call.context.tolerance_search.lock().clone_from(&search);
     Ok(wire::HeartbeatReply {
         releases: unrecorded.releases,
         abandoned_recorded: abandoned,
@@ -228,7 +231,7 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         tiers: unrecorded.tiers,
         names_group_id: affiliation::own_group(&call.context).bytes().to_vec().into(),
         has_patches: call.context.read_local(|tables| Ok(PATCH_BYTES.get(tables)? > 0)).await?,
-        promises_two_failures: None,
+        promises_two_failures: search.found,
         moves_wait: call.context.has_moves_for(id).await?,
         names_mark: None,
         cluster_marks: Vec::new(),

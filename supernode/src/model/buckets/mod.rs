@@ -12,5 +12,6 @@ pub(crate) mod restrictions;
 pub(crate) mod settings;
 pub(crate) mod tier_ownership;
 pub(crate) mod tier_table;
+pub(crate) mod tolerance;
 pub(crate) mod update;
 pub(crate) mod usage;

@@ -206,6 +206,7 @@ fn cluster_status(
         (status.load, status.chunks, status.uploads_open) = (None, 0, 0);
         (status.repair, status.balance) = (None, None);
         status.stores.clear();
+        status.promises_two_failures = false;
         // Reveal only whether under-replicated or misplaced chunks exist, not how many.
         status.under_replicated_chunks = status.under_replicated_chunks.min(1);
         status.misplaced_chunks = status.misplaced_chunks.map(|chunks| chunks.min(1));
@@ -272,7 +273,7 @@ fn group_status(context: &Context) -> wire::GroupStatus {
         leader_node_id: leader.map(|leader| leader.node_id.get()),
         members: status.members.iter().map(member).collect(),
         voters_wanted: context.config.voters,
-        spreads_voters: false,
+        spreads_voters: true,
     }
 }
 

@@ -50,6 +50,39 @@ impl World {
         self.revise();
     }
 
+    /// Adds a live node on each of `hosts`.
+    fn join(&mut self, hosts: &str) {
+        for host in hosts.chars() {
+            let node = NodeView { host: host.into(), report: None, ..self.nodes.0[&0].clone() };
+            self.nodes.0.insert(self.nodes.0.len() as u64, node);
+        }
+    }
+
+    /// Simulates reports in which all shards have completed their moves.
+    fn complete_moves(&mut self) {
+        self.nodes.0.values_mut().for_each(|node| node.report = Some(KvReport::default()));
+        for shard in &self.placement.shards {
+            let staying = shard.replicas.iter().filter(|replica| !replica.leaving);
+            let leader = staying.clone().find(|replica| replica.id == shard.preferred_leader).unwrap();
+            let members = staying.map(|it| KvMember { replica_id: it.id, voter: true, up_to_date: true }).collect();
+            let report = KvReplicaReport { replica_id: leader.id, epoch: 1, members, ..Default::default() };
+            self.nodes.0.get_mut(&leader.node_id).unwrap().report.as_mut().unwrap().replicas.push(report);
+        }
+        self.revise();
+    }
+
+    /// Begins moves for a better spread, and returns the number of leaving replicas.
+    fn spread(&mut self, full: &[u64]) -> usize {
+        let mut new_id = || {
+            self.last_id += 1;
+            self.last_id
+        };
+        let mut all = [self.placement.clone()];
+        Planner::new(&self.nodes, &all, 77, &mut new_id).spread(&mut all, &full.iter().copied().collect());
+        [self.placement] = all;
+        self.placement.shards.iter().flat_map(|shard| &shard.replicas).filter(|replica| replica.leaving).count()
+    }
+
     fn set(&mut self, node: u64, availability: Availability) {
         let view = self.nodes.0.get_mut(&node).unwrap();
         (view.availability, view.report) = (availability, None);
@@ -252,4 +285,31 @@ fn store_that_is_placed_again_keeps_the_replicas_of_its_purge() {
     let mut planner = Planner::new(&world.nodes, &[], 77, &mut new_id);
     let purged = planner.purge(world.placement.clone());
     assert_eq!(planner.place_again(&world.placement.definition.unwrap(), Some(purged)).removed, [moved]);
+}
+
+#[test]
+fn replicas_move_to_later_hosts_a_few_at_a_time() {
+    let mut world = World::new("aaa", 6, 3).unwrap();
+    world.join("bc");
+    for moves in [4, 4, 2, 2, 0] {
+        world.complete_moves();
+        assert_eq!([world.spread(&[]), world.spread(&[])], [moves; 2]);
+    }
+    let replicas = || world.placement.shards.iter().flat_map(|shard| &shard.replicas);
+    assert_eq!([3, 4].map(|node| replicas().filter(|replica| replica.node_id == node).count()), [6, 6]);
+}
+
+#[test]
+fn only_a_healthy_shard_spreads_and_only_to_a_node_with_space() {
+    let mut world = World::new("aaa", 1, 3).unwrap();
+    world.join("b");
+    world.report_members(&[0, 1]);
+    assert_eq!(world.spread(&[]), 0);
+    world.report_members(&[0, 1, 2]);
+    for node in [1, 3] {
+        world.set(node, Availability::Uncertain);
+        assert_eq!(world.spread(&[]), 0);
+        world.set(node, Availability::Live);
+    }
+    assert_eq!([world.spread(&[3]), world.spread(&[])], [0, 1]);
 }

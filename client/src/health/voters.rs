@@ -1,0 +1,175 @@
+//! Reports voters that depend on one host or zone although the members allow better, and clusters with too few voters
+//! for the two failures that a bucket promises to survive.
+//!
+//! Only a condition that the servers correct by themselves lowers the health, so waiting for `healthy` always ends.
+
+use common::human;
+use common::spread::{Concentration, Location, find_critical};
+
+use super::{Health, Problem, REPORT_AGE_MAX};
+use crate::names::{ClusterState, Member, NodeState, Replication, Report, Safety, VotePolicy};
+
+const UPGRADE: &str = "upgrade the servers, which then spread their voters automatically";
+
+pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
+    let names = &report.installation.names;
+    let supernodes = Electorate::new(names.members.iter(), names.members.iter());
+    found.extend(supernodes.check_spread("the supernodes", names.voters_wanted, report.supernodes_spread_voters));
+    let is_recent = |cluster: &&ClusterState| cluster.report_age.is_some_and(|age| age <= REPORT_AGE_MAX);
+    for cluster in report.installation.clusters.iter().filter(is_recent) {
+        let safety = report.safety_of(&cluster.name);
+        let spreads = safety.voters_configured.is_some();
+        let group = format!("cluster {}", cluster.name);
+        found.extend(Electorate::of_cluster(cluster).check_spread(&group, cluster.voters_wanted, spreads));
+        found.extend(check_promise(cluster, &safety));
+        for (store, shards) in &safety.misplaced_shards {
+            let shards = human::count(*shards, "shard");
+            let text = format!("store {store} has {shards} with a majority of the replicas on one host or in one zone");
+            found.push(match (spreads, cluster.balance.paused) {
+                (false, _) => Problem::new(Health::Healthy, text, UPGRADE),
+                (true, true) => Problem::new(Health::Healthy, text, "`dbfs rebalance start` lets the replicas move"),
+                (true, false) => Problem::new(Health::Degraded, text, "wait for the moves: see `dbfs kv info STORE`"),
+            });
+        }
+    }
+}
+
+/// The voters of a group, and the members that could vote.
+struct Electorate<'a> {
+    voters: Vec<Location<'a>>,
+    /// Voters come first, so that a search for a better set begins where the servers' search does.
+    available: Vec<&'a Member>,
+}
+
+impl<'a> Electorate<'a> {
+    fn new(all: impl Iterator<Item = &'a Member>, in_service: impl Iterator<Item = &'a Member>) -> Self {
+        let mut available = Vec::from_iter(in_service.filter(|member| member.replication == Replication::UpToDate));
+        available.sort_by_key(|member| !member.voter);
+        Self { voters: all.filter(|member| member.voter).map(locate).collect(), available }
+    }
+
+    fn of_cluster(cluster: &'a ClusterState) -> Self {
+        let live = cluster.nodes.iter().filter(|node| node.state == NodeState::Live);
+        Self::new(cluster.nodes.iter().map(|node| &node.member), live.map(|node| &node.member))
+    }
+
+    /// The best spread of `count` voters that the vote policies allow.
+    fn attainable(&self, count: usize) -> Option<Concentration> {
+        let with =
+            |policy| Vec::from_iter(self.available.iter().copied().filter(|it| it.vote_policy == policy).map(locate));
+        Concentration::least(count, &with(VotePolicy::Preferred), &with(VotePolicy::Automatic))
+    }
+
+    fn check_spread(&self, group: &str, wanted: u32, spreads: bool) -> Option<Problem> {
+        let total = self.voters.len();
+        let now = Concentration::of(&self.voters);
+        let problem = |possible: Option<Concentration>, health, fix| {
+            let possible = possible.filter(|possible| now.is_weaker_than(*possible))?;
+            let (place, domain) = match now.has_critical_host && !possible.has_critical_host {
+                true => ("on host", find_critical(self.voters.iter().map(|voter| voter.host))?),
+                false => ("in zone", find_critical(self.voters.iter().map(|voter| voter.zone))?),
+            };
+            let text = format!(
+                "{} of the {total} voters of {group} are {place} {}: its failure would lose the quorum",
+                domain.voters, domain.name
+            );
+            Some(Problem::new(health, text, fix))
+        };
+        let count = total.min(wanted as usize);
+        if count < 3 {
+            return None;
+        }
+        let all = Vec::from_iter(self.available.iter().copied().map(locate));
+        let wait =
+            "wait for the votes to move; if they do not, check the other members and their space under `data_dir`";
+        let clear_policies = "undo `dbfs cluster add-voter` or `remove-voter` with `dbfs node undrain`";
+        let (health, fix) = if spreads { (Health::Degraded, wait) } else { (Health::Healthy, UPGRADE) };
+        problem(self.attainable(count), health, fix)
+            .or_else(|| problem(Concentration::least(count, &[], &all), Health::Healthy, clear_policies))
+            .or_else(|| problem(self.attainable(3), Health::Healthy, "add members elsewhere, or set `voters` to 3"))
+    }
+}
+
+fn locate(member: &Member) -> Location<'_> {
+    Location { host: &member.host, zone: &member.zone }
+}
+
+/// Why the cluster would not grow to five voters if a bucket promised two failures.
+pub(super) fn growth_obstacle(cluster: &ClusterState, safety: &Safety) -> Option<&'static str> {
+    let electorate = Electorate::of_cluster(cluster);
+    match electorate.attainable(5).zip(electorate.attainable(3)) {
+        None => Some("fewer than 5 of its nodes can vote"),
+        Some((five, three)) if five.is_weaker_than(three) => Some("one host or zone would hold 3 of 5 voters"),
+        Some(_) if safety.voters_configured != Some(0) => Some("`chunkserver.voters` fixes their number"),
+        Some(_) => None,
+    }
+}
+
+fn check_promise(cluster: &ClusterState, safety: &Safety) -> Option<Problem> {
+    // An upload needs two nodes, so the voters are not the limit of a cluster with fewer than four.
+    if !safety.promises_two_failures || cluster.voters_wanted >= 5 || cluster.nodes.len() < 4 {
+        return None;
+    }
+    let text = format!(
+        "some files survive the loss of 2 nodes, but cluster {} needs 5 voters to accept uploads then, and has {}: {}",
+        cluster.name,
+        cluster.nodes.iter().filter(|node| node.member.voter).count(),
+        growth_obstacle(cluster, safety)?
+    );
+    let fix = "run 5 nodes of which at most 2 share a host or a zone, and set `chunkserver.voters` to 0 on all nodes";
+    Some(Problem::new(Health::Healthy, text, fix))
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::erasure::Code;
+
+    use super::*;
+    use crate::health::fixture::installation;
+
+    /// Each letter of `hosts` is the host of one node. The first `voters` nodes vote.
+    fn report(hosts: &str, voters: u32, voters_configured: Option<u32>) -> Report {
+        let mut report = Report::from(installation());
+        let cluster = &mut report.installation.clusters[0];
+        cluster.voters_wanted = voters;
+        cluster.nodes = vec![cluster.nodes[0].clone(); hosts.len()];
+        for ((at, host), node) in (0..).zip(hosts.chars()).zip(&mut cluster.nodes) {
+            node.member = Member { name: at.to_string(), host: host.into(), voter: at < voters, ..node.member.clone() };
+        }
+        report.safety.insert("alpha".into(), Safety { voters_configured, ..Safety::default() });
+        report
+    }
+
+    #[track_caller]
+    fn assert_problem(report: &Report, health: Health, words: &str) {
+        let [problem] = &report.problems()[..] else { panic!("{:?}", report.problems()) };
+        assert!(problem.health == health && format!("{problem:?}").contains(words), "{problem:?}");
+    }
+
+    #[test]
+    fn avoidable_majority_is_reported_with_its_cause() {
+        for hosts in ["aaaaa", "aabab", "abcaa"] {
+            assert_eq!(report(hosts, 3, Some(0)).problems(), []);
+        }
+        let mut crowded = report("aabc", 3, Some(0));
+        assert_problem(&crowded, Health::Degraded, "2 of the 3 voters of cluster alpha are on host a");
+        for node in &mut crowded.installation.clusters[0].nodes {
+            std::mem::swap(&mut node.member.host, &mut node.member.zone);
+        }
+        assert_problem(&crowded, Health::Degraded, "are in zone a");
+        crowded.installation.clusters[0].nodes[3].member.vote_policy = VotePolicy::Excluded;
+        assert_problem(&crowded, Health::Healthy, "undrain");
+        assert_problem(&report("aabc", 3, None), Health::Healthy, "upgrade");
+        assert_problem(&report("aaabc", 5, Some(5)), Health::Healthy, "set `voters` to 3");
+    }
+
+    #[test]
+    fn unkept_promise_is_reported_with_its_cause() {
+        for (hosts, configured, cause) in [("abcd", 0, "fewer than 5"), ("abcaa", 0, "3 of 5"), ("abcde", 3, "fixes")] {
+            let mut report = report(hosts, 3, Some(configured));
+            report.safety.get_mut("alpha").unwrap().promises_two_failures = true;
+            assert_problem(&report, Health::Healthy, cause);
+        }
+        assert!(report("abcdef", 3, Some(0)).erasure_warnings([Code::new(4, 2).unwrap()]).is_empty());
+    }
+}

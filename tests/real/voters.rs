@@ -1,0 +1,113 @@
+//! Voters follow the hosts that join an installation, and the failures that its buckets promise to survive (P16).
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+
+use dbfs_tests::{Foreground, Installation, Shape, own_ports, until, write_generated};
+
+use crate::kv::setup::{create_store, rows};
+use crate::paused_upload::nodes;
+
+/// Adds the server `name` to `group` with `dbfs node join`, and starts it as if on the machine `host`.
+fn join(installation: &Installation, group: &str, name: &str, host: &str) -> Foreground {
+    let directory = installation.scratch().join(name);
+    let role = if group == "supernodes" { "supernode" } else { "chunkserver" };
+    let port = own_ports(2);
+    let mut join = installation.command();
+    join.args(["node", "join", group, name]).arg(&directory).arg("--ca-dir").arg(installation.data().join("ca"));
+    join.args(["--host", "127.0.0.1", "--control", &port.to_string()]);
+    if role == "chunkserver" {
+        join.args(["--data", &(port + 1).to_string()]);
+    }
+    let joined = join.output().unwrap();
+    assert!(joined.status.success(), "{joined:?}");
+
+    let mut server = installation.command();
+    server.args([role, "--set", &format!("{role}.host={host}"), "--config"]).arg(directory.join("config.yaml"));
+    Foreground(server.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
+}
+
+/// Replaces the profile of `dbfs up`, which knows only the first supernodes.
+fn log_in(installation: &Installation) {
+    let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
+    let output = installation.command().arg("login").env("DBFS_PASSWORD", password.trim()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+fn wait_for_live_nodes(installation: &Installation, count: usize) {
+    until("the nodes to be live", || {
+        nodes(installation).is_some_and(|nodes| nodes.iter().filter(|node| node["state"] == "live").count() == count)
+    });
+}
+
+fn voters(installation: &Installation) -> BTreeSet<String> {
+    let nodes = until("the nodes", || nodes(installation));
+    nodes.iter().filter(|node| node["voter"] == true).map(|node| node["name"].as_str().unwrap().to_owned()).collect()
+}
+
+/// Uploads a file that is too large to be stored inline.
+fn upload(installation: &Installation, path: &str) {
+    let source = installation.scratch().join("source");
+    write_generated(&source, 300_000, 1);
+    until("the upload", || installation.try_run(["upload", source.to_str().unwrap(), path]));
+}
+
+fn assert_readable(installation: &Installation, path: &str) {
+    let target = installation.scratch().join("target");
+    until("the download", || installation.try_run(["download", path, target.to_str().unwrap()]));
+    assert!(std::fs::read(&target).unwrap() == std::fs::read(installation.scratch().join("source")).unwrap());
+    std::fs::remove_file(target).unwrap();
+}
+
+#[test]
+fn all_groups_survive_the_first_host_once_two_more_have_joined() {
+    let mut installation = Installation::start(Shape::ONE_CLUSTER);
+    create_store(&installation, "data", 2, 3);
+    installation.run(["kv", "put", "data", "old", "kept"]).ok();
+    upload(&installation, "/admin/old");
+
+    let _servers = ["second", "third"]
+        .map(|host| ["supernodes", "alpha"].map(|group| join(&installation, group, &format!("{group}-{host}"), host)));
+    wait_for_live_nodes(&installation, 5);
+    until("five supernodes", || installation.status().is_some_and(|it| rows(&it["names"]["members"]).len() == 5));
+    // The status must stay degraded until the votes of every group have moved.
+    installation.wait_until_healthy();
+    log_in(&installation);
+
+    installation.kill_all();
+    upload(&installation, "/admin/new");
+    assert_readable(&installation, "/admin/old");
+    for key in ["a", "b", "c", "d"] {
+        until("a write to the store", || installation.try_run(["kv", "put", "data", key, "new"]));
+    }
+    assert_eq!(until("a read of the store", || installation.try_run(["kv", "get", "data", "old"])).out.trim(), "kept");
+}
+
+#[test]
+fn grown_cluster_with_two_parity_fragments_accepts_uploads_after_two_failures() {
+    let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &[]);
+    let hosts = ["b", "c", "d"];
+    let mut servers = hosts.map(|host| Some(join(&installation, "alpha", host, host)));
+    wait_for_live_nodes(&installation, 6);
+    installation.wait_until_healthy();
+    until("three voters", || voters(&installation).len() == 3);
+
+    let set = installation.run(["bucket", "set", "admin", "--erasure", "4+2"]).ok();
+    assert!(!set.err.contains("voters"), "{set:?}");
+    let five = until("five voters", || Some(voters(&installation)).filter(|voters| voters.len() == 5));
+    assert!(hosts.iter().all(|name| five.contains(*name)), "{five:?}");
+
+    // The leader fails with one other voter. A joined node then leads, and its configuration must allow five voters.
+    until("a leader on the first host", || {
+        installation.try_run(["cluster", "transfer-leader", "alpha", five.first().unwrap()])
+    });
+    five.iter().take(2).for_each(|name| installation.process(name).kill());
+    upload(&installation, "/admin/new");
+    until("the new leader's report", || !installation.leader_of("alpha").starts_with("alpha"));
+    assert_eq!(until("the status", || installation.status())["clusters"][0]["voters_wanted"], 5);
+    assert_eq!(voters(&installation), five);
+
+    // Reads need no majority.
+    drop(servers[0].take());
+    assert_readable(&installation, "/admin/new");
+}
