@@ -76,6 +76,12 @@ impl DirectClient {
         WriteId { session, sequence: 1, born_millis: self.open().await.issued_millis }
     }
 
+    /// A connection to `node`, and a target that lets it forward requests.
+    pub(super) async fn forwarder(&self, node: &str) -> (KvClient, Target) {
+        self.opened.lock().take();
+        (self.nodes[node].clone(), Target { ticket: self.open().await.ticket, ..Target::default() })
+    }
+
     pub(super) async fn execute(
         &self,
         node: &str,

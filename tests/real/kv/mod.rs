@@ -11,6 +11,7 @@ mod loss;
 mod moves;
 mod operations;
 pub(crate) mod redis;
+mod retries;
 mod revival;
 pub(crate) mod setup;
 mod stopping;

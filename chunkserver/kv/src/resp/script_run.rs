@@ -63,6 +63,13 @@ impl Node {
         requests::require_batches(&shard, false)?;
         let (clock, store) = (&self.seams.clock, access.store.definition.id);
         let (_keys, gate) = (self.scripts.lock_keys(store, keys).await, self.scripts.gate(store, request.shard));
+        // On the keys as they are now, the scripts could exceed a limit before they reach the log.
+        if request.is_retry
+            && let Some(stored) = requests::stored_reply(&shard, request.write_id.clone()).await?
+        {
+            let refusal = requests::refusal_of(&stored);
+            return stored.result.ok_or_else(|| refusal_error(refusal));
+        }
         for number in 0..RUNS_MAX {
             let alone = if number >= OPTIMISTIC_RUNS { Some(gate.write().await) } else { None };
             let (loaded, declared) = (requests::load(&shard, clock, keys.to_vec()).await?, keys.to_vec());

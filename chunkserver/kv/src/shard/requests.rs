@@ -11,7 +11,7 @@ use common::error::Kind;
 use common::time::Clock;
 use consensus::Group;
 use proto::error::{ErrorCode, RpcError};
-use proto::kv::v1::{Batch, BatchReply, Refusal, ScanReply, ScanRequest};
+use proto::kv::v1::{Batch, BatchReply, Refusal, ScanReply, ScanRequest, WriteId};
 use proto::kv::{BATCH_BYTES_MAX, VALUE_BYTES_MAX};
 use proto::kv_log::v1::{Command, Reply};
 use rusqlite::Connection;
@@ -30,13 +30,24 @@ pub(crate) async fn write(shard: &Shard, clock: &Clock, replicas: u32, command: 
     if shard.copies() <= replicas as usize / 2 {
         return Err(RpcError::new(Kind::Retry, ErrorCode::KvNotReady, "the shard has too few replicas for writes"));
     }
-    shard.propose(stamp(shard, clock, command)).await.map_err(|error| match error {
-        consensus::Error::Full { name, .. } => {
+    let id = command.write.as_ref().and_then(|write| write.id.clone());
+    match shard.propose(stamp(shard, clock, command)).await {
+        // An earlier attempt may have been applied before the disk became full.
+        Err(consensus::Error::Full { name, .. }) => stored_reply(shard, id).await?.ok_or_else(|| {
             let message = format!("the disk of replica {name} is nearly full");
             RpcError::new(Kind::Full, ErrorCode::NoSpace, message).hint("delete keys, or free space under `data_dir`")
-        }
-        error => group_error(&error),
-    })
+        }),
+        reply => reply.map_err(|error| group_error(&error)),
+    }
+}
+
+/// The reply to the write `id`, if this replica has applied it (P4).
+pub(crate) async fn stored_reply(shard: &Shard, id: Option<WriteId>) -> Result<Option<Reply>, RpcError> {
+    let Some(id) = id else { return Ok(None) };
+    let query = move |tables: &Connection| {
+        Ok(tables::last_write(tables, &id)?.filter(|(sequence, _)| *sequence == id.sequence).map(|(_, reply)| reply.0))
+    };
+    shard.read_local(query).await.map_err(|error| group_error(&error))
 }
 
 fn stamp(shard: &Shard, clock: &Clock, command: Command) -> Command {
