@@ -9,6 +9,7 @@
 //! reserved upload numbers. No task holds both. Of all other locks of a leadership, a task holds at most one at a time,
 //! and never across an await.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -44,8 +45,8 @@ pub(crate) struct Leadership {
     pub(crate) nodes: Nodes,
     pub(crate) uploads: Uploads,
     pub(crate) repairs: Repairs,
-    /// Guards the outcome of the last administrator order.
-    pub(crate) last_order: Mutex<OrderOutcome>,
+    /// Guards the outcomes of the recent administrator orders. The last one is reported to the supernodes.
+    pub(crate) recent_orders: Mutex<VecDeque<OrderOutcome>>,
     /// Guards the state of the cluster, as last reported to the supernodes.
     pub(crate) last_status: Mutex<ClusterStatus>,
     /// Guards the ids of the dropped key-value stores that the next heartbeat acknowledges.
@@ -79,7 +80,7 @@ impl Leadership {
             nodes: Nodes::default(),
             uploads: Uploads::new(epoch, rows_up_to, write_terms),
             repairs: Repairs::default(),
-            last_order: Mutex::default(),
+            recent_orders: Mutex::default(),
             last_status: Mutex::default(),
             strays: Mutex::default(),
             keys: RwLock::new(Arc::new(keys)),

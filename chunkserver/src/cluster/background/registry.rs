@@ -26,6 +26,8 @@ use crate::cluster::store::upload;
 use crate::cluster::tiers;
 use crate::cluster::{Cluster, Leader};
 
+/// How many outcomes of orders a leader keeps for retries.
+const RECENT_ORDERS_MAX: usize = 256;
 /// Limit on uploads, and on releases, in one message and in one command.
 const BATCH_MAX: usize = 1000;
 /// Limit on aborted uploads in one command. Any user can abort many uploads, and a large command would delay other
@@ -57,7 +59,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         feature_level: cluster.group.level().get(),
         releases_recorded,
         stores_dropped,
-        last_order: Some(leadership.last_order.lock().clone()),
+        last_order: Some(leadership.recent_orders.lock().back().cloned().unwrap_or_default()),
         abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(),
         names_marks: Vec::new(),
         cluster_mark: None,
@@ -112,19 +114,29 @@ async fn commit_releases(
     Ok(())
 }
 
-/// Executes an administrator's order. Returns whether the order was new.
+/// Executes an administrator's order. Returns whether there is a new outcome to report.
 async fn execute(
     cluster: &Cluster,
     leadership: &Leadership,
     order: Option<wire::ClusterOrder>,
 ) -> Result<bool, RpcError> {
-    let Some(order) = order.filter(|order| order.number != leadership.last_order.lock().number) else {
+    let reported = leadership.recent_orders.lock().back().map(|outcome| outcome.number);
+    let Some(order) = order.filter(|order| Some(order.number) != reported) else {
         return Ok(false);
     };
     let trace = TraceParent::parse(&order.trace_parent).map(|trace| trace.child(&cluster.random));
     let span = trace.map_or_else(Span::none, |trace| trace_span!(INFO, "order", trace));
-    let outcome = admin_orders::execute(cluster, leadership, order).instrument(span).await?;
-    *leadership.last_order.lock() = outcome;
+    // A retry through the next leader of the supernodes must not undo an order that came in between (P4).
+    let known = leadership.recent_orders.lock().iter().find(|outcome| outcome.number == order.number).cloned();
+    let outcome = match known {
+        Some(outcome) => outcome,
+        None => admin_orders::execute(cluster, leadership, order).instrument(span).await?,
+    };
+    let mut recent = leadership.recent_orders.lock();
+    if recent.len() == RECENT_ORDERS_MAX {
+        recent.pop_front();
+    }
+    recent.push_back(outcome);
     Ok(true)
 }
 

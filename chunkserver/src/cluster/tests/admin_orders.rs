@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use dbfs_tests::eventually;
 use proto::names::v1::NodeVerb;
-use proto::registry::v1::NodeOrder;
+use proto::registry::v1::cluster_order::Order;
+use proto::registry::v1::{NodeOrder, RepairOrder};
 
 use super::support::Member;
 
@@ -29,5 +30,17 @@ async fn a_node_that_is_needed_is_neither_drained_nor_retired() {
         let outcome = || member.names.received(|received| received.last_order.clone());
         eventually("the order has an outcome", async || outcome().number == number).await;
         assert_eq!(outcome().refused.unwrap_or_default().code, code, "{verb:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retried_order_does_not_undo_a_later_one() {
+    let member = Member::start().await;
+    let pause = |paused| Order::Repair(RepairOrder { paused: Some(paused), ..RepairOrder::default() });
+    for (number, paused, expected) in [(1, true, true), (2, false, false), (1, true, false)] {
+        member.names.issue_as(number, pause(paused));
+        let answered = || member.names.received(|received| received.last_order.number);
+        eventually("the order has an outcome", async || answered() == number).await;
+        assert_eq!(member.cluster.overview.current().await.unwrap().repair_paused, expected);
     }
 }

@@ -112,6 +112,11 @@ impl FakeNames {
         number
     }
 
+    /// Issues `order` under a chosen `number`, which a retry repeats.
+    pub(super) fn issue_as(&self, number: u64, order: Order) {
+        self.state.lock().order = Some(wire::ClusterOrder { number, order: Some(order), ..Default::default() });
+    }
+
     pub(super) fn set_quota(&self, size_max: u64) {
         self.state.lock().size_max = Some(size_max);
     }
