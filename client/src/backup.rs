@@ -49,6 +49,15 @@ impl From<wire::BackupStatus> for BackupStatus {
 }
 
 impl Client {
+    /// Has an idempotency key, because a page of adopted files is reported only once.
+    #[doc(hidden)]
+    pub async fn confirm_recovery(
+        &self,
+        request: wire::ConfirmRecoveryRequest,
+    ) -> Result<wire::ConfirmRecoveryReply, Error> {
+        self.change_with(CallSpec::leader("backup", self.0.supernodes()).within(CALL_TIMEOUT), request).await
+    }
+
     /// The name and the number of shards of each key-value store; none if the supernodes predate stores.
     #[doc(hidden)]
     pub async fn stores_to_back_up(&self) -> Result<Vec<(String, u32)>, Error> {
@@ -82,5 +91,4 @@ calls! {
     list_backups(ListBackupsRequest) -> ListBackupsReply;
     list_affected(ListAffectedRequest) -> ListAffectedReply;
     reconcile(ReconcileRequest) -> ReconcileReply;
-    confirm_recovery(ConfirmRecoveryRequest) -> ConfirmRecoveryReply;
 }

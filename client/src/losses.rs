@@ -213,6 +213,6 @@ impl Client {
     /// `Denied`, `Conflict` while a recovery is unconfirmed, or one of their clusters does not answer.
     pub async fn write_off(&self, holders: Vec<wire::Holder>) -> Result<u64, Error> {
         let spec = CallSpec::leader("write off", self.0.supernodes()).within(CALL_TIMEOUT);
-        Ok(self.0.ask(spec, wire::WriteOffRequest { holders }).await?.written_off)
+        Ok(self.change_with(spec, wire::WriteOffRequest { holders }).await?.written_off)
     }
 }

@@ -54,6 +54,7 @@ use crate::context::memory::keyring::Keyring;
 use crate::context::memory::login_limits::LoginLimits;
 use crate::context::memory::open_sessions::OpenSessions;
 use crate::context::memory::passwords::Passwords;
+use crate::context::memory::running_requests::RunningRequests;
 use crate::context::memory::watch_state::WatchState;
 use crate::context::names_group::{NamesGroup, NamesMachine};
 use crate::context::recalls::Recalls;
@@ -157,6 +158,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         keyring: Keyring::default(),
         reports: ClusterReports::new(clock.clone()),
         cluster_orders: ClusterOrders::default(),
+        running_requests: RunningRequests::default(),
         fold_waits: Default::default(),
         conflicts: GroupConflicts::new(clock.clone()),
         encryption: EncryptionReports::default(),

@@ -14,7 +14,6 @@ use super::{Entry, Pages};
 use crate::client::Client;
 use crate::error::Error;
 use crate::json;
-use crate::routing::CallSpec;
 
 /// A deleted or replaced file, or a deleted directory, that can be restored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -163,7 +162,7 @@ impl Client {
     /// `NotFound` if the item is gone or was elsewhere, `Denied`.
     pub async fn purge_trash_item(&self, id: u64, path: &RemotePath) -> Result<(), Error> {
         let request = wire::EmptyRequest { path: path.to_string(), trash_id: Some(id), trash_id_max: None };
-        self.0.ask(CallSpec::leader("empty the trash", self.0.supernodes()), request).await.map(drop)
+        self.change("empty the trash", request).await.map(drop)
     }
 
     /// Permanently deletes the trash items at or below `path`. If `path` was inside a deleted directory, also deletes
@@ -186,8 +185,6 @@ impl Client {
             }
         };
         let request = wire::EmptyRequest { path: path.to_string(), trash_id: None, trash_id_max };
-        let spec = CallSpec::leader("empty the trash", self.0.supernodes());
-        let reply: wire::EmptyReply = self.0.ask(spec, request).await?;
-        Ok(reply.items)
+        Ok(self.change("empty the trash", request).await?.items)
     }
 }

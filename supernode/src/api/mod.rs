@@ -46,8 +46,8 @@ use crate::access::api::{
 };
 use crate::api::gate::Gate as _;
 use crate::clusters::api::{heartbeat, order_node, retire_cluster, set_repair};
-use crate::context::Context;
 use crate::context::call::{Call, serve};
+use crate::context::{Context, retries};
 use crate::files::api::{
     batch_delete, batch_resolve, batch_stat, delete, list, make_directory, rename, report_cache_use, resolve, stat,
 };
@@ -126,17 +126,20 @@ macro_rules! handler {
 
 /// Implements a gRPC service. Each call is counted under its name, admitted to a lane, and answered by a handler
 /// function in its module. A call takes one permit of the lane, or as many permits as `$weight` computes from the
-/// request. `$gate` and `$fit` are items of `gate.rs`. `$finish` runs after the permits are released.
+/// request. `$gate` and `$fit` are items of `gate.rs`, and `$retry` is a wrapper of `context/retries.rs`. `$finish`
+/// runs after the permits are released.
 macro_rules! calls {
     ($service:ident for $server:ident {
         $($call:ident($request:ty) -> $reply:ty = $name:literal $($module:ident)::+ in $lane:ident
-            $(* $weight:path)? $(, needs $gate:ident $(, fit $fit:ident)?)? $(, then $finish:path)?;)+
+            $(* $weight:path)? $(, needs $gate:ident $(, fit $fit:ident)?)? $(, retry $retry:ident)?
+            $(, then $finish:path)?;)+
     }) => {
         server::calls! { $service for $server(Context) {
             $($call($request) -> $reply = |context, request| Box::pin(async move {
                 let lane = &context.$lane;
                 $(let lane = &lane.weighted($weight(request.get_ref()));)?
                 let handle = handler!($($module)::+);
+                $(let handle = move |call: Call, request: $request| retries::$retry(call, request, handle);)?
                 $(let handle = move |call: Call, request: $request| async move {
                     gate::$gate.need(&request).confirm(&call.context).await?;
                     $(
@@ -157,19 +160,23 @@ calls! { Names for NamesService {
     hello(wire::HelloRequest) -> wire::HelloReply = "Hello" hello in lookups;
     login(wire::LoginRequest) -> wire::LoginReply = "Login" login in clients, then login::delay_refusal;
     who_am_i(wire::WhoAmIRequest) -> wire::User = "WhoAmI" who_am_i in lookups;
-    create_user(wire::CreateUserRequest) -> wire::User = "CreateUser" create_user in clients, needs create_user;
+    create_user(wire::CreateUserRequest) -> wire::User
+            = "CreateUser" create_user in clients, needs create_user, retry replayed;
     list_users(wire::ListUsersRequest) -> wire::ListUsersReply = "ListUsers" list_users in clients;
-    set_password(wire::SetPasswordRequest) -> wire::User = "SetPassword" set_password in clients;
-    set_user_enabled(wire::SetUserEnabledRequest) -> wire::User = "SetUserEnabled" set_user_enabled in clients;
-    set_role(wire::SetRoleRequest) -> wire::User = "SetRole" set_role in clients;
-    set_quota(wire::SetQuotaRequest) -> wire::User = "SetQuota" set_quota in clients;
-    logout(wire::LogoutRequest) -> wire::User = "Logout" logout in clients;
+    set_password(wire::SetPasswordRequest) -> wire::User = "SetPassword" set_password in clients, retry replayed;
+    set_user_enabled(wire::SetUserEnabledRequest) -> wire::User
+            = "SetUserEnabled" set_user_enabled in clients, retry replayed;
+    set_role(wire::SetRoleRequest) -> wire::User = "SetRole" set_role in clients, retry replayed;
+    set_quota(wire::SetQuotaRequest) -> wire::User = "SetQuota" set_quota in clients, retry replayed;
+    logout(wire::LogoutRequest) -> wire::User = "Logout" logout in clients, retry replayed;
     list_buckets(wire::ListBucketsRequest) -> wire::ListBucketsReply
             = "ListBuckets" buckets::compat::api::list in clients;
-    set_bucket(wire::SetBucketRequest) -> wire::Bucket = "SetBucket" buckets::compat::api::set_copies in clients;
-    retire_cluster(wire::RetireClusterRequest) -> wire::RetireClusterReply = "RetireCluster" retire_cluster in clients;
-    set_repair(wire::SetRepairRequest) -> wire::SetRepairReply = "SetRepair" set_repair in clients;
-    order_node(wire::OrderNodeRequest) -> wire::OrderNodeReply = "OrderNode" order_node in clients;
+    set_bucket(wire::SetBucketRequest) -> wire::Bucket
+            = "SetBucket" buckets::compat::api::set_copies in clients, retry replayed;
+    retire_cluster(wire::RetireClusterRequest) -> wire::RetireClusterReply
+            = "RetireCluster" retire_cluster in clients, retry replayed;
+    set_repair(wire::SetRepairRequest) -> wire::SetRepairReply = "SetRepair" set_repair in clients, retry recorded;
+    order_node(wire::OrderNodeRequest) -> wire::OrderNodeReply = "OrderNode" order_node in clients, retry recorded;
     open_upload(wire::OpenUploadRequest) -> wire::UploadSession = "OpenUpload" open_upload in changes;
     batch_open_upload(wire::BatchOpenUploadRequest) -> wire::BatchOpenUploadReply
             = "BatchOpenUpload" batch_open_upload in changes * weight::batch_open_upload;
@@ -183,9 +190,10 @@ calls! { Names for NamesService {
     stat(wire::StatRequest) -> wire::Entry = "Stat" stat in lookups, needs stat;
     list(wire::ListRequest) -> wire::ListReply = "List" list in clients, needs list;
     search(wire::SearchRequest) -> wire::SearchReply = "Search" search::api::handle in clients, needs search;
-    make_directory(wire::MakeDirectoryRequest) -> wire::Entry = "MakeDirectory" make_directory in changes;
-    rename(wire::RenameRequest) -> wire::Entry = "Rename" rename in changes;
-    delete(wire::DeleteRequest) -> wire::DeleteReply = "Delete" delete in changes;
+    make_directory(wire::MakeDirectoryRequest) -> wire::Entry
+            = "MakeDirectory" make_directory in changes, retry replayed;
+    rename(wire::RenameRequest) -> wire::Entry = "Rename" rename in changes, retry replayed;
+    delete(wire::DeleteRequest) -> wire::DeleteReply = "Delete" delete in changes, retry replayed;
     batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply
             = "BatchStat" batch_stat in lookups * weight::batch_stat, needs batch_stat;
     batch_resolve(wire::BatchResolveRequest) -> wire::BatchResolveReply
@@ -197,8 +205,8 @@ calls! { Names for NamesService {
 
 calls! { Trash for TrashService {
     list(trash::ListRequest) -> trash::ListReply = "ListTrash" list_trash in clients;
-    restore(trash::RestoreRequest) -> wire::Entry = "RestoreTrash" restore_trash in changes;
-    empty(trash::EmptyRequest) -> trash::EmptyReply = "EmptyTrash" empty_trash in clients;
+    restore(trash::RestoreRequest) -> wire::Entry = "RestoreTrash" restore_trash in changes, retry replayed;
+    empty(trash::EmptyRequest) -> trash::EmptyReply = "EmptyTrash" empty_trash in clients, retry identified;
 } }
 
 calls! { Registry for RegistryService {
@@ -219,9 +227,9 @@ calls! { Registry for RegistryService {
 calls! {
     Access for AccessService {
         create_bucket(sharing::CreateBucketRequest) -> wire::Bucket
-            = "CreateBucket" buckets::compat::api::create in changes, needs SHARING;
+            = "CreateBucket" buckets::compat::api::create in changes, needs SHARING, retry replayed;
         update_bucket(sharing::UpdateBucketRequest) -> wire::Bucket
-            = "UpdateBucket" buckets::compat::api::update in changes, needs update_bucket;
+            = "UpdateBucket" buckets::compat::api::update in changes, needs update_bucket, retry replayed;
         delete_bucket(sharing::DeleteBucketRequest) -> sharing::Changed
             = "DeleteBucket" buckets::api::delete::handle in changes, needs SHARING;
         remove_user(sharing::RemoveUserRequest) -> sharing::Changed
@@ -241,7 +249,7 @@ calls! {
         explain(sharing::ExplainRequest) -> sharing::ExplainReply
             = "Explain" access::api::grants::explain in clients, needs SHARING;
         create_key(sharing::CreateKeyRequest) -> sharing::CreateKeyReply
-            = "CreateKey" access::api::keys::create in changes, needs create_key;
+            = "CreateKey" access::api::keys::create in changes, needs create_key, retry identified;
         list_keys(sharing::ListKeysRequest) -> sharing::ListKeysReply
             = "ListKeys" access::api::keys::list in lookups, needs SHARING;
         revoke_key(sharing::RevokeKeyRequest) -> sharing::Changed
@@ -257,7 +265,8 @@ calls! {
         finish_sso(sharing::FinishSsoRequest) -> sharing::FinishSsoReply
             = "FinishSso" sso::api::finish in sso_logins, needs SINGLE_SIGN_ON;
         create_share(sharing::CreateShareRequest) -> sharing::Share
-            = "CreateShare" access::api::shares::create in changes, needs create_share, fit share_lifetime;
+            = "CreateShare" access::api::shares::create in changes, needs create_share, fit share_lifetime,
+            retry replayed;
         list_shares(sharing::ListSharesRequest) -> sharing::ListSharesReply
             = "ListShares" access::api::shares::list in clients, needs SHARE_LINKS;
         list_shares_below(sharing::ListSharesBelowRequest) -> sharing::ListSharesBelowReply
@@ -265,7 +274,7 @@ calls! {
         revoke_share(sharing::RevokeShareRequest) -> sharing::Changed
             = "RevokeShare" access::api::shares::revoke in changes, needs SHARE_LINKS;
         open_share(sharing::OpenShareRequest) -> sharing::OpenShareReply
-            = "OpenShare" access::api::shares::open in clients, needs SHARE_LINKS;
+            = "OpenShare" access::api::shares::open in clients, needs SHARE_LINKS, retry identified;
         save_upload_progress(sharing::SaveUploadProgressRequest) -> sharing::Changed
             = "SaveUploadProgress" uploads::api::progress::save in changes, needs UPLOAD_PROGRESS;
         load_upload_progress(sharing::LoadUploadProgressRequest) -> sharing::LoadUploadProgressReply
@@ -311,7 +320,7 @@ calls! {
             = "ChangeFiles" mounts::api::change_files::handle in changes * weight::change_files, needs MOUNTS;
         // A renewal must not wait behind the mount's own changes.
         register(mount::RegisterRequest) -> mount::RegisterReply
-            = "Register" mounts::api::register::handle in clients, needs register;
+            = "Register" mounts::api::register::handle in clients, needs register, retry replayed;
         list_mounts(mount::ListMountsRequest) -> mount::ListMountsReply
             = "ListMounts" mounts::api::read::mounts in clients, needs MOUNTS;
         break_lease(mount::BreakLeaseRequest) -> mount::BreakLeaseReply
@@ -328,17 +337,17 @@ calls! {
 calls! {
     Stores for StoresService {
         create_store(kv::CreateStoreRequest) -> kv::Store
-            = "CreateStore" stores::api::change::create in changes, needs STORES;
+            = "CreateStore" stores::api::change::create in changes, needs STORES, retry replayed;
         update_store(kv::UpdateStoreRequest) -> kv::Store
-            = "UpdateStore" stores::api::change::update in changes, needs STORES;
+            = "UpdateStore" stores::api::change::update in changes, needs STORES, retry replayed;
         drop_store(kv::DropStoreRequest) -> kv::DropStoreReply
             = "DropStore" stores::api::change::delete in changes, needs STORES, fit permanent_drop;
         restore_store(kv::RestoreStoreRequest) -> kv::Store
-            = "RestoreStore" stores::api::change::restore in changes, needs DROPPED_STORES;
+            = "RestoreStore" stores::api::change::restore in changes, needs DROPPED_STORES, retry replayed;
         purge_store(kv::PurgeStoreRequest) -> kv::DropStoreReply
             = "PurgeStore" stores::api::change::purge in changes, needs DROPPED_STORES;
         recover_store(kv::RecoverStoreRequest) -> kv::Store
-            = "RecoverStore" stores::api::recover::handle in changes, needs STORE_RECOVERY;
+            = "RecoverStore" stores::api::recover::handle in changes, needs STORE_RECOVERY, retry recorded;
         list_stores(kv::ListStoresRequest) -> kv::ListStoresReply = "ListStores" stores::api::list::handle in clients;
         open_store(kv::OpenStoreRequest) -> kv::OpenStoreReply = "OpenStore" stores::api::open::handle in lookups;
     }
@@ -353,13 +362,14 @@ calls! {
 calls! {
     Replication for ReplicationService {
         set_cluster_policy(copies::SetClusterPolicyRequest) -> wire::Bucket
-            = "SetClusterPolicy" replication::api::admin::set_cluster_policy in clients, needs REPLICATION;
+            = "SetClusterPolicy" replication::api::admin::set_cluster_policy in clients, needs REPLICATION,
+            retry replayed;
         drain_cluster(copies::DrainClusterRequest) -> wire::ReplicationStatus
-            = "DrainCluster" replication::api::admin::drain in clients, needs REPLICATION;
+            = "DrainCluster" replication::api::admin::drain in clients, needs REPLICATION, retry recorded;
         limit_replication(copies::LimitReplicationRequest) -> wire::ReplicationStatus
-            = "LimitReplication" replication::api::admin::limit in clients, needs REPLICATION;
+            = "LimitReplication" replication::api::admin::limit in clients, needs REPLICATION, retry recorded;
         link_clusters(copies::LinkClustersRequest) -> copies::LinkClustersReply
-            = "LinkClusters" replication::api::admin::link in clients, needs CLUSTER_LINKS;
+            = "LinkClusters" replication::api::admin::link in clients, needs CLUSTER_LINKS, retry replayed;
         get_replication(copies::GetReplicationRequest) -> wire::ReplicationStatus
             = "GetReplication" replication::api::admin::get in clients, needs REPLICATION;
         list_backlog(copies::ListBacklogRequest) -> copies::ListBacklogReply
@@ -372,7 +382,7 @@ calls! {
         list_bucket_configs(bucket::ListBucketConfigsRequest) -> bucket::ListBucketConfigsReply
             = "ListBucketConfigs" buckets::api::list::handle in clients;
         configure_bucket(bucket::ConfigureBucketRequest) -> bucket::ConfigureBucketReply
-            = "ConfigureBucket" buckets::api::configure::handle in changes, needs configure_bucket;
+            = "ConfigureBucket" buckets::api::configure::handle in changes, needs configure_bucket, retry replayed;
         list_snapshots(bucket::ListSnapshotsRequest) -> bucket::ListSnapshotsReply
             = "ListSnapshots" snapshots::api::list in clients, needs SNAPSHOTS;
         change_snapshot(bucket::ChangeSnapshotRequest) -> bucket::ChangeSnapshotReply
@@ -385,7 +395,7 @@ calls! {
 calls! {
     Tiers for TiersService {
         change_tiers(tier::ChangeTiersRequest) -> tier::ChangeTiersReply
-            = "ChangeTiers" tiers::api::change in clients, needs change_tiers;
+            = "ChangeTiers" tiers::api::change in clients, needs change_tiers, retry replayed;
         list_tiers(tier::ListTiersRequest) -> tier::ListTiersReply = "ListTiers" tiers::api::list in clients;
     }
 }
@@ -403,7 +413,7 @@ calls! {
         reconcile(backup::ReconcileRequest) -> backup::ReconcileReply
             = "Reconcile" backups::api::reconcile::reconcile in clients, needs BACKUPS;
         confirm_recovery(backup::ConfirmRecoveryRequest) -> backup::ConfirmRecoveryReply
-            = "ConfirmRecovery" backups::api::reconcile::confirm in clients, needs BACKUPS;
+            = "ConfirmRecovery" backups::api::reconcile::confirm in clients, needs BACKUPS, retry identified;
     }
 }
 
@@ -412,7 +422,7 @@ calls! {
         list_references(loss::ListReferencesRequest) -> loss::ListReferencesReply
             = "ListReferences" crate::losses::api::list::handle in clients, needs list_references;
         write_off(loss::WriteOffRequest) -> loss::WriteOffReply
-            = "WriteOff" crate::losses::api::write_off::handle in clients, needs WRITE_OFF;
+            = "WriteOff" crate::losses::api::write_off::handle in clients, needs WRITE_OFF, retry replayed;
     }
 }
 

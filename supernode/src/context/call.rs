@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use common::error::Kind;
-use common::ids::{ClusterId, Epoch, IdempotencyKey, RequestId, UserId};
+use common::ids::{ClusterId, Epoch, RequestId, UserId};
 use common::tls::Role;
 use prost::Message;
 use proto::control::Rpc;
@@ -17,7 +17,6 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1::Affiliation;
-use proto::ticket::Principal;
 use proto::{AUTHORIZATION_HEADER, IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER};
 use rusqlite::Connection;
 use server::admission::{Admission, RequestPermit};
@@ -29,13 +28,12 @@ use tonic::metadata::MetadataMap;
 
 use crate::context::names_group::reply_body;
 use crate::context::parking::{self, Awaited};
+use crate::context::request_key::{Replies, RequestKey};
 use crate::context::trail::Trail;
 use crate::context::{Context, affiliation, convert};
-use crate::core::fingerprint;
-use crate::core::key_id::scope_idempotency_key;
-use crate::core::refusal::Refusal;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::error::{ApplyError, split_refusal};
+use crate::model::requests;
 
 /// A call without its request message.
 #[derive(Clone, Debug)]
@@ -46,38 +44,10 @@ pub(crate) struct Call {
     /// The token after `Bearer`; empty if the request has none.
     pub(crate) token: String,
     pub(crate) key: Option<RequestKey>,
+    pub(super) replies: Replies,
     pub(crate) trail: Arc<Trail>,
     /// The other end of the connection, with the roles that its certificate proves.
     peer: Option<Peer>,
-}
-
-/// The idempotency key that the caller sent.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct RequestKey {
-    key: IdempotencyKey,
-    /// When the caller created it, in the names group's replicated time.
-    born_millis: u64,
-}
-
-impl RequestKey {
-    /// Builds the key for one item of a request.
-    pub(crate) fn new(key: &[u8], born_millis: u64) -> Result<Self, Refusal> {
-        Ok(Self {
-            key: IdempotencyKey::try_from(key).map_err(|error| Refusal::invalid(ErrorCode::Key, error))?,
-            born_millis,
-        })
-    }
-
-    /// Builds the deduplication record for `command` of `principal`.
-    pub(crate) fn dedupe(self, principal: Principal, command: &Command) -> log::Dedupe {
-        log::Dedupe {
-            user_id: principal.user.get(),
-            key: scope_idempotency_key(principal.login, self.key).bytes().to_vec().into(),
-            key_born_millis: self.born_millis,
-            command_digest: fingerprint::of_request(command),
-            ..log::Dedupe::default()
-        }
-    }
 }
 
 impl Call {
@@ -87,6 +57,7 @@ impl Call {
             name: trail.call,
             token: token(request.metadata()),
             key: key(request.metadata())?,
+            replies: Replies::default(),
             trail: Arc::clone(trail),
             peer: Peer::of(request).cloned(),
         })
@@ -121,7 +92,13 @@ impl Call {
 
     /// Commits a user's command, which writes its own audit record.
     pub(crate) async fn propose(&self, command: Command, dedupe: Option<log::Dedupe>) -> Result<Reply, RpcError> {
-        let reply = self.context.propose_from(self.trail.source(), command, dedupe).await?;
+        let dedupe = dedupe.map(|dedupe| self.replies.add_known(dedupe));
+        let reply = match self.context.propose_from(self.trail.source(), command, dedupe.clone()).await {
+            // The first attempt may have been applied before the disk became full.
+            Err(error) if error.kind == Kind::Full => self.find_stored(dedupe).await?.ok_or(error)?,
+            reply => reply?,
+        };
+        self.replies.record(&reply);
         if reply.denied {
             self.trail.count_denial();
         }
@@ -129,6 +106,12 @@ impl Call {
             Some(recall) if reply.refusal.is_some() => Err(self.trail.park(Awaited::Committed(recall))),
             _ => reply_body(reply),
         }
+    }
+
+    /// The reply that this supernode has stored for the request `asked`.
+    pub(crate) async fn find_stored(&self, asked: Option<log::Dedupe>) -> Result<Option<log::Reply>, RpcError> {
+        let Some(asked) = asked else { return Ok(None) };
+        self.context.read_local(move |tables| requests::stored_reply(tables, &asked)).await
     }
 
     pub(crate) fn require_supernode(&self) -> Result<(), RpcError> {
@@ -288,7 +271,7 @@ fn key(metadata: &MetadataMap) -> Result<Option<RequestKey>, RpcError> {
     let born = metadata.get(IDEMPOTENCY_BORN_HEADER);
     let parsed = || {
         let key = header.to_str().ok()?.parse().ok()?;
-        Some(RequestKey { key, born_millis: born?.to_str().ok()?.parse().ok()? })
+        Some(RequestKey { key, born_millis: born?.to_str().ok()?.parse().ok()?, request_digest: None })
     };
     parsed().map(Some).ok_or_else(|| {
         RpcError::new(

@@ -12,12 +12,15 @@ mod downgrade;
 pub(crate) mod encryption_rule;
 pub(crate) mod encryption_status;
 pub(crate) mod identity;
+pub(crate) mod keyed;
 pub(crate) mod login_session;
 pub(crate) mod master_key;
 pub(crate) mod memory;
 pub(crate) mod names_group;
 mod parking;
 pub(crate) mod recalls;
+pub(crate) mod request_key;
+pub(crate) mod retries;
 pub(crate) mod trail;
 
 use std::ops::Deref;
@@ -53,6 +56,7 @@ use crate::context::memory::keyring::Keyring;
 use crate::context::memory::login_limits::LoginLimits;
 use crate::context::memory::open_sessions::OpenSessions;
 use crate::context::memory::passwords::Passwords;
+use crate::context::memory::running_requests::RunningRequests;
 use crate::context::memory::watch_state::WatchState;
 use crate::context::names_group::NamesGroup;
 use crate::core::placement::Policy;
@@ -76,6 +80,7 @@ pub(crate) struct Context {
     /// The last report of every cluster.
     pub(crate) reports: ClusterReports,
     pub(crate) cluster_orders: ClusterOrders,
+    pub(crate) running_requests: RunningRequests,
     pub(crate) copies: CopyProgress,
     pub(crate) fold_waits: FoldWaits,
     pub(crate) conflicts: GroupConflicts,

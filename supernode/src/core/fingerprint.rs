@@ -4,6 +4,8 @@
 //! The proposer computes the digest and the log carries it: members compare bytes, and need not agree on how a
 //! command is encoded. Values that the proposer added are left out, because a retry may go through another supernode.
 
+use std::collections::{BTreeMap, HashMap};
+
 use prost::Message;
 use prost::bytes::Bytes;
 use proto::names_log::v1 as log;
@@ -106,6 +108,27 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
     digest(&command)
 }
 
+/// The digest of an encoded `request` to the RPC at `path`.
+pub(crate) fn of_rpc(path: &str, request: &[u8]) -> [u8; 32] {
+    blake3::Hasher::new().update(path.as_bytes()).update(&[0]).update(request).finalize().into()
+}
+
+/// Encodes `message` with the entries of its `map` in key order. A plain encoding has them in random order. Protobuf
+/// merges concatenated messages, so the result decodes to `message`.
+pub(crate) fn encode_in_order<M: Message + Default>(
+    mut message: M,
+    map: fn(&mut M) -> &mut HashMap<String, String>,
+) -> Bytes {
+    let entries = BTreeMap::from_iter(std::mem::take(map(&mut message)));
+    let mut encoded = message.encode_to_vec();
+    for (key, value) in entries {
+        let mut part = M::default();
+        map(&mut part).insert(key, value);
+        encoded.extend(part.encode_to_vec());
+    }
+    encoded.into()
+}
+
 /// The digest of a request to open an upload. It excludes the expected size, which is only a hint and may change when
 /// the upload is resumed.
 pub(crate) fn of_upload(upload: &log::OpenUpload) -> Bytes {
@@ -158,6 +181,18 @@ mod tests {
         };
         assert_eq!(password("a", "ada"), password("bc", "ada"));
         assert_ne!(password("a", "ada"), password("a", "bob"));
+    }
+
+    #[test]
+    fn ordered_encoding_is_repeatable_and_decodes_to_the_message() {
+        let entry = || proto::names::v1::Entry {
+            path: "/a".into(),
+            metadata: (0..20).map(|number| (number.to_string(), "v".repeat(number))).collect(),
+            ..Default::default()
+        };
+        let encode = || encode_in_order(entry(), |entry| &mut entry.metadata);
+        assert_eq!(encode(), encode());
+        assert_eq!(Message::decode(encode()), Ok(entry()));
     }
 
     #[test]

@@ -41,10 +41,15 @@ pub(crate) fn scope_idempotency_key(login: u64, key: IdempotencyKey) -> Idempote
     if AccessKeyId::of_login(login).is_none() {
         return key;
     }
+    derive_idempotency_key(&login.to_be_bytes(), key)
+}
+
+/// An idempotency key that differs for each `scope`.
+pub(crate) fn derive_idempotency_key(scope: &[u8], key: IdempotencyKey) -> IdempotencyKey {
     let mut scoped = *key.bytes();
     // The first six bytes are a timestamp, which keeps new keys adjacent in the indexes.
     let (_, random) = scoped.split_at_mut(6);
-    blake3::Hasher::new().update(&login.to_be_bytes()).update(key.bytes()).finalize_xof().fill(random);
+    blake3::Hasher::new().update(scope).update(key.bytes()).finalize_xof().fill(random);
     IdempotencyKey::new(scoped)
 }
 

@@ -25,7 +25,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use service::row::unreadable;
 
-use super::{change_access, numbers, recalls};
+use super::{change_access, numbers, recalls, rpc_reply};
 use crate::access::apply::{
     create_user, logout, rotate_signing_key, set_password, set_quota, set_role, set_user_enabled,
 };
@@ -89,7 +89,7 @@ fn apply_body(
 ) -> rusqlite::Result<log::Reply> {
     let cause = review_shares::Cause::of(&body, source.as_ref());
     let mut denied = false;
-    let run = || {
+    let run = |body: Command| {
         let record = describe::describe(at, source, &body)?;
         let records_denial = record.is_some() || matches!(body, Command::ConfigureBucket(_));
         let affected = if at.delegations.is_some() { recalls::affected_by(at.tables, &body)? } else { None };
@@ -104,8 +104,12 @@ fn apply_body(
         outcome
     };
     let reply = match dedupe {
-        None => reply(run())?,
-        Some(dedupe) => requests::apply_once(at, dedupe, run)?,
+        None => reply(run(body))?,
+        Some(dedupe) if dedupe.request_digest.is_empty() => requests::apply_once(at, dedupe, || reply(run(body)))?,
+        Some(mut dedupe) => {
+            let known = dedupe.rpc_reply.take();
+            requests::apply_once(at, dedupe, || rpc_reply::attach(at, &body, known, reply(run(body.clone()))?))?
+        }
     };
     review_shares::apply(at, cause)?;
     Ok(log::Reply { denied, ..reply })

@@ -66,11 +66,6 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {
             levels::CLUSTER_LINKS
         }
-        Command::Recovery(log::Recovery { step: Some(Step::RecordBackup(it) | Step::ForgetBackup(it)), .. })
-            if it.key_id.is_some() || it.lacks_stores =>
-        {
-            levels::BACKUP_KEYS
-        }
         Command::ForgetStores(_) => levels::KV_STORES,
         Command::StoreReply(_)
         | Command::ExpireStores(_)
@@ -83,13 +78,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         _ if uploads(command).any(|upload| upload.source.is_some()) => levels::AUDIT_LOG,
         Command::RestoreTrash(command) if !command.part.is_empty() => levels::TRASH_PARTS,
         Command::EmptyTrash(command) if command.parts => levels::TRASH_PARTS,
-        Command::Recovery(log::Recovery { step: Some(Step::StageAdoptions(_) | Step::AdoptFiles(_)), .. }) => {
-            levels::ADOPTION
-        }
-        Command::Recovery(log::Recovery { step: Some(Step::Reopen(_) | Step::ClusterDiverged(_)), .. }) => {
-            levels::SAFEGUARDS
-        }
-        Command::Recovery(_) => levels::BACKUPS,
+        Command::Recovery(command) => level_of_recovery(command),
         Command::BeginMoves(_) => levels::INLINE_MOVES,
         Command::PutFile(_) => levels::INLINE_FILES,
         Command::SetRole(_) => levels::ROLES,
@@ -119,6 +108,17 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         | Command::RetireCluster(_)
         | Command::SettleRetired(_)
         | Command::RotateSigningKey(_) => FeatureLevel::FIRST,
+    }
+}
+
+fn level_of_recovery(command: &log::Recovery) -> FeatureLevel {
+    match &command.step {
+        Some(Step::RecordBackup(it) | Step::ForgetBackup(it)) if it.key_id.is_some() || it.lacks_stores => {
+            levels::BACKUP_KEYS
+        }
+        Some(Step::StageAdoptions(_) | Step::AdoptFiles(_)) => levels::ADOPTION,
+        Some(Step::Reopen(_) | Step::ClusterDiverged(_)) => levels::SAFEGUARDS,
+        _ => levels::BACKUPS,
     }
 }
 

@@ -1,11 +1,10 @@
 //! Deduplicates requests other than uploads by idempotency key (P4): stores the first reply, and returns it for retries
-//! of the same command.
+//! of the same request.
 
 use common::ids::{IdempotencyKey, UserId};
 use common::time::ClusterTime;
 use prost::Message;
 use proto::names_log::v1 as log;
-use proto::names_log::v1::reply::Body as Reply;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, amount, sql, unreadable};
 
@@ -22,6 +21,7 @@ service::row! {
     pub(crate) struct Request in requests {
         user: UserId = user_id,
         key: IdempotencyKey = idempotency_key,
+        /// The digest of the RPC's request if the proposer sent one, and otherwise that of the command.
         command_digest: Vec<u8>,
         reply: Encoded<log::Reply>,
         /// The time of the reply or the creation time of the key, whichever is later.
@@ -41,7 +41,7 @@ const REPLY_ROW_BYTES: u64 = 200;
 pub(crate) fn apply_once(
     at: ApplyContext<'_>,
     asked: log::Dedupe,
-    work: impl FnOnce() -> Result<Reply, ApplyError>,
+    work: impl FnOnce() -> rusqlite::Result<log::Reply>,
 ) -> rusqlite::Result<log::Reply> {
     match stored_reply(at.tables, &asked) {
         Ok(None) => {}
@@ -50,16 +50,16 @@ pub(crate) fn apply_once(
     }
     let user = UserId::new(asked.user_id);
     let born = ClusterTime::from_millis(asked.key_born_millis);
-    let query = "SELECT keys_refused_before_millis, replies_bytes FROM users WHERE user_id = ?1";
-    let (own_bound, stored_bytes): (ClusterTime, u64) = row::first(at.tables, query, [sql(user)])?.unwrap_or_default();
-    if let Err(refusal) = dedupe::admit(born, at.now, keys_refused_before(at.tables)?.max(own_bound)) {
-        return reply(Err(refusal.into()));
-    }
+    let stored_bytes = match admit(at.tables, &asked, at.now) {
+        Ok(stored_bytes) => stored_bytes,
+        Err(error) => return reply(Err(error)),
+    };
+    let digest = if asked.request_digest.is_empty() { &asked.command_digest } else { &asked.request_digest };
     let request = Request {
         user,
         key: parse_key(&asked.key).map_err(unreadable)?,
-        command_digest: asked.command_digest.to_vec(),
-        reply: Encoded(reply(work())?),
+        command_digest: digest.to_vec(),
+        reply: Encoded(work()?),
         latest: born.max(at.now),
     };
     request.insert(at.tables)?;
@@ -69,6 +69,15 @@ pub(crate) fn apply_once(
         forget_excess(at.tables, user)?;
     }
     Ok(request.reply.0)
+}
+
+/// Checks that a key without a stored reply is too recent to have lost one. Returns the size of its user's replies.
+pub(crate) fn admit(tables: &Connection, asked: &log::Dedupe, now: ClusterTime) -> Result<u64, ApplyError> {
+    let query = "SELECT keys_refused_before_millis, replies_bytes FROM users WHERE user_id = ?1";
+    let (own_bound, stored_bytes): (ClusterTime, u64) =
+        row::first(tables, query, [sql(asked.user_id)])?.unwrap_or_default();
+    dedupe::admit(ClusterTime::from_millis(asked.key_born_millis), now, keys_refused_before(tables)?.max(own_bound))?;
+    Ok(stored_bytes)
 }
 
 /// Deletes the oldest replies to `user` until the rest fit in [`REPLIES_BYTES_MAX`].
@@ -102,8 +111,11 @@ pub(crate) fn keys_refused_before(tables: &Connection) -> rusqlite::Result<Clust
 /// Returns the stored reply to this request, if there is one.
 /// Errors: the key is invalid, or was used for another request.
 pub(crate) fn stored_reply(tables: &Connection, asked: &log::Dedupe) -> Result<Option<log::Reply>, ApplyError> {
+    // The first attempt may have come before an upgrade, and so without a request digest.
+    let is_same =
+        |digest: &[u8]| digest == asked.command_digest || (!digest.is_empty() && digest == asked.request_digest);
     match find(tables, UserId::new(asked.user_id), parse_key(&asked.key)?)? {
-        Some(known) if known.command_digest != asked.command_digest.as_ref() => Err(Refusal::key_reused().into()),
+        Some(known) if !is_same(&known.command_digest) => Err(Refusal::key_reused().into()),
         known => Ok(known.map(|known| known.reply.0)),
     }
 }

@@ -90,7 +90,7 @@ pub(crate) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Res
         _ => {}
     }
     if !request.dry_run {
-        session.propose(&call, Command::ChangeTiers(command)).await?;
+        session.propose(&call.with_reply(&reply), Command::ChangeTiers(command)).await?;
     }
     Ok(reply)
 }

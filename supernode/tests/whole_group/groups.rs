@@ -31,7 +31,7 @@ async fn acknowledged_changes_survive_a_restart() {
 pub const DELEGATION_TRUST: Span = Span::seconds(2);
 
 pub struct ThreeSupernodes {
-    installation: std::sync::Arc<Installation>,
+    pub installation: std::sync::Arc<Installation>,
     pub supernodes: Vec<Supernode>,
 }
 

@@ -14,5 +14,6 @@ mod old_clients;
 mod public;
 mod replay;
 mod requests;
+mod retries;
 mod stores;
 mod support;

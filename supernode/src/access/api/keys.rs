@@ -14,7 +14,6 @@ use zeroize::Zeroizing;
 use crate::context::access_change::{commit, commit_as};
 use crate::context::call::Call;
 use crate::context::login_session::{self, LoginSession};
-use crate::context::names_group::unexpected_reply;
 use crate::core::key_id::AccessKeyId;
 use crate::core::refusal::Refusal;
 use crate::model::access::access_key::{self, AccessKey};
@@ -22,6 +21,7 @@ use crate::model::access::key::SEED_BYTES;
 use crate::model::access::key_details::{self, KeyDetails, SecretText};
 use crate::model::access::key_use;
 use crate::model::access::user::{self, User};
+use crate::model::error::ApplyError;
 
 pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Result<wire::CreateKeyReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
@@ -53,17 +53,37 @@ pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Resul
     }
     // For a retry, the reply names the key that the first attempt created.
     let created = commit_as(&call, session, Change::CreateKey(capped), Change::CreateKey(change)).await?;
-    let (id, now) = (created.key_id.and_then(AccessKeyId::of_login).ok_or_else(unexpected_reply)?, context.now());
+    let now = context.now();
+    let stored = call.stored_reply()?;
+    // The secret is not part of the stored reply. It is shown only while the key exists and the caller controls it.
     let query = move |tables: &Connection| {
-        let user = user::account(tables, session.caller(tables)?, &user)?;
-        let key = access_key::by_id(tables, id)?.ok_or_else(Refusal::no_access_key)?;
+        user::account(tables, session.caller(tables)?, &user)?;
+        let key = created_key(tables, created)?;
         Ok(wire::CreateKeyReply {
-            key: Some(to_wire(tables, &key, &user, now)?),
-            secret_access_key: key_details::of_key(tables, id)?.secret(&key).expose().to_owned(),
-            existed: !created.changed,
+            secret_access_key: key_details::of_key(tables, key.id)?.secret(&key).expose().to_owned(),
+            ..stored.map_or_else(|| describe_created(tables, created, now), Ok)?
         })
     };
     context.read_local(query).await
+}
+
+/// The reply to the creation of a key, without the secret.
+pub(crate) fn describe_created(
+    tables: &Connection,
+    created: log::AccessChanged,
+    now: ClusterTime,
+) -> Result<wire::CreateKeyReply, ApplyError> {
+    let key = created_key(tables, created)?;
+    let user = user::by_id(tables, key.user)?.ok_or_else(Refusal::no_access_key)?;
+    Ok(wire::CreateKeyReply {
+        key: Some(to_wire(tables, &key, &user, now)?),
+        secret_access_key: String::new(),
+        existed: !created.changed,
+    })
+}
+
+fn created_key(tables: &Connection, created: log::AccessChanged) -> Result<AccessKey, ApplyError> {
+    Ok(access_key::of_login(tables, created.key_id.unwrap_or_default())?.ok_or_else(Refusal::no_access_key)?)
 }
 
 pub(crate) async fn list(call: Call, request: wire::ListKeysRequest) -> Result<wire::ListKeysReply, RpcError> {

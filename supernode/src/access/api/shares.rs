@@ -24,8 +24,7 @@ use crate::core::refusal::Refusal;
 use crate::model::access::key::SEED_BYTES;
 use crate::model::access::share::{self, Share};
 use crate::model::access::user::User;
-use crate::model::error::split_refusal;
-use crate::model::requests::stored_reply;
+use crate::model::error::{ApplyError, split_refusal};
 
 const PAGE_SHARES: usize = 1000;
 
@@ -140,9 +139,7 @@ async fn count_download(call: &Call, link: LoginSession, usable: Result<(), Refu
     if let Err(refusal) = usable {
         // Do not refuse a retry that has a stored reply. Its own first attempt may have used up the link's last allowed
         // download (P4).
-        let asked = dedupe.clone();
-        let query = move |tables: &Connection| asked.map_or(Ok(None), |asked| stored_reply(tables, &asked));
-        if call.context.read_local(query).await?.is_none() {
+        if call.find_stored(dedupe.clone()).await?.is_none() {
             return Err(call.trail.refuse(refusal));
         }
     }
@@ -156,11 +153,15 @@ async fn count_download(call: &Call, link: LoginSession, usable: Result<(), Refu
 /// Reads a link that this leader has just changed.
 async fn read_share(call: &Call, id: u64) -> Result<wire::Share, RpcError> {
     let now = call.context.now();
-    let query = move |tables: &Connection| {
-        let share = share::by_login(tables, id)?.ok_or_else(Refusal::no_share)?;
-        Ok(to_wire(&share, &share.creator(tables)?, now))
-    };
-    call.context.read_local(query).await
+    match call.stored_reply()? {
+        Some(share) => Ok(share),
+        None => call.context.read_local(move |tables| describe(tables, id, now)).await,
+    }
+}
+
+pub(crate) fn describe(tables: &Connection, id: u64, now: ClusterTime) -> Result<wire::Share, ApplyError> {
+    let share = share::by_login(tables, id)?.ok_or_else(Refusal::no_share)?;
+    Ok(to_wire(&share, &share.creator(tables)?, now))
 }
 
 /// Returns 0 for a malformed id. No link has the id 0.

@@ -361,6 +361,17 @@ fn leaders_with_different_windows_apply_a_key_once() {
 
 /// Fills the reply store with refused deletions of long paths, each under its own key.
 #[test]
+fn retry_with_a_request_digest_finds_a_reply_from_before_the_upgrade() {
+    let mut bench = TestGroup::new();
+    bench.put("ada", "/ada/x");
+    let mut command = keyed_delete(&bench, "/ada/x", bench.now);
+    let first = bench.apply(command.clone());
+    assert_eq!((&first.refusal, &first.rpc_reply), (&None, &None));
+    command.dedupe.as_mut().unwrap().request_digest = vec![1; 32].into();
+    assert_eq!(bench.apply(command), first);
+}
+
+#[test]
 fn the_replies_to_one_user_take_a_bounded_space() {
     let mut bench = TestGroup::new();
     let long = format!("/ada/{}", vec!["x".repeat(250); 10].join("/"));

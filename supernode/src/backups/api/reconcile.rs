@@ -272,19 +272,29 @@ pub(crate) async fn confirm(
     request: wire::ConfirmRecoveryRequest,
 ) -> Result<wire::ConfirmRecoveryReply, RpcError> {
     admit(&call).await?;
-    let (context, user) = (&call.context, LoginSession::authenticate(&call).await?.user_id());
+    let context = &call.context;
+    let session = LoginSession::authenticate(&call).await?;
+    // Step 0 is the confirmation. A retry must not confirm a recovery that was reopened since (P4).
+    if call.step(0).replay(session).await?.is_some() {
+        return Ok(wire::ConfirmRecoveryReply::default());
+    }
+    let commit = |number, step| {
+        let command = Command::Recovery(log::Recovery { step: Some(step), ..log::Recovery::default() });
+        context.propose(command, call.step(number).key.map(|key| key.dedupe_request(session.principal)))
+    };
+    let mut pages = 0;
     let mut reply = wire::ConfirmRecoveryReply {
         more: accepts(&call, Step::AdoptFiles(log::AdoptFiles::default())),
         adopted: Vec::new(),
     };
     while reply.more {
         let step = Step::AdoptFiles(log::AdoptFiles {
-            user_id: user.get(),
+            user_id: session.user_id().get(),
             wall_millis: context.clock.wall().as_millis(),
             trash_keep_millis: context.config.timings.trash_keep.as_millis(),
         });
-        let command = Command::Recovery(log::Recovery { step: Some(step), ..log::Recovery::default() });
-        let Reply::Adopted(page) = context.propose(command, None).await? else { return Err(unexpected_reply()) };
+        pages += 1;
+        let Reply::Adopted(page) = commit(pages, step).await? else { return Err(unexpected_reply()) };
         if request.paged && (page.more || !page.adopted.is_empty()) {
             let target = |file: &wire::RecoveredFile| (file.path.clone(), format!("adopted version={}", file.version));
             for (target, detail) in page.adopted.iter().map(target) {
@@ -297,7 +307,7 @@ pub(crate) async fn confirm(
     for cluster in context.active_clusters().await? {
         context.ask_cluster(&cluster, Question::Confirm(request)).await?;
     }
-    context.commit_recovery(None, Step::Confirm(Done {})).await?;
+    commit(0, Step::Confirm(Done {})).await?;
     call.trail.record(Record::default());
     Ok(reply)
 }

@@ -6,12 +6,15 @@ use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
+use rusqlite::Connection;
 
 use crate::context::access_change::commit;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::buckets::{bucket, config};
+use crate::model::error::ApplyError;
 
 const BUCKETS_MAX: u32 = 100_000;
 
@@ -59,9 +62,10 @@ pub(crate) async fn set_copies(call: Call, request: wire::SetBucketRequest) -> R
 
 /// Reads the bucket from this leader's tables.
 pub(crate) async fn read_bucket(call: &Call, session: LoginSession, name: String) -> Result<wire::Bucket, RpcError> {
-    let find = move |tables: &rusqlite::Connection| {
-        let bucket = bucket::by_name(tables, &name)?.ok_or_else(|| Refusal::no_bucket(&name))?;
-        config::read(tables, session.caller(tables)?, &bucket).map(Into::into)
-    };
-    call.context.read_local(find).await
+    call.context.read_local(move |tables| describe(tables, session.caller(tables)?, &name)).await
+}
+
+pub(crate) fn describe(tables: &Connection, caller: Caller, name: &str) -> Result<wire::Bucket, ApplyError> {
+    let bucket = bucket::by_name(tables, name)?.ok_or_else(|| Refusal::no_bucket(name))?;
+    config::read(tables, caller, &bucket).map(Into::into)
 }

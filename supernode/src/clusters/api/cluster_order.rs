@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use common::error::Kind;
+use prost::Message;
 use proto::error::{ErrorCode, RpcError};
 use proto::registry::v1::ClusterOrder;
 use proto::registry::v1::cluster_order::Order;
@@ -27,7 +28,7 @@ pub(super) async fn execute(call: &Call, name: &str, order: Order, what: &'stati
     let unknown = || RpcError::new(Kind::NotFound, ErrorCode::ClusterNotFound, format!("there is no cluster {name}"));
     let id = cluster.filter(|cluster| !cluster.retired).ok_or_else(unknown)?.id;
     let trace_parent = TraceParent::handled().map(|trace| trace.to_string()).unwrap_or_default();
-    let order = ClusterOrder { number: context.random.number(), order: Some(order), trace_parent };
+    let order = ClusterOrder { number: order_number(call, session, &order), order: Some(order), trace_parent };
     let execution = context.clock.timeout(EXECUTION_TIMEOUT, context.cluster_orders.execute(id, order));
     let ended = tokio::select! {
         ended = execution => ended,
@@ -44,4 +45,14 @@ pub(super) async fn execute(call: &Call, name: &str, order: Order, what: &'stati
         return Err(RpcError::new(Kind::Conflict, ErrorCode::OrderReplaced, message));
     };
     outcome.refused.map_or(Ok(outcome.plan), |refused| Err(refused.into()))
+}
+
+/// All attempts of a request give their order the same number, by which the cluster recognizes a retry (P4).
+fn order_number(call: &Call, session: LoginSession, order: &Order) -> u64 {
+    let Some(key) = call.key else { return call.context.random.number() };
+    let mut identity = key.dedupe_request(session.principal).encode_to_vec();
+    order.encode(&mut identity);
+    let mut number = [0; 8];
+    blake3::Hasher::new().update(&identity).finalize_xof().fill(&mut number);
+    u64::from_be_bytes(number)
 }

@@ -15,6 +15,7 @@ pub(crate) async fn handle(
     call: Call,
     request: wire::RetireClusterRequest,
 ) -> Result<wire::RetireClusterReply, RpcError> {
+    let call = call.with_reply(&wire::RetireClusterReply {});
     let context = &call.context;
     let session = LoginSession::authenticate(&call).await?;
     session.require_admin(context, "retire clusters").await?;

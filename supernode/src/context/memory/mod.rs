@@ -16,4 +16,5 @@ pub(crate) mod keyring;
 pub(crate) mod login_limits;
 pub(crate) mod open_sessions;
 pub(crate) mod passwords;
+pub(crate) mod running_requests;
 pub(crate) mod watch_state;

@@ -10,7 +10,7 @@ use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 use service::transition::{after, before};
 
-use crate::context::call::{Call, RequestKey};
+use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::permission::Caller;
@@ -24,7 +24,7 @@ pub(crate) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<w
     context.require_leader()?;
     let counted = request.clone();
     let total = context.read_local(move |tables| count(tables, session.caller(tables)?, &counted)).await;
-    commit(&call, session, &request, call.key, total).await
+    commit(call, session, request, total).await
 }
 
 /// Counts the files and bytes that `request` would delete, and finds a snapshot that keeps them.
@@ -41,13 +41,11 @@ pub(super) fn count(
 
 /// Commits a deletion. `total` is the result of [`count`]; the login was checked in the same read.
 pub(super) async fn commit(
-    call: &Call,
+    call: Call,
     session: LoginSession,
-    request: &wire::DeleteRequest,
-    key: Option<RequestKey>,
+    request: wire::DeleteRequest,
     total: Result<wire::DeleteReply, RpcError>,
 ) -> Result<wire::DeleteReply, RpcError> {
-    let context = &call.context;
     let total = match total {
         Ok(total) => total,
         // The path may be missing because this request is a retry of a deletion that was already applied. Propose the
@@ -55,6 +53,8 @@ pub(super) async fn commit(
         Err(error) if error.kind == Kind::NotFound || error.code == ErrorCode::Denied => wire::DeleteReply::default(),
         Err(error) => return Err(error),
     };
+    let call = call.with_reply(&total);
+    let context = &call.context;
     let keep = context.config.timings.trash_keep.as_millis();
     let command = Command::Delete(log::Delete {
         wall_millis: context.clock.wall().as_millis(),
@@ -65,7 +65,7 @@ pub(super) async fn commit(
         if_version: request.if_version,
         trash_keep_millis: if request.permanent { 0 } else { keep },
     });
-    let dedupe = key.map(|key| key.dedupe(session.principal, &command));
+    let dedupe = call.key.map(|key| key.dedupe(session.principal, &command));
     before(VersionEvent::Trash.transition());
     call.propose(command, dedupe).await?;
     after(VersionEvent::Trash.transition());

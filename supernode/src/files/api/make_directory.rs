@@ -5,12 +5,15 @@ use proto::error::RpcError;
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use rusqlite::Connection;
 
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::metadata::Metadata;
+use crate::core::permission::Caller;
 use crate::model::access::rules;
+use crate::model::error::ApplyError;
 use crate::model::names::entry;
 
 pub(crate) async fn handle(call: Call, request: wire::MakeDirectoryRequest) -> Result<wire::Entry, RpcError> {
@@ -29,14 +32,18 @@ pub(crate) async fn handle(call: Call, request: wire::MakeDirectoryRequest) -> R
     read_entry(&call, session, path).await
 }
 
-/// Reads the entry at `path` from this leader's tables. A caller who may not see the entry gets only its path.
+/// The entry at `path`, which the command of `call` has just changed.
 pub(crate) async fn read_entry(call: &Call, session: LoginSession, path: RemotePath) -> Result<wire::Entry, RpcError> {
-    let find = move |tables: &rusqlite::Connection| {
-        let caller = session.caller(tables)?;
-        match rules::rules(tables, caller, &path)?.1.may_see_entry(caller) {
-            true => entry::stat(tables, caller, &path),
-            false => Ok(entry::Entry { path: path.to_string(), ..entry::Entry::of_root() }),
-        }
-    };
-    call.context.read_local(find).await.map(convert::entry)
+    match call.stored_reply()? {
+        Some(entry) => Ok(entry),
+        None => call.context.read_local(move |tables| visible_entry(tables, session.caller(tables)?, &path)).await,
+    }
+}
+
+/// The entry at `path`. A caller who may not see the entry gets only its path.
+pub(crate) fn visible_entry(tables: &Connection, caller: Caller, path: &RemotePath) -> Result<wire::Entry, ApplyError> {
+    Ok(convert::entry(match rules::rules(tables, caller, path)?.1.may_see_entry(caller) {
+        true => entry::stat(tables, caller, path)?,
+        false => entry::Entry { path: path.to_string(), ..entry::Entry::of_root() },
+    }))
 }

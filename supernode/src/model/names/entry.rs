@@ -220,7 +220,8 @@ pub(crate) fn add_clusters(connection: &Connection, entries: &mut [Entry]) -> ru
     if files.peek().is_none() || level_of_tables(connection)? < levels::REPLICATION {
         return Ok(());
     }
-    let query = "SELECT name FROM locations CROSS JOIN clusters USING (cluster) WHERE version_id = ?1 AND name != ?2";
+    let query = "SELECT name FROM locations CROSS JOIN clusters USING (cluster) WHERE version_id = ?1 AND name != ?2
+                 ORDER BY cluster";
     for file in files {
         let mut blob = file.version;
         if file.extent_count() > 0 {

@@ -15,7 +15,7 @@ use crate::access::api::public;
 use crate::context::batch;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
-use crate::context::names_group::unexpected_reply;
+use crate::context::names_group::{reply_body, unexpected_reply};
 use crate::model::access::{by_key, rules};
 
 pub(crate) async fn handle(
@@ -25,20 +25,26 @@ pub(crate) async fn handle(
     let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
     context.require_leader()?;
     batch::check_count(&request.changes)?;
-    if !context.config.public_read {
-        refuse_public_access(&call, session, &request.changes).await?;
-    }
+    let allowed =
+        if context.config.public_read { Ok(()) } else { refuse_public_access(&call, session, &request.changes).await };
     let has = |wanted: fn(&Action) -> bool| request.changes.iter().filter_map(|it| it.action.as_ref()).any(wanted);
     let discards_parts = has(|it| matches!(it, Action::AbortMultipart(_) | Action::CompleteMultipart(_)));
     let changes_expiry = has(|it| matches!(it, Action::SetLifecycle(_) | Action::SetHistoryLimits(_)));
-    let command = log::ChangeObjects {
+    let command = Command::ChangeObjects(log::ChangeObjects {
         caller: Some(session.to_log_caller()),
         changes: request.changes,
         wall_millis: context.clock.wall().as_millis(),
         trash_keep_millis: context.config.timings.trash_keep.as_millis(),
         source: call.trail.source(),
+    });
+    // The caller may have lost a right after its first attempt was applied (P4).
+    let reply = match allowed {
+        Ok(()) => session.propose(&call, command).await?,
+        Err(error) => reply_body(
+            call.find_stored(call.key.map(|key| key.dedupe(session.principal, &command))).await?.ok_or(error)?,
+        )?,
     };
-    let Reply::ObjectsChanged(reply) = session.propose(&call, Command::ChangeObjects(command)).await? else {
+    let Reply::ObjectsChanged(reply) = reply else {
         return Err(unexpected_reply());
     };
     let refusals = reply.outcomes.iter().filter_map(|outcome| outcome.refusal.as_ref());

@@ -48,6 +48,7 @@ pub(crate) async fn limit(
 
 pub(crate) async fn link(call: Call, request: wire::LinkClustersRequest) -> Result<wire::LinkClustersReply, RpcError> {
     let wire::LinkClustersRequest { first, second, unlink, dry_run } = request;
+    let call = call.with_reply(&wire::LinkClustersReply {});
     commit(&call, Change::Link(log::LinkClusters { first, second, unlink }), dry_run).await?;
     Ok(wire::LinkClustersReply {})
 }

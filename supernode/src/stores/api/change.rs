@@ -28,14 +28,13 @@ pub(crate) async fn create(call: Call, request: wire::CreateStoreRequest) -> Res
     if context.read_local(move |tables| Ok(bucket::by_name(tables, &wanted)?)).await?.is_none() {
         command.cluster_id = placement::choose(context, cluster, shards, replicas).await?.bytes().to_vec().into();
     }
-    commit(&call, session, Change::CreateStore(command)).await?;
-    list::read(&call, session, name).await?.pop().ok_or_else(unexpected_reply)
+    commit_and_describe(call, session, Change::CreateStore(command), name).await
 }
 
 pub(crate) async fn update(call: Call, request: wire::UpdateStoreRequest) -> Result<wire::Store, RpcError> {
     let (session, wire::UpdateStoreRequest { name, quota_bytes }) = (LoginSession::authenticate(&call).await?, request);
-    commit(&call, session, Change::UpdateStore(log::UpdateStore { name: name.clone(), quota_bytes })).await?;
-    list::read(&call, session, name).await?.pop().ok_or_else(unexpected_reply)
+    commit_and_describe(call, session, Change::UpdateStore(log::UpdateStore { name: name.clone(), quota_bytes }), name)
+        .await
 }
 
 pub(crate) async fn delete(call: Call, request: wire::DropStoreRequest) -> Result<wire::DropStoreReply, RpcError> {
@@ -52,8 +51,7 @@ pub(crate) async fn restore(call: Call, request: wire::RestoreStoreRequest) -> R
     let session = LoginSession::authenticate(&call).await?;
     let wire::RestoreStoreRequest { name, store_id, new_name } = request;
     let command = log::RestoreStore { name, store_id, new_name: new_name.clone() };
-    commit(&call, session, Change::RestoreStore(command)).await?;
-    list::read(&call, session, new_name).await?.pop().ok_or_else(unexpected_reply)
+    commit_and_describe(call, session, Change::RestoreStore(command), new_name).await
 }
 
 pub(crate) async fn purge(call: Call, request: wire::PurgeStoreRequest) -> Result<wire::DropStoreReply, RpcError> {
@@ -61,4 +59,29 @@ pub(crate) async fn purge(call: Call, request: wire::PurgeStoreRequest) -> Resul
     let command = log::PurgeStore { name: request.name, dropped_id: Some(request.store_id) };
     commit(&call, session, Change::PurgeStore(command)).await?;
     Ok(wire::DropStoreReply {})
+}
+
+/// Commits `change`, and returns the store `name`. The command completes and stores the reply.
+async fn commit_and_describe(
+    call: Call,
+    session: LoginSession,
+    change: Change,
+    name: String,
+) -> Result<wire::Store, RpcError> {
+    let context = &call.context;
+    context.require_leader()?;
+    // The store is absent before its creation or restore. In all other cases, the command repeats the refusal.
+    let present = context.read_local(list::query(context, session, name.clone())).await.unwrap_or_default().pop();
+    let known = match present {
+        Some(wire::Store { status, undo_window_millis, .. }) => {
+            wire::Store { status, undo_window_millis, ..Default::default() }
+        }
+        None => wire::Store { undo_window_millis: context.config.timings.trash_keep.as_millis(), ..Default::default() },
+    };
+    let call = call.with_reply(&known);
+    commit(&call, session, change).await?;
+    match call.stored_reply()? {
+        Some(store) => Ok(store),
+        None => list::read(&call, session, name).await?.pop().ok_or_else(unexpected_reply),
+    }
 }

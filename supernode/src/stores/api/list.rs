@@ -13,6 +13,7 @@ use crate::context::Context;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::core::permission::Caller;
+use crate::core::refusal::Refusal;
 use crate::model::access::user;
 use crate::model::buckets::dropped_store::{self, DroppedStore};
 use crate::model::buckets::kv_store::{self, KvStore};
@@ -35,9 +36,17 @@ pub(crate) async fn handle(call: Call, request: wire::ListStoresRequest) -> Resu
 
 /// The store `name`, or all visible stores if the name is empty.
 pub(crate) async fn read(call: &Call, session: LoginSession, name: String) -> Result<Vec<wire::Store>, RpcError> {
-    let reported = recent_statuses(&call.context);
-    let window_millis = call.context.config.timings.trash_keep.as_millis();
-    let query = move |tables: &Connection| {
+    call.read(query(&call.context, session, name)).await
+}
+
+pub(super) fn query(
+    context: &Context,
+    session: LoginSession,
+    name: String,
+) -> impl FnOnce(&Connection) -> Result<Vec<wire::Store>, ApplyError> + use<> {
+    let reported = recent_statuses(context);
+    let window_millis = context.config.timings.trash_keep.as_millis();
+    move |tables: &Connection| {
         let caller = session.caller(tables)?;
         let show = |(store, rights): (KvStore, Rights)| {
             // The state of a restored store is unknown until its cluster has learned of the restore.
@@ -50,8 +59,13 @@ pub(crate) async fn read(call: &Call, session: LoginSession, name: String) -> Re
             })
         };
         visible_stores(tables, caller, &name)?.into_iter().map(show).collect()
-    };
-    call.read(query).await
+    }
+}
+
+/// The store `name`, without the fields that depend on the leader's reports and configuration.
+pub(crate) fn describe_by_name(tables: &Connection, name: &str) -> Result<wire::Store, ApplyError> {
+    let store = kv_store::by_name(tables, name)?.ok_or_else(|| Refusal::no_store(name))?;
+    Ok(describe(tables, store.definition(), store.owner, store.cluster)?)
 }
 
 /// The dropped stores that the caller may restore.

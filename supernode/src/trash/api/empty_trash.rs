@@ -31,33 +31,61 @@ pub(crate) async fn handle(call: Call, request: wire::EmptyRequest) -> Result<wi
     context.require_leader()?;
     let path = convert::parse_path(&request.path)?;
     if let Some(id) = request.trash_id {
-        return expire_item(&call, session, &path, convert::check_number(id)?).await;
+        return expire_item(&call.step(0), session, &path, convert::check_number(id)?).await;
     }
     let mut items = 0_u64;
     // Items that enter the trash later have higher ids, so this loop does not touch them.
     let newest = request.trash_id_max.unwrap_or(NUMBER_MAX);
-    let mut next = Some(newest.saturating_add(1).min(NUMBER_MAX));
-    while let Some(before) = next {
-        let asked = path.clone();
-        let found: MatchingItems =
-            call.scan(move |tables| find(tables, session.caller(tables)?, &asked, before)).await?;
-        next = found.next;
-        if found.ids.is_empty() {
-            continue;
+    let mut before = newest.saturating_add(1).min(NUMBER_MAX);
+    for number in 0..u32::MAX {
+        let step = expire_page(call.step(number), session, &path, before).await?;
+        items = items.saturating_add(step.items);
+        before = step.next;
+        if before == 0 {
+            break;
         }
-        let command = log::EmptyTrash {
-            caller: Some(session.to_log_caller()),
-            path: path.as_str().to_owned(),
-            trash_ids: found.ids,
-            parts: found.parts,
-        };
-        let Reply::Worked(worked) = call.propose(Command::EmptyTrash(command), None).await? else {
-            return Err(unexpected_reply());
-        };
-        items = items.saturating_add(worked.count);
-        context.trash_due.notify_one();
     }
     Ok(wire::EmptyReply { items })
+}
+
+struct ExpiredPage {
+    items: u64,
+    /// The next step covers the ids below this one. 0 after the last step.
+    next: u64,
+}
+
+/// Expires the matching items of the first page below the id `before` that has any. The command stores the page's end,
+/// so a retry counts the same items and never reaches newer ones (P4).
+async fn expire_page(
+    mut call: Call,
+    session: LoginSession,
+    path: &RemotePath,
+    before: u64,
+) -> Result<ExpiredPage, RpcError> {
+    let mut found = MatchingItems { ids: Vec::new(), parts: false, next: before };
+    let reply = if let Some(stored) = call.replay(session).await? {
+        stored
+    } else {
+        while found.ids.is_empty() && found.next > 0 {
+            let asked = path.clone();
+            found = call.scan(move |tables| find(tables, session.caller(tables)?, &asked, found.next)).await?;
+        }
+        call = call.with_reply(&found.next);
+        if found.ids.is_empty() {
+            call.store_reply(session).await?
+        } else {
+            let command = log::EmptyTrash {
+                caller: Some(session.to_log_caller()),
+                path: path.as_str().to_owned(),
+                trash_ids: found.ids,
+                parts: found.parts,
+            };
+            session.propose(&call, Command::EmptyTrash(command)).await?
+        }
+    };
+    call.context.trash_due.notify_one();
+    let items = if let Reply::Worked(worked) = reply { worked.count } else { 0 };
+    Ok(ExpiredPage { items, next: call.stored_reply()?.unwrap_or(found.next) })
 }
 
 /// Expires one item immediately, or the part of it at `path`.
@@ -67,14 +95,13 @@ async fn expire_item(
     path: &RemotePath,
     trash_id: u64,
 ) -> Result<wire::EmptyReply, RpcError> {
-    session.check(&call.context).await?;
     let command = log::EmptyTrash {
         caller: Some(session.to_log_caller()),
         path: path.as_str().to_owned(),
         trash_ids: vec![trash_id],
         parts: true,
     };
-    match call.propose(Command::EmptyTrash(command), None).await? {
+    match session.propose(call, Command::EmptyTrash(command)).await? {
         Reply::Worked(worked) if worked.count > 0 => {
             call.context.trash_due.notify_one();
             Ok(wire::EmptyReply { items: worked.count })
@@ -89,7 +116,8 @@ struct MatchingItems {
     ids: Vec<u64>,
     /// Whether one of the items is a deleted directory that contains the path.
     parts: bool,
-    next: Option<u64>,
+    /// 0 at the end of the trash.
+    next: u64,
 }
 
 fn find(tables: &Connection, caller: Caller, path: &RemotePath, before: u64) -> Result<MatchingItems, ApplyError> {
@@ -106,5 +134,5 @@ fn find(tables: &Connection, caller: Caller, path: &RemotePath, before: u64) -> 
             parts = true;
         }
     }
-    Ok(MatchingItems { next: items.last().map(|item| item.id).filter(|_| full), ids, parts })
+    Ok(MatchingItems { next: items.last().filter(|_| full).map_or(0, |item| item.id), ids, parts })
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch, IdempotencyKey, UploadId, UserId};
+use common::lifecycle::Session;
 use common::path::RemotePath;
 use proto::ASKED_CHUNK_BYTES_MIN;
 use proto::error::{ErrorCode, RpcError};
@@ -20,6 +21,7 @@ use proto::objects::WRITE_KEY;
 use proto::objects::v1::Write;
 use proto::rights::Rights;
 use proto::ticket::{self, Purpose};
+use rusqlite::Connection;
 
 use super::placement::Placement;
 use crate::context::call::Call;
@@ -35,10 +37,11 @@ use crate::core::{attributes, fingerprint, update};
 use crate::model::access::rules;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
-use crate::model::uploads::session;
+use crate::model::fields::parse_key;
+use crate::model::uploads::session::{self, UploadTerms};
 use crate::uploads::api::status;
 use crate::uploads::apply::mount_target;
-use crate::uploads::apply::open_upload::precheck as precheck_upload;
+use crate::uploads::apply::open_upload::{precheck as precheck_upload, reply as describe_session};
 use crate::uploads::read;
 
 /// The longest path hint in a ticket, in bytes.
@@ -80,10 +83,35 @@ pub(crate) async fn open(
     if let Some(chosen) = choose_cluster(context, epoch, user, key, &placement).await? {
         command.cluster_id = chosen.bytes().to_vec().into();
     }
-    match call.propose(Command::OpenUpload(command), None).await? {
-        Reply::Upload(opened) => reply(context, epoch, session, opened, chunk_bytes).await,
-        _ => Err(unexpected_reply()),
-    }
+    let opened = propose(call, session, command, Command::OpenUpload).await?;
+    reply(context, epoch, session, opened, chunk_bytes).await
+}
+
+/// Commits the `command` for `upload`. If the disk has filled or the login has ended since an earlier attempt was
+/// published, returns that session instead of the refusal, which would tell the client that nothing was stored (P4).
+pub(super) async fn propose(
+    call: &Call,
+    login: LoginSession,
+    upload: log::OpenUpload,
+    command: impl FnOnce(log::OpenUpload) -> Command,
+) -> Result<log::UploadState, RpcError> {
+    let key = parse_key(&upload.idempotency_key)?;
+    let digest = upload.command_digest.clone();
+    let error = match call.propose(command(upload), None).await {
+        Ok(Reply::Upload(state)) => return Ok(state),
+        Ok(_) => return Err(unexpected_reply()),
+        Err(error) if matches!(error.error_code(), ErrorCode::NoSpace | ErrorCode::TokenRevoked) => error,
+        Err(error) => return Err(error),
+    };
+    let now = call.context.now();
+    let find_published = move |tables: &Connection| match session::by_key(tables, login.user_id(), key)? {
+        Some(found) if found.state == Session::Published && found.command_digest == digest => {
+            login.holder(tables)?.check_upload(found.id, Some(found.opener()))?;
+            describe_session(ApplyContext::new(tables, now, u64::MAX), &found, UploadTerms::default()).map(Some)
+        }
+        _ => Ok(None),
+    };
+    call.context.read_local(find_published).await?.ok_or(error)
 }
 
 /// Finds or opens the session for the idempotency key `key` in this leader's memory. Returns `None` if the request must

@@ -10,12 +10,10 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
-use proto::names_log::v1::reply::Body as Reply;
 
-use super::open_upload::{build_open_command, read_upload_status};
+use super::open_upload::{build_open_command, propose, read_upload_status};
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
-use crate::context::names_group::unexpected_reply;
 use crate::context::{batch, convert};
 use crate::core::refusal::Refusal;
 
@@ -77,25 +75,26 @@ async fn put(
     if !file.content.is_empty() && upload.write.as_ref().is_some_and(|write| write.is_later_part()) {
         return Err(Refusal::not_inline("it is a part of a multipart upload").into());
     }
-    let command = log::PutFile {
-        upload: Some(upload),
-        content: file.content,
-        digest: file.digest,
-        modified_wall_millis: context.clock.wall().as_millis(),
-        trash_keep_millis: context.config.timings.trash_keep.as_millis(),
-        copies: u32::try_from(copies).unwrap_or(u32::MAX),
-        inline_bytes_max: context.config.limits.inline_total_bytes_max.get(),
+    let command = |upload| {
+        Command::PutFile(log::PutFile {
+            upload: Some(upload),
+            content: file.content,
+            digest: file.digest,
+            modified_wall_millis: context.clock.wall().as_millis(),
+            trash_keep_millis: context.config.timings.trash_keep.as_millis(),
+            copies: u32::try_from(copies).unwrap_or(u32::MAX),
+            inline_bytes_max: context.config.limits.inline_total_bytes_max.get(),
+        })
     };
-    match call.propose(Command::PutFile(command), None).await? {
-        Reply::Upload(stored) if stored.made && stored.path == path.as_str() => Ok(wire::UploadStatus {
+    match propose(call, session, upload, command).await? {
+        stored if stored.made && stored.path == path.as_str() => Ok(wire::UploadStatus {
             upload_id: stored.upload_id,
             state: wire::UploadState::Published.into(),
             ..wire::UploadStatus::default()
         }),
         // The idempotency key was used before, either by an earlier try of this request or to open an ordinary upload.
         // Or a mount's version was published at another path, which the caller learns from the entry.
-        Reply::Upload(known) => read_upload_status(context, session.user_id(), UploadId::new(known.upload_id)).await,
-        _ => Err(unexpected_reply()),
+        known => read_upload_status(context, session.user_id(), UploadId::new(known.upload_id)).await,
     }
 }
 

@@ -144,7 +144,8 @@ impl Generator {
                     key: draw.idempotency_key(),
                     key_born_millis: draw.key_born_millis(),
                     command_digest: draw.digest(),
-                    ..log::Dedupe::default()
+                    request_digest: if draw.member.level >= 20 { draw.digest() } else { Default::default() },
+                    rpc_reply: None,
                 }),
                 entries_per_user_max: draw.maybe(self.obstacle_percent, || draw.owner_entries() + draw.below(3)),
                 buckets_per_user_max: draw.maybe(5, || 1),
