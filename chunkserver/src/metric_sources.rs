@@ -60,6 +60,9 @@ fn set_cluster_metrics(metrics: &ClusterMetrics, status: &ClusterStatus) {
         let name = node.member.as_ref().and_then(|member| names.get(&member.node_id));
         let state = node.state().as_str_name().trim_start_matches("NODE_STATE_").to_lowercase();
         metrics.node.set([name.map_or("", String::as_str), &state], 1.0);
+        let id = node.member.as_ref().map_or(0, |member| member.node_id);
+        let cut_off = status.nodes.iter().filter(|other| other.unreachable_data_nodes.contains(&id));
+        metrics.broken_links.set([name.map_or("", String::as_str)], cut_off.count() as f64);
     }
 }
 

@@ -96,6 +96,8 @@ server::metrics! {
         contradictions: ReadGauge = "dbfs_table_contradictions",
         /// 1 for each node, with its state.
         node: ReadGauge = "dbfs_node_state" ["node", "state"],
+        /// Nodes that cannot connect to the data port of a running node.
+        broken_links: ReadGauge = "dbfs_node_broken_data_links" ["node"],
     }
 }
 

@@ -14,12 +14,16 @@ use parking_lot::Mutex;
 use proto::names::v1::{DiskStatus, Load};
 
 use super::core::balance::{DiskUse, allow_for_holes};
+use super::core::data_paths::{DataPaths, PathReport};
 use super::core::placement::{Candidate, estimate_unmeasured_load};
 use super::core::presence::LastHeartbeat;
 use super::core::redundancy::ReplicaAvailability;
 use super::store::disk::DiskRow;
 use super::store::node::NodeRow;
 use super::store::topology::{ClusterTopology, domain};
+
+/// The shortest gap in a node's heartbeats after which reports on its links and disks no longer count.
+const GAP_MIN: Duration = Duration::from_secs(3);
 
 /// Owns a leader's soft state of nodes.
 #[derive(Default)]
@@ -32,6 +36,8 @@ struct State {
     /// The nodes for which a second process has sent a heartbeat under the same identity. The leader refused that
     /// process. A node stays listed until the leader has told it about the duplicate.
     rivals: BTreeSet<NodeId>,
+    /// The evaluation of `reports`, as of the last heartbeat.
+    paths: Arc<DataPaths>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -52,6 +58,7 @@ pub(crate) struct NodeReport {
     pub(crate) fresh_latencies: BTreeSet<DiskId>,
     pub(crate) kv: Option<proto::nodes::v1::KvReport>,
     pub(crate) is_encrypted: bool,
+    pub(crate) paths: PathReport,
 }
 
 impl NodeReport {
@@ -67,6 +74,7 @@ impl NodeReport {
             fresh_latencies: BTreeSet::new(),
             kv: None,
             is_encrypted: false,
+            paths: PathReport::default(),
         }
     }
 
@@ -102,8 +110,8 @@ pub(crate) enum HeartbeatOrigin {
 impl Nodes {
     /// Records a node's report, unless another process with the same identity sent one within `fence`: only one
     /// process may use an identity at a time.
-    pub(crate) fn record_heartbeat(&self, node: NodeId, said: NodeReport, fence: Duration) -> HeartbeatOrigin {
-        let State { reports, rivals } = &mut *self.0.lock();
+    pub(crate) fn record_heartbeat(&self, node: NodeId, mut said: NodeReport, fence: Duration) -> HeartbeatOrigin {
+        let State { reports, rivals, paths } = &mut *self.0.lock();
         let before = reports.get(&node);
         let restarted = before.is_some_and(|before| before.incarnation != said.incarnation);
         if restarted && before.is_some_and(|before| said.at.since(before.at) < fence) {
@@ -119,13 +127,22 @@ impl Nodes {
         let planned_bytes = before.as_ref().map_or(0, |before| before.planned_bytes / 2);
         let mut is_compared = false;
         let mut returned = BTreeSet::new();
+        let now = said.at;
+        let is_current = |report: &NodeReport| now.since(report.at) < GAP_MIN.max(fence * 2);
         if let Some(before) = before.filter(|_| !restarted) {
+            if is_current(&before) {
+                said.paths.heard_since = before.paths.heard_since;
+            }
             let known = before.disk_ids();
             let ids = said.disk_ids();
             is_compared = before.is_compared && known == ids;
             returned = ids.difference(&known).copied().chain(before.returned).collect();
         }
         reports.insert(node, NodeReport { planned_bytes, is_compared, returned, ..said });
+        let current = reports.iter().filter(|(_, report)| is_current(report));
+        let evaluated = DataPaths::evaluate(&current.map(|(node, report)| (*node, &report.paths)).collect());
+        log_changes(paths, &evaluated);
+        *paths = Arc::new(evaluated);
         if restarted { HeartbeatOrigin::Restarted } else { HeartbeatOrigin::Usual }
     }
 
@@ -144,28 +161,39 @@ impl Nodes {
         self.0.lock().reports.get(&node).cloned()
     }
 
-    /// Returns `topology` with failing and newly returned disks marked as doubtful, according to the nodes' last
-    /// reports.
+    pub(crate) fn paths(&self) -> Arc<DataPaths> {
+        Arc::clone(&self.0.lock().paths)
+    }
+
+    /// Returns `topology` with failing, newly returned and unreachable disks marked as doubtful, according to the
+    /// nodes' last reports.
     pub(crate) fn with_doubtful_disks(&self, topology: Arc<ClusterTopology>) -> Arc<ClusterTopology> {
-        let reports = &self.0.lock().reports;
+        let State { reports, paths, .. } = &*self.0.lock();
         let is_doubtful = |disk: &&DiskRow| {
             let Some(said) = reports.get(&disk.node) else {
                 return false;
             };
-            said.returned.contains(&disk.id) || said.disk(disk.id).is_some_and(|reported| reported.failing)
+            paths.unreachable.contains(&disk.node)
+                || said.returned.contains(&disk.id)
+                || said.disk(disk.id).is_some_and(|reported| reported.failing)
         };
         let doubtful: BTreeSet<i64> = topology.disks.values().filter(is_doubtful).map(|disk| disk.disk).collect();
         if doubtful.is_empty() { topology } else { Arc::new(topology.with_doubtful(doubtful)) }
     }
 
     /// Returns the state and the last heartbeat of each node of `topology`.
-    pub(crate) fn presence(&self, topology: &ClusterTopology) -> Vec<LastHeartbeat> {
+    pub(crate) fn presence(
+        &self,
+        topology: &ClusterTopology,
+        answers_raft: impl Fn(NodeId) -> bool,
+    ) -> Vec<LastHeartbeat> {
         let reports = &self.0.lock().reports;
         let rows = topology.nodes.values();
         rows.map(|row| LastHeartbeat {
             node: row.node,
             state: row.state,
             at: reports.get(&row.node).map(|said| said.at),
+            answers_raft: answers_raft(row.node),
         })
         .collect()
     }
@@ -250,6 +278,11 @@ impl Nodes {
         live.all(|node| reports.get(&node.node).is_some_and(|said| said.is_compared))
     }
 
+    /// Whether the leader knows which copies exist and can be reached, as it must before it drops a surplus one (P6).
+    pub(crate) fn knows_usable_copies(&self, topology: &ClusterTopology) -> bool {
+        self.is_all_compared(topology) && !self.paths().awaits_probes
+    }
+
     /// Whether one node has reported evidence that the cluster lost state, and a second node may still confirm the
     /// loss. Confirmation is possible until the leader has compared the other nodes' disks with the log.
     pub(crate) fn awaits_state_loss_confirmation(&self, topology: &ClusterTopology) -> bool {
@@ -281,6 +314,15 @@ impl Nodes {
         if let Some(said) = self.0.lock().reports.get_mut(&node) {
             said.planned_bytes = said.planned_bytes.saturating_add(bytes);
         }
+    }
+}
+
+fn log_changes(before: &DataPaths, after: &DataPaths) {
+    for node in after.unreachable.difference(&before.unreachable) {
+        tracing::warn!(%node, "most nodes cannot connect to the data port of a node; avoiding it");
+    }
+    for disk in after.stalled_disks.difference(&before.stalled_disks) {
+        tracing::warn!(%disk, "a disk is not responding; avoiding it");
     }
 }
 

@@ -16,6 +16,7 @@ use consensus::GroupStatus;
 use futures::future::OptionFuture;
 use prometheus::IntGauge;
 use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys};
+use proto::bulk::pool::Pool;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::{FileSystemSpace, Load};
 use proto::nodes::v1 as wire;
@@ -28,10 +29,10 @@ use super::load::LoadView;
 use super::scrub::ScrubProgress;
 use crate::cache::ReadCache;
 use crate::cluster::Cluster;
-use crate::cluster::api::heartbeat::REPORTS_PER_REQUEST_MAX;
+use crate::cluster::api::heartbeat::{BROKEN_LINKS_MAX, REPORTS_PER_REQUEST_MAX};
 use crate::disk_totals;
 use crate::id_list;
-use crate::node::HeartbeatUpdate;
+use crate::node::{HeartbeatUpdate, Unresponsive};
 use chunkstore::{DiskUsage, Store};
 
 /// If this process is refused as a duplicate for longer than this time, another process with the same identity must be
@@ -50,6 +51,8 @@ pub(crate) struct HeartbeatSender {
     pub(crate) kv: Option<Arc<kv::Node>>,
     /// If `None`, heartbeats do not report on the read cache.
     pub(crate) cache: Option<Arc<ReadCache>>,
+    /// The connections to other nodes. If `None`, heartbeats do not report on data links.
+    pub(crate) peers: Option<Pool>,
     pub(crate) orders: OrderExecutor,
     /// Notified when the leader has copy jobs to hand out.
     pub(crate) copies_wait: Arc<Notify>,
@@ -85,7 +88,13 @@ pub(crate) async fn run(beat: HeartbeatSender) {
     let mut refused_since = None;
     loop {
         let known = leader(&mut status);
-        let outcome = match send_heartbeat(&beat, &mut unreported, &mut pace).await {
+        // A new leader places no chunk here before it has a heartbeat, and the previous leader may never answer.
+        let sent = tokio::select! {
+            biased;
+            sent = send_heartbeat(&beat, &mut unreported, &mut pace) => sent,
+            () = wait_for_new_leader(&mut status, known) => continue,
+        };
+        let outcome = match sent {
             Err(error) if error.code == ErrorCode::SecondIncarnation => {
                 let since = *refused_since.get_or_insert(clock.now());
                 // A restarted process is refused until the previous process's heartbeats have timed out.
@@ -213,9 +222,9 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
         read_micros: micros(disk.latency.read),
         write_micros: micros(disk.latency.write),
         sync_micros: micros(disk.latency.sync),
-        waiting_millis: 0,
+        waiting_millis: millis(disk.waiting),
         latency_is_fresh: disk.latency.is_fresh,
-        unverified_millis: beat.scrubbed.age(disk, now).map(|age| micros(age) / 1000),
+        unverified_millis: beat.scrubbed.age(disk, now).map(millis),
         file_system: disk.file_system.file_system.map(|id| FileSystemSpace {
             id,
             capacity_bytes: disk.file_system.total.get(),
@@ -233,7 +242,7 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
     let suspect = unreported.suspect.iter().take(REPORTS_PER_REQUEST_MAX);
     let hot = (beat.hot_chunks)(usage.iter().map(|disk| disk.records).sum());
     wire::HeartbeatRequest {
-        broken_links: Vec::new(),
+        broken_links: broken_links(beat),
         hot_attempts: id_list::encode(hot.into_iter().map(AttemptId::to_bytes)),
         cluster_id: beat.cluster.cluster_id().bytes().to_vec().into(),
         node_id: beat.cluster.node_id().get(),
@@ -262,6 +271,17 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
     }
 }
 
+fn broken_links(beat: &HeartbeatSender) -> Vec<wire::BrokenLink> {
+    let now = beat.cluster.clock.now();
+    let outages = beat.peers.iter().flat_map(Pool::outages);
+    let links = outages.map(|(node, outage)| wire::BrokenLink {
+        node_id: node.get(),
+        age_millis: millis(now.since(outage.since)),
+        probe_age_millis: millis(now.since(outage.probed)),
+    });
+    links.take(BROKEN_LINKS_MAX).collect()
+}
+
 /// Adds the space of the read cache to the free space of `disk`, because the cache releases that space as the disk
 /// fills.
 fn count_as_free(disk: &mut DiskUsage, cached_bytes: u64) {
@@ -279,6 +299,10 @@ fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 
+fn millis(span: Duration) -> u64 {
+    micros(span) / 1000
+}
+
 fn apply_reply(beat: &HeartbeatSender, epoch: Epoch, reply: &wire::HeartbeatReply) {
     let keys = reply.keys.iter().map(|key| DataPlaneKey::new(KeyId::new(key.key_id), &key.key)).collect();
     let peers =
@@ -288,5 +312,9 @@ fn apply_reply(beat: &HeartbeatSender, epoch: Epoch, reply: &wire::HeartbeatRepl
         epoch,
         keys: DataPlaneKeys::new(keys),
         peers,
+        unresponsive: Unresponsive {
+            nodes: reply.unreachable_nodes.iter().copied().map(NodeId::new).collect(),
+            disks: id_list::decode(&reply.stalled_disks).into_iter().collect(),
+        },
     });
 }

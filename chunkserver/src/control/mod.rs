@@ -5,6 +5,7 @@
 //! | [`load`] | - (1 s) | - | this node's view of its own CPU and memory |
 //! | [`heartbeat`] | `heartbeat_period` | a new leader; finished orders | the node's view of its cluster |
 //! | [`leader_orders`] | - | a heartbeat reply, without blocking heartbeats | the disks' epoch; drops replicas |
+//! | [`link_probes`] | - (3 s) | - | the node's view of its data links |
 //! | [`ticket_rules`] | `registry_period` | - | the node's view of the names group |
 //! | [`copies`] | - | the leader has copies to make | on the disks: new replicas |
 //! | [`small_files`] | - (0.5 s) | on the leader: the supernodes hold too many small files | creates uploads |
@@ -24,6 +25,7 @@ pub(crate) mod folds;
 pub(crate) mod heartbeat;
 pub(crate) mod inventory;
 pub(crate) mod leader_orders;
+pub(crate) mod link_probes;
 pub(crate) mod load;
 mod network_load;
 pub(crate) mod replication;

@@ -126,6 +126,7 @@ async fn fetch_from_sources(
     let me = plane.me();
     let mut last = Failure::new(me, Kind::NotFound, ErrorCode::NoSource, "no node has a copy to read");
     let mut sources: VecDeque<&(NodeId, Bytes)> = copy.sources.iter().collect();
+    sources.make_contiguous().sort_by_cached_key(|source| plane.is_cut_off_from(source.0));
     let mut damaged = Vec::new();
     while let Some(source) = sources.pop_front() {
         let (node, offset) = (source.0, writer.length());

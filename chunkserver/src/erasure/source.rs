@@ -78,6 +78,12 @@ impl Sources {
         let rank = |rows: &Vec<_>| {
             let mut copies = topology.copies(rows);
             copies.retain(Copy::is_source);
+            for copy in &mut copies {
+                let is_stalled = topology.disks.get(&copy.disk).is_some_and(|disk| cluster.context.is_stalled(disk.id));
+                if is_stalled || plane.is_cut_off_from(copy.node) {
+                    copy.availability = ReplicaAvailability::Silent;
+                }
+            }
             copies.sort_by_cached_key(|copy| (!is_reliable(copy), copy.node != plane.me(), cluster.random.number()));
             copies
         };

@@ -1,11 +1,12 @@
 //! [`NodeContext`]: the node's view of its cluster, cheap to clone and to read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use common::ids::{ClusterId, Epoch, NodeId};
+use common::ids::{ClusterId, DiskId, Epoch, NodeId};
 use common::time::{Clock, ClusterTime, Instant};
 use parking_lot::RwLock;
+use proto::bulk::dial::Target;
 use proto::bulk::grant::DataPlaneKeys;
 
 /// A cloneable view of the state that this node last received from its leader. Reads are from memory and never block.
@@ -27,6 +28,14 @@ struct View {
     time: ClusterTime,
     as_of: Instant,
     peers: Arc<BTreeMap<NodeId, String>>,
+    unresponsive: Unresponsive,
+}
+
+/// The data ports and disks that do not respond although their nodes send heartbeats, as the leader judges them.
+#[derive(Clone, Debug, Default)]
+pub struct Unresponsive {
+    pub nodes: BTreeSet<NodeId>,
+    pub disks: BTreeSet<DiskId>,
 }
 
 /// The content of a heartbeat reply.
@@ -40,6 +49,7 @@ pub struct HeartbeatUpdate {
     pub keys: DataPlaneKeys,
     /// Data addresses (`host:port`) of the cluster's nodes, this one included.
     pub peers: BTreeMap<NodeId, String>,
+    pub unresponsive: Unresponsive,
 }
 
 impl NodeContext {
@@ -78,6 +88,23 @@ impl NodeContext {
         self.0.view.read().peers.get(&node).cloned()
     }
 
+    /// The data addresses of the cluster's other nodes.
+    pub(crate) fn other_nodes(&self) -> Vec<Target> {
+        let view = self.0.view.read();
+        let others = view.peers.iter().filter(|(node, _)| **node != self.node_id());
+        others.map(|(node, address)| Target { node: *node, address: address.clone() }).collect()
+    }
+
+    /// Whether most nodes cannot connect to the data port of `node`.
+    pub(crate) fn is_unreachable(&self, node: NodeId) -> bool {
+        self.0.view.read().unresponsive.nodes.contains(&node)
+    }
+
+    /// Whether `disk` does not respond while enough other disks do.
+    pub(crate) fn is_stalled(&self, disk: DiskId) -> bool {
+        self.0.view.read().unresponsive.disks.contains(&disk)
+    }
+
     /// The highest epoch that this process has heard of. It may not be durable yet.
     pub fn epoch(&self) -> Epoch {
         self.0.view.read().epoch
@@ -97,6 +124,7 @@ impl NodeContext {
             time: learned.time,
             as_of: now,
             peers: Arc::new(learned.peers),
+            unresponsive: learned.unresponsive,
         };
     }
 }
@@ -124,6 +152,7 @@ mod tests {
             epoch: Epoch::new(epoch),
             keys: DataPlaneKeys::new(vec![key]),
             peers: BTreeMap::from([(NodeId::new(2), "127.0.0.1:9".to_owned())]),
+            unresponsive: Unresponsive::default(),
         }
     }
 

@@ -4,5 +4,5 @@
 mod context;
 mod names_view;
 
-pub use context::{HeartbeatUpdate, NodeContext};
+pub use context::{HeartbeatUpdate, NodeContext, Unresponsive};
 pub use names_view::NamesView;

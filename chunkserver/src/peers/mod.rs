@@ -74,7 +74,8 @@ impl Peers {
             return Ok(Arc::clone(peer));
         }
         let dialer = Dialer::new(self.network.clone(), self.data_tls.clone(), name, id, None, self.clock.clone());
-        let pool = Pool::new(dialer.map_err(transfer_error)?.with_deadlines(self.deadlines), Limits::default());
+        let limits = Limits { fails_fast: true, ..Limits::default() };
+        let pool = Pool::new(dialer.map_err(transfer_error)?.with_deadlines(self.deadlines), limits);
         let role = Role::Chunkserver(name.to_owned());
         let group = RemoteGroup::new(format!("members of cluster {name}"), role, Vec::new());
         Ok(Arc::clone(known.entry(id).or_insert(Arc::new(Peer { id, name: name.to_owned(), pool, group }))))

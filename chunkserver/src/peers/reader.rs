@@ -87,6 +87,9 @@ impl<S: Sources> ChunkReader<S> {
                 }
                 continue;
             };
+            if self.stream.is_none() {
+                chunk.replicas.sort_by_cached_key(|replica| source.pool.is_broken(&target_of(replica)));
+            }
             match self.read_from_first(&source, &chunk, into).await {
                 Ok(0) => last = source.read_error("the chunk does not match its manifest"),
                 Ok(received) => {
@@ -111,7 +114,7 @@ impl<S: Sources> ChunkReader<S> {
         if self.stream.is_none()
             && let (Some(replica), Ok(attempt)) = (chunk.replicas.first(), AttemptId::try_from(chunk.attempt.as_ref()))
         {
-            let target = Target { node: NodeId::new(replica.node_id), address: replica.data.clone() };
+            let target = target_of(replica);
             let (offset, length) = (self.offset, self.end - self.offset);
             let request = GetRequest { grant: replica.grant.to_vec(), attempt, offset, length, trace: None };
             // A pipelined get returns the whole chunk or nothing. If the chunk is damaged, fall back to a stream, which
@@ -130,4 +133,8 @@ impl<S: Sources> ChunkReader<S> {
         let Some(stream) = &mut self.stream else { return Ok(0) };
         Ok(stream.next(into).await?.map_or(0, |received| received.length))
     }
+}
+
+fn target_of(replica: &files::ReplicaLocation) -> Target {
+    Target { node: NodeId::new(replica.node_id), address: replica.data.clone() }
 }

@@ -20,7 +20,7 @@ use tokio::sync::{Notify, watch};
 use crate::cluster::{Cluster, ClusterMachine};
 use crate::control::upload::links::Links;
 use crate::control::{
-    LeaderLink, copies, folds, heartbeat, inventory, leader_orders, load, replication, scrub, small_files,
+    LeaderLink, copies, folds, heartbeat, inventory, leader_orders, link_probes, load, replication, scrub, small_files,
 };
 use crate::credentials::Credentials;
 use crate::data_plane::server::{DataPlane, Parts, counters::DataPlaneCounters, serve};
@@ -109,6 +109,7 @@ impl Node {
             cluster: Arc::clone(&cluster),
             link: Arc::clone(&link),
             kv: Some(kv),
+            peers: Some(plane.peers().clone()),
             cache: Some(Arc::clone(&overlay.cache)),
             copies_wait: waiting,
             inventory_wanted: Arc::clone(&wanted),
@@ -187,6 +188,8 @@ impl Node {
             settings: config.data_plane.clone(),
             counters,
         })?;
+        let pace = self.cluster.periodic_loop("link_probes", link_probes::PERIOD);
+        process.run("the probes of data links", link_probes::run(plane.clone(), self.seams.network.clone(), pace));
         let (network, tls) = (self.seams.network.clone(), self.credentials.data_client.clone());
         let tiering = Tiering::new(Arc::clone(&self.cluster), Arc::clone(&self.overlay.cache), network, tls);
         let cluster = Arc::clone(&self.cluster);

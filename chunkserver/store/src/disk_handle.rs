@@ -1,6 +1,7 @@
 //! A disk in use: its files, its journal, its batcher of small records and its checkpoints.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::disk::{Latency, Space};
 use common::ids::DiskId;
@@ -63,6 +64,8 @@ pub struct DiskUsage {
     pub is_failing: bool,
     /// The latency of I/O operations.
     pub latency: Latency,
+    /// The age of the oldest unfinished operation.
+    pub waiting: Duration,
 }
 
 /// The segment files of a disk.
@@ -108,6 +111,7 @@ impl DiskHandle {
             lacks_space: self.disk.disk.lacks_space(),
             is_failing: self.disk.is_failing(),
             latency: self.disk.disk.latency(),
+            waiting: self.disk.disk.longest_operation(),
         }
     }
 }

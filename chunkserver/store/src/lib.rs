@@ -295,6 +295,12 @@ impl Store {
         self.0.reconfigure(config).await
     }
 
+    /// Returns the disk to which `replica` is being written.
+    pub fn disk_writing(&self, replica: ReplicaId) -> Option<DiskId> {
+        let number = self.0.index.read(|content| content.writing.get(&replica).copied())?;
+        Some(self.0.handle(number).ok()?.disk.owner.disk)
+    }
+
     /// Returns the memory limit for read buffers.
     pub fn read_buffer_bytes_max(&self) -> ByteCount {
         self.0.config.read_buffer_bytes_max

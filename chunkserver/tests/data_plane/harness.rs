@@ -157,6 +157,7 @@ impl Cluster {
     pub(crate) fn announce_addresses(&self, addresses: &BTreeMap<NodeId, String>) {
         for node in &self.nodes {
             node.context.learn(HeartbeatUpdate {
+                unresponsive: Default::default(),
                 time: ClusterTime::from_millis(1_000_000),
                 epoch: Epoch::new(5),
                 keys: DataPlaneKeys::new(vec![self.key.clone()]),

@@ -19,7 +19,7 @@ use dbfs_chunkserver::config::{Addresses, Config, Timings};
 use dbfs_chunkserver::{Disks, Error, Seams, run};
 use dbfs_tests::partition::Cuts;
 use dbfs_tests::simulated_disk::SimulatedDisk;
-use dbfs_tests::{eventually, own_ports};
+use dbfs_tests::{Firewall, eventually, own_ports};
 use proto::bulk::blocks;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::frame::DATA_BYTES_MAX;
@@ -53,6 +53,7 @@ pub(crate) struct Installation {
 pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) mute: Mute,
+    pub(crate) firewall: Firewall,
     /// If there are any, they replace the configured directory.
     simulated: Vec<SimulatedDisk>,
     pub(crate) running: Option<Running>,
@@ -161,7 +162,7 @@ impl Installation {
                 store: StoreConfig { directories: vec![DirectoryConfig { path, capacity_bytes }], ..store.clone() },
                 ..Config::default()
             };
-            nodes.push(Node { config, mute: Mute::default(), simulated, running: None });
+            nodes.push(Node { config, mute: Mute::default(), firewall: Firewall::default(), simulated, running: None });
         }
         let ca = authority.certificate_pem();
         let installation = Self {
@@ -197,7 +198,7 @@ impl Installation {
         let seams = Seams {
             clock: self.clock.clone(),
             random: Random::system(),
-            network: self.nodes[node].mute.network(network),
+            network: self.nodes[node].mute.network(self.nodes[node].firewall.network(network)),
             shutdown: shutdown.clone(),
             metrics: metrics.clone(),
             readiness: server::readiness::Readiness::default(),

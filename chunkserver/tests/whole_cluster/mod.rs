@@ -8,6 +8,7 @@ mod muted_network;
 #[allow(dead_code, reason = "shared with the unit tests, which use more of it")]
 mod names;
 
+mod data_paths;
 mod disks;
 mod drain;
 mod journeys;

@@ -26,7 +26,10 @@ pub(super) async fn read(version: &Version) -> Option<Bytes> {
     // A client with a home node prefers the nearest replica, which only the manifest shows.
     let has_home = router.with_home(|_| ()).is_some();
     let is_wanted = version.content.is_none() && !version.is_gone && (1..=FRAME_BYTES as u64).contains(&version.size);
-    if has_home || !is_wanted || !cluster.health.take_hint(replica.target.node, router.settings.seams.clock.now()) {
+    if has_home || !is_wanted || cluster.pool.is_broken(&replica.target) {
+        return None;
+    }
+    if !cluster.health.take_hint(replica.target.node, router.settings.seams.clock.now()) {
         return None;
     }
     let Some(content) = Box::pin(fetch_and_verify(version, &cluster, replica)).await else {
@@ -59,7 +62,7 @@ async fn fetch_and_verify(version: &Version, cluster: &Cluster, replica: &Hinted
     let begun = clock.now();
     let received = || connected.get().map_or(0, Activity::read);
     let Some(fetched) = while_moving(clock, cluster.health.hedge_delay(), received, fetching, || {}).await else {
-        cluster.health.avoid(node, NodeProblem::Late, clock.now());
+        cluster.avoid(&replica.target, NodeProblem::Late, clock.now());
         return None;
     };
     let content = fetched.inspect_err(|error| tracing::debug!(%node, %error, "cannot read the hinted replica")).ok()?;

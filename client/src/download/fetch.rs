@@ -318,7 +318,7 @@ impl CopyReader {
     /// break ties in the same way, so that one node serves the chunk from memory. For a hot chunk (one with extra
     /// copies), ties are broken at random instead. Read caches keep the order of the home cluster's reply.
     fn rank_copies(&self, chunk: &Chunk, distrusted: &[CopyId], seams: &Seams) -> Vec<ChunkCopy> {
-        let avoided = chunk.cluster.health.avoided_nodes(NodeProblem::Late, seams.clock.now());
+        let avoided = chunk.cluster.avoided_nodes(NodeProblem::Late, seams.clock.now());
         let has_extra_copies = chunk.copies.len() > chunk.copies_wanted as usize;
         let position = |copy: &ChunkCopy| match has_extra_copies {
             true => seams.random.number(),
@@ -367,7 +367,7 @@ impl CopyReader {
         let out_of_reach =
             matches!(error, DataError::Connect { .. } | DataError::Timeout { .. } | DataError::WrongNode { .. });
         if out_of_reach {
-            copy.cluster.health.avoid(bad.node, NodeProblem::Down, self.router.settings.seams.clock.now());
+            copy.cluster.avoid(&copy.target, NodeProblem::Down, self.router.settings.seams.clock.now());
         }
         // Only replicas and fragments are reported. A node repairs its read cache by itself.
         let is_cache = copy.is_from_tier || chunk.is_routed && copy.cluster.id == chunk.cluster.id;

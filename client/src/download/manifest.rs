@@ -22,12 +22,12 @@ use proto::erasure::{Code, Fragment};
 use proto::files::v1 as files;
 use proto::names::v1 as names;
 use proto::overlay::v1 as overlay;
-use serde::Serialize;
 
 use super::holders::Holders;
 use super::options::DownloadOptions;
 use super::outdated;
 use super::range::Extent;
+use super::replica_state::ReplicaState;
 use super::window::Window;
 use crate::error::Error;
 use crate::names::{Entry, EntryKind, NodeState};
@@ -119,6 +119,8 @@ pub(crate) struct ChunkCopy {
     pub(crate) zone: String,
     pub(crate) state: ReplicaState,
     pub(crate) node_state: NodeState,
+    /// The cluster has found that the node's data port or the copy's disk does not respond.
+    is_unresponsive: bool,
     pub(crate) grant: Bytes,
     /// The node has no replica, but reads the chunk from a tier or from fragments.
     pub(super) is_from_tier: bool,
@@ -139,33 +141,9 @@ impl ChunkCopy {
     /// 0 for a stored copy on a responsive node; higher for a copy that is less likely to be readable.
     pub(super) fn penalty(&self, avoided: &[NodeId]) -> u8 {
         let doubtful = self.state != ReplicaState::Stored;
-        let silent = matches!(self.node_state, NodeState::Suspect | NodeState::Dead | NodeState::Gone);
+        let silent =
+            self.is_unresponsive || matches!(self.node_state, NodeState::Suspect | NodeState::Dead | NodeState::Gone);
         u8::from(doubtful) + 2 * u8::from(silent) + 4 * u8::from(avoided.contains(&self.target.node))
-    }
-}
-
-/// The state of one copy of a chunk, as its cluster reports it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ReplicaState {
-    /// The server sent no state, or one that this build does not know.
-    Unknown,
-    /// The copy is good.
-    Stored,
-    /// The copy's node is silent, or the copy failed a check.
-    Suspect,
-    /// The copy is being removed.
-    Leaving,
-}
-
-impl From<files::ReplicaState> for ReplicaState {
-    fn from(wire: files::ReplicaState) -> Self {
-        match wire {
-            files::ReplicaState::Unspecified => ReplicaState::Unknown,
-            files::ReplicaState::Stored => ReplicaState::Stored,
-            files::ReplicaState::Suspect => ReplicaState::Suspect,
-            files::ReplicaState::Leaving => ReplicaState::Leaving,
-        }
     }
 }
 
@@ -575,6 +553,7 @@ pub(crate) fn parse_chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc
         zone: replica.zone,
         grant: replica.grant,
         is_from_tier: replica.from_tier,
+        is_unresponsive: replica.unresponsive,
         cluster: Arc::clone(cluster),
         attempt,
     };

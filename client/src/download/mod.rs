@@ -31,6 +31,7 @@ mod placement;
 mod race;
 mod range;
 mod reader;
+mod replica_state;
 mod sink;
 mod sparse;
 mod stripe;
@@ -49,8 +50,8 @@ pub(crate) use base::BaseVersion;
 pub(crate) use fetch::{CopyReader, collect_frames};
 pub(crate) use location::locate;
 pub use location::{Location, Source};
+pub use manifest::FIRST_WINDOW_BYTES;
 pub(crate) use manifest::{Chunk, parse_chunk as located_chunk};
-pub use manifest::{FIRST_WINDOW_BYTES, ReplicaState};
 pub use options::{DamagedFile, DownloadOptions, DownloadReport, MissingRange};
 pub use output_kind::is_stdout;
 pub(crate) use part::stem as part_stem;
@@ -59,6 +60,7 @@ pub use placement::{PlacedChunk, PlacedCopy, PlacedFragment, PlacedStripe, Place
 pub(crate) use range::Extent;
 pub use range::{ByteRange, ParseRangeError};
 pub use reader::Reader;
+pub use replica_state::ReplicaState;
 pub use sink::{FileOptions, Sink};
 
 use crate::durable;

@@ -11,8 +11,9 @@ use futures::future::BoxFuture;
 use proto::erasure::Code;
 use serde::Serialize;
 
-use super::manifest::{self, ChunkCopy, PAGE_CHUNKS_MAX, Page, ReplicaState, Version};
+use super::manifest::{self, ChunkCopy, PAGE_CHUNKS_MAX, Page, Version};
 use super::outdated;
+use super::replica_state::ReplicaState;
 use crate::error::Error;
 use crate::json;
 use crate::names::{Entry, NodeState};

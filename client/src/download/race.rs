@@ -200,7 +200,7 @@ impl<'a> Race<'a> {
                 // Don't penalize copies that were queried after the winner.
                 if is_earlier {
                     tracing::debug!(node = %copy.target.node, "node is not responding; reading another copy");
-                    copy.cluster.health.avoid(copy.target.node, NodeProblem::Late, now);
+                    copy.cluster.avoid(&copy.target, NodeProblem::Late, now);
                 }
                 self.copies.push_back(copy);
             }

@@ -128,7 +128,7 @@ impl<'a> StripeRead<'a> {
     async fn read_step(&self, left: Extent, budget_bytes: u64) -> Result<Vec<Bytes>, Vec<Option<DataError>>> {
         let (router, health) = (&self.reader.router, &self.chunk.cluster.health);
         let (clock, patience) = (&router.settings.seams.clock, health.hedge_delay());
-        let mut avoided_nodes = health.avoided_nodes(NodeProblem::Late, clock.now());
+        let mut avoided_nodes = self.chunk.cluster.avoided_nodes(NodeProblem::Late, clock.now());
         avoided_nodes.extend(&self.state.lock().failed);
         let best = |number: u32| {
             let copies = self.chunk.fragments.iter().filter(|(listed, _)| *listed == number);
@@ -158,7 +158,10 @@ impl<'a> StripeRead<'a> {
         };
         let mut state = self.state.lock();
         state.pending.clear();
-        std::mem::take(&mut state.late).into_iter().for_each(|node| health.avoid(node, NodeProblem::Late, clock.now()));
+        let late = std::mem::take(&mut state.late);
+        for copy in self.chunk.fragment_copies().filter(|copy| late.contains(&copy.target.node)) {
+            copy.cluster.avoid(&copy.target, NodeProblem::Late, clock.now());
+        }
         read.unwrap_or(Err(Vec::new()))
     }
 

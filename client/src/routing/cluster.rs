@@ -8,6 +8,7 @@ use common::tls::{self, Reloadable, Role};
 use futures::future::{Either, select};
 use parking_lot::Mutex;
 use proto::bulk::dial::{Deadlines, Dialer, Target};
+use proto::bulk::error::Error as DataError;
 use proto::bulk::pool::{self, Pool};
 use proto::control::RemoteGroup;
 use proto::files::v1 as files;
@@ -15,13 +16,15 @@ use proto::names::v1 as names;
 use rustls::ClientConfig;
 
 use super::copy_reports::CopyReports;
-use super::node_health::NodeHealth;
+use super::node_health::{NodeHealth, NodeProblem};
 use super::request_queue::Batcher;
 use crate::error::Error;
 use crate::settings::Settings;
 
 /// How long reads prefer other clusters after a cluster has failed.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
+/// With a smaller pool, descriptors are too scarce to probe every node that is merely late.
+const PROBING_CONNECTIONS_MIN: usize = 64;
 
 /// The connections to one cluster, and the health of its nodes.
 pub(crate) struct Cluster {
@@ -40,6 +43,7 @@ pub(crate) struct Cluster {
     pub(super) manifests: Batcher<files::GetManifestRequest, files::GetManifestReply>,
     /// When the cluster last failed to serve a read.
     failed_at: Mutex<Option<Instant>>,
+    probes_late_nodes: bool,
 }
 
 impl Cluster {
@@ -72,7 +76,25 @@ impl Cluster {
             seals: Batcher::default(),
             manifests: Batcher::default(),
             failed_at: Mutex::default(),
+            probes_late_nodes: limits.connections_max >= PROBING_CONNECTIONS_MIN,
         })
+    }
+
+    /// Avoids a node for a while. If the link to it turns out to be broken, it is avoided until the link heals.
+    pub(crate) fn avoid(&self, target: &Target, problem: NodeProblem, now: Instant) {
+        self.health.avoid(target.node, problem, now);
+        if problem == NodeProblem::Down || self.probes_late_nodes {
+            self.pool.check_link(target);
+        }
+    }
+
+    /// The nodes with a broken link, or with a recent problem that is at least as severe as the given one.
+    pub(crate) fn avoided_nodes(&self, problem: NodeProblem, now: Instant) -> Vec<NodeId> {
+        let mut nodes = self.health.avoided_nodes(problem, now);
+        nodes.extend(self.pool.outages().into_keys());
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
     }
 
     /// Makes reads prefer other clusters for a while.
@@ -100,7 +122,8 @@ impl Cluster {
         };
         answer.ok()?;
         let limit = clock.now().since(begun).saturating_mul(3).max(patience);
-        let is_silent = clock.timeout(limit, other).await.is_none();
+        let answer = clock.timeout(limit, other).await;
+        let is_silent = matches!(answer, None | Some(Err(DataError::Connect { .. } | DataError::Timeout { .. })));
         is_silent.then_some(silent.node)
     }
 }

@@ -56,7 +56,11 @@ impl Plan {
 
     /// The nodes that are to store the chunk.
     pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
-        std::iter::once(&self.primary).chain(&self.delegate).map(|target| target.node)
+        self.targets().map(|target| target.node)
+    }
+
+    pub(super) fn targets(&self) -> impl Iterator<Item = &Target> {
+        std::iter::once(&self.primary).chain(&self.delegate)
     }
 
     fn uses_node(&self, node: NodeId) -> bool {

@@ -29,6 +29,8 @@ const KEEP_ALIVE_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 /// How long the planner keeps asking for plans that avoid failed nodes before it accepts those nodes again.
 const AVOIDING_MAX: Duration = Duration::from_secs(1);
+/// The servers' limit on the primaries that one chunk avoids.
+const AVOID_PRIMARIES_MAX: usize = 64;
 
 /// A cloneable handle to the planner task.
 #[derive(Clone)]
@@ -198,6 +200,10 @@ async fn request_plans(
     mut chunks: Vec<files::ChunkRequest>,
 ) -> (Vec<u32>, Result<Vec<Plan>, Error>) {
     let asked: Vec<u32> = chunks.iter().map(|chunk| chunk.index).collect();
+    let unreachable = session.cluster.avoided_nodes(NodeProblem::Down, session.router.settings.seams.clock.now());
+    for chunk in &mut chunks {
+        chunk.avoid_primaries = unreachable.iter().take(AVOID_PRIMARIES_MAX).map(|node| node.get()).collect();
+    }
     let avoids = chunks.iter().any(|chunk| !chunk.avoid_nodes.is_empty());
     if avoids {
         let first = send(&session, &chunks, Some(AVOIDING_MAX)).await;

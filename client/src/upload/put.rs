@@ -1,6 +1,6 @@
 //! One attempt at one chunk: sends its frames to the primary and receives the receipt.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use common::ids::NodeId;
@@ -13,6 +13,7 @@ use proto::bulk::put::Put;
 use proto::bulk::receipt::Receipt;
 
 use super::plan_cache::Plan;
+use super::plans;
 use super::session::OpenedUpload;
 use super::source::chunk::{ChunkEnd, ChunkReader, ChunkSource};
 use crate::busy_backoff::is_busy;
@@ -25,6 +26,10 @@ const SOURCE_STALL_MAX: Duration = Duration::from_secs(5);
 
 /// How long a put may make no progress before the client probes its nodes.
 const SILENCE_MIN: Duration = Duration::from_millis(250);
+/// How long the primary may send nothing before its link is probed. PROGRESS frames come more often.
+const PRIMARY_SILENCE_MAX: Duration = Duration::from_millis(1500);
+/// If a control call takes longer, the client's own network may be the reason for a failed probe.
+const PROMPT_ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Why an attempt returned no valid receipt.
 pub(super) enum PutError {
@@ -34,7 +39,7 @@ pub(super) enum PutError {
     SourceStalled,
     /// A node failed.
     Data(DataError),
-    /// This node does not answer, although the plan's other node does.
+    /// This node does not answer, although the plan's other node or the cluster's leader does.
     Hung(NodeId),
     /// The receipt does not match the plan.
     Receipt(NodeId, &'static str),
@@ -59,7 +64,7 @@ impl From<DataError> for PutError {
 /// Sends the chunk `source` according to `plan`. Adds the sent bytes to `progress`, and subtracts them on failure.
 /// Gives up early if one of the nodes hangs.
 pub(super) async fn put(
-    session: &OpenedUpload,
+    session: &Arc<OpenedUpload>,
     plan: &Plan,
     source: &ChunkSource,
     progress: &Progress,
@@ -67,8 +72,11 @@ pub(super) async fn put(
     let connected = OnceLock::new();
     let length_hint = source.length_hint();
     let is_small = length_hint.is_some_and(|length| length <= PIPELINED_BYTES_MAX as u64);
+    let is_pipelined = is_small && session.router.descriptors.allows_pipelines();
+    // Other puts keep writing to a pipeline even if nothing arrives at the node.
+    let moved = || connected.get().map_or(0, if is_pipelined { Activity::read } else { Activity::moved });
     let sending = async {
-        match is_small && session.router.descriptors.allows_pipelines() {
+        match is_pipelined {
             true => put_small(session, plan, source, progress, &connected).await,
             false => put_large(session, plan, source, progress, &connected).await,
         }
@@ -76,30 +84,53 @@ pub(super) async fn put(
     tokio::select! {
         biased;
         outcome = sending => outcome,
-        node = watch_for_hung_node(session, plan, &connected) => Err(PutError::Hung(node)),
+        node = watch_for_hung_node(session, plan, moved) => Err(PutError::Hung(node)),
+        () = watch_for_broken_link(session, plan, moved) => Err(PutError::Hung(plan.primary.node)),
     }
 }
 
 /// Returns once a node of the plan hangs. Probes the nodes whenever no bytes have moved for an interval, which doubles
 /// after each probe. A probe's timeout is the time that the attempt has run so far, because restarting the attempt
 /// would cost about that much time.
-async fn watch_for_hung_node(session: &OpenedUpload, plan: &Plan, connected: &OnceLock<Activity>) -> NodeId {
+async fn watch_for_hung_node(session: &OpenedUpload, plan: &Plan, moved: impl Fn() -> u64 + Copy) -> NodeId {
     let Some(delegate) = &plan.delegate else {
         return std::future::pending().await;
     };
     let (cluster, clock) = (&session.cluster, &session.router.settings.seams.clock);
-    let moved = || connected.get().map_or(0, Activity::moved);
     let (begun, mut silence) = (clock.now(), SILENCE_MIN);
     loop {
         while_moving(clock, silence, moved, std::future::pending::<()>(), || {}).await;
         let (seen, taken) = (moved(), clock.now().since(begun));
-        if cluster.health.take_hedge()
+        // The primary may well reach a delegate that this client cannot.
+        if !cluster.pool.is_broken(delegate)
+            && cluster.health.take_hedge()
             && let Some(node) = cluster.find_hung(clock, [&plan.primary, delegate], taken).await
             && moved() == seen
         {
             return node;
         }
         silence = silence.saturating_mul(2);
+    }
+}
+
+/// Returns once the link to the primary is broken while the cluster's leader answers promptly. This needs no delegate
+/// for comparison.
+async fn watch_for_broken_link(session: &Arc<OpenedUpload>, plan: &Plan, moved: impl Fn() -> u64) {
+    let pool = &session.cluster.pool;
+    let clock = &session.router.settings.seams.clock;
+    loop {
+        while_moving(clock, PRIMARY_SILENCE_MAX, &moved, std::future::pending::<()>(), || {}).await;
+        let seen = moved();
+        while moved() == seen {
+            pool.check_link(&plan.primary);
+            if pool.is_broken(&plan.primary)
+                && let Some(Ok(())) = clock.timeout(PROMPT_ANSWER_MAX, Box::pin(plans::register(session))).await
+                && moved() == seen
+            {
+                return;
+            }
+            clock.sleep(SILENCE_MIN).await;
+        }
     }
 }
 

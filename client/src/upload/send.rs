@@ -178,13 +178,13 @@ impl ChunkSender {
         let settings = &self.session.router.settings;
         let mut backoff = CHUNK_RETRY.start();
         let mut busy_backoff = BusyBackoff::new();
-        let mut avoid: Vec<NodeId> = Vec::new();
+        let mut failed = FailedNodes::default();
         // The node that was busy in the last attempt. The next plan avoids it if another node is available.
         let mut busy: Option<NodeId> = None;
         let mut tries = 0;
         let (waits, begun) = (&self.session.router.waits, settings.seams.clock.now());
         loop {
-            let unwanted = avoid.iter().copied().chain(busy.take()).collect();
+            let unwanted = failed.nodes.iter().copied().chain(busy.take()).collect();
             let plan = self.plans.plan(job.index, unwanted).await?;
             let error = match put(&self.session, &plan, &job.source, &self.progress).await {
                 Ok((receipt, end)) => {
@@ -221,15 +221,15 @@ impl ChunkSender {
                     });
                 };
                 waits.report(begun, "store a chunk", data);
-                busy = Some(node).filter(|node| !avoid.contains(node));
+                busy = Some(node).filter(|node| !failed.nodes.contains(node));
                 settings.seams.clock.sleep(wait).await;
                 continue;
             }
             busy_backoff.record_progress();
             tries += 1;
             let blame = FailureAttribution::of(&error, &plan);
-            if let PutError::Hung(node) = error {
-                self.session.cluster.health.avoid(node, NodeProblem::Down, settings.seams.clock.now());
+            if let Some(hung) = plan.targets().find(|it| matches!(error, PutError::Hung(node) if node == it.node)) {
+                self.session.cluster.avoid(hung, NodeProblem::Down, settings.seams.clock.now());
             }
             tracing::debug!(
                 chunk = job.index,
@@ -242,15 +242,38 @@ impl ChunkSender {
                 return Err(Error::ChunkNotStored { index: job.index, tries, source });
             }
             waits.report(begun, "store a chunk", &blame.error);
-            for node in blame.nodes {
-                avoid.retain(|known| *known != node);
-                avoid.push(node);
-                if blame.for_all_chunks {
+            failed.record(plan.primary.node, &blame);
+            if blame.for_all_chunks {
+                for node in blame.nodes {
                     self.plans.report_node_failure(node).await;
                 }
             }
             let wait = backoff.next(&settings.seams.random, blame.error.retry_after);
             settings.seams.clock.sleep(wait.unwrap_or(CHUNK_RETRY.longest)).await;
+        }
+    }
+}
+
+/// The nodes that further attempts at one chunk avoid.
+#[derive(Default)]
+struct FailedNodes {
+    nodes: BTreeSet<NodeId>,
+    /// For each primary, the delegates that it could not reach.
+    unreached: BTreeMap<NodeId, BTreeSet<NodeId>>,
+}
+
+impl FailedNodes {
+    /// A primary that cannot reach two different delegates takes the blame in their place.
+    fn record(&mut self, primary: NodeId, blame: &FailureAttribution) {
+        self.nodes.extend(&blame.nodes);
+        if blame.error.code != ErrorCode::DelegateUnreachable {
+            return;
+        }
+        let delegates = self.unreached.entry(primary).or_default();
+        delegates.extend(&blame.nodes);
+        if delegates.len() > 1 {
+            self.nodes.retain(|node| !delegates.contains(node));
+            self.nodes.insert(primary);
         }
     }
 }
@@ -321,6 +344,22 @@ impl FailureAttribution {
             nodes,
             for_all_chunks,
             error: RpcError::new(error.kind(), code, common::error::chain(error)).retry_after(error.retry_after()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn primary_that_reaches_no_delegate_takes_the_blame() {
+        let [primary, first, second] = [1, 2, 3].map(NodeId::new);
+        let mut failed = FailedNodes::default();
+        for (delegate, blamed) in [(first, first), (first, first), (second, primary)] {
+            let error = RpcError::new(Kind::Retry, ErrorCode::DelegateUnreachable, "no answer");
+            failed.record(primary, &FailureAttribution { nodes: vec![delegate], for_all_chunks: false, error });
+            assert_eq!(failed.nodes, BTreeSet::from([blamed]));
         }
     }
 }

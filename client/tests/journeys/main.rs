@@ -6,6 +6,7 @@ extern crate dbfs_client as client;
 
 mod access;
 mod apply;
+mod broken_links;
 mod buckets;
 mod certainty;
 mod commands;

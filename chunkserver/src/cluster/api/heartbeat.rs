@@ -6,11 +6,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::{DiskId, NodeId, ReplicaId};
 use common::lifecycle::Node;
+use common::time::Instant;
 use consensus::Member;
+use proto::bulk::link::Outage;
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::command::Command as C;
 use proto::cluster_log::v1::reply::Reply;
@@ -19,6 +22,7 @@ use proto::names::v1 as names;
 use proto::nodes::v1 as wire;
 
 use super::report_copies;
+use crate::cluster::core::data_paths::{DiskWait, PathReport};
 use crate::cluster::core::verifications::Purpose;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::nodes::{HeartbeatOrigin, NodeReport};
@@ -37,6 +41,8 @@ use crate::id_list;
 const ORDERS_PER_REPLY_MAX: u32 = 4096;
 /// Limit on tombstones, and on damaged copies, in one request.
 pub(crate) const REPORTS_PER_REQUEST_MAX: usize = 8192;
+/// Limit on broken links in one request. A node also reports recently retired nodes.
+pub(crate) const BROKEN_LINKS_MAX: usize = 256;
 /// Limit on disks of one node.
 const DISKS_MAX: usize = 256;
 /// Data-plane keys sent to a node: the current and the previous one.
@@ -56,7 +62,7 @@ pub(crate) async fn heartbeat(
             .hint("to use its machine again, start a new node with empty directories"));
     }
     cluster.guard_joins();
-    let said = parse_report(&cluster, &request);
+    let said = parse_report(&cluster, &member, &request);
     let disk_ids = said.disks.iter().filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok());
     let disk_ids: BTreeSet<DiskId> = disk_ids.collect();
     let timings = &cluster.config.timings;
@@ -107,6 +113,7 @@ fn check_length(request: &wire::HeartbeatRequest) -> Result<(), RpcError> {
     ];
     let reports = reports.map(Vec::len).into_iter().max().unwrap_or(0);
     if request.disks.len() > DISKS_MAX
+        || request.broken_links.len() > BROKEN_LINKS_MAX
         || request.hot_attempts.len() > HOT_CHUNKS_MAX
         || reports > REPORTS_PER_REQUEST_MAX
     {
@@ -115,7 +122,7 @@ fn check_length(request: &wire::HeartbeatRequest) -> Result<(), RpcError> {
     Ok(())
 }
 
-fn parse_report(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeReport {
+fn parse_report(cluster: &Cluster, member: &Member, request: &wire::HeartbeatRequest) -> NodeReport {
     let is_excluded = !request.encrypted && cluster.requires_encryption();
     let disks = request.disks.iter().cloned().map(|disk| names::DiskStatus {
         disk_id: disk.disk_id,
@@ -141,7 +148,28 @@ fn parse_report(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeRepo
     report.kv.clone_from(&request.kv);
     report.is_encrypted = request.encrypted;
     report.fresh_latencies = fresh.filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok()).collect();
+    report.paths = parse_paths(member, request, report.at);
     report
+}
+
+fn parse_paths(member: &Member, request: &wire::HeartbeatRequest, now: Instant) -> PathReport {
+    let ago = |millis| Instant::new(now.since(Instant::default()).saturating_sub(Duration::from_millis(millis)));
+    let outage = |link: &wire::BrokenLink| Outage { since: ago(link.age_millis), probed: ago(link.probe_age_millis) };
+    let disks = request.disks.iter().filter_map(|disk| {
+        let wait = DiskWait {
+            waiting: Duration::from_millis(disk.waiting_millis),
+            usual: Duration::from_micros(disk.write_micros.saturating_add(disk.sync_micros)),
+            takes_writes: disk.refuses_because.is_empty(),
+        };
+        Some((DiskId::try_from(disk.disk_id.as_ref()).ok()?, wait))
+    });
+    PathReport {
+        host: member.host.clone(),
+        heard_since: now,
+        heard_at: now,
+        outages: request.broken_links.iter().map(|link| (NodeId::new(link.node_id), outage(link))).collect(),
+        disks: disks.collect(),
+    }
 }
 
 /// Whether the node differs from its committed row, or is back after it was suspect or dead.
@@ -245,7 +273,7 @@ async fn due_drops(
         return Ok(Vec::new());
     }
     let is_held = leadership.repairs.is_held();
-    let surplus = (!is_held && leadership.nodes.is_all_compared(topology)).then(|| Arc::clone(topology));
+    let surplus = (!is_held && leadership.nodes.knows_usable_copies(topology)).then(|| Arc::clone(topology));
     let now = cluster.group.now();
     let overview = cluster.overview.current().await?;
     let working_tiers = leadership.tiers.lock().working(&overview.tiering);
@@ -282,10 +310,11 @@ async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Resu
         true => timings.idle_heartbeat_period(),
         false => timings.heartbeat_period.get(),
     };
+    let paths = leadership.nodes.paths();
     Ok(wire::HeartbeatReply {
         kv: None,
-        stalled_disks: Vec::new(),
-        unreachable_nodes: Vec::new(),
+        stalled_disks: id_list::encode(paths.stalled_disks.iter().map(|disk| *disk.bytes())),
+        unreachable_nodes: paths.unreachable.iter().map(|node| node.get()).collect(),
         cluster_time_millis: cluster.group.now().as_millis(),
         epoch: leadership.epoch.get(),
         keys: overview

@@ -5,6 +5,7 @@
 //! chunk only if the node is one of the best targets for that chunk. Otherwise the nodes that ask most often could
 //! concentrate a chunk's replicas in one zone (P1). The grants for the sources are valid for this node only.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,6 +22,8 @@ use rusqlite::Connection;
 
 use super::heartbeat::check_process;
 use crate::cluster::Cluster;
+use crate::cluster::core::data_paths::DataPaths;
+use crate::cluster::core::placement::Candidate;
 use crate::cluster::core::redundancy::{self, Copy};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::repair::chunk_copies::{LiveChunk, end_copies, read_with_copies};
@@ -86,6 +89,10 @@ async fn pick_and_lease(
     if overview.repair_paused {
         return Ok(Vec::new());
     }
+    if leadership.nodes.paths().is_impaired(node) {
+        repairs.record_search(node, None, false, cluster.clock.now());
+        return Ok(Vec::new());
+    }
     let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
     let mut picks = pick_repairs(cluster, leadership, &topology, node, request).await?;
     // After a rebuild, the fragments that seem to be missing may be on disks that have yet to report.
@@ -99,7 +106,7 @@ async fn pick_and_lease(
         };
         picks = pick_moves(cluster, leadership, &topology, node, request, waiting).await?;
     }
-    plan(cluster, leadership, node, picks).await
+    plan(cluster, leadership, &topology, node, picks).await
 }
 
 /// Picks the most urgent chunks for which `node` is one of the best targets.
@@ -111,7 +118,9 @@ async fn pick_repairs(
     request: &wire::LeaseCopiesRequest,
 ) -> Result<Vec<Pick>, RpcError> {
     let mut disks = writable_disks(leadership, topology, node);
-    let candidates = leadership.nodes.candidates(topology);
+    let paths = leadership.nodes.paths();
+    let mut candidates = leadership.nodes.candidates(topology);
+    candidates.retain(|candidate| !paths.is_impaired(candidate.domain.node));
     let mut left = request.bytes_max;
     let repairs = &leadership.repairs;
     let now = cluster.clock.now();
@@ -137,9 +146,10 @@ async fn pick_repairs(
             // After repeated failures, accept any target, because the best targets may be unable to fetch the chunk.
             let takes_any = repairs.count_failures(attempt) >= FAILURES_BEFORE_ANY_TARGET;
             let deficit = chunk.deficit(topology, &copies);
+            let targets = connected_targets(&candidates, &paths, &chunk, &copies);
             let suits = deficit.has_source
                 && chunk.may_hold(&copies, node)
-                && (takes_any || chunk.is_best_target(topology, &copies, &candidates, node));
+                && (takes_any || chunk.is_best_target(topology, &copies, &targets, node));
             // The first chunk may exceed the byte budget; otherwise a large chunk would never be copied.
             let fits = chunk.length <= left || picks.is_empty();
             if !suits || !fits || picks.len() >= copies_max {
@@ -156,6 +166,23 @@ async fn pick_repairs(
     }
     repairs.record_search(node, after, !picks.is_empty(), now);
     Ok(picks)
+}
+
+/// The candidates that can connect to a copy of the chunk, or all if none can.
+fn connected_targets<'a>(
+    candidates: &'a [Candidate],
+    paths: &DataPaths,
+    chunk: &LiveChunk,
+    copies: &[Copy],
+) -> Cow<'a, [Candidate]> {
+    if paths.broken.is_empty() || chunk.stripe.is_some() {
+        return Cow::Borrowed(candidates);
+    }
+    let can_fetch = |node| {
+        chunk.may_hold(copies, node) && copies.iter().any(|copy| copy.is_good() && !paths.is_broken(node, copy.node))
+    };
+    let connected: Vec<Candidate> = candidates.iter().filter(|it| can_fetch(it.domain.node)).cloned().collect();
+    if connected.is_empty() { Cow::Borrowed(candidates) } else { Cow::Owned(connected) }
 }
 
 /// Picks among the rebalancing moves, extra replicas of hot chunks and new fragments that are `waiting` for `node`.
@@ -229,6 +256,7 @@ fn writable_disks(leadership: &Leadership, topology: &ClusterTopology, node: Nod
 async fn plan(
     cluster: &Cluster,
     leadership: &Leadership,
+    topology: &ClusterTopology,
     node: NodeId,
     picks: Vec<Pick>,
 ) -> Result<Vec<wire::PlannedCopy>, RpcError> {
@@ -251,7 +279,7 @@ async fn plan(
         let replica = ReplicaId::new(pick.chunk.attempt, Generation::new(generation));
         leadership.repairs.begin_lease(CopyOperation { replica, node, deficit: pick.deficit }, now);
         leadership.nodes.add_planned_bytes(node, pick.chunk.length);
-        copies.push(planned_copy(cluster, leadership, node, replica, &pick)?);
+        copies.push(planned_copy(cluster, leadership, topology, node, replica, &pick)?);
     }
     Ok(copies)
 }
@@ -259,6 +287,7 @@ async fn plan(
 fn planned_copy(
     cluster: &Cluster,
     leadership: &Leadership,
+    topology: &ClusterTopology,
     node: NodeId,
     replica: ReplicaId,
     pick: &Pick,
@@ -270,7 +299,10 @@ fn planned_copy(
     // Healthy sources come first, and sources on another disk of the same node last. Ties are broken at random to
     // spread the load.
     let mut sources: Vec<&Copy> = pick.copies.iter().filter(|copy| chunk.may_copy_from(copy)).collect();
-    sources.sort_by_cached_key(|source| (!source.is_good(), source.node == node, cluster.random.number()));
+    let is_stalled = |disk| topology.disks.get(&disk).is_some_and(|row| cluster.context.is_stalled(row.id));
+    sources.sort_by_cached_key(|source| {
+        (!source.is_good(), is_stalled(source.disk), source.node == node, cluster.random.number())
+    });
     // Unlike a reader, a copy operation cannot renew its grant, so its grant lasts longer than a reader's. A source
     // replica may be dropped while this longer grant is still valid. The operation then uses the next source.
     let lifetime = cluster.config.timings.grant_lifetime.get() + copy::duration_max(chunk.length);

@@ -22,6 +22,7 @@ use crate::cluster::store::manifest::PlacedChunk;
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::replica::ReplicaRow;
 use crate::cluster::store::topology::ClusterTopology;
+use crate::node::NodeContext;
 use proto::bulk::ranking::{position, rank};
 
 /// Locates chunks for one reader.
@@ -54,7 +55,7 @@ impl<'a> Locator<'a> {
         let readable = copies.filter(|(_, state)| state.may_be_read() || is_in_tier && *state == Replica::Leaving);
         let mut replicas: Vec<(u8, u64, wire::ReplicaLocation)> = readable
             .filter_map(|(disk, state)| {
-                let mut location = location(&self.topology, disk, state)?;
+                let mut location = location(&self.topology, &self.cluster.context, disk, state)?;
                 location.grant = self.grant(stored, NodeId::new(location.node_id)).into();
                 Some((read_rank(&location), position(stored.attempt, NodeId::new(location.node_id)), location))
             })
@@ -115,6 +116,7 @@ impl<'a> Locator<'a> {
     fn ranked_nodes(&self, stored: &Statement) -> Vec<&NodeRow> {
         let mut live: Vec<&NodeRow> = self.topology.nodes.values().filter(|row| row.state.may_be_chosen()).collect();
         rank(stored.attempt, &mut live, |row| row.node);
+        live.sort_by_cached_key(|row| self.cluster.context.is_unreachable(row.node));
         live
     }
 
@@ -152,6 +154,7 @@ impl<'a> Locator<'a> {
 /// Ranks a copy. A lower rank is more likely to be readable.
 fn read_rank(location: &wire::ReplicaLocation) -> u8 {
     let node = match location.node_state() {
+        _ if location.unresponsive => 2,
         names::NodeState::Live => 0,
         names::NodeState::Draining | names::NodeState::Drained => 1,
         _ => 2,
@@ -163,7 +166,12 @@ fn read_rank(location: &wire::ReplicaLocation) -> u8 {
 }
 
 /// Returns a replica's location, or `None` if the replica cannot be read there.
-fn location(topology: &ClusterTopology, disk: i64, state: Replica) -> Option<wire::ReplicaLocation> {
+fn location(
+    topology: &ClusterTopology,
+    context: &NodeContext,
+    disk: i64,
+    state: Replica,
+) -> Option<wire::ReplicaLocation> {
     let disk = topology.disks.get(&disk).filter(|disk| disk.present)?;
     let node = topology.nodes.get(&disk.node).filter(|node| node.state.may_be_read())?;
     let state = match state {
@@ -172,7 +180,11 @@ fn location(topology: &ClusterTopology, disk: i64, state: Replica) -> Option<wir
         Replica::Leaving => wire::ReplicaState::Leaving,
         Replica::Writing | Replica::Tombstoned => wire::ReplicaState::Unspecified,
     };
-    Some(wire::ReplicaLocation { disk_id: disk.id.bytes().to_vec().into(), ..node_location(node, state) })
+    Some(wire::ReplicaLocation {
+        disk_id: disk.id.bytes().to_vec().into(),
+        unresponsive: context.is_unreachable(node.node) || context.is_stalled(disk.id),
+        ..node_location(node, state)
+    })
 }
 
 /// A location that has neither a disk nor a grant.

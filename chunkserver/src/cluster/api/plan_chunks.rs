@@ -22,7 +22,7 @@ use service::group_error::group_error;
 use service::open_uploads::NUMBERS_RESERVED;
 
 use crate::cluster::Cluster;
-use crate::cluster::core::placement::{self, Candidate, Placement, Refusal};
+use crate::cluster::core::placement::{self, Avoided, Candidate, Placement, Refusal};
 use crate::cluster::core::seal::Refusal as SealRefusal;
 use crate::cluster::core::write_quota::{Chunk, PlannedAttempt};
 use crate::cluster::leadership::Leadership;
@@ -33,7 +33,7 @@ use crate::cluster::uploads::{Assignment, AttemptRefusal, OpenUpload};
 /// Limit on chunks in one request.
 const CHUNKS_PER_PLAN_MAX: usize = 64;
 /// Limit on nodes to avoid for one chunk.
-const AVOID_NODES_MAX: usize = 64;
+pub(crate) const AVOID_NODES_MAX: usize = 64;
 /// For a user without a quota, the total bytes of retried attempts are limited to the free space divided by this value.
 /// Each attempt has up to two copies, so at least half of the space remains for other users.
 const REPEATED_SHARE: u64 = 4;
@@ -105,7 +105,7 @@ fn check(request: &wire::PlanChunksRequest) -> Result<(), RpcError> {
                 chunk.index
             ));
         }
-        if chunk.avoid_nodes.len() > AVOID_NODES_MAX {
+        if chunk.avoid_nodes.len().max(chunk.avoid_primaries.len()) > AVOID_NODES_MAX {
             return invalid(format!("at most {AVOID_NODES_MAX} nodes can be avoided"));
         }
         if chunk.length_hint == Some(0) {
@@ -219,7 +219,11 @@ impl Planner<'_> {
 
     fn plan(&mut self, chunk: &wire::ChunkRequest) -> Result<wire::ChunkPlan, RpcError> {
         let length = self.length_max(chunk)?;
-        let avoid: Vec<NodeId> = chunk.avoid_nodes.iter().copied().map(NodeId::new).collect();
+        let avoid = Avoided {
+            nodes: chunk.avoid_nodes.iter().copied().map(NodeId::new).collect(),
+            primaries: chunk.avoid_primaries.iter().copied().map(NodeId::new).collect(),
+            paths: self.leadership.nodes.paths(),
+        };
         let wanted = Chunk {
             user: self.charged_to,
             upload: self.upload,
@@ -252,12 +256,12 @@ impl Planner<'_> {
     }
 
     /// Returns a new attempt at the chunk, or an earlier one if the user's quota allows no new attempt.
-    fn assign_attempt(&self, wanted: &Chunk, avoid: &[NodeId]) -> Result<PlannedAttempt, RpcError> {
+    fn assign_attempt(&self, wanted: &Chunk, avoid: &Avoided) -> Result<PlannedAttempt, RpcError> {
         let is_candidate = |node| self.candidates.iter().any(|one| one.domain.node == node);
         let copies_min = self.cluster.copies_min(self.copies);
         let suits = |place: Placement| {
             place.nodes().count() >= copies_min
-                && place.nodes().all(|node| is_candidate(node) && !avoid.contains(&node))
+                && place.nodes().all(|node| is_candidate(node) && !avoid.nodes.contains(&node))
         };
         let place = || self.place(wanted.length, avoid);
         let Cluster { random, clock, metrics, .. } = self.cluster;
@@ -287,7 +291,7 @@ impl Planner<'_> {
     }
 
     /// Chooses the nodes for the first two copies, or one node for a single copy. Repair makes any further copies.
-    fn place(&self, length: u64, avoid: &[NodeId]) -> Result<Placement, Refusal> {
+    fn place(&self, length: u64, avoid: &Avoided) -> Result<Placement, Refusal> {
         let copies_min = self.cluster.copies_min(self.copies);
         let sets = self.topology.copy_sets();
         let place = placement::place(&self.candidates, sets, copies_min, length, avoid, &self.cluster.random)?;

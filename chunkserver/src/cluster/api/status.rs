@@ -16,6 +16,7 @@ use proto::no_space;
 
 use super::locations::node_state;
 use crate::cluster::Cluster;
+use crate::cluster::core::data_paths::DataPaths;
 use crate::cluster::core::durability;
 use crate::cluster::duties;
 use crate::cluster::kv_stores;
@@ -44,9 +45,10 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
     // Read the reports after calling `write_refusal_reason`. Otherwise they could be older than the reports that it
     // used, and the status could say that the cluster accepts files and yet show no disk space.
     let said = leadership.nodes.reports();
+    let paths = leadership.nodes.paths();
     let RepairReport { findings, backlog, is_recovering, plan, damage, moves } =
         leadership.repairs.report(cluster.clock.now());
-    let unknown_because = uncertainty::unreadable_unknown_because(&topology, &said, &findings, is_recovering);
+    let unknown_because = uncertainty::unreadable_unknown_because(&topology, &said, &paths, &findings, is_recovering);
     let lost = topology.disks.values().filter(|disk| uncertainty::is_unexamined(&topology, &findings, disk));
     let unexamined = lost.map(|disk| disk.replicas).max().unwrap_or(0);
     // Until the survey is complete this is an estimate, which counts a chunk once for each lost copy.
@@ -60,7 +62,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         recovery_unconfirmed: counted.recovery_unconfirmed,
         term: group.term,
         leader_node_id: Some(cluster.node_id().get()),
-        nodes: nodes(cluster, &topology, &said, &findings),
+        nodes: nodes(cluster, &topology, &said, &paths, &findings),
         load: Some(total_load(&topology, &said)),
         durability: Some(new_upload_durability(cluster, &topology)),
         report_age_millis: Some(0),
@@ -236,6 +238,7 @@ fn nodes(
     cluster: &Cluster,
     topology: &ClusterTopology,
     said: &BTreeMap<NodeId, NodeReport>,
+    paths: &DataPaths,
     findings: &Findings,
 ) -> Vec<wire::NodeStatus> {
     let (group, reach) = (cluster.group.status(), cluster.group.reach());
@@ -267,8 +270,8 @@ fn nodes(
             calls_leader: faults.is_calling,
         };
         wire::NodeStatus {
-            unreachable_data_nodes: Vec::new(),
-            data_unreachable: false,
+            unreachable_data_nodes: paths.broken.get(&node).into_iter().flatten().map(|to| to.get()).collect(),
+            data_unreachable: paths.unreachable.contains(&node),
             member: Some(member),
             state: node_state(row.state).into(),
             load: said.map(|said| said.load),

@@ -24,20 +24,29 @@ pub(super) async fn run(Leader { cluster, leadership }: Leader) {
             since = now;
         }
         looked = now;
-        check_heartbeats(&cluster, &leadership, patience, since)
+        check_heartbeats(&cluster, &leadership, patience, since, now)
     };
     cluster.periodic_loop("presence", period).wait_first().run(step).await;
 }
 
+/// `now` was read before any wait, so a pause of this process during the step does not count as silence.
 async fn check_heartbeats(
     cluster: &Cluster,
     leadership: &Leadership,
     patience: SilenceLimits,
     since: Instant,
+    now: Instant,
 ) -> Result<Step, RpcError> {
     let topology = cluster.topology.view().await?;
-    let heard = leadership.nodes.presence(&topology);
-    let due = presence::due_transitions(cluster.clock.now(), since, patience, &heard);
+    // Overload delays heartbeats as much as it delays Raft messages.
+    let delay = cluster.group.delay_allowance();
+    let patience =
+        SilenceLimits { suspect_after: patience.suspect_after + delay, dead_after: patience.dead_after + delay };
+    let reach = cluster.group.reach();
+    let answers_raft =
+        |node| node != cluster.node_id() && reach.get(&node).is_some_and(|it| it.silent_for < patience.suspect_after);
+    let heard = leadership.nodes.presence(&topology, answers_raft);
+    let due = presence::due_transitions(now, since, patience, &heard);
     if due.is_empty() {
         return Ok(Step::Idle);
     }

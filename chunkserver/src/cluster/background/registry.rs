@@ -48,6 +48,9 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         false => Vec::new(),
     };
     let status = status::build(&cluster, &leadership).await?;
+    // A new leader accepts files only once it has heard from enough nodes. It then says so without delay.
+    let is_new = cluster.clock.now().since(leadership.since) < cluster.config.timings.suspect_after.get();
+    let pause = if is_new && !status.accepts_files { Step::NotYet } else { Step::Idle };
     *leadership.last_status.lock() = status.clone();
     let stores_dropped = leadership.stores_dropped.lock().clone();
     let request = wire::HeartbeatRequest {
@@ -86,7 +89,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
     kv_stores::apply_store_orders(&cluster, &leadership, reply.stores, &reply.earlier_stores, reply.dropped_stores)
         .await?;
     tiers::commit_definitions(&cluster, &leadership, reply.tiers).await?;
-    Ok(if released || ordered { Step::More } else { Step::Idle })
+    Ok(if released || ordered { Step::More } else { pause })
 }
 
 async fn commit_releases(

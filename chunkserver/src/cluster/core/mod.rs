@@ -3,6 +3,7 @@
 
 pub(crate) mod balance;
 pub(crate) mod copy_sets;
+pub(crate) mod data_paths;
 pub(crate) mod placement;
 pub(crate) mod redundancy;
 pub(crate) mod spread;

@@ -5,13 +5,18 @@
 //! set ([`super::copy_sets`]). A chunk is therefore placed outside the copy sets if that puts its copies in different
 //! zones. Among equal nodes the choice is random, weighted by free disk space, CPU, memory and in-flight bytes. A node
 //! whose disk is far slower than the other disks gets very few chunks, as with slow node detection in HDFS.
+//!
+//! A working path takes precedence over all of these preferences. However, a reported fault never rules a placement
+//! out, so a wrong report cannot stop uploads (P16).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::NodeId;
 use common::random::Random;
 
 use super::copy_sets::{CopySets, Domain, closeness};
+use super::data_paths::DataPaths;
 
 /// In-flight bytes that halve a node's weight.
 const IN_FLIGHT_HALF_BYTES: f64 = (256_u64 << 20) as f64;
@@ -69,19 +74,38 @@ pub(crate) enum Refusal {
     NoSpace { needed: usize, bytes: u64 },
 }
 
-/// Chooses two nodes that are not in `avoid` for a chunk of `length` bytes. If `needed` is 1 and only one node is
-/// available, chooses only that node.
+/// The nodes and links that a chunk avoids.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Avoided {
+    /// These nodes are never chosen.
+    pub(crate) nodes: Vec<NodeId>,
+    /// The sender cannot connect to these nodes.
+    pub(crate) primaries: Vec<NodeId>,
+    pub(crate) paths: Arc<DataPaths>,
+}
+
+/// The drawbacks of a placement, the worst first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+struct Drawbacks {
+    broken_links: u8,
+    impaired_nodes: u8,
+    /// Faults have left the primary with a closer delegate than it would otherwise have, or with none.
+    is_less_spread: bool,
+}
+
+/// Chooses two nodes for a chunk of `length` bytes. If `needed` is 1 and only one node is available, chooses
+/// only that node.
 /// Errors: too few nodes, or too little free space.
 pub(crate) fn place(
     candidates: &[Candidate],
     sets: &CopySets,
     needed: usize,
     length: u64,
-    avoid: &[NodeId],
+    avoid: &Avoided,
     random: &Random,
 ) -> Result<Placement, Refusal> {
     let allowed: Vec<&Candidate> =
-        candidates.iter().filter(|candidate| !avoid.contains(&candidate.domain.node)).collect();
+        candidates.iter().filter(|candidate| !avoid.nodes.contains(&candidate.domain.node)).collect();
     let roomy: Vec<&Candidate> = allowed.iter().copied().filter(|candidate| candidate.free_bytes >= length).collect();
     if roomy.len() < needed {
         return Err(if allowed.len() < needed {
@@ -90,19 +114,46 @@ pub(crate) fn place(
             Refusal::NoSpace { needed, bytes: length }
         });
     }
-    let primary = choose(&roomy, random).ok_or(Refusal::NotEnoughNodes { available: 0, needed })?;
-    let others: Vec<&Candidate> =
-        roomy.iter().copied().filter(|other| other.domain.node != primary.domain.node).collect();
+    let mut primaries = roomy.clone();
+    let mut tried = Vec::new();
+    while let Some(primary) = choose(&primaries, random) {
+        let (drawbacks, placement) = choose_delegate(&primary.domain, &roomy, sets, needed, avoid, random);
+        if drawbacks == Drawbacks::default() {
+            return Ok(placement);
+        }
+        tried.push((drawbacks, placement));
+        primaries.retain(|other| other.domain.node != placement.primary);
+    }
+    let best = tried.into_iter().min_by_key(|(drawbacks, _)| *drawbacks);
+    best.map(|(_, placement)| placement).ok_or(Refusal::NotEnoughNodes { available: 0, needed })
+}
+
+/// Returns the best placement with the given primary.
+fn choose_delegate(
+    primary: &Domain,
+    candidates: &[&Candidate],
+    sets: &CopySets,
+    needed: usize,
+    avoid: &Avoided,
+    random: &Random,
+) -> (Drawbacks, Placement) {
+    let is_cut = |other: &Candidate| avoid.paths.is_broken(primary.node, other.domain.node);
+    let is_impaired = |other: &Candidate| avoid.paths.is_impaired(other.domain.node);
+    let near = |other: &Candidate| closeness(primary, &other.domain);
     let rank = |other: &Candidate| {
-        let is_non_partner = !sets.are_partners(primary.domain.node, other.domain.node);
-        (closeness(&primary.domain, &other.domain), is_non_partner)
+        let is_non_partner = !sets.are_partners(primary.node, other.domain.node);
+        (is_cut(other), is_impaired(other), near(other), is_non_partner)
     };
-    let best = others.iter().map(|other| rank(other)).min();
-    let delegates: Vec<&Candidate> = others.iter().copied().filter(|other| Some(rank(other)) == best).collect();
-    Ok(Placement {
-        primary: primary.domain.node,
-        delegate: choose(&delegates, random).map(|candidate| candidate.domain.node),
-    })
+    let others = || candidates.iter().copied().filter(|other| other.domain.node != primary.node);
+    let best = others().map(rank).min();
+    let delegates: Vec<&Candidate> = others().filter(|other| Some(rank(other)) == best).collect();
+    let delegate = choose(&delegates, random).filter(|other| needed > 1 || !(is_cut(other) || is_impaired(other)));
+    let drawbacks = Drawbacks {
+        broken_links: u8::from(avoid.primaries.contains(&primary.node)) + u8::from(delegate.is_some_and(is_cut)),
+        impaired_nodes: u8::from(avoid.paths.is_impaired(primary.node)) + u8::from(delegate.is_some_and(is_impaired)),
+        is_less_spread: delegate.map(near) != others().filter(|other| !is_impaired(other)).map(near).min(),
+    };
+    (drawbacks, Placement { primary: primary.node, delegate: delegate.map(|other| other.domain.node) })
 }
 
 /// Gives nodes that have just started the mean CPU load of the others. On busy machines they would otherwise look idle,

@@ -1,7 +1,9 @@
 //! Decides which nodes become suspect or dead, by the time since their last heartbeat.
 //!
 //! Invariant: the time without heartbeats is measured on the leader's monotonic clock, and only during its leadership.
-//! A new leader has received no heartbeats yet, so it gives every node a grace period first (P7).
+//! A new leader has received no heartbeats yet, so it gives every node a grace period first (P7). Heartbeats need
+//! connections to the leader, and Raft uses connections from it. If most nodes that answer Raft send no heartbeats, the
+//! fault is the leader's, and none of them is declared dead (P16).
 
 use std::time::Duration;
 
@@ -25,6 +27,8 @@ pub(crate) struct LastHeartbeat {
     pub(crate) state: Node,
     /// Time of its last heartbeat; `None` if there was none since this leadership began.
     pub(crate) at: Option<Instant>,
+    /// Whether the node answers the leader's Raft messages; false for the leader itself.
+    pub(crate) answers_raft: bool,
 }
 
 /// Returns the state changes due at `now`, under a leadership that began at `since`.
@@ -35,10 +39,19 @@ pub(crate) fn due_transitions(
     nodes: &[LastHeartbeat],
 ) -> Vec<(NodeId, NodeEvent)> {
     let grace_ends = since + patience.suspect_after;
+    let silence = |heard: &LastHeartbeat| now.since(heard.at.unwrap_or_default().max(grace_ends));
+    let running = || nodes.iter().filter(|heard| heard.answers_raft);
+    let is_deaf = running().filter(|heard| silence(heard) >= patience.suspect_after).count() * 2 > running().count();
     nodes
         .iter()
         .filter_map(|heard| {
-            let silent = now.since(heard.at.unwrap_or_default().max(grace_ends));
+            let silent = silence(heard);
+            let patience = match heard.answers_raft {
+                true if is_deaf => SilenceLimits { suspect_after: patience.dead_after, dead_after: Duration::MAX },
+                // The other nodes' last heartbeats came later, so it takes longer to see that they are silent too.
+                true => SilenceLimits { suspect_after: patience.suspect_after * 2, ..patience },
+                false => patience,
+            };
             let event = match heard.state {
                 Node::Live | Node::Draining if silent >= patience.suspect_after => NodeEvent::Suspect,
                 Node::Suspect | Node::Joining if silent >= patience.dead_after => NodeEvent::Die,
@@ -63,7 +76,7 @@ mod tests {
     }
 
     fn transition_at(now: u64, state: Node, heard: Option<u64>) -> Option<NodeEvent> {
-        let heard = LastHeartbeat { node: NodeId::new(1), state, at: heard.map(at) };
+        let heard = LastHeartbeat { node: NodeId::new(1), state, at: heard.map(at), answers_raft: false };
         due_transitions(at(now), at(100), PATIENCE, &[heard]).first().map(|(_, event)| *event)
     }
 
@@ -76,6 +89,20 @@ mod tests {
         assert_eq!(transition_at(999, Node::Dead, Some(110)), None);
         assert_eq!(transition_at(112, Node::Draining, Some(110)), Some(NodeEvent::Suspect));
         assert_eq!(transition_at(999, Node::Drained, Some(110)), None, "a drained node may be switched off");
+    }
+
+    #[test]
+    fn leader_that_hears_nobody_does_not_blame_nodes_that_answer_raft() {
+        let blamed = |now, state, heard: [u64; 2]| {
+            let node = |heard| LastHeartbeat { node: NodeId::new(1), state, at: Some(at(heard)), answers_raft: true };
+            due_transitions(at(now), at(100), PATIENCE, &heard.map(node)).len()
+        };
+        for now in 111..140 {
+            assert_eq!(blamed(now, Node::Live, [110, 111]), 0, "at second {now}");
+        }
+        assert_eq!(blamed(999, Node::Suspect, [110, 111]), 0);
+        assert_eq!(blamed(114, Node::Live, [110, 114]), 1, "the leader hears the other node");
+        assert_eq!(blamed(140, Node::Suspect, [110, 140]), 1);
     }
 
     #[test]

@@ -23,8 +23,8 @@ pub(crate) enum ReplicaAvailability {
     Silent,
     /// The copy is readable but must be replaced, because its node or disk is draining.
     Draining,
-    /// The copy is readable but does not count: the disk is failing, or it has returned and has not been compared with
-    /// the log yet.
+    /// The copy may be readable but does not count: the disk is failing, most nodes cannot reach it, or it has returned
+    /// and has not been compared with the log yet.
     Doubtful,
     /// The node is dead, or does not currently report the disk. The copy may return.
     Away,

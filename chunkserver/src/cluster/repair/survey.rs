@@ -344,7 +344,7 @@ impl Survey {
         let now = cluster.clock.now();
         let patience = cluster.config.timings.dead_after.get();
         for (disk, lost) in &mut self.lost {
-            // A missing or failing disk on a live node may return soon, for example after a restart. Wait for
+            // A missing, failing or unreachable disk on a live node may return soon, as after a restart. Wait for
             // `dead_after`, as for a silent node, before repairing the disk's chunks. Until then, only count them.
             let row = topology.disks.get(disk).filter(|row| !row.drain_ordered);
             let node = row.and_then(|row| topology.nodes.get(&row.node));
@@ -371,7 +371,7 @@ impl Survey {
         topology: &Arc<ClusterTopology>,
     ) -> Result<Step, RpcError> {
         // Drop nothing until all disks are compared with the log, because a chunk's other copies may have vanished.
-        if !leadership.nodes.is_all_compared(topology) {
+        if !leadership.nodes.knows_usable_copies(topology) {
             return Ok(Step::Idle);
         }
         if !self.unverified.is_empty() {

@@ -24,8 +24,8 @@ pub(crate) struct ClusterTopology {
     pub(crate) disks: BTreeMap<i64, DiskRow>,
     /// The placements of the key-value stores.
     pub(crate) stores: Arc<Vec<Placement>>,
-    /// Failing or newly returned disks on nodes that are up. Their replicas do not count towards the replication
-    /// factor. This set is not in the log, so it affects only the leader's planning.
+    /// Failing, newly returned or unreachable disks on nodes that are up. Their replicas do not count towards the
+    /// replication factor. This set is not in the log, so it affects only the leader's planning.
     doubtful: BTreeSet<i64>,
     sets: OnceLock<CopySets>,
 }
@@ -47,7 +47,7 @@ impl ClusterTopology {
         Self { doubtful, stores: Arc::clone(&self.stores), ..same }
     }
 
-    /// Whether the disk is failing or has just returned, even if it is also draining.
+    /// Whether the disk is failing, is unreachable or has just returned, even if it is also draining.
     pub(crate) fn is_doubtful(&self, disk: i64) -> bool {
         self.doubtful.contains(&disk)
     }

@@ -51,6 +51,7 @@ fn heartbeat_sender(member: &Member, store: &Store) -> HeartbeatSender {
         link: link(member),
         store: store.clone(),
         kv: None,
+        peers: None,
         cache: None,
         orders: OrderExecutor::new(store.clone(), None),
         load: LoadView::default(),

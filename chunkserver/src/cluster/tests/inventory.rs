@@ -129,6 +129,7 @@ async fn new_leader_receives_the_full_inventory_and_finds_orphans() {
 
     let context = &member.cluster.context;
     context.learn(HeartbeatUpdate {
+        unresponsive: Default::default(),
         time: context.now(),
         epoch: Epoch::new(context.epoch().get() + 1),
         keys: (*context.keys()).clone(),

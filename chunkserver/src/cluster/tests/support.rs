@@ -229,6 +229,7 @@ impl Member {
             .await
             .into_inner();
         self.cluster.context.learn(HeartbeatUpdate {
+            unresponsive: Default::default(),
             time: ClusterTime::from_millis(reply.cluster_time_millis),
             epoch: common::ids::Epoch::new(reply.epoch),
             keys: keys(&reply),

@@ -26,7 +26,11 @@ use proto::files::v1::seal_reply::Outcome;
 use proto::ticket::{self, Body, Purpose};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::cluster::api::{abandon::abandon, plan_chunks::plan_chunks, seal::seal_as};
+use crate::cluster::api::{
+    abandon::abandon,
+    plan_chunks::{AVOID_NODES_MAX, plan_chunks},
+    seal::seal_as,
+};
 use crate::peers::transfer_error;
 use budget::{Budget, STREAMS_MAX};
 use chunk::{ChunkFailure, ChunkPut, StoredChunk};
@@ -174,7 +178,7 @@ impl Upload<'_> {
         let length = self.size.saturating_sub(offset).min(self.chunk_bytes);
         let _memory = self.budget.admit(length, content.is_urgent()).await?;
         let own = self.links.own_cluster()?;
-        let avoid_primaries = own.pool.outages().keys().map(|node| node.get()).collect();
+        let avoid_primaries = own.pool.outages().keys().take(AVOID_NODES_MAX).map(|node| node.get()).collect();
         let request = files::ChunkRequest { index, length_hint: Some(length), avoid_nodes, avoid_primaries };
         let plan = self.plan(vec![request]).await?.pop().unwrap_or_default();
         let put = ChunkPut { offset, length, plan, path_hint: self.path_hint.to_owned() };

@@ -119,6 +119,7 @@ impl DataPlane {
         let limits = Limits {
             connections_max: limit_by_descriptors(settings.delegate_connections_max as usize, DESCRIPTORS_EACH),
             idle_for_max: settings.idle_timeout.get() / 2,
+            fails_fast: true,
             ..Limits::default()
         };
         let half = ByteCount::new(settings.write_in_flight_bytes_max.get() / 2);
@@ -305,6 +306,11 @@ impl DataPlane {
             Failure::new(node, Kind::Retry, ErrorCode::DelegateUnknown, message)
         })?;
         Ok(Target { node, address })
+    }
+
+    /// Whether this node is known to be unable to connect to `node`.
+    pub(crate) fn is_cut_off_from(&self, node: NodeId) -> bool {
+        self.target(node).is_ok_and(|target| self.0.peers.is_broken(&target))
     }
 
     /// Reserves memory for a put from a client or a node. Waits for the principal's turn. A small put gets one buffer,

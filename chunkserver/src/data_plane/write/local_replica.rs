@@ -1,5 +1,7 @@
 //! The replica at this node.
 
+use std::time::Duration;
+
 use common::error::Kind;
 use common::ids::ReplicaId;
 use proto::bulk::message::{Failure, PutEnd};
@@ -10,6 +12,26 @@ use super::blocks::Blocks;
 use crate::data_plane::server::{DataPlane, failure};
 use chunkstore::record::{RecordMeta, Stored};
 use chunkstore::writer::{Begun, Writer};
+
+/// How often a put checks whether its disk is stalled.
+const STALL_CHECK_PERIOD: Duration = Duration::from_millis(500);
+
+/// Awaits `put`, but fails it once the leader finds its disk stalled. Other nodes can then store the chunk sooner.
+pub(super) async fn unless_disk_stalls<T, E: From<Failure>>(
+    plane: &DataPlane,
+    admitted: &AdmittedPut,
+    mut put: impl Future<Output = Result<T, E>> + Unpin,
+) -> Result<T, E> {
+    let replica = ReplicaId::first(admitted.grant.attempt);
+    loop {
+        if let Some(outcome) = plane.clock().timeout(STALL_CHECK_PERIOD, &mut put).await {
+            return outcome;
+        }
+        if plane.store().disk_writing(replica).is_some_and(|disk| plane.context().is_stalled(disk)) {
+            return Err(failure::too_slow(plane.me(), "the disk is not responding").into());
+        }
+    }
+}
 
 /// The local replica of a put in progress. Dropping this value abandons the replica, unless an earlier put stored it.
 pub(super) enum LocalReplica {

@@ -11,6 +11,7 @@ use tracing::Instrument;
 
 use super::admitted_put::AdmittedPut;
 use super::blocks::{Blocks, Part};
+use super::local_replica::unless_disk_stalls;
 use super::{PutError, report, small, stream};
 use crate::data_plane::server::{DataPlane, ReservedBuffer, ResponseWriter, WeakBufferReservation, failure};
 
@@ -48,7 +49,7 @@ impl AdmittedPut {
         let receiving = async move {
             let limit = self.transfer_timeout(&plane);
             let running = Box::pin(stream::run(&plane, &self, parts, responses.request_progress()));
-            let outcome = plane.clock().timeout(limit, running).await;
+            let outcome = plane.clock().timeout(limit, unless_disk_stalls(&plane, &self, running)).await;
             let outcome = outcome.unwrap_or_else(|| {
                 let message = format!("the put took longer than {limit:?}");
                 Err(PutError::Failed(failure::too_slow(plane.me(), message)))
@@ -127,7 +128,7 @@ impl PutReceiver {
                 let span = admitted.span();
                 let storing = async move {
                     let running = small::run(&plane, &admitted, blocks, end, responses.request_progress());
-                    let outcome = Box::pin(running).await;
+                    let outcome = unless_disk_stalls(&plane, &admitted, Box::pin(running)).await;
                     report(&plane, &responses, request, outcome.map_err(PutError::Failed)).await;
                 };
                 tokio::spawn(storing.instrument(span));

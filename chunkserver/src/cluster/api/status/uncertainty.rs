@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use common::ids::NodeId;
 use common::lifecycle::Node;
 
+use crate::cluster::core::data_paths::DataPaths;
 use crate::cluster::core::redundancy::ReplicaAvailability;
 use crate::cluster::nodes::NodeReport;
 use crate::cluster::repair::findings::Findings;
@@ -22,6 +23,7 @@ pub(super) fn is_unexamined(topology: &ClusterTopology, findings: &Findings, dis
 pub(super) fn unreadable_unknown_because(
     topology: &ClusterTopology,
     said: &BTreeMap<NodeId, NodeReport>,
+    paths: &DataPaths,
     findings: &Findings,
     is_recovering: bool,
 ) -> Option<String> {
@@ -34,6 +36,8 @@ pub(super) fn unreadable_unknown_because(
             None
         } else if node.state == Node::Suspect {
             Some(format!("node {name} is silent"))
+        } else if paths.unreachable.contains(&disk.node) {
+            Some(format!("the data port of node {name} is unreachable"))
         } else if report.and_then(|report| report.disk(disk.id)).is_some_and(|disk| disk.failing) {
             Some(format!("a disk of node {name} is failing"))
         } else if report.is_some_and(|report| report.is_compared) {

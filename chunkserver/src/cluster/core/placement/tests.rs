@@ -24,11 +24,15 @@ fn sets(candidates: &[Candidate]) -> CopySets {
     CopySets::new(&domains)
 }
 
+fn avoiding(nodes: &[NodeId]) -> Avoided {
+    Avoided { nodes: nodes.to_vec(), ..Avoided::default() }
+}
+
 fn primaries(candidates: &[Candidate], tries: usize) -> BTreeMap<u64, usize> {
     let (sets, random) = (sets(candidates), Random::seeded(5));
     let mut counts = BTreeMap::new();
     for _ in 0..tries {
-        let place = place(candidates, &sets, 2, 1, &[], &random).unwrap();
+        let place = place(candidates, &sets, 2, 1, &Avoided::default(), &random).unwrap();
         *counts.entry(place.primary.get()).or_default() += 1;
     }
     counts
@@ -50,7 +54,7 @@ proptest! {
         let usable: Vec<&Candidate> = candidates.iter()
             .filter(|one| one.free_bytes >= GIB && !avoid.contains(&one.domain.node))
             .collect();
-        match place(&candidates, &sets(&candidates), 2, GIB, &avoid, &Random::seeded(seed)) {
+        match place(&candidates, &sets(&candidates), 2, GIB, &avoiding(&avoid), &Random::seeded(seed)) {
             Err(_) => prop_assert!(usable.len() < 2),
             Ok(found) => {
                 let delegate = found.delegate.expect("two copies were asked for");
@@ -104,7 +108,7 @@ fn pairs_stay_within_the_copy_sets() {
     let (sets, random) = (sets(&candidates), Random::seeded(9));
     let mut pairs = BTreeSet::new();
     for _ in 0..5_000 {
-        let found = place(&candidates, &sets, 2, 1, &[], &random).unwrap();
+        let found = place(&candidates, &sets, 2, 1, &Avoided::default(), &random).unwrap();
         let (one, other) = (found.primary, found.delegate.unwrap());
         pairs.insert((one.min(other), one.max(other)));
     }
@@ -121,7 +125,7 @@ fn a_slow_disk_gets_few_chunks_unless_all_are_slow_or_its_zone_is_needed() {
         };
         let (candidates, random) = ([0, 1, 2].map(node), Random::seeded(5));
         let sets = sets(&candidates);
-        let places = (0..3000).map(|_| place(&candidates, &sets, 2, 1, &[], &random).unwrap());
+        let places = (0..3000).map(|_| place(&candidates, &sets, 2, 1, &Avoided::default(), &random).unwrap());
         places.filter(|place| place.nodes().any(|node| node.get() == 1)).count()
     };
     assert!((1..60).contains(&chunks_of_first([1, 1, 1], [400, 2, 2])));
@@ -137,13 +141,43 @@ fn refusal_reports_missing_nodes_or_space() {
     let random = Random::seeded(1);
     let avoid = [NodeId::new(2)];
     let few = Refusal::NotEnoughNodes { available: 1, needed: 2 };
-    assert_eq!(place(&candidates, &sets, 2, 1, &avoid, &random), Err(few));
-    let alone = place(&candidates, &sets, 1, 1, &avoid, &random).unwrap();
+    assert_eq!(place(&candidates, &sets, 2, 1, &avoiding(&avoid), &random), Err(few));
+    let alone = place(&candidates, &sets, 1, 1, &avoiding(&avoid), &random).unwrap();
     assert_eq!((alone.primary, alone.delegate), (NodeId::new(1), None));
-    let both = place(&candidates, &sets, 1, 1, &[], &random).unwrap();
+    let both = place(&candidates, &sets, 1, 1, &Avoided::default(), &random).unwrap();
     assert!(both.delegate.is_some());
     candidates[0].free_bytes = 0;
     let full = Refusal::NoSpace { needed: 2, bytes: 1 };
-    assert_eq!(place(&candidates, &sets, 2, 1, &[], &random), Err(full));
-    assert!(place(&[], &sets, 1, 1, &[], &random).is_err());
+    assert_eq!(place(&candidates, &sets, 2, 1, &Avoided::default(), &random), Err(full));
+    assert!(place(&[], &sets, 1, 1, &Avoided::default(), &random).is_err());
+}
+
+/// All pairs of primary and delegate that are chosen among three nodes, of which 1 and 2 share a host.
+fn pairs(cuts: &[(u64, u64)], unreachable: &[u64], avoided_primaries: &[u64]) -> Vec<(u64, u64)> {
+    let candidates = [candidate(1, 1, 1), candidate(2, 1, 1), candidate(3, 2, 2)];
+    let mut paths = DataPaths::default();
+    paths.unreachable.extend(unreachable.iter().copied().map(NodeId::new));
+    for (from, to) in cuts {
+        paths.broken.entry(NodeId::new(*from)).or_default().insert(NodeId::new(*to));
+    }
+    let primaries = avoided_primaries.iter().copied().map(NodeId::new).collect();
+    let avoid = Avoided { nodes: Vec::new(), primaries, paths: Arc::new(paths) };
+    let random = Random::seeded(5);
+    let placed = (0..200).map(|_| place(&candidates, &sets(&candidates), 2, 1, &avoid, &random).unwrap());
+    let distinct: BTreeSet<_> = placed.map(|it| (it.primary.get(), it.delegate.unwrap().get())).collect();
+    distinct.into_iter().collect()
+}
+
+#[test]
+fn placement_avoids_broken_paths_and_keeps_its_spread_where_possible() {
+    assert_eq!(pairs(&[(1, 3)], &[], &[]), [(2, 3), (3, 1), (3, 2)]);
+    assert_eq!(pairs(&[(3, 1), (3, 2)], &[], &[]), [(1, 3), (2, 3)]);
+    assert_eq!(pairs(&[(1, 3), (2, 3)], &[3], &[]), [(1, 2), (2, 1)]);
+    assert_eq!(pairs(&[], &[], &[2, 3]), [(1, 3)]);
+}
+
+#[test]
+fn reported_faults_never_prevent_a_placement() {
+    let all = [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)];
+    assert_eq!(pairs(&all, &[1, 2, 3], &[1, 2, 3]), pairs(&[], &[], &[]));
 }
