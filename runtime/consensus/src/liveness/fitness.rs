@@ -26,14 +26,25 @@ pub(crate) fn is_fit(node: u64, voters: &BTreeSet<u64>, reports: &BTreeMap<u64, 
     let Some(own) = reports.get(&node) else {
         return false;
     };
-    let is_majority =
-        |test: &dyn Fn(&u64) -> bool| voters.iter().filter(|voter| test(voter)).count() * 2 > voters.len();
     let is_connected = |voter: &u64| {
         !own.unreachable.contains(voter) && reports.get(voter).is_none_or(|other| !other.unreachable.contains(&node))
     };
+    is_majority(voters, is_connected) && !is_stalled(own, voters, reports, allowance)
+}
+
+/// Whether the member with the report `own` waits for its disk, while a majority of `voters` does not.
+pub(super) fn is_stalled(
+    own: &Report,
+    voters: &BTreeSet<u64>,
+    reports: &BTreeMap<u64, Report>,
+    allowance: Duration,
+) -> bool {
     let is_much_faster = |voter: &u64| {
         reports.get(voter).is_some_and(|other| other.write_wait.max(other.sync) < own.write_wait / SLOWER_FACTOR)
     };
-    let is_stalled = own.write_wait > STALLED_AFTER + allowance && is_majority(&is_much_faster);
-    !is_stalled && is_majority(&is_connected)
+    own.write_wait > STALLED_AFTER + allowance && is_majority(voters, is_much_faster)
+}
+
+fn is_majority(voters: &BTreeSet<u64>, test: impl Fn(&u64) -> bool) -> bool {
+    voters.iter().filter(|voter| test(voter)).count() * 2 > voters.len()
 }

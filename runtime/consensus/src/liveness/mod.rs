@@ -40,6 +40,7 @@ pub(crate) struct Liveness {
 struct Evidence {
     links: BTreeMap<u64, Link>,
     own: Report,
+    is_stalled: bool,
     allowance: Duration,
     /// When the election timer last restarted.
     quiet_since: Instant,
@@ -138,6 +139,7 @@ impl Liveness {
     /// Recomputes the allowance and this member's report. `write_wait` and `sync` describe its disk.
     pub(crate) fn assess(&self, voters: &BTreeSet<u64>, write_wait: Duration, sync: Duration) {
         let now = self.clock.now();
+        let reports = self.reports();
         let mut evidence = self.evidence.lock();
         let others = evidence.links.iter().filter(|(node, _)| voters.contains(node));
         let mut delays: Vec<(bool, Duration)> = others
@@ -151,6 +153,12 @@ impl Liveness {
         let is_broken = |link: &Link| link.unanswered_since.is_some_and(|since| now.since(since) > limit);
         let unreachable = evidence.links.iter().filter(|(_, link)| is_broken(link)).map(|(node, _)| *node).collect();
         evidence.own = Report { unreachable, write_wait, sync };
+        evidence.is_stalled = fitness::is_stalled(&evidence.own, voters, &reports, evidence.allowance);
+    }
+
+    /// Whether this member waits for its disk, while a majority does not.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.evidence.lock().is_stalled
     }
 
     pub(crate) fn own_report(&self) -> Report {

@@ -130,10 +130,11 @@ impl MemberView {
     }
 
     /// Whether the group has a quorum, as far as this member knows. True if this member is the leader and has a quorum,
-    /// or if the cluster time received from a leader is advancing.
+    /// or if the cluster time received from a leader is advancing. False if this member has a stalled disk.
     pub(crate) fn sees_quorum(&self) -> bool {
         let is_recent = |age: Duration| age <= self.silence_max();
         self.health.check().is_ok()
+            && !self.liveness.is_stalled()
             && (self.epoch().is_some()
                 || (self.timekeeper.leadership().is_none()
                     && self.timekeeper.time_since_advance().is_some_and(is_recent)))
