@@ -14,6 +14,7 @@ mod clients;
 mod contract;
 mod copies;
 mod cp;
+mod cuts;
 mod damage;
 mod damaged_blocks;
 mod descriptors;

@@ -7,12 +7,22 @@ use std::fmt::Write;
 use std::process::Command;
 
 use crate::installation::{Installation, Ran};
+use crate::process::Role;
 use crate::relay::{Effect, PIECE_BYTES, Rule};
 
 /// The last byte of the IP and MAC address that the test and its clients use.
 const CLIENTS: usize = 100;
 /// The last byte of a MAC address that no host has.
 const NOWHERE: usize = 255;
+
+/// A firewall rule that drops packets from one server to another. `None` stands for the clients and gateways.
+#[derive(Clone, Debug)]
+pub struct Filter {
+    pub from: Option<String>,
+    pub to: Option<String>,
+    /// Further arguments of `iptables` that select the packets.
+    pub matches: String,
+}
 
 /// The hosts of one installation. They disappear when the isolated process exits.
 pub struct Hosts {
@@ -22,9 +32,10 @@ pub struct Hosts {
 
 impl Hosts {
     /// The required programs; pass them to [`isolate`](crate::isolate).
-    pub const PROGRAMS: &str = "ip tc nsenter";
+    pub const PROGRAMS: &str = "ip tc nsenter iptables-restore";
 
     /// Restarts all servers of `installation` on hosts of their own. Afterwards, the test cannot read their metrics.
+    /// Gateways stay on the host of the test.
     ///
     /// # Panics
     /// A namespace cannot be created, or a configuration cannot be changed.
@@ -37,7 +48,8 @@ impl Hosts {
         let mut files: Vec<_> = installation.processes.iter().map(|process| process.config.clone()).collect();
         files.push(installation.scratch().join("config/dbfs/profiles.json"));
         let mut numbers = BTreeMap::new();
-        for (number, process) in (1..).zip(&mut installation.processes) {
+        let servers = installation.processes.iter_mut().filter(|process| process.role != Role::Gateway);
+        for (number, process) in (1..).zip(servers) {
             let (name, mac) = (&process.name, mac(number));
             let _ = writeln!(
                 script,
@@ -74,6 +86,24 @@ impl Hosts {
             let mac = mac(if servers.contains(&name.as_str()) { NOWHERE } else { *number });
             run(&format!("ip neighbour replace 10.0.0.{number} dev switch lladdr {mac} nud permanent"));
         }
+    }
+
+    /// Replaces the firewall rules of all hosts.
+    ///
+    /// # Panics
+    /// A server is unknown, or the network cannot be changed.
+    pub fn set_filters(&self, filters: &[Filter]) {
+        let mut script = String::new();
+        for host in self.numbers.keys().map(Some).chain([None]) {
+            let enter = host.map_or_else(String::new, |name| format!("nsenter --net=/run/netns/{name}"));
+            let _ = writeln!(script, "{enter} iptables-restore <<END\n*filter");
+            for filter in filters.iter().filter(|filter| filter.to.as_ref() == host) {
+                let source = filter.from.as_ref().map_or(CLIENTS, |name| *self.numbers.get(name).expect("a server"));
+                let _ = writeln!(script, "-A INPUT -s 10.0.0.{source} -p tcp {} -j DROP", filter.matches);
+            }
+            script.push_str("COMMIT\nEND\n");
+        }
+        run(&script);
     }
 
     /// Replaces all rules. [`Effect::Slow`] limits a server's outgoing or incoming bandwidth.

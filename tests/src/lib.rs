@@ -44,7 +44,7 @@ pub use budget::{Reservation, reserve};
 pub use disk_faults::{DiskFault, DiskFaults};
 pub use files::{digest_of, write_generated};
 pub use firewall::Firewall;
-pub use hosts::Hosts;
+pub use hosts::{Filter, Hosts};
 pub use installation::{Caller, Installation, Ran, Shape, http_get, is_ready};
 pub use isolation::{Isolation, isolate};
 pub use page::check_page;
