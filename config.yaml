@@ -372,7 +372,7 @@ chunkserver:
     raft_heartbeat: 200ms
     # Minimum election timeout. A member that hears from no leader starts an election after a random timeout.
     election_min: 1s
-    # Maximum election timeout.
+    # Maximum election timeout. Both timeouts grow by themselves while most voters are slow.
     election_max: 2s
     # How often a node sends a heartbeat to its leader.
     heartbeat_period: 500ms

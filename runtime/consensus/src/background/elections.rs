@@ -32,6 +32,7 @@ impl ElectionTimer {
         let LogProposer { raft, member_view: view, clock, .. } = &self.proposer;
         let step_max = view.timings.election_min / 2;
         let mut known_vote = None;
+        let mut logged_vote = None;
         let mut attempted_at = clock.now();
         let mut jitter = self.random.unit();
         loop {
@@ -55,6 +56,10 @@ impl ElectionTimer {
                 step = step.min(until_silent.max((attempted_at + timeout).since(clock.now())));
             }
             if step.is_zero() {
+                if current.state != ServerState::Learner && logged_vote.replace(current.vote) != Some(current.vote) {
+                    tracing::info!(group = view.identity.label, silence = ?view.liveness.quiet_for(),
+                        "no message from a working leader; standing for election");
+                }
                 if self.stand_for_election(current.vote).await.is_err() {
                     return;
                 }
