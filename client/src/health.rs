@@ -3,6 +3,7 @@
 mod document;
 mod erasure;
 mod gateways;
+mod links;
 mod losses;
 mod replication;
 mod safety;
@@ -57,6 +58,9 @@ impl Problem {
     }
 }
 
+const NO_LEADER: &str = "the group of supernodes has no leader: a majority of them must run";
+
+const START_OR_RETIRE: &str = "start it, or retire it if it is lost: `dbfs node decommission --force`";
 const START_MAJORITY: &str = "start a majority of its voters, and check that they reach each other";
 const CHECK_SERVER: &str = "if this persists, check the server's process and log, and run `dbfs doctor --config` there";
 const CHECK_CLUSTER: &str = "start a majority of its voters, and check that they reach the supernodes";
@@ -98,15 +102,19 @@ pub fn problems(installation: &Installation) -> Vec<Problem> {
         ));
     }
     for cluster in &installation.clusters {
-        check_cluster(cluster, &mut found);
+        if installation.names.leader.is_some() {
+            check_cluster(cluster, &mut found);
+        } else {
+            let text = format!("the state of cluster {} is unknown until the supernodes have a leader", cluster.name);
+            found.push(Problem::new(Health::Unavailable, text, "restore the majority of the supernodes first"));
+        }
     }
     found
 }
 
 fn check_names_group(names: &GroupState, found: &mut Vec<Problem>) {
     if names.leader.is_none() {
-        let text = "the group of supernodes has no leader: a majority of them must run";
-        found.push(Problem::new(Health::Unavailable, text.to_owned(), START_MAJORITY));
+        found.push(Problem::new(Health::Unavailable, NO_LEADER.to_owned(), START_MAJORITY));
         return;
     }
     for member in &names.members {
@@ -274,11 +282,7 @@ fn check_nodes_and_disks(cluster: &ClusterState, found: &mut Vec<Problem>) {
         match node.state {
             NodeState::Live | NodeState::Gone => {}
             NodeState::Suspect => found.push(Problem::new(Health::Degraded, text("silent"), CHECK_SERVER)),
-            NodeState::Dead => found.push(Problem::new(
-                Health::Degraded,
-                text("dead"),
-                "start it, or retire it if it is lost: `dbfs node decommission --force`",
-            )),
+            NodeState::Dead => found.push(Problem::new(Health::Degraded, text("dead"), START_OR_RETIRE)),
             NodeState::Joining => found.push(Problem::new(
                 Health::Degraded,
                 text("joining"),

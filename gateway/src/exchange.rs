@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{Extensions, HeaderMap};
+use axum::http::{Extensions, HeaderMap, StatusCode};
 use client::Client;
 use ipnet::IpNet;
 use parking_lot::Mutex;
+use proto::error::ErrorCode;
 use server::slots::ConnectionSlot;
 
 use crate::anonymous_state::Permit;
 use crate::memory::Budget;
 use crate::metrics::GaugeGuard;
+use crate::problem::Problem;
 use crate::state::Gateway;
 
 /// While other transfers wait for memory, the stall timeout is capped at this value.
@@ -66,6 +68,14 @@ impl Exchange {
     /// The budget from which the request takes its memory.
     pub(crate) fn memory(&self) -> &Budget {
         if self.anonymous.is_some() { &self.gateway.anonymous.memory } else { &self.gateway.memory }
+    }
+
+    /// The error for a request whose `part` did not arrive within `waited`.
+    pub(crate) fn explain_stall(&self, part: &str, waited: Duration) -> Problem {
+        let connected = self.gateway.connectivity.check_connected_for(waited, self.gateway.seams.clock.now());
+        connected.err().unwrap_or_else(|| {
+            Problem::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::RequestTimeout, format!("{part} arrived too slowly"))
+        })
     }
 
     /// Awaits `work`, which depends on the HTTP client, and adds the time to `waited`. Returns `None` if the client has

@@ -1,5 +1,7 @@
 //! Checks every request before its handler runs, and adds headers and records metrics for every response.
 
+use std::pin::pin;
+
 use std::net::IpAddr;
 
 use axum::body::{Body, HttpBody};
@@ -38,7 +40,10 @@ pub(crate) async fn handle(exchange: Exchange, request: Request, next: Next) -> 
     let challenges =
         !headers.contains_key(CSRF_HEADER) && !headers.contains_key("sec-fetch-dest") && page_path.is_none();
     let mut response = match check_origin(&exchange.gateway, &request) {
-        Ok(()) => charge_memory(&exchange, next.run(request).await).await.into_response(),
+        Ok(()) => {
+            let outcome = exchange.gateway.connectivity.limit_upload(&method, pin!(next.run(request))).await;
+            charge_memory(&exchange, outcome.into_response()).await.into_response()
+        }
         Err(problem) => problem.into_response(),
     };
     let (id, status) = (exchange.id(), response.status());

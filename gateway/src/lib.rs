@@ -11,6 +11,7 @@ mod config;
 mod error;
 mod run;
 
+mod connectivity;
 mod drain;
 mod heartbeat;
 mod listener;

@@ -62,6 +62,17 @@ impl Problem {
         Self { hint: hint.to_owned(), ..self }
     }
 
+    /// For an upload that lasts for one request: if the servers have given it up, the sender can repeat the request.
+    pub(crate) fn retry_if_upload_is_lost(self) -> Self {
+        use ErrorCode::{Abandoned, UploadAborted, UploadForgotten, UploadUnknown};
+        match self.code {
+            Abandoned | UploadAborted | UploadForgotten | UploadUnknown => {
+                Self { status: StatusCode::SERVICE_UNAVAILABLE, ..self }
+            }
+            _ => self,
+        }
+    }
+
     pub(crate) fn document(self, request_id: String) -> Document {
         let Self { status, code, detail, hint } = self;
         let title = status.canonical_reason().unwrap_or_default();
@@ -104,6 +115,10 @@ fn status_of(code: &ErrorCode, kind: Kind) -> StatusCode {
         (Code::ShareEnded | Code::Abandoned | Code::UploadAborted | Code::NotResumable, _) => StatusCode::GONE,
         (Code::ContentLost, _) => StatusCode::GONE,
         (Code::Untrusted | Code::Protocol | Code::ProtocolVersion, _) => StatusCode::BAD_GATEWAY,
+        // The gateway makes the idempotency keys and the chunks, so the HTTP request is not at fault.
+        (Code::KeyExpired | Code::KeyFromFuture, _) | (Code::ChunkNotStored, Kind::Invalid) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         (Code::AccessLimit, _) | (_, Kind::Conflict) => StatusCode::CONFLICT,
         (Code::FeatureLevel, _) | (_, Kind::Retry | Kind::NotLeader | Kind::Stale | Kind::Busy) => {
             StatusCode::SERVICE_UNAVAILABLE

@@ -87,8 +87,7 @@ impl RequestBody {
     pub(crate) async fn has_more(&mut self) -> Result<bool, Problem> {
         while self.unread.is_empty() {
             let Some(frame) = self.exchange.wait_for_peer(&mut self.waited, self.body.frame()).await else {
-                let detail = "the request body arrived too slowly";
-                return Err(Problem::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::RequestTimeout, detail));
+                return Err(self.exchange.explain_stall("the request body", self.waited));
             };
             let cut =
                 || Problem::new(StatusCode::BAD_REQUEST, ErrorCode::BodyIncomplete, "the request body ended early");

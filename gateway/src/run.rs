@@ -54,6 +54,7 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         s3_url: s3.as_ref().map(|port| config.s3_url(&machine, &port.number())),
         proxies: config.proxies()?,
         link: RwLock::new(link),
+        connectivity: Default::default(),
         memory: Budget::new(config.limits.memory_bytes_max.get(), seams.clock.clone(), &metrics),
         thumbnails: Default::default(),
         anonymous: Anonymous::new(&config.limits, seams.clock.clone(), &metrics),

@@ -13,6 +13,7 @@ use server::seams::Seams;
 
 use crate::anonymous_state::Anonymous;
 use crate::config::Config;
+use crate::connectivity::Connectivity;
 use crate::memory::Budget;
 use crate::metrics::Metrics;
 
@@ -32,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) proxies: Vec<IpNet>,
     /// Replaced when the gateway's certificate or the CA changes.
     pub(crate) link: RwLock<GatewayLink>,
+    pub(crate) connectivity: Connectivity,
     pub(crate) memory: Budget,
     pub(crate) thumbnails: crate::transfer::thumbnail::shared::Thumbnails,
     pub(crate) anonymous: Anonymous,

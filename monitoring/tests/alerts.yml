@@ -345,6 +345,30 @@ tests:
           - exp_labels: {cluster: 'gateways', node: 'g1', severity: 'warning'}
             exp_annotations: {summary: "Gateway g1 cannot reach the supernodes", runbook_url: docs/operate/alerts.md#dbfsgatewaydisconnected}
       - {eval_time: 30m, alertname: DbfsGatewayDisconnected}
+  - name: DbfsGatewaySilent
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_gateways{node="s1", state="silent"}', values: '0x3 1x8 0x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: DbfsGatewaySilent}
+      - eval_time: 8m
+        alertname: DbfsGatewaySilent
+        exp_alerts:
+          - exp_labels: {severity: 'warning'}
+            exp_annotations: {summary: "A gateway sends no heartbeats to the supernodes", runbook_url: docs/operate/alerts.md#dbfsgatewaysilent}
+      - {eval_time: 15m, alertname: DbfsGatewaySilent}
+  - name: DbfsLinkBroken
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_broken_links{node="s1", port="data"}', values: '0x3 1x8 0x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: DbfsLinkBroken}
+      - eval_time: 8m
+        alertname: DbfsLinkBroken
+        exp_alerts:
+          - exp_labels: {severity: 'warning'}
+            exp_annotations: {summary: "A running server cannot be reached by another server", runbook_url: docs/operate/alerts.md#dbfslinkbroken}
+      - {eval_time: 15m, alertname: DbfsLinkBroken}
   - name: DbfsGatewayOverloaded
     interval: 1m
     input_series:

@@ -12,7 +12,7 @@ use server::background::{Loops, Step};
 use crate::access::background::{admin_bootstrap, admin_key, signing_keys};
 use crate::context::Context;
 use crate::model::levels;
-use crate::status::background::{census, peer_encryption};
+use crate::status::background::{caller_links, census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
 use crate::{
     audit, backups, clusters, delegations, folds, losses, mounts, objects, replication, search, snapshots, stores,
@@ -29,6 +29,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(second, "signing_keys"), signing_keys::refresh);
     loops.start(every(second, "search_index"), |it| since(levels::SEARCH_INDEX, it, search::background::update));
     loops.start(every(second, "peer_encryption"), peer_encryption::inspect);
+    loops.start(every(second, "caller_links"), caller_links::check);
     loops.start_own(clusters::background::run);
     loops.start(every(second * 10, "census"), |it| run_as_leader(it, census::count));
 

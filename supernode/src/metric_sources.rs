@@ -12,6 +12,8 @@ use crate::metrics::{
 };
 use crate::model::clusters::backlog::TaskKind;
 use crate::model::totals::UsageStats;
+use crate::status::api::installation::group_status;
+use crate::status::broken_links;
 
 /// Registers the scrape-time metrics.
 pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<(), PrometheusError> {
@@ -141,6 +143,11 @@ fn set_gateway_metrics(metrics: &GatewayMetrics, context: &Context) {
     let gateways = context.gateways.list(ours, context.clock.now());
     for (state, live) in [("live", true), ("silent", false)] {
         metrics.gateways.set([state], gateways.iter().filter(|gateway| gateway.live == live).count() as f64);
+    }
+    let links = broken_links::collect(context, &group_status(context), true);
+    for (port, is_data) in [("control", false), ("data", true)] {
+        let count = links.iter().filter(|link| !link.unconfirmed && link.is_data == is_data).count();
+        metrics.broken_links.set([port], count as f64);
     }
 }
 

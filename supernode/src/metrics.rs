@@ -175,10 +175,12 @@ server::metrics! {
 }
 
 server::metrics! {
-    /// Gateways, on the leader of the supernodes
+    /// Gateways and network links, on the leader of the supernodes
     pub(crate) struct GatewayMetrics {
         /// Registered gateways by state: `live`, or `silent` after 5 seconds without a heartbeat.
         gateways: ReadGauge = "dbfs_gateways" ["state"],
+        /// Directions between running servers in which connections fail, by port: `control` or `data`.
+        broken_links: ReadGauge = "dbfs_broken_links" ["port"],
     }
 }
 

@@ -163,6 +163,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         conflicts: GroupConflicts::new(clock.clone()),
         encryption: EncryptionReports::default(),
         gateways: GatewayRegistry::default(),
+        caller_links: Default::default(),
         sessions: OpenSessions::default(),
         search_index: Arc::new(SearchIndex::new(&config.data_dir, group.cipher().clone())),
         passwords: Passwords::new(

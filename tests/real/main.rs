@@ -34,6 +34,7 @@ mod gateway;
 mod history_fixture;
 mod hot_files;
 mod interfaces;
+mod isolated_members;
 mod join;
 mod json;
 mod kv;

@@ -65,6 +65,7 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
         let preferred = members.iter().find(|(_, member)| member.replica_id == placement.preferred_leader);
         let successor = preferred.filter(|(id, it)| *id != status.node_id && it.voter && it.up_to_date).map(|it| it.0);
         let last_entry = shard.last_entry();
+        let unreachable = shard.member_faults(status.node_id).unreachable;
         *replica.report.lock() = KvReplicaReport {
             replica_id: replica.assignment.id,
             running: true,
@@ -73,6 +74,7 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
             epoch: status.epoch.map_or(0, |epoch| epoch.get()),
             voters: status.members.iter().filter(|member| member.voter).count() as u32,
             members: members.into_iter().map(|(_, member)| member).collect(),
+            unreachable_replicas: unreachable.iter().filter_map(|id| replica_of(status.member(*id)?)).collect(),
             timeline: shard.timeline().get(),
             last_term: last_entry.map_or(0, |(term, _)| term),
             last_index: last_entry.map_or(0, |(_, index)| index.get()),

@@ -20,6 +20,7 @@ use rustls::ClientConfig;
 /// Retries are short, because the callers are loops that try again with newer state.
 const PATIENCE: Patience = Patience::of(Duration::from_secs(5));
 const ONE_ATTEMPT: Patience = Patience::of(Duration::ZERO);
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a long poll. It includes the 1 s that the supernode waits for new work.
 const POLL_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout of one window of patches, which may cross a slow link.
@@ -33,6 +34,8 @@ pub(crate) struct Supernodes {
     pub(crate) group: RemoteGroup,
     /// Guards the result of the last [`Supernodes::find_foreign`].
     foreign: Mutex<Vec<String>>,
+    /// Guards the result of the last [`Supernodes::find_unreachable`].
+    unreachable: Mutex<Vec<String>>,
 }
 
 impl Supernodes {
@@ -45,7 +48,12 @@ impl Supernodes {
         random: Random,
     ) -> Self {
         let client = GroupClient::new(network, tls, clock, random);
-        Self { client, group: RemoteGroup::new("supernodes", Role::Supernode, configured), foreign: Mutex::default() }
+        Self {
+            client,
+            group: RemoteGroup::new("supernodes", Role::Supernode, configured),
+            foreign: Mutex::default(),
+            unreachable: Mutex::default(),
+        }
     }
 
     /// Whether no supernode is configured.
@@ -87,6 +95,17 @@ impl Supernodes {
     /// The addresses at which a supernode of another names group answered the latest probe.
     pub(crate) fn foreign(&self) -> Vec<String> {
         self.foreign.lock().clone()
+    }
+
+    /// Pings each known address directly.
+    pub(crate) async fn find_unreachable(&self) {
+        let found = self.client.find_unreachable(&Role::Supernode, &self.group.order(false), PING_TIMEOUT).await;
+        *self.unreachable.lock() = found;
+    }
+
+    /// The addresses that did not answer the latest ping.
+    pub(crate) fn unreachable(&self) -> Vec<String> {
+        self.unreachable.lock().clone()
     }
 
     /// If the supernode at `address` belongs to another names group, returns the address and that supernode's refusal.

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::tls::Reloadable;
+use common::tls::{Reloadable, Role};
+use futures::future::join_all;
 use proto::gateway::v1 as wire;
 use rustls::ClientConfig;
 
@@ -42,6 +43,27 @@ pub struct GatewayReport {
     pub received_bytes: u64,
     /// Bytes sent to HTTP clients since the gateway started.
     pub sent_bytes: u64,
+    /// From the latest [`GatewayLink::broadcast`].
+    pub unreachable: Vec<String>,
+}
+
+impl GatewayReport {
+    fn to_request(&self, is_broadcast: bool) -> wire::HeartbeatRequest {
+        let Self { cpu_permille, memory_permille, requests_active, received_bytes, sent_bytes, .. } = *self;
+        let load = wire::GatewayLoad { cpu_permille, memory_permille, requests_active, received_bytes, sent_bytes };
+        let Self { name, url, s3_url, stopping, unreachable, .. } = self.clone();
+        wire::HeartbeatRequest { name, url, s3_url, stopping, load: Some(load), unreachable, is_broadcast }
+    }
+}
+
+/// The servers that a gateway reaches on direct connections.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct GatewayReach {
+    /// Whether more than half of the supernodes answer.
+    pub has_majority: bool,
+    /// The control addresses of the supernodes and cluster leaders that do not answer.
+    pub unreachable: Vec<String>,
 }
 
 impl GatewayLink {
@@ -72,28 +94,42 @@ impl GatewayLink {
     pub async fn heartbeat(&self, report: &GatewayReport) -> Result<(), Error> {
         self.0.maintain_login_pools();
         Box::pin(self.0.ensure_discovered()).await?;
-        let GatewayReport {
-            name,
-            url,
-            s3_url,
-            stopping,
-            cpu_permille,
-            memory_permille,
-            requests_active,
-            received_bytes,
-            sent_bytes,
-        } = report.clone();
-        let load = wire::GatewayLoad { cpu_permille, memory_permille, requests_active, received_bytes, sent_bytes };
-        let request = wire::HeartbeatRequest { name, url, s3_url, stopping, load: Some(load), ..Default::default() };
         let spec = CallSpec {
             give_up_after: Some(HEARTBEAT_RETRY_MAX),
             ..CallSpec::leader("gateway heartbeat", self.0.supernodes())
         };
-        self.0.ask(spec, request).await?;
-        if !stopping {
+        self.0.ask(spec, report.to_request(false)).await?;
+        if !report.stopping {
             self.0.hello().await?;
         }
         Ok(())
+    }
+
+    /// Sends `report` to every supernode, so that the next leader knows the gateway even if it is cut off by then. Also
+    /// checks the links to the supernodes and to the leaders of the clusters. Call this every few seconds, and when the
+    /// gateway stops. Takes at most 4 seconds.
+    pub async fn broadcast(&self, report: &GatewayReport) -> GatewayReach {
+        let supernodes = self.0.supernode_addresses();
+        let calls = join_all(supernodes.iter().map(|address| self.broadcast_to(address, report)));
+        let pings = join_all(supernodes.iter().map(|address| self.ping(Role::Supernode, address.clone())));
+        let (of_clusters, of_supernodes) = tokio::join!(calls, pings);
+        let mut unreachable: Vec<String> = of_supernodes.into_iter().flatten().collect();
+        let has_majority = unreachable.len() * 2 < supernodes.len();
+        unreachable.extend(of_clusters.concat());
+        GatewayReach { has_majority, unreachable }
+    }
+
+    /// Returns the addresses of the cluster leaders that the supernode names, and that do not answer.
+    async fn broadcast_to(&self, address: &str, report: &GatewayReport) -> Vec<String> {
+        let reply = self.0.ask_server(Role::Supernode, address, HEARTBEAT_RETRY_MAX, report.to_request(true)).await;
+        let leaders = reply.filter(|_| !report.stopping).unwrap_or_default().cluster_leaders;
+        let pings = leaders.into_iter().map(|leader| self.ping(Role::Chunkserver(leader.cluster), leader.control));
+        join_all(pings).await.into_iter().flatten().collect()
+    }
+
+    /// Returns `address` if it does not answer.
+    async fn ping(&self, role: Role, address: String) -> Option<String> {
+        (!self.0.reaches(&role, &address).await).then_some(address)
     }
 }
 

@@ -6,5 +6,5 @@ mod link;
 mod progress;
 mod public;
 
-pub use link::{GatewayLink, GatewayReport};
+pub use link::{GatewayLink, GatewayReach, GatewayReport};
 pub use progress::UploadProgress;

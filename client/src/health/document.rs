@@ -28,6 +28,7 @@ impl Report {
             "snapshots": self.snapshots,
             "patches": self.patches,
             "replication": self.replication,
+            "broken_links": self.broken_links,
             "gateways": self.gateways,
             "stores": self.stores,
             "overlay": self.overlay,

@@ -31,6 +31,7 @@ impl Report {
             let fix = "run `dbfs backup create`, and keep the earlier keys until it has succeeded";
             found.push(Problem::new(Health::Healthy, crate::backup::describe_key_without_backup(key), fix));
         }
+        super::links::check(self, &mut found);
         super::gateways::check(&self.gateways, &mut found);
         let remedy = "see \"Group founded twice\" in docs/operate/recovery.md";
         found.extend(

@@ -9,7 +9,6 @@ use serde::Serialize;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::routing::CallSpec;
 
 /// The damaged or missing copies of a cluster: those that await repair, and those repaired under its current leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -80,8 +79,7 @@ impl Client {
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn damaged_copies(&self) -> Result<BTreeMap<String, DamageReport>, Error> {
-        let spec = CallSpec::member("status", self.0.supernodes());
-        let reply: wire::StatusReply = self.0.ask(spec, wire::StatusRequest {}).await?;
+        let reply: wire::StatusReply = self.survey_supernodes().await?.reply;
         let reports = reply.clusters.into_iter().filter_map(|cluster| {
             let wire::DamageReport { copies, incomplete } = cluster.repair?.damage?;
             let copies = copies.into_iter().map(DamagedCopy::from).collect();

@@ -4,6 +4,7 @@
 //! Invariant (P4): every change carries its own idempotency key, so that a retry after a lost answer is not applied
 //! twice and does not affect later changes.
 
+mod broken_links;
 mod browse;
 mod bucket;
 mod damage;
@@ -18,12 +19,14 @@ mod replication;
 mod report;
 mod shard_spread;
 mod sso;
+mod survey;
 mod trash;
 mod tree;
 mod user;
 
 #[allow(deprecated, reason = "kept for existing callers")]
 pub use crate::deprecated::NodeCondition;
+pub use broken_links::{BrokenLink, LinkPort, ProcessKind};
 pub use browse::{BrowseOptions, DetailedEntry, EntryDetails, ListOrder, SearchOptions};
 pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};

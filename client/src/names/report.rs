@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use common::ids::NodeId;
 use proto::names::v1 as wire;
 
+use super::broken_links::{self, BrokenLink};
 use super::gateways::GatewayStatus;
 use super::installation::Installation;
 use super::shard_spread::count_misplaced_shards;
+use super::survey::Survey;
 use crate::access::AccessStatus;
 use crate::backup::BackupStatus;
 use crate::client::Client;
@@ -18,7 +20,6 @@ use crate::kv::{StoreState, StoreSummary};
 use crate::losses::LossStatus;
 use crate::overlay::OverlayStatus;
 use crate::replication::ReplicationStatus;
-use crate::routing::CallSpec;
 use crate::tier::TierStatus;
 
 /// Everything that the servers report about the installation.
@@ -50,6 +51,12 @@ pub struct Report {
     pub patches: Option<PatchStatus>,
     /// The registered gateways, in order of name. Empty while the supernodes have no leader.
     pub gateways: Vec<GatewayStatus>,
+    /// The directions in which a running server cannot be reached.
+    pub broken_links: Vec<BrokenLink>,
+    /// The servers whose metadata disk hangs, for example `supernode s1`.
+    pub(crate) stalled_servers: Vec<String>,
+    /// While there is no leader: the supernodes that answered this client. Empty if they are too old to say.
+    pub answering_supernodes: Vec<NodeId>,
     /// The key-value stores, in order of name. Empty if the caller is not an administrator.
     pub stores: Vec<StoreSummary>,
     /// The number of dropped stores that can be restored. 0 if the caller is not an administrator.
@@ -150,6 +157,9 @@ impl From<Installation> for Report {
             access: None,
             replication: None,
             gateways: Vec::new(),
+            broken_links: Vec::new(),
+            stalled_servers: Vec::new(),
+            answering_supernodes: Vec::new(),
             stores: Vec::new(),
             dropped_stores: 0,
             overlay: OverlayStatus::default(),
@@ -186,6 +196,9 @@ impl TryFrom<wire::StatusReply> for Report {
         Ok(Self {
             dropped_stores: wire.dropped_stores,
             supernodes_spread_voters: wire.names.as_ref().is_some_and(|names| names.spreads_voters),
+            broken_links: broken_links::confirmed(&wire),
+            stalled_servers: broken_links::stalled_servers(&wire),
+            answering_supernodes: Vec::new(),
             patches: wire.patches.map(PatchStatus::from),
             installation: Installation::try_from(wire)?,
             safety,
@@ -232,12 +245,13 @@ impl From<&wire::ClusterStatus> for Safety {
 }
 
 impl Client {
-    /// Like [`Client::status`], but also returns misplaced chunks, blocked drains and refused groups.
+    /// Like [`Client::status`], but also returns misplaced chunks, blocked drains, broken links and refused groups.
     ///
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn report(&self) -> Result<Report, Error> {
-        let spec = CallSpec::member("status", self.0.supernodes());
-        self.0.ask(spec, wire::StatusRequest {}).await?.try_into()
+        let Survey { mut reply, answering_supernodes } = self.survey_supernodes().await?;
+        self.confirm_links(&mut reply).await;
+        Ok(Report { answering_supernodes, ..reply.try_into()? })
     }
 }

@@ -70,8 +70,7 @@ impl Client {
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn status(&self) -> Result<Installation, Error> {
-        let spec = CallSpec::member("status", self.0.supernodes());
-        self.0.ask(spec, wire::StatusRequest {}).await?.try_into()
+        self.survey_supernodes().await?.reply.try_into()
     }
 
     /// Admin: retires a drained or permanently lost cluster. The copies that it held are recreated in other clusters.

@@ -206,6 +206,7 @@ impl Router {
             )));
         }
         self.supernodes().learn(&reply.supernodes);
+        *self.entry.supernodes.lock() = reply.supernodes.iter().map(|member| member.control.clone()).collect();
         self.set_small_file_bytes_max(reply.inline_file_bytes_max);
         *self.chunk_bytes_min.lock() = reply.chunk_bytes_min;
         self.queues.takes_batches.store(reply.takes_batches, Ordering::Relaxed);

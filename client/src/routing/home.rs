@@ -10,6 +10,8 @@ use proto::names::v1 as names;
 pub(super) struct DiscoveryState {
     pub(super) is_complete: AtomicBool,
     pub(super) home: Mutex<Option<Home>>,
+    /// The control addresses in the latest reply to `Hello`.
+    pub(super) supernodes: Mutex<Vec<String>>,
 }
 
 /// The home cluster, and the host and zone of the node that the client contacted first. The client treats that host and

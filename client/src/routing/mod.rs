@@ -17,6 +17,7 @@ mod key_login;
 pub(crate) mod levels;
 mod login_pools;
 mod node_health;
+mod reachability;
 mod report_cache_use;
 mod report_copies;
 mod request_queue;

@@ -67,6 +67,10 @@ fn check_report(report: &Report) -> Vec<Finding> {
     if found.iter().all(|finding| finding.state != State::Problem) {
         found.push(Finding::ok("the installation is healthy"));
     }
+    // Only the leader knows which members answer, and only it has the reports of the clusters.
+    if installation.names.leader.is_none() {
+        return found;
+    }
     found.push(check_quorum_margin("the supernodes", installation.names.members.iter()));
     found.extend(check_voter_hosts("the supernodes", installation.names.members.iter()));
     if installation.buckets_with_one_copy > 0 {
@@ -113,7 +117,7 @@ fn check_quorum_margin<'a>(group: &str, members: impl Iterator<Item = &'a Member
         ),
         Some(0) if voters.len() > 1 => Finding::problem(
             format!("{answering} of {} voters of {group} answer: another failure would lose the quorum", voters.len()),
-            "start or replace the other voters; `dbfs node ls` lists them",
+            "start, reconnect or replace the other voters; `dbfs node ls` lists them",
         ),
         Some(0) => Finding::hint(
             format!("{group} has a single voter: if it fails, the group is unavailable"),

@@ -21,6 +21,7 @@ pub(super) struct Status {
     supernodes: Vec<StorageNode>,
     clusters: Vec<Cluster>,
     gateways: Vec<Gateway>,
+    broken_links: Vec<BrokenLink>,
     replication: Option<Replication>,
     overlay: Overlay,
     /// Empty for users who are not administrators.
@@ -42,6 +43,14 @@ struct Finding {
     health: Health,
     text: String,
     fix: String,
+}
+
+/// The server `from` cannot connect to the running server `to` at `address`.
+#[derive(ToSchema)]
+struct BrokenLink {
+    from: String,
+    to: String,
+    address: String,
 }
 
 #[derive(ToSchema)]

@@ -124,7 +124,8 @@ impl From<client::Error> for Error {
 }
 
 impl From<Problem> for Error {
-    fn from(Problem { status, code, detail, .. }: Problem) -> Self {
+    fn from(problem: Problem) -> Self {
+        let Problem { status, code, detail, .. } = problem.retry_if_upload_is_lost();
         let condition = match code {
             ErrorCode::Exists => Some("If-None-Match"),
             ErrorCode::Version => Some("If-Match"),
@@ -168,6 +169,15 @@ impl From<Problem> for Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn upload_that_failed_behind_the_gateway_is_retryable() {
+        use ErrorCode::{Abandoned, ChunkNotStored, KeyExpired, KeyFromFuture, UploadUnknown};
+        for code in [Abandoned, ChunkNotStored, KeyExpired, KeyFromFuture, UploadUnknown] {
+            let source = Box::new(proto::error::RpcError::new(common::error::Kind::Invalid, code, ""));
+            assert_eq!(Error::from(client::Error::Call { call: "put", source }).code, Code::ServiceUnavailable);
+        }
+    }
 
     #[test]
     fn lease_is_a_conflict_in_rest_and_a_final_error_in_s3() {

@@ -44,8 +44,9 @@ pub(super) async fn upload(
     let content_type = request.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let (boundary, in_file) = (multer::parse_boundary(content_type.unwrap_or_default()), Arc::default());
     let mut form = Multipart::new(yield_between_pieces(body, Arc::clone(&in_file)), boundary.map_err(malformed)?);
-    let head = exchange.wait_for_peer(&mut Duration::default(), read_fields(&mut form)).await;
-    let (mut fields, file) = head.ok_or_else(|| Error::new(Code::RequestTimeout, "the form arrived too slowly"))??;
+    let mut waited = Duration::ZERO;
+    let head = exchange.wait_for_peer(&mut waited, read_fields(&mut form)).await;
+    let (mut fields, file) = head.ok_or_else(|| exchange.explain_stall("the form", waited))??;
     in_file.store(true, Ordering::Relaxed);
 
     address.key = key_of(&fields, &file)?;

@@ -66,7 +66,8 @@ impl Service {
                     false => self.run(&exchange, &request, address.clone(), operation?, body).await,
                 }
             };
-            (name, Box::pin(outcome).await)
+            let outcome = exchange.gateway.connectivity.limit_upload(&request.method, Box::pin(outcome)).await;
+            (name, outcome.unwrap_or_else(|problem| Err(problem.into())))
         };
         let mut response = outcome.unwrap_or_else(|error| error_response(&exchange, name, error));
         if is_anonymous {

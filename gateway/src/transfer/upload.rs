@@ -75,6 +75,17 @@ pub(crate) async fn put_with_metadata(
     path: &RemotePath,
     condition: Condition,
     headers: &HeaderMap,
+    metadata: BTreeMap<String, String>,
+    body: RequestBody,
+) -> Result<UploadReceipt, Problem> {
+    store(caller, path, condition, headers, metadata, body).await.map_err(Problem::retry_if_upload_is_lost)
+}
+
+async fn store(
+    caller: &Caller,
+    path: &RemotePath,
+    condition: Condition,
+    headers: &HeaderMap,
     mut metadata: BTreeMap<String, String>,
     mut body: RequestBody,
 ) -> Result<UploadReceipt, Problem> {

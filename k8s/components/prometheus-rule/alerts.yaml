@@ -211,6 +211,20 @@ spec:
           annotations:
             summary: "Gateway {{ $labels.node }} cannot reach the supernodes"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsgatewaydisconnected"
+        - alert: DbfsGatewaySilent
+          expr: max by (namespace) (dbfs_gateways{state="silent"}) > 0
+          for: 2m
+          labels: {severity: warning}
+          annotations:
+            summary: "A gateway sends no heartbeats to the supernodes"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsgatewaysilent"
+        - alert: DbfsLinkBroken
+          expr: max by (namespace) (dbfs_broken_links) > 0
+          for: 2m
+          labels: {severity: warning}
+          annotations:
+            summary: "A running server cannot be reached by another server"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfslinkbroken"
         - alert: DbfsGatewayOverloaded
           expr: dbfs_gateway_transfers_waiting > 0
           for: 10m

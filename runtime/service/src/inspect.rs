@@ -21,10 +21,11 @@ impl<M: Machine> Server for InspectService<M> {
         let (group, clock) = (self.group.clone(), self.dispatcher.clock.clone());
         let handler = |_| async move {
             let status = group.status();
+            let unreachable = group.member_faults(status.node_id).unreachable;
             Ok(InspectReply {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 node_id: status.node_id.get(),
-                unreachable_members: Vec::new(),
+                unreachable_members: unreachable.iter().map(|node| node.get()).collect(),
                 feature_level: status.level.get(),
                 feature_level_known: status.member(status.node_id).map_or(0, |own| own.level.get()),
                 wall_time_millis: clock.wall().as_millis(),

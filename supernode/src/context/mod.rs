@@ -43,6 +43,7 @@ use crate::context::identity::provider::Provider;
 use crate::context::memory::active_users::ActiveUsers;
 use crate::context::memory::audit_queue::AuditQueue;
 use crate::context::memory::backup_state::BackupState;
+use crate::context::memory::caller_links::CallerLinks;
 use crate::context::memory::checked_logins::CheckedLogins;
 use crate::context::memory::cluster_orders::ClusterOrders;
 use crate::context::memory::cluster_reports::ClusterReports;
@@ -86,6 +87,7 @@ pub(crate) struct Context {
     pub(crate) conflicts: GroupConflicts,
     pub(crate) encryption: EncryptionReports,
     pub(crate) gateways: GatewayRegistry,
+    pub(crate) caller_links: CallerLinks,
     /// Upload sessions that have no row yet.
     pub(crate) sessions: OpenSessions,
     pub(crate) search_index: Arc<SearchIndex>,

@@ -4,3 +4,4 @@
 
 pub(crate) mod api;
 pub(crate) mod background;
+pub(crate) mod broken_links;

@@ -113,7 +113,7 @@ async fn status_follows_a_gateway_through_failover_silence_and_stop() {
 
     eventually("a silent gateway", async || {
         let text = installation.try_run(["status"])?.out;
-        // Another election would empty the gateway registry, so register again if necessary.
+        // This gateway does not broadcast, so another leader would not know it: register again if necessary.
         if !text.contains(&report.url) {
             link.heartbeat(&report).await.ok()?;
         }

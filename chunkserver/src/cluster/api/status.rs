@@ -95,7 +95,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         }),
         balance: Some(balance(&moves, &topology, &said)),
         scrub_paused: counted.scrub_paused,
-        unreachable_supernodes: Vec::new(),
+        unreachable_supernodes: cluster.supernodes.unreachable(),
         erasure,
         tiers: tiers::report(cluster, leadership, &counted.tiering),
         stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)),

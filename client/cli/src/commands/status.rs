@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use common::units::ByteCount;
+use futures::future::OptionFuture;
 use proto::error::ErrorCode;
 use serde_json::json;
 
@@ -14,6 +15,7 @@ use crate::output::failure::{Exit, Failure};
 use crate::output::human;
 use crate::output::json::WithExtra;
 use crate::{certificates, encryption};
+use client::Client;
 use client::access::AccessStatus;
 use client::health::Health;
 use client::names::{
@@ -44,24 +46,25 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut first = true;
     let (mut expiring, mut keys) = (None, None);
     loop {
-        let status = connection.client.report().await;
-        // Certificates and keys are checked only once, because that needs a connection to every server.
-        if let Ok(Report { installation, .. }) = &status
-            && expiring.is_none()
-        {
-            let (warnings, summary) = check_certificates_and_keys(context, installation).await?;
-            (expiring, keys) = (Some(warnings), summary);
+        let mut status = connection.client.report().await;
+        let mut mounts = None;
+        if let Ok(Report { installation, broken_links, .. }) = &mut status {
+            // Certificates and keys are checked only once, because that needs a connection to every server.
+            let checking = expiring.is_none().then(|| check_certificates_and_keys(context, installation));
+            // Each of these may wait for a silent server.
+            let (checked, own_links, listed) = tokio::join!(
+                OptionFuture::from(checking),
+                connection.client.find_own_broken_links(installation),
+                list_mounts(context, &connection.client, installation),
+            );
+            if let Some((warnings, summary)) = checked.transpose()? {
+                (expiring, keys) = (Some(warnings), summary);
+            }
+            broken_links.extend(own_links);
+            mounts = listed;
         }
         let expiring = expiring.as_deref().unwrap_or_default();
         let health = status.as_ref().map_or(Health::Unavailable, |report| report.assess().0);
-        // Servers of an earlier release know no mounts.
-        let mut mounts = None;
-        if status.as_ref().is_ok_and(|report| report.installation.names.leader.is_some()) {
-            let listed = context.seams.clock.timeout(MOUNTS_WAIT, lease::fetch(&connection.client)).await;
-            mounts = listed
-                .and_then(Result::ok)
-                .map(|rows| rows.into_iter().filter(lease::Row::is_mount).collect::<Vec<_>>());
-        }
         match status {
             Ok(report) if console.is_json() => {
                 let status = WithExtra { object: &report.to_json(expiring), extra: json!({ "mounts": mounts }) };
@@ -91,6 +94,13 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         context.seams.clock.sleep(WATCH_PERIOD).await;
     }
+}
+
+/// `None` without a leader, and with servers of an earlier release, which know no mounts.
+async fn list_mounts(context: &Context, client: &Client, installation: &Installation) -> Option<Vec<lease::Row>> {
+    installation.names.leader.as_ref()?;
+    let rows = context.seams.clock.timeout(MOUNTS_WAIT, lease::fetch(client)).await?.ok()?;
+    Some(rows.into_iter().filter(lease::Row::is_mount).collect())
 }
 
 /// Returns the warnings about certificates and the summary of the master keys. Only administrators get them.

@@ -27,6 +27,11 @@ export interface components {
             time: string;
             user: string;
         };
+        BrokenLink: {
+            address: string;
+            from: string;
+            to: string;
+        };
         Bucket: {
             accept_lower_tolerance: boolean | null;
             allowed_extensions: string[];
@@ -740,6 +745,7 @@ export interface components {
             provider?: string | null;
         };
         Status: {
+            broken_links: components["schemas"]["BrokenLink"][];
             buckets_with_one_copy: number;
             clusters: components["schemas"]["Cluster"][];
             erasure: components["schemas"]["ErasureStatus"][];
@@ -862,6 +868,7 @@ export interface components {
 }
 export type AccessKey = components['schemas']['AccessKey'];
 export type AuditRecord = components['schemas']['AuditRecord'];
+export type BrokenLink = components['schemas']['BrokenLink'];
 export type Bucket = components['schemas']['Bucket'];
 export type BucketChange = components['schemas']['BucketChange'];
 export type BucketTier = components['schemas']['BucketTier'];

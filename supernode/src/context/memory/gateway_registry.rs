@@ -1,7 +1,7 @@
-//! The last heartbeat of every gateway, in the leader's memory.
+//! The last heartbeat of every gateway, in the memory of each supernode.
 //!
-//! Invariant: the registry belongs to one epoch. A supernode that becomes leader again starts with an empty registry,
-//! because gateways may have deregistered with another leader meanwhile.
+//! Invariant: a new leader keeps only the gateways that broadcast their heartbeats. Those also announce their shutdown
+//! to every supernode. Older gateways may have deregistered with another leader meanwhile.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,6 +19,9 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 const GATEWAYS_MAX: usize = 1024;
 const NAME_BYTES_MAX: usize = 253;
 const URL_BYTES_MAX: usize = 2048;
+const UNREACHABLE_MAX: usize = 64;
+/// A host name with a port.
+const ADDRESS_BYTES_MAX: usize = NAME_BYTES_MAX + 6;
 
 #[derive(Default)]
 pub(crate) struct GatewayRegistry(Mutex<State>);
@@ -32,8 +35,14 @@ struct State {
 }
 
 impl GatewayRegistry {
+    /// `epoch` is `None` on a follower.
     /// Errors: `Invalid` for a bad name or URL. `Busy` if the registry is full of live gateways.
-    pub(crate) fn record(&self, epoch: Epoch, now: Instant, heartbeat: HeartbeatRequest) -> Result<(), RpcError> {
+    pub(crate) fn record(
+        &self,
+        epoch: Option<Epoch>,
+        now: Instant,
+        mut heartbeat: HeartbeatRequest,
+    ) -> Result<(), RpcError> {
         let heartbeats = &mut self.lock_for_epoch(epoch, now).heartbeats;
         if heartbeat.stopping {
             heartbeats.remove(&heartbeat.name);
@@ -46,6 +55,9 @@ impl GatewayRegistry {
                 return Err(busy("too many gateways are registered"));
             }
         }
+        heartbeat.is_broadcast |= heartbeats.get(&heartbeat.name).is_some_and(|(_, last)| last.is_broadcast);
+        let addresses = heartbeat.unreachable.drain(..).filter(|address| address.len() <= ADDRESS_BYTES_MAX);
+        heartbeat.unreachable = addresses.take(UNREACHABLE_MAX).collect();
         heartbeats.insert(heartbeat.name.clone(), (now, heartbeat));
         Ok(())
     }
@@ -60,7 +72,15 @@ impl GatewayRegistry {
             heartbeat_age_millis: u64::try_from(now.since(*at).as_millis()).unwrap_or(u64::MAX),
             load: heartbeat.load,
         };
-        self.lock_for_epoch(epoch, now).heartbeats.values().map(status).collect()
+        self.lock_for_epoch(Some(epoch), now).heartbeats.values().map(status).collect()
+    }
+
+    /// The addresses that live gateways cannot connect to, by the gateway's name.
+    pub(crate) fn unreachable(&self, now: Instant) -> BTreeMap<String, Vec<String>> {
+        let state = self.0.lock();
+        let live = state.heartbeats.values().filter(|(at, _)| now.since(*at) < SILENT_AFTER);
+        let affected = live.filter(|(_, heartbeat)| !heartbeat.unreachable.is_empty());
+        affected.map(|(_, heartbeat)| (heartbeat.name.clone(), heartbeat.unreachable.clone())).collect()
     }
 
     /// The URL of the first live gateway.
@@ -68,16 +88,18 @@ impl GatewayRegistry {
     /// it yet.
     pub(crate) fn locate(&self, epoch: Epoch, now: Instant) -> Result<Option<String>, RpcError> {
         let url = self.list(epoch, now).into_iter().find(|gateway| gateway.live).map(|gateway| gateway.url);
-        if url.is_none() && now.since(self.lock_for_epoch(epoch, now).since) < SILENT_AFTER {
+        if url.is_none() && now.since(self.lock_for_epoch(Some(epoch), now).since) < SILENT_AFTER {
             return Err(busy("no gateway has registered with the new leader yet"));
         }
         Ok(url)
     }
 
-    fn lock_for_epoch(&self, epoch: Epoch, now: Instant) -> MutexGuard<'_, State> {
+    fn lock_for_epoch(&self, epoch: Option<Epoch>, now: Instant) -> MutexGuard<'_, State> {
         let mut state = self.0.lock();
-        if state.epoch < Some(epoch) {
-            *state = State { epoch: Some(epoch), since: now, heartbeats: BTreeMap::new() };
+        if state.epoch < epoch {
+            state.epoch = epoch;
+            state.since = now;
+            state.heartbeats.retain(|_, (_, heartbeat)| heartbeat.is_broadcast);
         }
         state.heartbeats.retain(|_, (at, _)| now.since(*at) < FORGOTTEN_AFTER);
         state
@@ -117,8 +139,8 @@ mod tests {
     #[test]
     fn gateway_without_heartbeats_becomes_silent_and_is_forgotten() {
         let registry = GatewayRegistry::default();
-        registry.record(EPOCH, at(0), heartbeat("a")).unwrap();
-        registry.record(EPOCH, at(3), heartbeat("b")).unwrap();
+        registry.record(Some(EPOCH), at(0), heartbeat("a")).unwrap();
+        registry.record(Some(EPOCH), at(3), heartbeat("b")).unwrap();
         for (second, url) in [(4, Some("https://a")), (5, Some("https://b")), (8, None)] {
             assert_eq!(registry.locate(EPOCH, at(second)).unwrap().as_deref(), url);
         }
@@ -128,9 +150,21 @@ mod tests {
     }
 
     #[test]
-    fn new_epoch_starts_empty_and_waits_for_heartbeats() {
+    fn new_leader_keeps_a_gateway_that_broadcasts_until_it_stops() {
         let registry = GatewayRegistry::default();
-        registry.record(EPOCH, at(10), heartbeat("a")).unwrap();
+        let broadcast = |name| HeartbeatRequest { is_broadcast: true, ..heartbeat(name) };
+        registry.record(None, at(0), broadcast("cut")).unwrap();
+        registry.record(None, at(0), broadcast("stopped")).unwrap();
+        registry.record(Some(EPOCH), at(1), heartbeat("cut")).unwrap();
+        registry.record(None, at(2), HeartbeatRequest { stopping: true, ..broadcast("stopped") }).unwrap();
+        let kept = registry.list(Epoch::new(2), at(10));
+        assert_eq!((kept.len(), kept[0].name.as_str(), kept[0].live), (1, "cut", false));
+    }
+
+    #[test]
+    fn new_leader_forgets_other_gateways_and_waits_for_heartbeats() {
+        let registry = GatewayRegistry::default();
+        registry.record(Some(EPOCH), at(10), heartbeat("a")).unwrap();
         assert_eq!(registry.locate(Epoch::new(2), at(11)).unwrap_err().kind, Kind::Busy);
         assert_eq!(registry.locate(Epoch::new(2), at(16)).unwrap(), None);
     }
@@ -139,11 +173,11 @@ mod tests {
     fn full_registry_evicts_only_silent_gateways() {
         let registry = GatewayRegistry::default();
         for number in 0..GATEWAYS_MAX {
-            registry.record(EPOCH, at(0), heartbeat(&number.to_string())).unwrap();
+            registry.record(Some(EPOCH), at(0), heartbeat(&number.to_string())).unwrap();
         }
-        assert_eq!(registry.record(EPOCH, at(4), heartbeat("new")).unwrap_err().kind, Kind::Busy);
-        registry.record(EPOCH, at(4), heartbeat("7")).unwrap();
-        registry.record(EPOCH, at(5), heartbeat("new")).unwrap();
+        assert_eq!(registry.record(Some(EPOCH), at(4), heartbeat("new")).unwrap_err().kind, Kind::Busy);
+        registry.record(Some(EPOCH), at(4), heartbeat("7")).unwrap();
+        registry.record(Some(EPOCH), at(5), heartbeat("new")).unwrap();
         let names: Vec<_> = registry.list(EPOCH, at(5)).into_iter().map(|gateway| gateway.name).collect();
         assert_eq!(names, ["7", "new"]);
     }
@@ -156,7 +190,7 @@ mod tests {
         let web = urls.map(|url| HeartbeatRequest { url: url.to_owned(), ..heartbeat("a") });
         let s3 = urls.map(|url| HeartbeatRequest { s3_url: Some(url.to_owned()), ..heartbeat("a") });
         for bad in names.into_iter().chain(web).chain(s3) {
-            assert_eq!(registry.record(EPOCH, at(0), bad).unwrap_err().kind, Kind::Invalid);
+            assert_eq!(registry.record(Some(EPOCH), at(0), bad).unwrap_err().kind, Kind::Invalid);
         }
         assert!(registry.list(EPOCH, at(0)).is_empty());
     }

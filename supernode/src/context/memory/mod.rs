@@ -3,6 +3,7 @@
 pub(crate) mod active_users;
 pub(crate) mod audit_queue;
 pub(crate) mod backup_state;
+pub(crate) mod caller_links;
 pub(crate) mod checked_logins;
 pub(crate) mod cluster_orders;
 pub(crate) mod cluster_reports;

@@ -31,6 +31,7 @@ use crate::model::patches::chain;
 use crate::model::totals::{AccessTotals, Total, UPLOADS_COUNTED_MAX, access_totals, installation};
 use crate::model::uploads::session::open_count;
 use crate::replication;
+use crate::status::broken_links;
 use crate::stores::stranded;
 use crate::tiers::tier_status;
 
@@ -88,6 +89,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     let uploads_open = facts.uploads_open.map_or(0, |recorded| recorded + unrecorded());
     let lanes = [&context.clients, &context.lookups, &context.changes, &context.clusters, &context.scans];
     let requests_queued = if facts.uploads_open.is_some() { lanes.iter().map(|lane| lane.queued()).sum() } else { 0 };
+    let names = group_status(context);
     Ok(wire::StatusReply {
         backup: if facts.uploads_open.is_some() { context.backup_status().await? } else { None },
         stranded_stores: if facts.uploads_open.is_some() { stranded::all(context).await? } else { Vec::new() },
@@ -95,7 +97,8 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         losses: if facts.uploads_open.is_some() { crate::losses::status::read(context).await? } else { None },
         snapshots: facts.snapshots,
         patches: facts.patches.map(|status| wire::PatchStatus { bytes_max: context.patch_bytes_max(), ..status }),
-        names: Some(group_status(context)),
+        broken_links: broken_links::collect(context, &names, facts.uploads_open.is_some()),
+        names: Some(names),
         clusters,
         files: facts.total.files,
         logical_bytes: facts.total.bytes,
@@ -105,7 +108,6 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         replication: facts.replication.map(|overview| replication::api::admin::status(context, &overview)),
         gateways: gateways::status(context, facts.uploads_open.is_some()),
         links: context.read_local(|tables| Ok(cluster_link::all(tables)?)).await?,
-        broken_links: Vec::new(),
         answered_by: context.group.status().node_id.get(),
         tiers: facts.tiers.status(context),
         retired_clusters: facts.clusters.iter().filter(|one| one.retired).map(|one| one.name.clone()).collect(),
@@ -240,7 +242,7 @@ fn status_without_report(cluster: &Cluster) -> wire::ClusterStatus {
     }
 }
 
-fn group_status(context: &Context) -> wire::GroupStatus {
+pub(crate) fn group_status(context: &Context) -> wire::GroupStatus {
     let (status, mut reach) = (context.group.status(), context.group.reach());
     let member = |member: &consensus::Member| {
         let reach = reach.remove(&member.node_id);
