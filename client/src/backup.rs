@@ -30,6 +30,38 @@ pub struct BackupStatus {
     pub key_without_backup: Option<String>,
 }
 
+/// A contradiction in the metadata of a Raft group, for example after a server was rolled back.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Divergence {
+    /// `supernodes`, the name of a cluster, or `kv.STORE.SHARD`.
+    pub group: String,
+    /// The server that differs from the majority, and has stopped serving the group. `None` if the finding concerns the
+    /// whole group.
+    pub member: Option<String>,
+    /// The evidence.
+    pub detail: String,
+    /// When it was found, in milliseconds since 1970.
+    pub found_wall_millis: u64,
+}
+
+impl From<wire::Divergence> for Divergence {
+    fn from(wire: wire::Divergence) -> Self {
+        let member = (wire.node_id != 0).then_some(wire.name);
+        Self { group: wire.group, member, detail: wire.detail, found_wall_millis: wire.wall_millis }
+    }
+}
+
+impl std::fmt::Display for Divergence {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let text = match &self.member {
+            Some(member) => format!("{member} has diverged from group {}: {}", self.group, self.detail),
+            None => format!("the metadata of group {} has diverged: {}", self.group, self.detail),
+        };
+        f.write_str(&text.replace(char::is_control, " "))
+    }
+}
+
 /// The warning for [`BackupStatus::key_without_backup`].
 #[doc(hidden)]
 pub fn describe_key_without_backup(key: &str) -> String {

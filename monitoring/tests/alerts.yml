@@ -321,6 +321,18 @@ tests:
           - exp_labels: {cluster: 'supernodes', severity: 'critical'}
             exp_annotations: {summary: "The content of some files is lost", runbook_url: docs/operate/alerts.md#dbfscontentlost}
       - {eval_time: 30m, alertname: DbfsContentLost}
+  - name: DbfsMetadataDiverged
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_metadata_divergences{cluster="supernodes", node="s2"}', values: '0x3 2x10 0x10'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: DbfsMetadataDiverged}
+      - eval_time: 6m
+        alertname: DbfsMetadataDiverged
+        exp_alerts:
+          - exp_labels: {cluster: 'supernodes', severity: 'critical'}
+            exp_annotations: {summary: "The members of a Raft group hold contradicting metadata", runbook_url: docs/operate/alerts.md#dbfsmetadatadiverged}
+      - {eval_time: 20m, alertname: DbfsMetadataDiverged}
   - name: DbfsRecoveryUnconfirmed
     interval: 1m
     input_series:

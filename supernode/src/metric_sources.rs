@@ -127,6 +127,7 @@ fn set_backup_metrics(metrics: &BackupMetrics, context: &Context) {
             metrics.stranded.set([store.as_str()], f64::from(u8::from(*is_stranded)));
         }
         metrics.unconfirmed.set([], status.unconfirmed.len() as f64);
+        metrics.divergences.set([], *context.backups.divergences.lock() as f64);
     }
 }
 

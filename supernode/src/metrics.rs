@@ -171,6 +171,8 @@ server::metrics! {
         stranded: ReadGauge = "dbfs_kv_store_stranded" ["store"],
         /// Raft groups that reclaim no space until an administrator confirms a recovery or restore.
         unconfirmed: ReadGauge = "dbfs_recovery_unconfirmed_groups",
+        /// Divergences in the metadata of any Raft group that no administrator has confirmed.
+        divergences: ReadGauge = "dbfs_metadata_divergences",
     }
 }
 

@@ -60,6 +60,9 @@ pub(crate) fn remove(parent: &Path, replicas: &[RemovedReplica]) -> io::Result<(
         let Some(removed) = replicas.iter().find(|replica| Some(replica.id) == id) else { continue };
         if let Some(store) = &removed.keep_in {
             transfer(&path, removed.id, store)?;
+        } else if consensus::copied::has_diverged(&path) {
+            common::disk::rename_durably(&path, &path.with_extension("diverged"))?;
+            tracing::warn!(directory = %path.display(), "kept a removed key-value replica, because it has diverged");
         } else {
             std::fs::remove_dir_all(&path)?;
             tracing::info!(directory = %path.display(), "deleted a removed key-value replica");

@@ -75,11 +75,13 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
             voters: status.members.iter().filter(|member| member.voter).count() as u32,
             members: members.into_iter().map(|(_, member)| member).collect(),
             unreachable_replicas: unreachable.iter().filter_map(|id| replica_of(status.member(*id)?)).collect(),
+            divergences: shard.divergences(),
             timeline: shard.timeline().get(),
             last_term: last_entry.map_or(0, |(term, _)| term),
             last_index: last_entry.map_or(0, |(_, index)| index.get()),
             ..KvReplicaReport::default()
         };
+        confirm_divergences(node, shard).await;
         let (leaving, retired) = members_to_retire(&status.members, &placement);
         shard.set_departures(&leaving, &retired);
         match successor {
@@ -106,6 +108,16 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
         if !is_full_removal {
             clock.tick(PERIOD).await;
         }
+    }
+}
+
+/// If the replica leads, commits the confirmations that the cluster's leader has passed on.
+async fn confirm_divergences(node: &Node, shard: &Shard) {
+    let confirmed = node.directory.read().confirmed_divergences.clone();
+    if shard.epoch().is_some()
+        && let Err(error) = shard.confirm_divergences(|record| confirmed.contains(&record.id)).await
+    {
+        tracing::debug!(%error, "could not confirm a divergence of a shard; retrying");
     }
 }
 

@@ -33,18 +33,26 @@ impl Cluster {
         })
     }
 
-    /// Commits a new timeline of the names group. Also closes any gap in the sequence of releases after this cluster or
-    /// the names group was rebuilt.
+    /// Commits a new timeline or divergence of the names group. Also closes any gap in the sequence of releases after
+    /// this cluster or the names group was rebuilt or has diverged.
     pub(super) async fn follow_names_timeline(&self, epoch: Epoch, reply: &HeartbeatReply) -> Result<(), RpcError> {
         let HeartbeatReply { names_timeline, reclaim_paused, releases_forgotten, .. } = *reply;
-        if names_timeline.max(self.group.timeline().get()) == 0 || self.group.level() < cluster_levels::RECOVERY {
+        let known = self.overview.current().await?;
+        let rollbacks = [names_timeline, self.group.timeline().get(), reply.names_divergence, known.ids_skipped_to];
+        if rollbacks == [0; 4] || self.group.level() < cluster_levels::RECOVERY {
             return Ok(());
         }
-        let known = self.overview.current().await?;
-        if names_timeline > known.names_timeline || releases_forgotten > known.releases_recorded {
-            let command = FollowNames { names_timeline, reclaim_paused, releases_forgotten, ..FollowNames::default() };
+        let mut command = FollowNames { names_timeline, reclaim_paused, releases_forgotten, ..FollowNames::default() };
+        if self.group.level() >= cluster_levels::SAFEGUARDS {
+            command.names_divergence = reply.names_divergence;
+            command.names_mark = reply.names_mark;
+        }
+        if names_timeline > known.names_timeline
+            || releases_forgotten > known.releases_recorded
+            || command.names_divergence > known.names_divergence
+        {
             self.commit(epoch, C::FollowNames(command)).await?;
-            tracing::warn!(names_timeline, "realigned the cluster with the supernodes after a rebuild");
+            tracing::warn!(names_timeline, "realigned the cluster with the supernodes after a rebuild or a divergence");
         }
         Ok(())
     }

@@ -16,9 +16,11 @@ use std::sync::atomic::AtomicBool;
 use common::ids::{Epoch, UploadId};
 use common::time::Instant;
 use parking_lot::{Mutex, RwLock};
+use proto::backup::v1::HistoryMark;
 use proto::bulk::grant::DataPlaneKeys;
 use proto::names::v1::ClusterStatus;
 use proto::registry::v1::OrderOutcome;
+use service::witness::Witness;
 use tokio::sync::{Notify, watch};
 
 use super::core::strays::Strays;
@@ -51,6 +53,11 @@ pub(crate) struct Leadership {
     pub(crate) last_status: Mutex<ClusterStatus>,
     /// Guards the ids of the dropped key-value stores that the next heartbeat acknowledges.
     pub(crate) stores_dropped: Mutex<Vec<u64>>,
+    pub(crate) names_witness: Mutex<Witness>,
+    /// The supernodes' mark after the latest publication, until it is committed.
+    pub(crate) published_mark: Mutex<Option<HistoryMark>>,
+    /// The ids of the divergences that an administrator has confirmed last.
+    pub(crate) confirmed_divergences: Mutex<Vec<u64>>,
     /// Guards the state that the tiers' workers share with the request handlers.
     pub(crate) tiers: Mutex<TierHealth>,
     /// Guards the replicas that belong to no manifest after a rebuild of the group.
@@ -76,6 +83,9 @@ impl Leadership {
             replicates: AtomicBool::new(false),
             has_patches: watch::Sender::new(false),
             stores_dropped: Mutex::default(),
+            names_witness: Mutex::default(),
+            published_mark: Mutex::default(),
+            confirmed_divergences: Mutex::default(),
             tiers: Mutex::default(),
             nodes: Nodes::default(),
             uploads: Uploads::new(epoch, rows_up_to, write_terms),

@@ -14,6 +14,7 @@ pub(crate) mod core;
 mod admin_orders;
 mod affiliation;
 mod commit;
+mod divergences;
 mod duties;
 mod encryption_rule;
 mod growth;

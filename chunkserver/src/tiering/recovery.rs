@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::error::RpcError;
 use rusqlite::Connection;
-use service::recovery::TIMELINE;
+use service::recovery::end_of_lost_ids;
 use tier::contents::{Contents, Label, Labels};
 
 use super::verify::Round;
@@ -22,11 +22,13 @@ use crate::cluster::store::tiering::objects::{self, ObjectRow};
 /// Searches those of the objects `numbers` that the lost history wrote. Returns how many of them are unexamined.
 pub(super) async fn search(round: &Round<'_>, numbers: Vec<u64>) -> Result<u64, RpcError> {
     let definition = &round.tier.definition;
-    if definition.owner.unwrap_or_default().cluster_timeline >= round.cluster().group.timeline().get() {
+    let group = &round.cluster().group;
+    if definition.owner.unwrap_or_default().cluster_timeline >= group.timeline().get() && group.divergences().is_empty()
+    {
         return Ok(0);
     }
     let query = move |tables: &Connection| {
-        let lost = TIER_OBJECT_AT_REBUILD.get(tables)? + 1..=TIMELINE.get(tables)?;
+        let lost = TIER_OBJECT_AT_REBUILD.get(tables)? + 1..=end_of_lost_ids(tables)?;
         let later = numbers.into_iter().filter(|number| lost.contains(number));
         later.filter_map(|number| objects::find_stored(tables, number).transpose()).collect()
     };

@@ -24,6 +24,7 @@ impl Report {
             "clusters": clusters,
             "access": self.access,
             "backup": self.backup,
+            "divergences": self.divergences,
             "losses": self.losses,
             "snapshots": self.snapshots,
             "patches": self.patches,

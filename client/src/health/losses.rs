@@ -1,4 +1,4 @@
-//! Lost content and unconfirmed recoveries are problems until an administrator deals with them (P14).
+//! Lost content, divergences and unconfirmed recoveries are problems until an administrator deals with them (P14).
 
 use common::human;
 
@@ -9,6 +9,12 @@ const REMEDY: &str = "upload the files again, then delete the lost versions with
 
 pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
     let mut add = |text, fix| found.push(Problem::new(Health::Degraded, text, fix));
+    for divergence in &report.divergences {
+        add(
+            divergence.to_string(),
+            "keep all data directories, and see \"Diverged metadata\" in docs/operate/recovery.md",
+        );
+    }
     if let Some(backup) = report.backup.as_ref().filter(|backup| !backup.unconfirmed.is_empty()) {
         let text = format!("the recovery of {} is not confirmed", backup.unconfirmed.join(", "));
         add(text, "review it with `dbfs backup report`, then run `dbfs backup confirm`");

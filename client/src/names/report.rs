@@ -11,7 +11,7 @@ use super::installation::Installation;
 use super::shard_spread::count_misplaced_shards;
 use super::survey::Survey;
 use crate::access::AccessStatus;
-use crate::backup::BackupStatus;
+use crate::backup::{BackupStatus, Divergence};
 use crate::client::Client;
 use crate::erasure::ErasureStatus;
 use crate::error::Error;
@@ -41,6 +41,8 @@ pub struct Report {
     pub access: Option<AccessStatus>,
     /// `None` if the caller is not an administrator, or until all supernodes support backups.
     pub backup: Option<BackupStatus>,
+    /// The divergences that no administrator has confirmed. Empty if the caller is not an administrator.
+    pub divergences: Vec<Divergence>,
     /// `None` if the caller is not an administrator, or until all supernodes record lost content.
     pub losses: Option<LossStatus>,
     /// `None` if the caller is not an administrator, or until all supernodes support replication.
@@ -149,6 +151,7 @@ impl From<Installation> for Report {
             safety: BTreeMap::new(),
             supernodes_spread_voters: false,
             backup: None,
+            divergences: Vec::new(),
             losses: None,
             snapshots: None,
             patches: None,
@@ -199,6 +202,7 @@ impl TryFrom<wire::StatusReply> for Report {
             broken_links: broken_links::confirmed(&wire),
             stalled_servers: broken_links::stalled_servers(&wire),
             answering_supernodes: Vec::new(),
+            divergences: wire.divergences.drain(..).map(Divergence::from).collect(),
             patches: wire.patches.map(PatchStatus::from),
             installation: Installation::try_from(wire)?,
             safety,

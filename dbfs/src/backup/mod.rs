@@ -45,8 +45,8 @@ enum Verb {
     Restore(restore::Args),
     /// Lists the files whose content is lost after a restore or `dbfs node recover`, and those that can be recovered
     Report,
-    /// Accepts the result of a restore or `dbfs node recover`: recovers the files that were written after the backup,
-    /// and deletes the data that belongs to no file
+    /// Accepts the result of a restore, `dbfs node recover` or a divergence: recovers the files that were written after
+    /// the backup, and deletes the data that belongs to no file
     Confirm(report::ConfirmArgs),
 }
 

@@ -7,6 +7,7 @@ use cli::context::Context;
 use cli::output::console::Console;
 use cli::output::failure::Failure;
 use client::Client;
+use client::backup::Divergence;
 use common::human::count;
 use common::units::ByteCount;
 use proto::backup::v1::{ConfirmRecoveryRequest, ListBackupsRequest, ReconcileRequest};
@@ -46,6 +47,8 @@ struct Findings {
     unrecoverable: Option<Unrecoverable>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     absent_disks: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    divergences: Vec<Divergence>,
     #[serde(flatten)]
     timers: Timers,
     /// Why a confirmation needs `--force`.
@@ -70,6 +73,17 @@ impl Findings {
     fn preview(&self, console: &Console, discard: bool) {
         if console.is_json() {
             return;
+        }
+        for divergence in &self.divergences {
+            console.warn(&divergence.to_string());
+        }
+        if !self.divergences.is_empty() {
+            console.message(
+                "the confirmation accepts the state of the majority, and gives up the lost changes that are not listed \
+                 here, such as small files and keys. A diverged member rejoins, and keeps its database in a \
+                 `superseded-*` directory. To read that database first, see \"Diverged metadata\" in \
+                 docs/operate/recovery.md",
+            );
         }
         let amount = recoverable::amount(&self.recoverable);
         match (self.recoverable.is_empty(), discard) {
@@ -200,6 +214,7 @@ async fn examine(context: &Context, client: &Client) -> Result<Findings, Failure
         recoverable,
         unrecoverable,
         absent_disks: tally.absent.into_iter().collect(),
+        divergences: client.report().await?.divergences,
         timers: Timers::find(client).await?,
         obstacle,
     })

@@ -197,6 +197,13 @@ spec:
           annotations:
             summary: "The content of some files is lost"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfscontentlost"
+        - alert: DbfsMetadataDiverged
+          expr: max by (namespace, cluster) (dbfs_metadata_divergences) > 0
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: "The members of a Raft group hold contradicting metadata"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsmetadatadiverged"
         - alert: DbfsRecoveryUnconfirmed
           expr: max by (namespace, cluster) (dbfs_recovery_unconfirmed_groups) > 0
           for: 60m

@@ -14,9 +14,11 @@ use prost::Message;
 use rusqlite::Connection;
 
 use crate::backup_file::BackupFile;
+use crate::history::records;
 use crate::machine::{CommandContext, FeatureLevel, Machine, RebuildContext};
 use crate::member::conversion::copy_encrypting;
-use crate::schema::{self, Entry, Identity, Kind, Leadership, LogId, Membership, Owner, Position, meta_key};
+use crate::member::data_dir::read_identity;
+use crate::schema::{self, Entry, Kind, Leadership, LogId, Membership, Owner, Position, meta_key};
 use crate::sqlite::{self, failure};
 use crate::state::{migrate, set_level_of_tables, with_suffix};
 use crate::timeline::Timeline;
@@ -26,8 +28,13 @@ pub type EntryId = (u64, u64);
 
 /// Reads the group's label and id from the identity file in `directory`, if that file is intact.
 pub fn group_of(directory: &Path) -> Option<(String, ClusterId)> {
-    let identity: Identity = schema::unseal("the identity", &std::fs::read(directory.join("identity")).ok()?).ok()?;
+    let identity = read_identity(directory).ok()?;
     Some((identity.group, ClusterId::try_from(identity.cluster.as_ref()).ok()?))
+}
+
+/// Whether the member in `directory` has diverged from its group, so that it may have the only copy of some changes.
+pub fn has_diverged(directory: &Path) -> bool {
+    read_identity(directory).is_ok_and(|identity| identity.diverged_at != 0)
 }
 
 /// The last entry that the log at `log` is known to have held, even if the log is now damaged.
@@ -217,6 +224,10 @@ impl StateCopy {
             }
             Some(Kind::LeaderStarted(started)) if started.term == id.term => {
                 position.leadership = Some(Leadership { epoch: id.index, term: id.term, node: started.node });
+            }
+            Some(Kind::History(schema::HistoryStep { step: Some(step) })) => {
+                position.history.get_or_insert_default();
+                records::apply(machine, &tx, &mut position, &Membership::default(), id.index, step).map_err(failure)?;
             }
             Some(Kind::RaiseLevel(raise)) if raise.level > machine.level().get() => {
                 return Err(schema::newer_build_error(format!("feature level {} needs a newer build", raise.level)));

@@ -60,6 +60,8 @@ impl fmt::Display for Payload {
 pub(crate) enum ApplyResult {
     /// The entry is applied and has no result.
     Applied,
+    /// The entry is applied, and has this log index.
+    AppliedAt(u64),
     /// One outcome per command, in order: `Vec<Outcome<M::Reply>>`.
     Commands(Box<dyn Any + Send + Sync>),
     /// The id of the new member, or the reason why the group refused the join or the member's record.
@@ -140,6 +142,13 @@ pub(crate) fn membership(stored: &schema::Membership) -> io::Result<Membership> 
 
 pub(crate) fn stored_membership(stored: &schema::Membership) -> io::Result<StoredMembership> {
     Ok(StoredMembership::new(stored.log_id.map(log_id), membership(stored)?))
+}
+
+pub(crate) fn history_step(entry: &Entry) -> Option<schema::Step> {
+    match &entry.payload {
+        EntryPayload::Normal(payload) => schema::peek_history(&payload.0),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    }
 }
 
 /// Encodes an entry as it is stored in the log and sent between members.

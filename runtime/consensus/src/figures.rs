@@ -18,6 +18,8 @@ pub struct GroupFigures {
     pub fsyncs: u64,
     /// The total duration of these transactions.
     pub fsync_time: Duration,
+    /// How often this member, as the leader, has finished comparing the tables of the members.
+    pub comparisons: u64,
     /// Snapshots that this member has successfully sent to others.
     pub snapshots_sent: u64,
     /// Snapshots that have replaced the state of this member.
@@ -32,6 +34,7 @@ pub struct GroupFigures {
 #[derive(Debug, Default)]
 pub(crate) struct Events {
     pub(crate) leaderships: Count,
+    pub(crate) comparisons: Count,
     pub(crate) snapshots_sent: Count,
     pub(crate) snapshots_installed: Count,
 }

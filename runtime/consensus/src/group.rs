@@ -1,6 +1,7 @@
 //! [`Group`]: the API of this process's member of a Raft group. It opens the member, proposes commands, runs queries,
 //! reports status and shuts the member down. The protocol logic is in `propose/`, `state/` and `background/`.
 
+mod divergences;
 mod loops;
 mod queries;
 mod voters;
@@ -358,6 +359,7 @@ impl<M: Machine> Group<M> {
             log_bytes: log.appended_bytes(),
             fsyncs,
             fsync_time,
+            comparisons: events.comparisons.get(),
             snapshots_sent: events.snapshots_sent.get(),
             snapshots_installed: events.snapshots_installed.get(),
             space: space.local().map(|space| (space.free_bytes, space.reserve_bytes)),

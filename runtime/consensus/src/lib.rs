@@ -33,6 +33,7 @@ mod free_pages;
 mod schema;
 mod sqlite;
 
+mod history;
 mod log;
 mod state;
 
@@ -61,7 +62,7 @@ pub use error::Error;
 pub use figures::GroupFigures;
 pub use group::{ExportedState, Group};
 pub use hosted::{HostedGroups, Hosting};
-pub use machine::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
+pub use machine::{CommandContext, DivergenceContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 pub use member::restore::{Restored, restore_member};
 pub use membership::order_validation::MemberOrder;
 pub use proto::names::v1::VotePolicy;

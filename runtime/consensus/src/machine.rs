@@ -17,6 +17,9 @@ pub trait Machine: Send + 'static {
     /// The reply to the proposer. Refusals are replies too.
     type Reply: prost::Message + Default + Clone + Send + Sync + 'static;
 
+    /// The feature level from which the members compare their histories and their tables; `None` if they never do.
+    const HISTORY_LEVEL: Option<FeatureLevel> = None;
+
     /// The highest feature level that this build supports. The group moves to the highest level that all of its members
     /// support, by committing that level.
     fn level(&self) -> FeatureLevel {
@@ -69,6 +72,16 @@ pub trait Machine: Send + 'static {
     /// # Errors
     /// The database is broken; the member's directory stays unchanged.
     fn start_timeline(&self, tx: &rusqlite::Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {
+        let _ = (tx, at);
+        Ok(())
+    }
+
+    /// Stops the destruction of content, because the group has recorded a divergence and the tables may lack
+    /// acknowledged changes. Every member calls it at the same log index. The leader then begins a new epoch.
+    ///
+    /// # Errors
+    /// The database is broken; the member fails.
+    fn hold_content(&self, tx: &rusqlite::Transaction<'_>, at: &DivergenceContext) -> rusqlite::Result<()> {
         let _ = (tx, at);
         Ok(())
     }
@@ -157,4 +170,13 @@ pub struct RebuildContext {
     pub now: ClusterTime,
     /// Whether the tables come from a backup, and not from a surviving member.
     pub from_backup: bool,
+}
+
+/// The context in which a divergence is recorded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DivergenceContext {
+    /// A number above every id that a lost history may have used. It comes from the clock, like a [`Timeline`].
+    pub first_id: u64,
+    /// The cluster time of the record.
+    pub now: ClusterTime,
 }

@@ -16,7 +16,7 @@
 //! | `data-key`, `data-key.copy` | the wrapped data key of an encrypted directory |
 //! | `ballast` | reserved disk space (`vfs/ballast.rs`) |
 //! | `rebuild.*/` | the files of a new timeline, until they are in place (`member/data_dir.rs`) |
-//! | `superseded-N/` | the files that timeline N replaced; never read or removed |
+//! | `superseded-N/` | the files that timeline N replaced, or that diverged at index N; never read or removed |
 //! | `incoming-*`, `outgoing-*` | snapshots in transfer, incoming ones named after their digest; removed at start |
 //!
 //! A log entry is one tag byte, then its content: nothing ([`TAG_BLANK`]), an [`Entry`] ([`TAG_ENTRY`]) or a
@@ -48,9 +48,11 @@ use prost::bytes::{BufMut, Bytes, BytesMut};
 use proto::names::v1::VotePolicy;
 pub(crate) use proto::raft::v1::{LogId, Vote};
 pub(crate) use proto::raft_log::v1::entry::Kind;
+pub(crate) use proto::raft_log::v1::history_step::Step;
 pub(crate) use proto::raft_log::v1::{
-    Announce, Command, Commands, Deactivate, Entry, Forget, Identity, Join, LeaderStarted, Leadership, Membership,
-    Owner, Position, RaiseLevel, Record, SetVotePolicy, SnapshotMeta, Stage, Tick, Voters,
+    Announce, BeginEra, Command, Commands, CompareTables, ConfirmDivergences, Deactivate, Entry, Forget, HistoryStep,
+    Identity, Join, LeaderStarted, Leadership, Membership, Owner, Position, RaiseLevel, Record, SetVotePolicy,
+    SnapshotMeta, Stage, Tick, Voters,
 };
 
 use crate::machine::FeatureLevel;
@@ -111,6 +113,19 @@ CREATE TABLE IF NOT EXISTS consensus_members (
 ) STRICT;
 ";
 
+/// The tables of `history/`. The first `BeginEra` entry of a timeline creates them.
+pub(crate) const HISTORY_TABLES: &str = "
+CREATE TABLE consensus_fingerprints (
+    next_index INTEGER PRIMARY KEY,
+    -- Those of the entries before `next_index`, 4 big-endian bytes each.
+    fingerprints BLOB NOT NULL
+) STRICT;
+CREATE TABLE consensus_eras (
+    first_index INTEGER PRIMARY KEY,
+    fingerprint INTEGER NOT NULL
+) STRICT;
+";
+
 /// Keys of `meta` in `log.db`. Values are framed by [`seal`].
 pub(crate) mod meta_key {
     /// [`super::Owner`].
@@ -164,6 +179,20 @@ pub(crate) fn public_keys(keys: &[Bytes]) -> Vec<Digest> {
 pub(crate) fn encode_entry(time: ClusterTime, kind: Kind) -> Bytes {
     let entry = Entry { format: ENTRY_FORMAT, cluster_time: time.as_millis(), kind: Some(kind) };
     tagged(TAG_ENTRY, &entry)
+}
+
+pub(crate) const fn history(step: Step) -> Kind {
+    Kind::History(HistoryStep { step: Some(step) })
+}
+
+/// The step in an encoded entry. Skips all other kinds of entries without decoding them.
+pub(crate) fn peek_history(payload: &[u8]) -> Option<Step> {
+    #[derive(Message)]
+    struct HistoryEntry {
+        #[prost(message, optional, tag = "30")]
+        history: Option<HistoryStep>,
+    }
+    HistoryEntry::decode(payload.get(1..)?).ok()?.history?.step
 }
 
 /// Encodes `tag`, then `message`.

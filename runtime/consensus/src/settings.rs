@@ -94,6 +94,9 @@ common::settings! {
         /// Every page of the member's databases is read and verified within this time, including pages that no query
         /// reads.
         pub scrub_period: Duration = Duration::from_secs(14 * 24 * 3600),
+        /// The pause after the members have compared all their tables. Within a comparison, the pause between two
+        /// slices is 5 % of this.
+        pub compare_period: Duration = Duration::from_secs(300),
     }
 }
 
@@ -138,6 +141,8 @@ common::settings! {
         /// Bytes of log kept for members that lag. Entries beyond this limit are purged even if `log_keep_entries`
         /// would keep them.
         pub log_keep_bytes: u64 = 256 << 20,
+        /// Rows in one slice of a comparison of the members' tables.
+        pub compared_rows_max: u32 = 20_000,
         /// The maximum number of active members. The group also keeps the records of up to this many deactivated
         /// members.
         pub members_max: usize = 64,

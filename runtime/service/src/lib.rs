@@ -21,6 +21,7 @@ pub mod transition;
 pub mod backup;
 pub mod cluster_levels;
 pub mod recovery;
+pub mod witness;
 
 pub mod counter;
 pub mod row;

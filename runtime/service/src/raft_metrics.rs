@@ -35,6 +35,8 @@ server::metrics! {
         snapshots_sent: ReadCounter = "dbfs_raft_snapshots_sent_total",
         /// Snapshots that replaced the state of the process.
         snapshots_installed: ReadCounter = "dbfs_raft_snapshots_installed_total",
+        /// Comparisons of all tables of the members that the process has finished as the leader.
+        comparisons: ReadCounter = "dbfs_raft_comparisons_total",
         /// Free space on the disk of the Raft log.
         free_bytes: ReadGauge = "dbfs_raft_free_bytes",
         /// Free space below which the group refuses commands that add data.
@@ -90,6 +92,7 @@ pub(crate) fn register_group<M: Machine>(registry: &Registry, group: &Group<M>) 
         metrics.fsync_seconds.set([], figures.fsync_time.as_secs_f64());
         metrics.snapshots_sent.set([], figures.snapshots_sent as f64);
         metrics.snapshots_installed.set([], figures.snapshots_installed as f64);
+        metrics.comparisons.set([], figures.comparisons as f64);
         if let Some((free, reserve)) = figures.space {
             metrics.free_bytes.set([], free as f64);
             metrics.reserve_bytes.set([], reserve as f64);

@@ -1,4 +1,5 @@
-//! The counters in which supernodes and clusters record a rebuild of their group ([`consensus::rebuild`]).
+//! The counters in which supernodes and clusters record a rebuild of their group ([`consensus::rebuild`]), or a
+//! divergence. After either, the tables may lack acknowledged changes.
 
 use consensus::RebuildContext;
 use rusqlite::Connection;
@@ -7,15 +8,30 @@ use crate::counter::Counter;
 
 /// The group's timeline.
 pub const TIMELINE: Counter = Counter("timeline");
+/// The value to which the latest divergence has raised the ids; 0 if there was none.
+pub const IDS_SKIPPED_TO: Counter = Counter("ids_skipped_to");
+/// Like [`IDS_SKIPPED_TO`], but 0 once an administrator has confirmed the divergence.
+pub const DIVERGENCE: Counter = Counter("divergence");
 /// 1 until an administrator confirms a rebuild. Until then, data that the rebuilt tables do not list is kept.
 const UNCONFIRMED: Counter = Counter("recovery_unconfirmed");
-/// 1 after a backup is restored, until an administrator confirms the restore. Until then, no space is reclaimed.
+/// 1 after a restore or a divergence, until an administrator confirms it. Until then, no space is reclaimed.
 const RECLAIM_PAUSED: Counter = Counter("reclaim_paused");
 
 /// Records the rebuild, and raises the counters in `ids` above every value that the lost history may have used.
 pub fn begin(tables: &Connection, at: &RebuildContext, ids: &[Counter]) -> rusqlite::Result<()> {
     ids.iter().chain([&TIMELINE]).try_for_each(|counter| counter.raise(tables, at.timeline.get()))?;
     if at.from_backup { pause_reclaim(tables) } else { require_confirmation(tables) }
+}
+
+/// Records a divergence, and raises the counters in `ids` to `first_id`.
+pub fn begin_divergence(tables: &Connection, first_id: u64, ids: &[Counter]) -> rusqlite::Result<()> {
+    ids.iter().chain([&IDS_SKIPPED_TO, &DIVERGENCE]).try_for_each(|counter| counter.raise(tables, first_id))?;
+    pause_reclaim(tables)
+}
+
+/// A number above the ids of every lost history.
+pub fn end_of_lost_ids(tables: &Connection) -> rusqlite::Result<u64> {
+    Ok(TIMELINE.get(tables)?.max(IDS_SKIPPED_TO.get(tables)?))
 }
 
 pub fn require_confirmation(tables: &Connection) -> rusqlite::Result<()> {
@@ -28,6 +44,10 @@ pub fn pause_reclaim(tables: &Connection) -> rusqlite::Result<()> {
 }
 
 pub fn confirm(tables: &Connection) -> rusqlite::Result<()> {
+    // Earlier builds write no such row, and the tables of all members must stay equal.
+    if DIVERGENCE.get(tables)? > 0 {
+        DIVERGENCE.set(tables, 0)?;
+    }
     UNCONFIRMED.set(tables, 0)?;
     RECLAIM_PAUSED.set(tables, 0)
 }

@@ -39,7 +39,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<Repl
         Some(Step::AdoptFiles(command)) => return Ok(Reply::Adopted(adopt::apply(at, &command)?)),
         Some(Step::CopyAgain(versions)) => recovery::mark_damaged(at.tables, number()?, &versions.ids)?,
         Some(Step::Confirm(_)) => recovery::confirm(at.tables, at.now)?,
-        Some(Step::Reopen(_) | Step::ClusterDiverged(_)) => recovery::reopen(at.tables)?,
+        Some(Step::ClusterDiverged(_)) => recovery::doubt_cluster(at.tables, number()?)?,
+        Some(Step::Reopen(_)) => recovery::reopen(at.tables)?,
         None => {}
     }
     Ok(Reply::Done(log::Done {}))

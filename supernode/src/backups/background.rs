@@ -28,6 +28,8 @@ const TIER_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) async fn refresh_metrics(context: Arc<Context>, _: Epoch) -> Result<Step, RpcError> {
     let status = context.backup_status().await?;
     *context.backups.last_status.lock() = status;
+    let divergences = context.divergences().await?;
+    *context.backups.divergences.lock() = divergences.len();
     let mut stores = BTreeMap::from_iter(context.kv_stores().await?.into_iter().map(|store| (store.name, false)));
     stores.extend(stranded::all(&context).await?.iter().map(|store| (stranded::name_of(store), true)));
     *context.backups.stranded_stores.lock() = stores;

@@ -1,6 +1,6 @@
 //! The status of backups and recoveries.
 
-use proto::backup::v1::BackupStatus;
+use proto::backup::v1::{BackupStatus, Divergence};
 use proto::error::RpcError;
 
 use crate::context::Context;
@@ -13,6 +13,17 @@ impl Context {
     /// The name under which a tier holds the backups of this installation.
     pub(crate) fn backup_group(&self) -> String {
         hex::encode(self.group.status().cluster_id.bytes())
+    }
+
+    /// The unconfirmed divergences of the supernodes, and of the clusters and stores that have reported.
+    pub(crate) async fn divergences(&self) -> Result<Vec<Divergence>, RpcError> {
+        let own = self.group.divergences().into_iter();
+        let mut all = Vec::from_iter(own.map(|record| Divergence { group: proto::SUPERNODES.to_owned(), ..record }));
+        let reports = self.reports.all(self.policy());
+        for cluster in self.active_clusters().await? {
+            all.extend(reports.get(&cluster.id).into_iter().flat_map(|report| report.status.divergences.clone()));
+        }
+        Ok(all)
     }
 
     /// `None` below level `BACKUPS`.

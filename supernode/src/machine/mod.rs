@@ -25,7 +25,7 @@ pub(crate) mod fixture;
 mod tests;
 
 use apply::apply;
-use consensus::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
+use consensus::{CommandContext, DivergenceContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 use growth::space_use;
 use proto::names_log::v1 as log;
 use rusqlite::Transaction;
@@ -39,6 +39,8 @@ use crate::model::{levels, schema};
 impl Machine for NamesMachine {
     type Command = log::Command;
     type Reply = log::Reply;
+
+    const HISTORY_LEVEL: Option<FeatureLevel> = Some(levels::SAFEGUARDS);
 
     fn level(&self) -> FeatureLevel {
         levels::LATEST
@@ -74,6 +76,10 @@ impl Machine for NamesMachine {
 
     fn start_timeline(&self, tx: &Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {
         recovery::start_timeline(tx, at)
+    }
+
+    fn hold_content(&self, tx: &Transaction<'_>, at: &DivergenceContext) -> rusqlite::Result<()> {
+        recovery::hold_content(tx, at)
     }
 
     fn apply(

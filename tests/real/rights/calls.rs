@@ -487,6 +487,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             ask!(RaftClient.install_snapshot(iter([raft::SnapshotPart { part }])))
         }
         "raft.v1.Raft/ReadIndex" => ask!(RaftClient.read_index(raft::ReadIndexRequest { envelope, applied: None })),
+        "raft.v1.Raft/Inspect" => ask!(RaftClient.inspect(raft::InspectRequest { envelope, digest_index: 0 })),
         "raft.v1.Raft/Announce" => ask!(RaftClient.announce(raft::AnnounceRequest {
             envelope,
             member: world.member.clone(),

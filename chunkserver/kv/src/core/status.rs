@@ -1,8 +1,10 @@
 //! Summarizes the reports of the nodes: as the status of each store, and as routing hints for the nodes.
 
+use proto::backup::v1::Divergence;
 use proto::kv::v1::{ReplicaState, ReplicaStatus, ShardStatus, StoreStatus};
 use proto::kv_log::v1::{Placement, ReplicaPlacement, ShardPlacement};
 use proto::nodes::v1::{KvDirectory, KvLostShard, KvNode, KvReplicaReport, KvReport};
+use service::backup::stored::shard_group;
 
 use super::loss;
 use super::nodes::{Availability, Nodes};
@@ -25,6 +27,23 @@ pub fn of_stores(placements: &[Placement], nodes: &Nodes) -> Vec<StoreStatus> {
         })
     };
     placements.iter().filter_map(of_store).collect()
+}
+
+/// The unconfirmed divergences of all shards, according to the most advanced replica of each.
+pub fn divergences(placements: &[Placement], nodes: &Nodes) -> Vec<Divergence> {
+    let mut found = Vec::new();
+    for placement in placements {
+        let store = placement.definition.as_ref().map_or("", |store| &store.name);
+        for (index, shard) in (0..).zip(&placement.shards) {
+            let reports = shard.replicas.iter().filter_map(|replica| nodes.report_of(replica));
+            let latest = nodes.leader_of(shard).or(reports.max_by_key(|it| (it.last_term, it.last_index)));
+            for record in latest.iter().flat_map(|report| &report.divergences) {
+                let node = record.name.rsplit_once('/').map_or("", |(node, _)| node);
+                found.push(Divergence { group: shard_group(store, index), name: node.to_owned(), ..record.clone() });
+            }
+        }
+    }
+    found
 }
 
 pub fn directory(placements: &[Placement], nodes: &Nodes) -> KvDirectory {

@@ -3,14 +3,14 @@
 //! Invariant (P4): a write applies at most once. The shard keeps the reply to each session's last write for as long as
 //! it accepts retries of that write.
 
-use consensus::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
+use consensus::{CommandContext, DivergenceContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 use proto::kv::v1::operation::Change;
 use proto::kv::v1::{Batch, Operation, Refusal, WriteId};
 use proto::kv_log::v1::{Command, Reply, Write};
 use rusqlite::{Connection, Transaction};
 
 use super::batch::{self, Failure, Keys, Sink};
-use super::tables::{self, BATCHES, Time, Totals};
+use super::tables::{self, BATCHES, SAFEGUARDS, Time, Totals};
 
 /// How long a write and its retries are accepted, counted from `born_millis` in the write's id.
 pub(super) const RETRY_WINDOW_MILLIS: u64 = 600_000;
@@ -24,8 +24,10 @@ impl Machine for ShardMachine {
     type Command = Command;
     type Reply = Reply;
 
+    const HISTORY_LEVEL: Option<FeatureLevel> = Some(SAFEGUARDS);
+
     fn level(&self) -> FeatureLevel {
-        BATCHES
+        SAFEGUARDS
     }
 
     fn level_of(command: &Command) -> FeatureLevel {
@@ -52,15 +54,23 @@ impl Machine for ShardMachine {
         tx.execute_batch(tables::SCHEMA)
     }
 
-    /// Skips the key versions of the lost history, which a client may still be watching.
     fn start_timeline(&self, tx: &Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {
-        let totals = Totals::read(tx)?;
-        Totals { version: totals.version.max(at.timeline.get()), ..totals }.write(tx)
+        skip_versions(tx, at.timeline.get())
+    }
+
+    fn hold_content(&self, tx: &Transaction<'_>, at: &DivergenceContext) -> rusqlite::Result<()> {
+        skip_versions(tx, at.first_id)
     }
 
     fn apply(&mut self, tx: &Transaction<'_>, at: &CommandContext, command: Command) -> rusqlite::Result<Reply> {
         apply(tx, at.now.as_millis(), &command)
     }
+}
+
+/// Skips the key versions of a lost history, which a client may still be watching.
+fn skip_versions(tables: &Connection, first: u64) -> rusqlite::Result<()> {
+    let totals = Totals::read(tables)?;
+    Totals { version: totals.version.max(first), ..totals }.write(tables)
 }
 
 fn all_operations(write: &Write) -> impl Iterator<Item = &Operation> {

@@ -36,6 +36,8 @@ INSERT INTO totals VALUES (0, 0, 0);
 
 /// Keys have versions and expire by the wall clock, and one command can hold several batches.
 pub(crate) const BATCHES: FeatureLevel = FeatureLevel::new(2);
+/// The replicas compare their histories and their tables.
+pub(crate) const SAFEGUARDS: FeatureLevel = FeatureLevel::new(3);
 
 /// Added by [`BATCHES`].
 pub(super) const BATCHES_SCHEMA: &str = "

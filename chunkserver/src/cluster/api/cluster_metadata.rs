@@ -14,8 +14,8 @@ use server::control::Peer;
 use super::examination;
 use super::find_unreadable;
 use super::strays;
-use crate::cluster::Cluster;
 use crate::cluster::store::recovery;
+use crate::cluster::{Cluster, divergences};
 
 const VERSIONS_MAX: u32 = 1000;
 
@@ -70,10 +70,12 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
         Some(Question::FindUnreadable(asked)) if asked.ids.len() <= VERSIONS_MAX as usize => {
             reply = find_unreadable::answer(&cluster, &leadership, asked.ids).await?;
         }
-        Some(Question::Confirm(_)) if overview.recovery_unconfirmed => {
-            examination::confirm(&cluster, &leadership).await?
+        Some(Question::Confirm(_)) => {
+            if overview.recovery_unconfirmed {
+                examination::confirm(&cluster, &leadership).await?;
+            }
+            divergences::confirm(&cluster, &leadership).await?;
         }
-        Some(Question::Confirm(_)) => {}
         Some(Question::StraysAfter(after)) => reply = strays::list(&cluster, leadership, after).await?,
         Some(Question::Rebuild(asked)) if asked.versions.len() <= strays::VERSIONS_MAX => {
             reply.versions = strays::rebuild(&cluster, leadership, asked).await?;

@@ -78,8 +78,11 @@ pub(crate) async fn heartbeat(
     }
     commit_replica_reports(&cluster, &leadership, &request).await?;
     record_verifications(&leadership, &topology, &request, cluster.clock.now());
-    let directory =
-        |_| kv::core::status::directory(&topology.stores, &kv_stores::nodes(&cluster, &leadership, &topology));
+    let directory = |_| {
+        let confirmed_divergences = leadership.confirmed_divergences.lock().clone();
+        let nodes = kv_stores::nodes(&cluster, &leadership, &topology);
+        wire::KvDirectory { confirmed_divergences, ..kv::core::status::directory(&topology.stores, &nodes) }
+    };
     Ok(wire::HeartbeatReply { kv: request.kv.map(directory), ..reply(&cluster, &leadership, node).await? })
 }
 

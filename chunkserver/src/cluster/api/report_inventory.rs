@@ -191,8 +191,11 @@ pub(crate) async fn report_inventory(
     // in the snapshot, in the tables, or in both.
     let unrecorded = leadership.uploads.unrecorded();
     let epoch = leadership.epoch;
+    // The epochs of a diverged history may be later than this one.
+    let skipped_to = cluster.overview.current().await?.ids_skipped_to;
     let in_flight = move |replica: &ReplicaId, item: &Item| {
-        chunk_of(replica.attempt()).epoch() > epoch || unrecorded.contains(&item.version.upload())
+        (chunk_of(replica.attempt()).epoch() > epoch && item.number.get() >= skipped_to)
+            || unrecorded.contains(&item.version.upload())
     };
     let items: Vec<(ReplicaId, Item)> = items.into_iter().filter(|(replica, item)| !in_flight(replica, item)).collect();
     // An upload that only the previous leader knew about can continue once its client has found this leader.
@@ -275,6 +278,7 @@ fn evaluate(
     let high_water = ClusterUploadSeq::new(counter::UPLOAD_NUMBER.get(connection)?);
     let mut judged = InventoryVerdict::default();
     let (timeline, is_unconfirmed) = (recovery::TIMELINE.get(connection)?, recovery::is_unconfirmed(connection)?);
+    let skipped_to = recovery::IDS_SKIPPED_TO.get(connection)?;
     let keeps_strays = !safeguard::allows(connection, Target::Strays(part.disk))?;
     let attempts: BTreeSet<AttemptId> = items.iter().map(|(replica, _)| chunk_of(replica.attempt())).collect();
     let chunks = chunk::versions_of(connection, &attempts)?;
@@ -293,7 +297,8 @@ fn evaluate(
             state: row.state,
             since: row.ended.unwrap_or(row.heard),
         });
-        if keeps_strays && !has_chunk && epoch.get() < timeline && item.number <= high_water {
+        let may_be_lost = epoch.get() < timeline || item.number.get() < skipped_to;
+        if keeps_strays && !has_chunk && may_be_lost && item.number <= high_water {
             judged.strays.insert(*replica);
         }
         match orphans::evaluate(*item, has_chunk, known, high_water, abandoned_before) {
@@ -301,7 +306,7 @@ fn evaluate(
             AttemptVerdict::Keep
                 if has_chunk && recorded.as_ref().is_some_and(|recorded| recorded.is_unrecorded(replica)) =>
             {
-                let is_old = replica.generation().get().max(epoch.get()) < timeline;
+                let is_old = may_be_lost && replica.generation().get() < timeline.max(skipped_to);
                 if !(part.is_held || is_old && is_unconfirmed) && is_surplus(connection, &topology, attempt)? {
                     let remaining = remaining::copies(connection, &topology, attempt, &[])?;
                     judged.surplus.push(PlannedDrop { item: *replica, remaining });
@@ -312,7 +317,7 @@ fn evaluate(
             AttemptVerdict::Keep => judged.settled += u64::from(has_chunk),
             AttemptVerdict::Dead if known.is_none() && epoch < certain_from => {}
             // The seal of this attempt may be among the log entries that were lost in the rebuild.
-            AttemptVerdict::Dead if keeps_strays && epoch.get() < timeline => {}
+            AttemptVerdict::Dead if keeps_strays && may_be_lost => {}
             AttemptVerdict::Dead => judged.dead.push(*replica),
             AttemptVerdict::NeverPlanned => judged.beyond.push(*replica),
         }

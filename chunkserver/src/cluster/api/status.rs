@@ -18,6 +18,7 @@ use super::locations::node_state;
 use crate::cluster::Cluster;
 use crate::cluster::core::data_paths::DataPaths;
 use crate::cluster::core::durability;
+use crate::cluster::divergences;
 use crate::cluster::duties;
 use crate::cluster::kv_stores;
 use crate::cluster::leadership::Leadership;
@@ -99,7 +100,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         erasure,
         tiers: tiers::report(cluster, leadership, &counted.tiering),
         stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)),
-        divergences: Vec::new(),
+        divergences: divergences::list(cluster, leadership, &topology),
     })
 }
 

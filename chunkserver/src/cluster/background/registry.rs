@@ -20,6 +20,7 @@ use tracing::{Instrument, Span};
 
 use crate::cluster::admin_orders;
 use crate::cluster::api::status;
+use crate::cluster::divergences;
 use crate::cluster::kv_stores;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::upload;
@@ -41,6 +42,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         tracing::warn!("no supernode is configured: nothing can be published (chunkserver.supernodes)");
         return Ok(Step::Done);
     }
+    let names_marks = divergences::names_marks(&cluster, &leadership).await?;
     let overview = cluster.overview.current().await?;
     let releases_recorded = overview.releases_recorded;
     let abandoned = match overview.has_unreported_abandons {
@@ -64,10 +66,11 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         stores_dropped,
         last_order: Some(leadership.recent_orders.lock().back().cloned().unwrap_or_default()),
         abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(),
-        names_marks: Vec::new(),
-        cluster_mark: None,
+        names_marks,
+        cluster_mark: cluster.group.mark(),
     };
     let reply = cluster.supernodes.heartbeat(&request).await?;
+    divergences::check_reply(&cluster, &leadership, &reply).await?;
     cluster.follow_names_timeline(leadership.epoch, &reply).await?;
     cluster.bind_names_group(leadership.epoch, reply.names_group_id).await?;
     leadership.replicates.store(reply.replicates, Ordering::Relaxed);

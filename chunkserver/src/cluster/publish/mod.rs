@@ -245,9 +245,13 @@ async fn request_publish(
         epoch: leadership.epoch.get(),
         items: items.collect(),
         outcomes_recorded: acknowledged.iter().map(|version| version.upload().get()).collect(),
-        cluster_mark: None,
+        cluster_mark: cluster.group.mark(),
     };
     let reply = cluster.supernodes.publish(&request).await?;
+    if reply.names_mark.is_some() {
+        leadership.names_witness.lock().record(reply.names_mark);
+        *leadership.published_mark.lock() = reply.names_mark;
+    }
     let in_order = reply.outcomes.len() == request.items.len()
         && reply.outcomes.iter().zip(&request.items).all(|(outcome, item)| outcome.upload_id == item.upload_id);
     if !in_order {

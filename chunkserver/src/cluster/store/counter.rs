@@ -21,6 +21,12 @@ pub(crate) const KEY: Counter = Counter("key");
 pub(crate) const RELEASES_RECORDED: Counter = Counter("releases_recorded");
 /// The latest timeline of the names group. Supernodes on earlier timelines are refused.
 pub(crate) const NAMES_TIMELINE: Counter = Counter("names_timeline");
+/// The latest divergence of the names group, as a number above the ids of its lost history.
+pub(crate) const NAMES_DIVERGENCE: Counter = Counter("names_divergence");
+/// The fields of a mark of the names group's history, on [`NAMES_TIMELINE`]. The index is 0 if there is none.
+pub(crate) const NAMES_MARK_INDEX: Counter = Counter("names_mark_index");
+pub(crate) const NAMES_MARK_FINGERPRINT: Counter = Counter("names_mark_fingerprint");
+pub(crate) const NAMES_MARK_ERA: Counter = Counter("names_mark_era");
 /// The revision of the tier policies that the supernodes have last reported.
 pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
 /// The position of the scan that queues every version for a lookup of its tier policy. The scan runs from the newest

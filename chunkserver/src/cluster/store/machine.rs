@@ -1,6 +1,6 @@
 //! Connects the state machine to the consensus crate.
 
-use consensus::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
+use consensus::{CommandContext, DivergenceContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::command::Command as C;
 use proto::tier_log::v1::{EndObject, Step as TierStep, step::Step};
@@ -24,6 +24,8 @@ impl Machine for ClusterMachine {
     type Command = log::Command;
     type Reply = log::Reply;
 
+    const HISTORY_LEVEL: Option<FeatureLevel> = Some(cluster_levels::SAFEGUARDS);
+
     fn level(&self) -> FeatureLevel {
         cluster_levels::LATEST
     }
@@ -40,6 +42,7 @@ impl Machine for ClusterMachine {
             C::BindNamesGroup(_) => cluster_levels::NAMES_BINDING,
             C::ConfirmRecovery(it) if !it.examined_disks.is_empty() => cluster_levels::SAFEGUARDS,
             C::ReopenRecovery(_) => cluster_levels::SAFEGUARDS,
+            C::FollowNames(it) if it.names_mark.is_some() || it.names_divergence != 0 => cluster_levels::SAFEGUARDS,
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => cluster_levels::RECOVERY,
             C::PlaceStore(placement) => super::kv_placement::level_of(placement),
             C::Tier(TierStep { step: Some(Step::Scrubbed(_)) }) => cluster_levels::SAFEGUARDS,
@@ -113,6 +116,10 @@ impl Machine for ClusterMachine {
 
     fn start_timeline(&self, tx: &Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {
         super::recovery::start_timeline(tx, at)
+    }
+
+    fn hold_content(&self, tx: &Transaction<'_>, at: &DivergenceContext) -> rusqlite::Result<()> {
+        super::recovery::hold_content(tx, at)
     }
 
     fn apply(

@@ -1,6 +1,7 @@
 //! Scalar values that the leader's loops and replies need frequently, read together.
 
 use common::time::ClusterTime;
+use proto::backup::v1::HistoryMark;
 use rusqlite::Connection;
 
 use super::key::{self, KeyRow};
@@ -22,6 +23,9 @@ pub(crate) struct Overview {
     pub(crate) uploads_open: u64,
     pub(crate) releases_recorded: u64,
     pub(crate) names_timeline: u64,
+    pub(crate) names_divergence: u64,
+    pub(crate) names_mark: Option<HistoryMark>,
+    pub(crate) ids_skipped_to: u64,
     pub(crate) recovery_unconfirmed: bool,
     pub(crate) has_drop_orders: bool,
     pub(crate) has_copies_in_progress: bool,
@@ -45,6 +49,9 @@ impl Overview {
             uploads_open: counter::UPLOADS_OPEN.get(tables)?,
             releases_recorded: counter::RELEASES_RECORDED.get(tables)?,
             names_timeline: counter::NAMES_TIMELINE.get(tables)?,
+            names_divergence: counter::NAMES_DIVERGENCE.get(tables)?,
+            names_mark: super::recovery::names_mark(tables)?,
+            ids_skipped_to: service::recovery::IDS_SKIPPED_TO.get(tables)?,
             recovery_unconfirmed: service::recovery::is_unconfirmed(tables)?,
             has_drop_orders: drop_order::exists(tables)?,
             has_copies_in_progress: !replica::attempts_being_written(tables, 1)?.is_empty(),

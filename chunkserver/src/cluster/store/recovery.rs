@@ -1,9 +1,9 @@
-//! Realigns the tables with the disks and with the supernodes after one of the groups was rebuilt.
+//! Realigns the tables with the disks and with the supernodes after one of the groups was rebuilt or has diverged.
 
 use common::ids::VersionId;
 use common::lifecycle::{Replica, ReplicaEvent, Version};
-use consensus::RebuildContext;
-use proto::backup::v1::StoredVersion;
+use consensus::{DivergenceContext, RebuildContext};
+use proto::backup::v1::{HistoryMark, StoredVersion};
 use proto::cluster_log::v1 as log;
 use rusqlite::Connection;
 use service::recovery;
@@ -44,6 +44,16 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     Ok(())
 }
 
+/// Treats the running group like a restored one: unrecorded chunks and tier objects may belong to lost seals.
+pub(super) fn hold_content(tables: &Connection, at: &DivergenceContext) -> rusqlite::Result<()> {
+    if !recovery::is_unconfirmed(tables)? {
+        counter::TIER_OBJECT_AT_REBUILD.set(tables, counter::TIER_OBJECT.get(tables)?)?;
+    }
+    let ids = [counter::UPLOAD_NUMBER, counter::GENERATION, counter::TIER_OBJECT];
+    recovery::begin_divergence(tables, at.first_id.max(counter::UPLOAD_NUMBER.get(tables)?), &ids)?;
+    safeguard::forget_examined(tables)
+}
+
 pub(super) fn confirm(tables: &Connection, command: &log::ConfirmRecovery) -> rusqlite::Result<()> {
     for disk in id_list::decode(&command.examined_disks) {
         safeguard::record_examined(tables, disk)?;
@@ -60,21 +70,49 @@ pub(crate) fn refused_after(
 ) -> rusqlite::Result<Vec<(VersionId, u64)>> {
     let query = "SELECT version, size FROM versions WHERE marking = 1 AND version > ?1 AND version < ?2
                  AND state = 3 AND marked_to = 0 ORDER BY version LIMIT ?3";
-    row::all(tables, query, (sql(after), sql(counter::NAMES_TIMELINE.get(tables)?), limit))
+    let end = counter::NAMES_TIMELINE.get(tables)?.max(counter::NAMES_DIVERGENCE.get(tables)?);
+    row::all(tables, query, (sql(after), sql(end), limit))
 }
 
 /// Records the supernodes' timeline, and skips the releases that the supernodes can no longer send. The affected
 /// versions are released again when an administrator confirms the rebuild.
 pub(super) fn follow_names_timeline(tables: &Connection, command: &log::FollowNames) -> rusqlite::Result<()> {
     let known = counter::NAMES_TIMELINE.get(tables)?;
-    if command.names_timeline < known || command.names_timeline.max(command.releases_forgotten) > NUMBER_MAX {
+    let numbers = [command.names_timeline, command.releases_forgotten, command.names_divergence];
+    if command.names_timeline < known || numbers.iter().any(|number| *number > NUMBER_MAX) {
         return Ok(());
     }
     if command.names_timeline > known && command.reclaim_paused {
         recovery::pause_reclaim(tables)?;
     }
+    if command.names_divergence > counter::NAMES_DIVERGENCE.get(tables)? {
+        counter::NAMES_DIVERGENCE.set(tables, command.names_divergence)?;
+        recovery::pause_reclaim(tables)?;
+    }
+    match command.names_mark.filter(|mark| mark.timeline == command.names_timeline && mark.index <= NUMBER_MAX) {
+        Some(mark) => {
+            counter::NAMES_MARK_INDEX.set(tables, mark.index)?;
+            counter::NAMES_MARK_FINGERPRINT.set(tables, mark.fingerprint.into())?;
+            counter::NAMES_MARK_ERA.set(tables, mark.era.into())?;
+        }
+        None if command.names_timeline > known && names_mark(tables)?.is_some() => {
+            counter::NAMES_MARK_INDEX.set(tables, 0)?;
+        }
+        None => {}
+    }
     counter::NAMES_TIMELINE.set(tables, command.names_timeline)?;
     counter::RELEASES_RECORDED.raise(tables, command.releases_forgotten)
+}
+
+/// A mark of the supernodes' history that covers this cluster's publications.
+pub(super) fn names_mark(tables: &Connection) -> rusqlite::Result<Option<HistoryMark>> {
+    let mark = HistoryMark {
+        timeline: counter::NAMES_TIMELINE.get(tables)?,
+        index: counter::NAMES_MARK_INDEX.get(tables)?,
+        fingerprint: counter::NAMES_MARK_FINGERPRINT.get(tables)? as u32,
+        era: counter::NAMES_MARK_ERA.get(tables)? as u32,
+    };
+    Ok((mark.index > 0).then_some(mark))
 }
 
 /// The first `limit` sealed or published versions above `after`.

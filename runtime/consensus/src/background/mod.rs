@@ -9,12 +9,16 @@
 //! | `voters` | 500 ms | the leader | adds, promotes, replaces and removes members |
 //! | `levels` | 1 s | the leader | raises the feature level once all members know a higher one |
 //! | `presence` | 1 s | every member | announces this member's record; learns the addresses of others |
-//! | `fencing` | 2 s | every member | stops this member if the group was rebuilt without it |
+//! | `fencing` | 2 s | every member | stops this member if the group was rebuilt without it, or if it has diverged |
+//! | `divergences` | 500 ms | the leader | commits `BeginEra`, and records the members with another history |
+//! | `comparison` | `timings.compare_period` | the leader | records the members with other tables |
 //! | `maintenance` | 1 s | every member | fsyncs the state, purges the log, scrubs pages, measures disk space |
 //! | `ticks` | `timings.heartbeat` | the leader | sends heartbeats |
 //! | `roles` | on each change of Raft's metrics | every member | wakes the loops that depend on the role |
 //! | `publish` | on each change, and every 500 ms | every member | the status that watchers receive |
 
+pub(crate) mod comparison;
+pub(crate) mod divergences;
 pub(crate) mod elections;
 pub(crate) mod fencing;
 pub(crate) mod leadership;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use common::shutdown::Shutdown;
 use tokio::sync::watch;
 
+use crate::background::comparison::Comparison;
 use crate::background::elections::ElectionTimer;
 use crate::background::maintenance::Maintenance;
 use crate::background::presence::Presence;
-use crate::background::{fencing, leadership, levels, probes, publish, roles, ticks, voters, watchdog};
+use crate::background::{divergences, fencing, leadership, levels, probes, publish, roles, ticks, voters, watchdog};
 use crate::member::start::StartedMember;
 use crate::propose::log_proposer::LogProposer;
 use crate::settings::Settings;
@@ -43,6 +44,12 @@ pub(super) fn spawn_loops(
         random: settings.random.clone(),
         elects_after: started.elects_after,
     };
+    let comparison = Comparison {
+        settings: settings.clone(),
+        proposer: proposer.clone(),
+        peers: Arc::clone(&started.peers),
+        check: Arc::clone(&started.gate.history),
+    };
     let (status, watched) = watch::channel(proposer.member_view.status());
     let roles = roles::watch_changes(&proposer.raft);
     let publish =
@@ -58,6 +65,8 @@ pub(super) fn spawn_loops(
     spawn(loops, presence.run());
     spawn(loops, fencing::run(settings.clone(), Arc::clone(&proposer.member_view), Arc::clone(&started.peers)));
     spawn(loops, maintenance.run());
+    spawn(loops, divergences::run(proposer.clone(), Arc::clone(&started.gate.history), settings.random.clone()));
+    spawn(loops, comparison.run());
     // `publish` outlives the other loops. It runs until Raft has stopped, so that it can report the final status.
     tokio::spawn(publish);
     watched

@@ -202,10 +202,10 @@ impl DataDir {
         self.clear_failure_marker()
     }
 
-    /// Moves the log and the state machine, if any, to a subdirectory. The subdirectory is named after the new
-    /// `timeline`.
-    pub(crate) fn set_stores_aside(&self, timeline: u64) -> io::Result<()> {
-        let aside = self.path.join(format!("superseded-{timeline}"));
+    /// Moves the log and the state machine, if any, to a subdirectory. It is named after `number`: the new timeline, or
+    /// the log index of a divergence.
+    pub(crate) fn set_stores_aside(&self, number: u64) -> io::Result<()> {
+        let aside = self.path.join(format!("superseded-{number}"));
         for entry in std::fs::read_dir(&self.path)? {
             let name = entry?.file_name();
             if STORES.iter().any(|store| name.to_string_lossy().starts_with(store)) {
@@ -273,7 +273,7 @@ impl DataDir {
     }
 }
 
-fn read_identity(path: &Path) -> io::Result<Identity> {
+pub(crate) fn read_identity(path: &Path) -> io::Result<Identity> {
     schema::unseal("its identity", &std::fs::read(path.join(IDENTITY))?)
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod fence;
 pub(crate) mod founding;
 pub(crate) mod integrity;
 pub(crate) mod own_key;
+pub(crate) mod quarantine;
 pub(crate) mod restore;
 pub(crate) mod start;
 

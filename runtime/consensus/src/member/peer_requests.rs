@@ -95,7 +95,9 @@ impl PeerRequestHandler for MemberRequests {
                 let reason = format!("node {} {WAS_RETIRED}", node.get());
                 Err(Error::Retired { node, refusal: Box::new(Error::Refused { reason }) })
             }
-            ApplyResult::Applied | ApplyResult::Commands(_) | ApplyResult::Announced(_) => Err(Error::OutcomeUnknown),
+            ApplyResult::Applied | ApplyResult::AppliedAt(_) | ApplyResult::Commands(_) | ApplyResult::Announced(_) => {
+                Err(Error::OutcomeUnknown)
+            }
         }
     }
 
@@ -120,7 +122,9 @@ impl PeerRequestHandler for MemberRequests {
             .map_err(|_| Error::OutcomeUnknown)??
         {
             ApplyResult::Announced(announced) => Ok(announced),
-            ApplyResult::Applied | ApplyResult::Commands(_) | ApplyResult::Joined(_) => Err(Error::OutcomeUnknown),
+            ApplyResult::Applied | ApplyResult::AppliedAt(_) | ApplyResult::Commands(_) | ApplyResult::Joined(_) => {
+                Err(Error::OutcomeUnknown)
+            }
         }
     }
 

@@ -66,6 +66,7 @@ pub async fn restore_member(
             });
         }
     }
+    let diverged_at = before.as_ref().map_or(0, |before| before.diverged_at);
     let is_another = |before: &Identity| before.node != 0 && before.node != node.get();
     let restored = Restored {
         name: known.map(|known| known.name.clone()),
@@ -83,6 +84,7 @@ pub async fn restore_member(
             cluster: Bytes::copy_from_slice(cluster.bytes()),
             node: node.get(),
             timeline: described.timeline,
+            diverged_at,
             ..Identity::default()
         })?;
     }

@@ -44,6 +44,7 @@ use crate::member::founding::{find_group, peer_addresses};
 use crate::member::health::Health;
 use crate::member::integrity;
 use crate::member::own_key::OwnKey;
+use crate::member::quarantine;
 use crate::member::space::MemberSpace;
 use crate::raft::Raft;
 use crate::schema::{self, IDENTITY_FORMAT, Identity, LOG_FORMAT, Owner, Stage};
@@ -52,8 +53,8 @@ use crate::state::StateMachine;
 use crate::status::MemberRecord;
 use crate::timeline::Timeline;
 use crate::transport::{
-    self, AnnouncedTransfer, Elections, EntryCheck, KnownFormats, MemberKeys, MessageFilter, Pacing, PeerNetwork,
-    Peers, PlausibleProgress, Probation, RefusalLog, SeedClient, encode_record,
+    self, AnnouncedTransfer, Elections, EntryCheck, HistoryCheck, KnownFormats, MemberKeys, MessageFilter, Pacing,
+    PeerNetwork, Peers, PlausibleProgress, Probation, RefusalLog, SeedClient, encode_record,
 };
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -89,7 +90,8 @@ pub(crate) async fn start<M: Machine>(settings: &Settings, machine: M) -> Result
         level: machine.level(),
     };
     let (state, log) = open_stores(settings, machine, &identified, &health)?;
-    run(settings, identified, health, state, log, known).await
+    let history = Arc::new(HistoryCheck::new(log.clone(), Arc::clone(&state.shared), M::HISTORY_LEVEL));
+    run(settings, identified, health, state, log, known, history).await
 }
 
 /// A member before its stores are open.
@@ -128,6 +130,12 @@ fn identify(settings: &Settings) -> BoxFuture<'_, Result<IdentifiedMember, Error
                 // The first start was interrupted before this member contacted any other, and its files may be damaged.
                 directory.remove_stores().map_err(|error| refusal(directory.path(), error))?;
                 identity
+            }
+            Stage::Member if identity.diverged_at != 0 => {
+                let settings = quarantine::wait_for_confirmation(settings, &seed, &directory, &identity).await?;
+                directory.set_stores_aside(identity.diverged_at).map_err(|error| refusal(directory.path(), error))?;
+                let identity = Identity { diverged_at: 0, ..identity };
+                rejoin(&settings, &seed, &directory, identity, &record, quarantine::REASON).await?
             }
             Stage::Member => match find_loss(&directory, &identity) {
                 Ok(None) => match fence::check_startup(settings, &seed, &directory, &identity).await? {
@@ -314,6 +322,7 @@ fn run(
     state: StateMachine,
     log: LogStore,
     known: KnownFormats,
+    history: Arc<HistoryCheck>,
 ) -> BoxFuture<'_, Result<StartedMember, Error>> {
     Box::pin(async move {
         let IdentifiedMember { directory, identity, own_key, seed } = identified;
@@ -345,6 +354,7 @@ fn run(
         let probation = Arc::new(Probation::begin(settings, Arc::clone(&peers), position, Arc::clone(&timekeeper)));
         let pacing = Arc::new(Pacing::new(settings.clock.clone()));
         let links = PeerNetwork {
+            history: Arc::clone(&history),
             pacing: Arc::clone(&pacing),
             probation: Arc::clone(&probation),
             transfer: Arc::clone(&transfer),
@@ -362,6 +372,7 @@ fn run(
         let raft = Raft::new(identity.node, config, links, log.clone(), state.clone())
             .await
             .map_err(|fatal| directory.fail_start(fatal))?;
+        history.metrics.get_or_init(|| raft.metrics());
         // By now Raft has applied all entries that this member knows to be committed.
         peers.keys.read_log(log.clone()).await.map_err(|error| directory.fail_start(error))?;
         if identity.stage() == Stage::Founding && log.is_pristine() {
@@ -378,6 +389,7 @@ fn run(
         let refusal_log = Arc::new(RefusalLog::new(settings.clock.clone(), settings.label.clone()));
         let elections = Elections::new(Arc::clone(&peers), log.clone(), settings.clock.clone());
         let gate = MessageFilter {
+            history,
             raft: raft.clone(),
             peers: Arc::clone(&peers),
             progress,

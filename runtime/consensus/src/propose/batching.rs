@@ -118,7 +118,9 @@ fn send_replies<R: Send + 'static>(replies: Replies<R>, outcome: Result<ApplyRes
         Ok(ApplyResult::Commands(outcomes)) => {
             outcomes.downcast::<Vec<Outcome<R>>>().map_err(|_| Error::OutcomeUnknown)
         }
-        Ok(ApplyResult::Applied | ApplyResult::Joined(_) | ApplyResult::Announced(_)) => Err(Error::OutcomeUnknown),
+        Ok(ApplyResult::Applied | ApplyResult::AppliedAt(_) | ApplyResult::Joined(_) | ApplyResult::Announced(_)) => {
+            Err(Error::OutcomeUnknown)
+        }
         Err(error) => Err(error),
     };
     match outcomes {

@@ -151,8 +151,10 @@ impl LeaderReadIndex {
             return self.here.index().await;
         }
         let mut client = self.peers.client(leader)?;
-        let mut request =
-            tonic::Request::new(pb::ReadIndexRequest { envelope: self.peers.identity.envelope(leader), applied: None });
+        let mut request = tonic::Request::new(pb::ReadIndexRequest {
+            envelope: self.peers.identity.envelope(leader),
+            applied: self.proposer.member_view.state.mark(),
+        });
         request.set_timeout(self.limit + self.peers.liveness.allowance());
         tokio::select! {
             biased;

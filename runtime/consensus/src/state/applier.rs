@@ -24,9 +24,11 @@ use tokio::sync::mpsc;
 use crate::blocking::spawn_thread;
 use crate::engine::{self, ApplyResult, Entry, JoinRefusal, Outcome, Payload, SnapshotMeta};
 use crate::error::Error;
+use crate::history::fingerprints::Link;
+use crate::history::{self, records};
 use crate::log::entry_bytes;
 use crate::machine::{CommandContext, FeatureLevel, Machine};
-use crate::schema::{self, Kind, Leadership, Position, STATE_FORMAT};
+use crate::schema::{self, Kind, Leadership, Position, STATE_FORMAT, Step};
 use crate::simulation::{self, Bug};
 use crate::sqlite::{self, Sync, failure};
 use crate::state::files::with_suffix;
@@ -58,8 +60,11 @@ const TRANSACTION_BYTES_MAX: usize = 4 << 20;
 struct Changes {
     membership: bool,
     members: bool,
-    /// Number of `Tick` entries, which change nothing but the time.
+    history: bool,
+    /// Number of entries that change none of the layer's tables, and leave the group idle.
     ticks: usize,
+    /// The fingerprints of the entries.
+    links: Vec<Link>,
 }
 
 impl<M: Machine> Applier<M> {
@@ -107,7 +112,14 @@ impl<M: Machine> Applier<M> {
         })
     }
 
+    fn load_history(&self, shared: &Shared) -> io::Result<()> {
+        *shared.fingerprints.lock() = history::tables::load(&self.connection, &self.position).map_err(failure)?;
+        shared.publish_history(&self.position);
+        Ok(())
+    }
+
     pub(crate) fn spawn(self, jobs: mpsc::Receiver<Job>, shared: Arc<Shared>) -> io::Result<()> {
+        self.load_history(&shared)?;
         spawn_thread("raft-apply", async move || self.run(jobs, &shared).await)
     }
 
@@ -265,6 +277,7 @@ impl<M: Machine> Applier<M> {
         self.position = position;
         self.membership = membership;
         let (applied, members) = self.position_and_members()?;
+        self.load_history(shared)?;
         shared.readers.move_to(path);
         shared.readers.release();
         shared.visible.send_replace(applied.log_id.map(|id| id.index()));
@@ -400,6 +413,10 @@ impl<M: Machine> Batch<'_, M> {
                 answers.push((responder, answer));
             }
         }
+        shared.extend_history(&self.changes.links);
+        if self.changes.history || self.changes.members {
+            shared.publish_history(self.position);
+        }
         if self.changes.members {
             shared.members.send_replace(tables::members(self.tx)?);
         }
@@ -430,6 +447,7 @@ impl<M: Machine> Batch<'_, M> {
         let log_id = entry.log_id();
         let index = log_id.index();
         let within = |error: io::Error| io::Error::new(error.kind(), format!("log entry {index}: {error}"));
+        self.changes.links.push(history::tables::append(self.tx, self.position, &entry).map_err(failure)?);
         let answer = match entry.payload {
             EntryPayload::Blank => ApplyResult::Applied,
             EntryPayload::Membership(membership) => {
@@ -463,6 +481,9 @@ impl<M: Machine> Batch<'_, M> {
                 }
                 self.changes.members = true;
                 let joined = tables::join(self.tx, at.index, self.position.timeline, join).map_err(failure)?;
+                if let Ok(node) = joined {
+                    records::record_join(self.position, node);
+                }
                 return Ok(ApplyResult::Joined(joined.map(NodeId::new)));
             }
             Kind::Announce(announce) => {
@@ -489,7 +510,15 @@ impl<M: Machine> Batch<'_, M> {
                 tables::set_vote_policy(self.tx, set.node, set.policy).map_err(failure)?;
             }
             Kind::RaiseLevel(raise) => self.raise_level(FeatureLevel::new(raise.level))?,
-            Kind::History(_) => {}
+            Kind::History(history) => {
+                if let Some(step) = history.step {
+                    self.changes.history = true;
+                    self.changes.ticks += usize::from(!matches!(step, Step::Record(_)));
+                    records::apply(self.machine, self.tx, self.position, self.membership, at.index, step)
+                        .map_err(failure)?;
+                }
+                return Ok(ApplyResult::AppliedAt(at.index));
+            }
             Kind::Tick(_) => self.changes.ticks += 1,
         }
         Ok(ApplyResult::Applied)

@@ -13,6 +13,7 @@
 //! (`background/maintenance.rs`).
 
 mod applier;
+mod digests;
 mod files;
 mod job;
 mod level_cache;
@@ -42,8 +43,10 @@ use common::encryption::Cipher;
 use common::ids::{ClusterId, Digest};
 use common::time::Clock;
 use futures::{Stream, StreamExt};
+use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::blocking::blocking;
@@ -129,6 +132,11 @@ impl StateMachine {
             free_pages: FreePages::default(),
             limits: settings.limits,
             members: watch::Sender::new(members),
+            fingerprints: Mutex::default(),
+            divergences: watch::Sender::default(),
+            compared: Mutex::default(),
+            digest: Mutex::default(),
+            digesting: Arc::default(),
             durable,
             health,
             transfers: Transfers::default(),
@@ -148,6 +156,7 @@ impl StateMachine {
 
     /// Stops the applying thread after all queued work. Returns when the file is closed.
     pub(crate) async fn close(&self) {
+        let _digesting = self.shared.digesting.lock().await;
         let (done, closed) = oneshot::channel();
         if self.jobs.send(Job::Close { done }).await.is_ok() {
             let _ = closed.await;
@@ -217,11 +226,16 @@ impl RaftStateMachine<Types> for StateMachine {
             if let openraft::EntryPayload::Normal(payload) = &entry.payload {
                 bytes += payload.0.len();
             }
+            let index = entry.index();
+            let step = engine::history_step(&entry);
             batch.push((entry, responder));
-            if batch.len() >= BATCH_ENTRIES_MAX || bytes >= BATCH_BYTES_MAX {
+            if step.is_some() || batch.len() >= BATCH_ENTRIES_MAX || bytes >= BATCH_BYTES_MAX {
                 let entries = std::mem::take(&mut batch);
                 bytes = 0;
                 self.run(|done| Job::Apply { entries, done }).await?;
+            }
+            if let Some(schema::Step::CompareTables(slice)) = step {
+                digests::begin(&self.shared, index, slice).await;
             }
         }
         if batch.is_empty() {

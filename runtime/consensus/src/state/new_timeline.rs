@@ -11,6 +11,7 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, params};
 
 use crate::engine::Entry;
+use crate::history;
 use crate::machine::{Machine, RebuildContext};
 use crate::schema::{self, Identity, LogId, Membership, Position, Record, Voters};
 use crate::sqlite::{self, Sync, failure};
@@ -66,6 +67,7 @@ impl<M: Machine> StagedState<M> {
         tables::migrate(&self.machine, &tx, &mut self.position, self.machine.level()).map_err(failure)?;
         let level = self.machine.level().get();
         self.machine.start_timeline(&tx, at).map_err(failure)?;
+        history::tables::clear(&tx, &mut self.position).map_err(failure)?;
         if !keep_only(&tx, at, own, &Record { level, ..record.clone() }).map_err(failure)? {
             return Err(schema::invalid("this member was decommissioned: use another one"));
         }

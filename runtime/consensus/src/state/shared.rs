@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use common::ids::LogIndex;
 use common::time::ClusterTime;
+use parking_lot::Mutex;
+use proto::backup::v1::{Divergence, HistoryMark};
 use tokio::sync::{mpsc, watch};
 
 use crate::blocking::blocking;
@@ -13,9 +15,11 @@ use crate::engine::{LogId, StoredMembership};
 use crate::error::Error;
 use crate::figures::Events;
 use crate::free_pages::FreePages;
+use crate::history::digest::SliceDigest;
+use crate::history::fingerprints::{Fingerprints, Link, Verdict};
 use crate::machine::FeatureLevel;
 use crate::member::health::Health;
-use crate::schema::Leadership;
+use crate::schema::{CompareTables, Leadership, Position};
 use crate::settings::Limits;
 use crate::state::files::Files;
 use crate::state::job::Job;
@@ -46,6 +50,15 @@ pub(crate) struct Shared {
     pub(super) limits: Limits,
     /// The committed members, by id.
     pub(crate) members: watch::Sender<Arc<[MemberRow]>>,
+    /// Guards the history of the applied entries. It is never behind `position`.
+    pub(crate) fingerprints: Mutex<Fingerprints>,
+    pub(crate) divergences: watch::Sender<Vec<Divergence>>,
+    /// Guards the slice of the latest comparison.
+    pub(crate) compared: Mutex<CompareTables>,
+    /// Guards the latest digest, and the log index of its entry.
+    pub(super) digest: Mutex<Option<(u64, SliceDigest)>>,
+    /// Held while a digest has the database open.
+    pub(super) digesting: Arc<tokio::sync::Mutex<()>>,
     pub(crate) durable: Arc<AtomicU64>,
     pub(crate) health: Health,
     pub(crate) transfers: Transfers,
@@ -73,6 +86,31 @@ impl AppliedPosition {
 }
 
 impl Shared {
+    pub(crate) fn mark(&self) -> Option<HistoryMark> {
+        self.fingerprints.lock().mark()
+    }
+
+    pub(crate) fn check_mark(&self, mark: &HistoryMark) -> Verdict {
+        self.fingerprints.lock().check(mark)
+    }
+
+    pub(crate) fn digest_at(&self, index: u64) -> Option<SliceDigest> {
+        self.digest.lock().clone().filter(|(at, _)| *at == index).map(|(_, digest)| digest)
+    }
+
+    pub(super) fn extend_history(&self, links: &[Link]) {
+        let mut fingerprints = self.fingerprints.lock();
+        links.iter().for_each(|link| fingerprints.push(*link));
+    }
+
+    pub(super) fn publish_history(&self, position: &Position) {
+        let history = position.history.clone().unwrap_or_default();
+        *self.compared.lock() = history.compared.unwrap_or_default();
+        if *self.divergences.borrow() != history.divergences {
+            self.divergences.send_replace(history.divergences);
+        }
+    }
+
     /// Runs `query` on tables that have everything that was applied before this call.
     pub(crate) async fn query(&self, kind: QueryKind, query: AnyQuery) -> Outcome {
         let applied = self.position.borrow().log_id.map(|id| id.index());

@@ -25,7 +25,7 @@ const BACKUP_PAGES: i32 = 4096;
 const HASHED_BYTES: u64 = 256 << 10;
 
 pub(crate) struct PinnedState {
-    connection: Connection,
+    pub(super) connection: Connection,
     directory: PathBuf,
     cipher: Cipher,
     /// Bytes of disk space that a copy must leave free.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use common::encryption::Cipher;
 use common::time::Clock;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, TryFutureExt};
 use futures::stream::{BoxStream, Stream, StreamExt};
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::base::{BoxFuture as RaftFuture, BoxStream as RaftStream};
@@ -32,6 +32,7 @@ use crate::state::{self, SnapshotFile};
 use crate::transport::SNAPSHOT_PART_BYTES;
 use crate::transport::elections::AnnouncedTransfer;
 use crate::transport::heartbeats::{Heartbeats, ReplyStream, RpcResult};
+use crate::transport::history_check::HistoryCheck;
 use crate::transport::pacing::{Pace, Pacing};
 use crate::transport::peers::{Client, Peers};
 use crate::transport::plausible_progress::PlausibleProgress;
@@ -48,6 +49,7 @@ const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct PeerNetwork {
     pub(crate) peers: Arc<Peers>,
+    pub(crate) history: Arc<HistoryCheck>,
     pub(crate) pacing: Arc<Pacing>,
     pub(crate) progress: Arc<PlausibleProgress>,
     pub(crate) timekeeper: Arc<Timekeeper>,
@@ -133,6 +135,11 @@ impl PeerConnection {
         }
     }
 
+    /// Fails unless the history of the member is part of that of this leader.
+    fn inspect(&self, vote: &Vote) -> BoxFuture<'_, Result<(), Status>> {
+        Box::pin(self.links.history.inspect(&self.links.peers, self.target, vote.leader_id.term))
+    }
+
     async fn ask_vote(
         &self,
         request: &VoteRequest<Types>,
@@ -145,6 +152,13 @@ impl PeerConnection {
         let mut client = self.client()?;
         let request = wire::encode_vote_request(&self.links.peers.identity, self.target, request, rehearsal);
         let reply = self.call_with_timeout(RPCTypes::Vote, option, client.vote(request)).await?;
+        if reply.granted && !self.links.history.contains(reply.applied).await.map_err(unreachable)? {
+            tracing::warn!(
+                node = self.target,
+                "ignored the vote of a member that has applied entries which this one lacks"
+            );
+            return Err(unreachable("the voter has another history"));
+        }
         let reply = wire::decode_vote_reply(&reply).map_err(|status| to_rpc_error(&status))?;
         self.links.check_reply(self.target, &reply.vote)?;
         Ok(reply)
@@ -168,6 +182,7 @@ impl PeerConnection {
             let Some(first) = first else {
                 return Ok(futures::stream::empty().boxed());
             };
+            let inspecting = link.inspect(&first.vote);
             let input = futures::stream::iter([first]).chain(rest).boxed();
             let mut client = link.client()?;
             let links = link.links.clone();
@@ -182,6 +197,7 @@ impl PeerConnection {
             });
             let requests: BoxStream<'static, pb::AppendRequest> = Box::pin(requests);
             let calling: BoxFuture<'_, _> = Box::pin(client.append(requests));
+            let calling: BoxFuture<'_, _> = Box::pin(inspecting.and_then(|()| calling));
             let replies = link.call_with_timeout(RPCTypes::AppendEntries, &option, calling).await?;
             let results = replies.map(move |reply| -> RpcResult<_> {
                 let reply = reply.map_err(|status| to_rpc_error(&status))?;
@@ -210,6 +226,10 @@ impl PeerConnection {
         let SnapshotFile::Outgoing(outgoing) = snapshot.snapshot else {
             return Err(to_streaming_error(&io::Error::other("this is not an outgoing snapshot")));
         };
+        if self.links.history.is_excluded(self.target) {
+            return Err(unreachable("the member has diverged").into());
+        }
+        self.inspect(vote).await.map_err(|status| to_rpc_error(&status))?;
         let copy = outgoing.copy().await.map_err(|error| to_streaming_error(&error))?;
         // Keeps the copy for other members, and for a retry if this transfer breaks off.
         let transfers = &self.links.state.transfers;

@@ -33,6 +33,7 @@ use crate::member::health::Health;
 use crate::raft::Raft;
 use crate::transport::elections::{AnnouncedTransfer, Elections};
 use crate::transport::entry_check::EntryCheck;
+use crate::transport::history_check::HistoryCheck;
 use crate::transport::peers::Peers;
 use crate::transport::plausible_progress::PlausibleProgress;
 use crate::transport::probation::Probation;
@@ -69,6 +70,7 @@ pub(crate) struct MessageFilter {
     pub(crate) transfer: Arc<AnnouncedTransfer>,
     pub(crate) probation: Arc<Probation>,
     pub(crate) entries: Arc<EntryCheck>,
+    pub(crate) history: Arc<HistoryCheck>,
     pub(crate) health: Health,
 }
 

@@ -213,6 +213,13 @@ impl Peers {
         }
     }
 
+    /// Asks member `node` for its history, and for its digest at `digest_index`.
+    pub(crate) async fn inspect(&self, node: u64, digest_index: u64) -> Result<pb::InspectReply, Status> {
+        let mut client = self.client(node).map_err(|error| Status::unavailable(error.to_string()))?;
+        let request = pb::InspectRequest { envelope: self.identity.envelope(node), digest_index };
+        Ok(client.inspect(request).await?.into_inner())
+    }
+
     /// Calls member `node` over the connection that all calls share.
     pub(crate) fn client(&self, node: u64) -> Result<Client, Error> {
         let address = self.address(node)?;

@@ -141,8 +141,9 @@ impl RaftRpc for RaftService {
         if !self.gate.probation.may_elect(vote.leader_id.voted_for, asked.last_log_id).await {
             return Err(Status::unavailable("another voter has a longer log"));
         }
+        let applied = self.state.mark();
         let reply = votes::answer(&self.gate, asked, request.rehearsal).await;
-        Ok(Response::new(wire::encode_vote_reply(&reply.map_err(fatal)?)))
+        Ok(Response::new(pb::VoteReply { applied, ..wire::encode_vote_reply(&reply.map_err(fatal)?) }))
     }
 
     async fn transfer_lead(&self, request: Request<pb::TransferLeadRequest>) -> Reply<pb::TransferLeadReply> {
@@ -242,9 +243,13 @@ impl RaftRpc for RaftService {
 
     async fn read_index(&self, request: Request<pb::ReadIndexRequest>) -> Reply<pb::ReadIndexReply> {
         let caller = self.admit(&request)?;
-        let node = self.gate.check_sender(&caller, request.into_inner().envelope.as_ref())?;
+        let node = self.gate.check_sender(&caller, request.get_ref().envelope.as_ref())?;
         self.pacing.of(node).expedite();
         let index = self.peer_requests.read_index().await.map_err(status)?;
+        let history = &self.gate.history;
+        if history.is_excluded(node) || !history.contains(request.get_ref().applied).await.map_err(fatal)? {
+            return Err(Status::failed_precondition("the metadata of this member differs from that of the leader"));
+        }
         Ok(Response::new(pb::ReadIndexReply { index }))
     }
 
@@ -280,14 +285,18 @@ impl RaftRpc for RaftService {
             vote: self.gate.progress.log.vote().as_ref().map(engine::vote_to_schema),
             report: Some(wire::encode_report(&self.gate.peers.liveness.own_report())),
             last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_to_schema),
-            divergences: Vec::new(),
+            divergences: self.state.divergences.borrow().clone(),
         }))
     }
 
     async fn inspect(&self, request: Request<pb::InspectRequest>) -> Reply<pb::InspectReply> {
         let caller = self.admit(&request)?;
         self.gate.check_sender(&caller, request.get_ref().envelope.as_ref())?;
-        Ok(Response::new(pb::InspectReply::default()))
+        let mut reply = self.gate.history.describe().await.map_err(fatal)?;
+        if let Some(computed) = self.state.digest_at(request.get_ref().digest_index) {
+            reply.digest = computed.digest.bytes().to_vec().into();
+        }
+        Ok(Response::new(reply))
     }
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Reply<pb::JoinReply> {

@@ -5,6 +5,7 @@
 
 mod ageing;
 mod damage;
+mod divergence;
 mod encryption;
 mod group;
 mod levels;

@@ -106,7 +106,7 @@ pub struct MissingStore {
 }
 
 /// The group name of a shard in a snapshot request and in a backup.
-pub(super) fn shard_group(store: &str, shard: u32) -> String {
+pub fn shard_group(store: &str, shard: u32) -> String {
     format!("kv.{store}.{shard}")
 }
 

@@ -25,7 +25,7 @@ use proto::backup::v1::{ConfirmRecoveryReply, Origin, RecoveredFile};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::objects::{PART_BYTES_MIN, path_of_key};
-use service::recovery::TIMELINE;
+use service::recovery::end_of_lost_ids;
 use service::row::{Encoded, NUMBER_MAX};
 
 use crate::core::refusal::Refusal;
@@ -241,7 +241,7 @@ fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataLis
 fn link(editor: &Editor<'_>, slot: &Slot, row: &Version, is_outdated: bool) -> Result<RecoveredFile, ApplyError> {
     let tables = editor.at.tables;
     let latest = slot.current.or(history::newest(tables, editor.bucket.id, &slot.key)?.map(|record| record.version));
-    let rebuild = VersionId::new(TIMELINE.get(tables)?);
+    let rebuild = VersionId::new(end_of_lost_ids(tables)?);
     let in_doubt = counter::UPLOADS_IN_DOUBT.get(tables)?;
     let current =
         slot.current.filter(|id| id.get() >= in_doubt).map(|id| version::referenced(tables, id)).transpose()?;

@@ -30,7 +30,7 @@ use super::backup::admit;
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
-use crate::context::names_group::unexpected_reply;
+use crate::context::names_group::{group_error, unexpected_reply};
 use crate::model::backups::{origin, recovery, staged};
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::{Cluster, ClusterNumber};
@@ -49,6 +49,10 @@ pub(crate) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Re
     let context = &call.context;
     let cluster = context.active_cluster(&request.cluster).await?;
     convert::check_number(request.version_after)?;
+    // A divergence leaves the index of digests to this step, because building it pauses a large group.
+    if request.version_after == 0 && call.read(|tables| Ok(service::recovery::DIVERGENCE.get(tables)?)).await? > 0 {
+        context.commit_recovery(None, Step::Reopen(Done {})).await?;
+    }
     let (mut next, mut reply) = (request.clone(), wire::ReconcileReply::default());
     reply.examined = accepts(&call, Step::AdoptFiles(log::AdoptFiles::default()));
     if request.strays {
@@ -308,6 +312,7 @@ pub(crate) async fn confirm(
         context.ask_cluster(&cluster, Question::Confirm(request)).await?;
     }
     commit(0, Step::Confirm(Done {})).await?;
+    context.group.confirm_divergences(|_| true).await.map_err(group_error)?;
     call.trail.record(Record::default());
     Ok(reply)
 }

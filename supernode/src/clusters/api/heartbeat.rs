@@ -10,16 +10,19 @@ use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch};
 use common::time::ClusterTime;
 use consensus::FeatureLevel;
+use proto::backup::v1::HistoryMark;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::ClusterStatus;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::recovery::Step;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1 as wire;
 use rusqlite::Connection;
+use service::witness::MARKS_MAX;
 
 use crate::context::call::Call;
-use crate::context::names_group::unexpected_reply;
+use crate::context::names_group::{group_error, unexpected_reply};
 use crate::context::{affiliation, convert, encryption_rule};
 use crate::core::refusal::Refusal;
 use crate::model::buckets::tier_table;
@@ -55,6 +58,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     // A new cluster without keys must not prevent the rule from starting, so update the rule first.
     let requires_keys = encryption_rule::update(context, ours).await?;
     let registered = register(&call, ours, id, &status, request.affiliation.as_ref()).await?;
+    check_histories(&call, ours, id, &status, request.names_marks).await?;
     context.conflicts.set_fence(None);
     affiliation::record_foreign(context, &request.foreign_supernodes);
     let level = FeatureLevel::new(request.feature_level).max(FeatureLevel::FIRST);
@@ -93,6 +97,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     let replicates = replicates && !is_excluded;
     let order = context.cluster_orders.next(id, request.last_order.unwrap_or_default());
     Ok(wire::HeartbeatReply {
+        cluster_marks: context.reports.record_mark(ours, id, request.cluster_mark),
         order,
         replicates,
         stores,
@@ -100,6 +105,29 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
         dropped_stores,
         ..reply(&call, id, abandoned).await?
     })
+}
+
+/// Holds content if the supernodes lack one of the `marks`, or if the cluster reports a new divergence of its own. This
+/// precedes the rest of the report, so that rolled-back supernodes send the cluster neither uploads nor releases.
+async fn check_histories(
+    call: &Call,
+    ours: Epoch,
+    id: ClusterId,
+    status: &ClusterStatus,
+    mut marks: Vec<HistoryMark>,
+) -> Result<(), RpcError> {
+    let context = &call.context;
+    marks.truncate(MARKS_MAX);
+    context.group.check_marks(&format!("cluster {}", status.name), &marks).await.map_err(group_error)?;
+    let Some(latest) = status.divergences.iter().rfind(|record| record.group == status.name) else { return Ok(()) };
+    context.reports.forget_marks(ours, id);
+    let previous = context.reports.all(context.policy()).remove(&id);
+    let step = Some(Step::ClusterDiverged(log::Done {}));
+    let command = Command::Recovery(log::Recovery { cluster_id: id.bytes().to_vec().into(), step });
+    if previous.is_none_or(|report| !report.status.divergences.contains(latest)) && context.accepts(command.clone()) {
+        context.propose(command, None).await?;
+    }
+    Ok(())
 }
 
 /// Registers the cluster, or commits changes to its registration. Returns its row.
@@ -187,6 +215,7 @@ struct PendingNotices {
     aborted: Vec<u64>,
     releases_forgotten: u64,
     reclaim_paused: bool,
+    divergence: u64,
     tiers: Option<proto::tier::v1::Definitions>,
 }
 
@@ -202,6 +231,7 @@ fn read_pending_notices(tables: &Connection, id: ClusterId, now: ClusterTime) ->
         tiers: tier_table::definitions(tables, &cluster)?,
         releases_forgotten: cluster.releases_recorded,
         reclaim_paused: service::recovery::is_reclaim_paused(tables)?,
+        divergence: service::recovery::DIVERGENCE.get(tables)?,
         releases: releases
             .into_iter()
             .map(|(sequence, version)| wire::Release { sequence, version: version.get() })
@@ -233,8 +263,8 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         has_patches: call.context.read_local(|tables| Ok(PATCH_BYTES.get(tables)? > 0)).await?,
         promises_two_failures: search.found,
         moves_wait: call.context.has_moves_for(id).await?,
-        names_mark: None,
+        names_mark: call.context.group.mark(),
         cluster_marks: Vec::new(),
-        names_divergence: 0,
+        names_divergence: unrecorded.divergence,
     })
 }

@@ -50,7 +50,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Resu
     }
     // Start the release numbers at the timeline number. The names group may have lost releases in a rebuild, and the
     // cluster may already have recorded their numbers.
-    let releases = service::recovery::TIMELINE.get(at.tables)?;
+    let releases = service::recovery::end_of_lost_ids(at.tables)?;
     let row = Cluster {
         number: ClusterNumber::new(counter::CLUSTER.next(at.tables)?),
         id,

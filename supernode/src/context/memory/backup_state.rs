@@ -22,6 +22,8 @@ pub(crate) struct BackupState {
     pub(crate) tier_problem: Mutex<Option<String>>,
     /// Guards, for the metrics, whether each key-value store is stranded.
     pub(crate) stranded_stores: Mutex<BTreeMap<String, bool>>,
+    /// Guards, for the metrics, the number of unconfirmed divergences.
+    pub(crate) divergences: Mutex<usize>,
     /// The warnings from the last pruning of the backups in the tier.
     pub(crate) tier_warnings: Mutex<Vec<String>>,
     /// Guards the last check of each tier's secret, by tier id.

@@ -20,9 +20,11 @@ use common::random::Random;
 use common::time::{Clock, Instant};
 use consensus::FeatureLevel;
 use parking_lot::{Mutex, MutexGuard};
+use proto::backup::v1::HistoryMark;
 use proto::error::ErrorCode;
 use proto::names::v1::ClusterStatus;
 use proto::no_space;
+use service::witness::Witness;
 
 use crate::core::part_placement::{self, Choice, Part};
 use crate::core::placement::{Candidate, Policy, choose, load_bytes, refusal_reason};
@@ -57,6 +59,7 @@ struct EpochReports {
     since: Instant,
     reports: BTreeMap<ClusterId, Report>,
     conflicts: BTreeMap<ClusterId, EpochConflict>,
+    witnesses: BTreeMap<ClusterId, Witness>,
     /// The cluster that the latest part of each multipart upload was assigned to.
     multiparts: BTreeMap<VersionId, ClusterId>,
 }
@@ -150,6 +153,19 @@ impl ClusterReports {
         };
         current.reports.insert(id, report);
         Ok(())
+    }
+
+    /// Records a mark of the cluster's history, and returns the earlier ones.
+    pub(crate) fn record_mark(&self, ours: Epoch, id: ClusterId, mark: Option<HistoryMark>) -> Vec<HistoryMark> {
+        let mut current = self.lock_for_epoch(ours);
+        let witness = current.witnesses.entry(id).or_default();
+        let earlier = witness.marks();
+        witness.record(mark);
+        earlier
+    }
+
+    pub(crate) fn forget_marks(&self, ours: Epoch, id: ClusterId) {
+        self.lock_for_epoch(ours).witnesses.remove(&id);
     }
 
     /// Checks that the cluster has not reported an epoch later than `epoch` during our epoch `ours`.

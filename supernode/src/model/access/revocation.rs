@@ -34,7 +34,7 @@ pub(crate) fn end_all(tables: &Connection, user: UserId) -> rusqlite::Result<()>
          RETURNING token_generation",
         // Raise the generation above the timeline number. A rebuild may have lost earlier increases of the generation.
         // Tokens issued after those increases have generations below the timeline number, so they are revoked too.
-        (sql(user), sql(service::recovery::TIMELINE.get(tables)?)),
+        (sql(user), sql(service::recovery::end_of_lost_ids(tables)?)),
     )?;
     row::execute(tables, "DELETE FROM revocations WHERE user_id = ?1", [sql(user)])?;
     // Keep this revocation forever. Tickets may have been issued under an earlier configuration with a longer lifetime,

@@ -3,9 +3,10 @@
 use common::ids::VersionId;
 use common::lifecycle::Session;
 use common::time::ClusterTime;
-use consensus::{RebuildContext, level_of_tables};
+use consensus::{DivergenceContext, RebuildContext, level_of_tables};
 use proto::backup::v1::StoredVersion;
 use rusqlite::Connection;
+use service::counter::Counter;
 use service::row::{self, sql};
 
 use crate::model::backups::origin;
@@ -26,6 +27,19 @@ use crate::model::versions::{loss_check, version};
 /// Rows that one page examines.
 const PAGE_ROWS: u32 = 500;
 pub(crate) const DIGEST_INDEX: &str = "CREATE INDEX IF NOT EXISTS versions_by_digest ON versions (digest)";
+/// The counters whose values are known outside the group.
+const IDS: [Counter; 10] = [
+    UPLOAD,
+    UPLOADS_CLOSED,
+    USER,
+    BUCKET,
+    TRASH,
+    SIGNING_KEY,
+    REVOCATION,
+    AUDIT,
+    counter::TIER_POLICY,
+    counter::TIER_VERIFY,
+];
 
 pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     let first = at.timeline.get();
@@ -54,19 +68,32 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     }
     lost::close(tables, u64::MAX, at.now)?;
     lost::add(tables, UPLOAD.get(tables)? + 1, first, at.now)?;
-    let ids = [
-        UPLOAD,
-        UPLOADS_CLOSED,
-        USER,
-        BUCKET,
-        TRASH,
-        SIGNING_KEY,
-        REVOCATION,
-        AUDIT,
-        counter::TIER_POLICY,
-        counter::TIER_VERIFY,
-    ];
-    service::recovery::begin(tables, at, &ids)?;
+    service::recovery::begin(tables, at, &IDS)?;
+    realign_clusters(tables, first)?;
+    // Only `adopt_copy` needs this index. Confirming the rebuild drops the index, so that it does not slow down later
+    // publications.
+    tables.execute_batch(DIGEST_INDEX)?;
+    // Leave a gap in the sequence of name changes, which makes every member rebuild its search index.
+    row::execute(tables, "DELETE FROM name_changes WHERE sequence BETWEEN 0 AND ?1", [sql(first)])?;
+    row::execute(tables, "INSERT INTO name_changes (sequence, directory_id, name) VALUES (?1, 0, '')", [sql(first)])
+}
+
+/// Treats the running group like a restored one. A reused upload id would name the chunks of another file.
+pub(crate) fn hold_content(tables: &Connection, at: &DivergenceContext) -> rusqlite::Result<()> {
+    let unassigned = UPLOAD.get(tables)? + 1;
+    let releases_made = cluster::all(tables)?.into_iter().map(|known| known.releases_made);
+    let first = releases_made.fold(at.first_id.max(unassigned), u64::max);
+    lost::close(tables, u64::MAX, at.now)?;
+    lost::add(tables, unassigned, first, at.now)?;
+    counter::SNAPSHOTS_IN_DOUBT.set(tables, counter::SNAPSHOT.get(tables)?)?;
+    counter::DIRECTORY.raise(tables, first)?;
+    counter::DELEGATION.raise(tables, first)?;
+    service::recovery::begin_divergence(tables, first, &IDS)?;
+    realign_clusters(tables, first)
+}
+
+/// The clusters may have followed a lost history, whose numbers are all below `first`.
+fn realign_clusters(tables: &Connection, first: u64) -> rusqlite::Result<()> {
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
     kv_store::mark_earlier(tables, None)?;
     for known in cluster::all(tables)? {
@@ -85,12 +112,14 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
         )?;
         waiting.into_iter().try_for_each(|(_, version)| cluster::add_release(tables, known.number, version))?;
     }
-    // Only `adopt_copy` needs this index. Confirming the rebuild drops the index, so that it does not slow down later
-    // publications.
-    tables.execute_batch(DIGEST_INDEX)?;
-    // Leave a gap in the sequence of name changes, which makes every member rebuild its search index.
-    row::execute(tables, "DELETE FROM name_changes WHERE sequence BETWEEN 0 AND ?1", [sql(first)])?;
-    row::execute(tables, "INSERT INTO name_changes (sequence, directory_id, name) VALUES (?1, 0, '')", [sql(first)])
+    Ok(())
+}
+
+/// Stops relying on the content of `cluster`, whose tables may have been rolled back.
+pub(crate) fn doubt_cluster(tables: &Connection, cluster: ClusterNumber) -> rusqlite::Result<()> {
+    LOCATIONS_IN_DOUBT.set(tables, 1)?;
+    kv_store::mark_earlier(tables, Some(cluster))?;
+    loss_check::restart(tables, cluster)
 }
 
 /// Withdraws the confirmation of the last rebuild, so that more files can be adopted.
@@ -123,9 +152,7 @@ pub(crate) fn raise_cluster_timeline(
     cluster: ClusterNumber,
     timeline: u64,
 ) -> rusqlite::Result<()> {
-    LOCATIONS_IN_DOUBT.set(tables, 1)?;
-    kv_store::mark_earlier(tables, Some(cluster))?;
-    loss_check::restart(tables, cluster)?;
+    doubt_cluster(tables, cluster)?;
     let statement = "INSERT INTO cluster_timelines (cluster, timeline) VALUES (?1, ?2)
                      ON CONFLICT (cluster) DO UPDATE SET timeline = max(timeline, excluded.timeline)";
     row::execute(tables, statement, (sql(cluster), sql(timeline)))

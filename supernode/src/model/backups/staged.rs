@@ -3,7 +3,7 @@
 use common::ids::{Digest, VersionId};
 use proto::backup::v1::{Origin, StoredVersion};
 use rusqlite::Connection;
-use service::recovery::{TIMELINE, is_unconfirmed};
+use service::recovery::{DIVERGENCE, TIMELINE, is_unconfirmed};
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
 use crate::core::limits::VERSION_BYTES_MAX;
@@ -65,8 +65,9 @@ pub(crate) fn is_in_doubt(tables: &Connection, id: u64) -> rusqlite::Result<bool
 
 /// Like [`is_in_doubt`], but also after the confirmation.
 pub(crate) fn is_from_lost_history(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
-    Ok((UPLOADS_IN_DOUBT.get(tables)?..TIMELINE.get(tables)?).contains(&id)
-        && version::by_id(tables, VersionId::new(id))?.is_none())
+    // The point at which diverged histories have parted is unknown, so all earlier ids count until the confirmation.
+    let is_lost = id < DIVERGENCE.get(tables)? || (UPLOADS_IN_DOUBT.get(tables)?..TIMELINE.get(tables)?).contains(&id);
+    Ok(is_lost && version::by_id(tables, VersionId::new(id))?.is_none())
 }
 
 /// Whether `stored` is the content of a file that the rebuild lost.

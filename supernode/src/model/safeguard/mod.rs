@@ -15,7 +15,7 @@ mod tests;
 use common::ids::VersionId;
 use consensus::level_of_tables;
 use rusqlite::Connection;
-use service::recovery::{TIMELINE, is_reclaim_paused};
+use service::recovery::{end_of_lost_ids, is_reclaim_paused};
 
 use crate::model::counter::{LOCATIONS_IN_DOUBT, SNAPSHOTS_IN_DOUBT};
 use crate::model::levels;
@@ -97,8 +97,8 @@ fn is_recovering(tables: &Connection) -> rusqlite::Result<bool> {
 /// instead.
 fn needs_grace(tables: &Connection, target: Target<'_>) -> rusqlite::Result<bool> {
     Ok(match target {
-        Target::TrashItem(item) => item.id <= TIMELINE.get(tables)?,
-        Target::Upload(id) => id.get() <= TIMELINE.get(tables)?,
+        Target::TrashItem(item) => item.id <= end_of_lost_ids(tables)?,
+        Target::Upload(id) => id.get() <= end_of_lost_ids(tables)?,
         Target::Snapshot(snapshot) => snapshot.id <= SNAPSHOTS_IN_DOUBT.get(tables)?,
         Target::Deleted
         | Target::SurplusCopy

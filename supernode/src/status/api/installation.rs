@@ -118,7 +118,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
                 wire::AccessStatus { buckets, groups, grants, access_keys, audit_bytes, audit_bytes_max }
             },
         ),
-        divergences: Vec::new(),
+        divergences: if facts.uploads_open.is_some() { context.divergences().await? } else { Vec::new() },
     })
 }
 
@@ -202,6 +202,7 @@ fn cluster_status(
     };
     let mut status = wire::ClusterStatus::clone(&report.status);
     (status.report_age_millis, status.tiers) = (Some(millis(report.age)), None);
+    status.divergences.clear();
     status.accepts_files = report.refuses_because.is_none();
     status.refuses_because = report.refuses_because.unwrap_or_default();
     if !sees_all {

@@ -29,7 +29,7 @@ const RECORDED_MAX: usize = 10_000;
 
 pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<wire::PublishReply, RpcError> {
     let context = &call.context;
-    let (_, ours) =
+    let (cluster, ours) =
         call.require_cluster_leader(request.affiliation.as_ref(), &request.cluster_id, request.epoch).await?;
     if request.items.len() > ITEMS_MAX || request.outcomes_recorded.len() > RECORDED_MAX {
         return Err(RpcError::new(
@@ -38,6 +38,7 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
             format!("at most {ITEMS_MAX} uploads and {RECORDED_MAX} recorded outcomes in one request"),
         ));
     }
+    context.reports.record_mark(ours, cluster, request.cluster_mark);
     context.sessions.begin_epoch(context, ours).await?;
     let steps = item_spans(context, &request.items);
     let command = log::Publish {
@@ -77,7 +78,7 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     if has_backlog {
         context.copies.backlog_changed.notify_waiters();
     }
-    Ok(wire::PublishReply { outcomes, names_mark: None })
+    Ok(wire::PublishReply { outcomes, names_mark: context.group.mark() })
 }
 
 /// Creates a span for each item, in the trace of the client's seal request.

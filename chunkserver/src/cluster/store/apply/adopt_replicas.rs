@@ -27,7 +27,7 @@ pub(super) fn adopt(at: ApplyContext<'_>, node_id: u64, disk_id: &[u8], copy: Re
     let Some(disk) = DiskId::try_from(disk_id).map_or(Ok(None), |id| disk::find_present(tables, node, id))? else {
         return Ok(());
     };
-    if generation.get() >= recovery::TIMELINE.get(tables)? || replica::at_node(tables, node, copy)?.is_some() {
+    if generation.get() >= recovery::end_of_lost_ids(tables)? || replica::at_node(tables, node, copy)?.is_some() {
         return Ok(());
     }
     if let Some(fragment) = Fragment::from_id(attempt) {

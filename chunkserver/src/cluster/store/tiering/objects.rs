@@ -3,7 +3,7 @@
 use common::time::ClusterTime;
 use proto::tier::v1::Survey;
 use rusqlite::Connection;
-use service::recovery::TIMELINE;
+use service::recovery::{TIMELINE, end_of_lost_ids};
 use service::row::{self, TableRow, sql};
 
 use crate::cluster::store::counter::TIER_OBJECT;
@@ -59,11 +59,11 @@ pub(crate) fn find_stored(tables: &Connection, number: u64) -> rusqlite::Result<
 
 /// Returns `None` if the object has a row.
 pub(crate) fn classify_stray(tables: &Connection, number: u64) -> rusqlite::Result<Option<StrayReason>> {
-    let timeline = TIMELINE.get(tables)?;
-    if number == 0 || number > TIER_OBJECT.get(tables)?.max(timeline) {
+    let lost_end = end_of_lost_ids(tables)?;
+    if number == 0 || number > TIER_OBJECT.get(tables)?.max(lost_end) {
         return Ok(Some(StrayReason::Foreign));
     }
-    Ok(find(tables, number)?.is_none().then_some(if number <= timeline {
+    Ok(find(tables, number)?.is_none().then_some(if number <= lost_end {
         StrayReason::Lost
     } else {
         StrayReason::Deleted

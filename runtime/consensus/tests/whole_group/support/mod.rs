@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::ids::Epoch;
@@ -12,7 +12,7 @@ use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::{ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use dbfs_consensus::{
-    CommandContext, Error, Group, GroupStatus, Limits, Machine, MemberRecord, Settings, SpaceUse, Timings,
+    CommandContext, Error, FeatureLevel, Group, GroupStatus, Limits, Machine, MemberRecord, Settings, SpaceUse, Timings,
 };
 use dbfs_tests::{eventually, own_ports, transient};
 use proto::raft::v1::raft_client::RaftClient;
@@ -26,6 +26,8 @@ use tonic::transport::Channel;
 pub struct Counters {
     /// How long applying each command takes on this member, in milliseconds.
     pub slow_millis: Arc<AtomicU64>,
+    /// Whether this member skips commands, as it might after a bug or a memory error.
+    pub is_faulty: Arc<AtomicBool>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -55,6 +57,8 @@ impl Machine for Counters {
     type Command = Set;
     type Reply = Done;
 
+    const HISTORY_LEVEL: Option<FeatureLevel> = Some(FeatureLevel::FIRST);
+
     fn space_use(command: &Set) -> SpaceUse {
         match command.key.as_str() {
             "frees" => SpaceUse::Frees,
@@ -80,6 +84,7 @@ impl Machine for Counters {
         };
         match command.key.as_str() {
             "" => return Ok(done),
+            _ if self.is_faulty.load(Ordering::Relaxed) => return Ok(done),
             "break" => return Err(rusqlite::Error::InvalidQuery),
             _ => {}
         }
@@ -305,6 +310,7 @@ pub async fn cluster_on(
         status.members.iter().filter(|member| member.voter).count() == voters && status.members.len() == count
     })
     .await;
+    eventually("the first era", async || nodes.iter().all(|node| node.group().mark().is_some())).await;
     (installation, nodes)
 }
 
