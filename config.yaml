@@ -53,9 +53,8 @@ supernode:
   found: false
   # Addresses of the supernodes through which a new supernode joins.
   join: []
-  # Number of voting supernodes: 1, 3 or 5. 0: three, or five once the erasure code or the copies of a bucket promise to
-  # survive two failures. Use the same value on all nodes of a cluster.
-  voters: 0
+  # Number of voting supernodes: 1, 3 or 5.
+  voters: 3
   # Whether rights can be granted to everyone. If false, existing grants to everyone have no effect. Use the same value
   # on all supernodes.
   public_read: true
@@ -237,8 +236,9 @@ chunkserver:
   found: false
   # Control addresses of the nodes through which a new node joins its cluster.
   join: []
-  # Number of voting nodes: 1, 3 or 5.
-  voters: 3
+  # Number of voting nodes: 1, 3 or 5. 0: three, or five once the erasure code or the copies of a bucket promise to
+  # survive two failures. Use the same value on all nodes of a cluster.
+  voters: 0
   # Control addresses of supernodes; one that answers is enough.
   supernodes: []
   # full: every acknowledged chunk has two copies. reduced: one copy is accepted if there is no second node.
