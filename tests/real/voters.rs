@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Stdio;
 
 use dbfs_tests::{Foreground, Installation, Shape, own_ports, until, write_generated};
+use serde_json::json;
 
 use crate::kv::setup::{create_store, rows};
 use crate::paused_upload::nodes;
@@ -24,6 +25,9 @@ fn join(installation: &Installation, group: &str, name: &str, host: &str) -> For
 
     let mut server = installation.command();
     server.args([role, "--set", &format!("{role}.host={host}"), "--config"]).arg(directory.join("config.yaml"));
+    // Without a capacity, the node would count as full on a file system that is nearly full.
+    let disks = json!([{ "path": directory.join("disk"), "capacity_bytes": "1GiB" }]);
+    server.env("DBFS__CHUNKSERVER__STORE__DIRECTORIES", disks.to_string());
     Foreground(server.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
 }
 
@@ -104,7 +108,8 @@ fn grown_cluster_with_two_parity_fragments_accepts_uploads_after_two_failures() 
     five.iter().take(2).for_each(|name| installation.process(name).kill());
     upload(&installation, "/admin/new");
     until("the new leader's report", || !installation.leader_of("alpha").starts_with("alpha"));
-    assert_eq!(until("the status", || installation.status())["clusters"][0]["voters_wanted"], 5);
+    let problems = until("the status", || installation.status())["problems"].to_string();
+    assert!(!problems.contains("needs 5 voters"), "{problems}");
     assert_eq!(voters(&installation), five);
 
     // Reads need no majority.
