@@ -227,12 +227,14 @@ fn rows(plan: &Plan, status: Option<&Installation>) -> Vec<Row> {
             None => "joining",
             Some(member) => member.role(leader),
         };
+        // A supernode on another host may have taken this one's vote.
+        let voters = names.map_or(0, |names| names.members.iter().filter(|member| member.voter).count());
         Row {
             group: "supernodes".to_owned(),
             name: process.name.clone(),
             address: process.control.clone(),
             state: state.to_owned(),
-            ready: leader.is_some() && member.is_some_and(|member| member.voter),
+            ready: leader.is_some() && member.is_some_and(|member| member.voter || voters >= plan.supernodes.len()),
         }
     });
     let clusters = plan.clusters.iter().flat_map(|cluster| {
@@ -272,7 +274,7 @@ fn node_row(process: &Process, cluster: &Cluster, state: Option<&ClusterState>) 
         reason if is_live && !state.accepts_files => format!(" ({reason})"),
         _ => String::new(),
     };
-    let expected = voters(u32::try_from(cluster.nodes.len()).unwrap_or(u32::MAX)) as usize;
+    let expected = voters(u32::try_from(cluster.nodes.len()).unwrap_or(u32::MAX)).min(state.voters_wanted) as usize;
     let has_voters = state.nodes.iter().filter(|node| node.member.voter).count() >= expected;
     // An installation that is out of space must still start, so that files can be deleted.
     // A cluster that lacks master keys stays idle until an administrator adds them.
