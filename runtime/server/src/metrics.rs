@@ -119,7 +119,7 @@ impl LoopMetrics {
 crate::metrics! {
     /// Connections, by the label `listener`
     pub struct ConnectionMetrics {
-        /// Open connections of a listener, by kind. The listener `relay` has those that are forwarded to another member.
+        /// Open connections of a listener, by kind. The listener `relay` has those forwarded to another member.
         open: ReadGauge = "dbfs_connections" ["kind"],
         /// Connections evicted to make room for others.
         evicted: ReadCounter = "dbfs_connections_evicted_total",
