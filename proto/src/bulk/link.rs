@@ -12,10 +12,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use common::time::Instant;
+use common::ids::NodeId;
+use common::net::Pending;
+use common::time::{Clock, Instant};
 use parking_lot::Mutex;
 
-use super::dial::{Connection, Dialer, Target};
+use super::activity::Activity;
 use super::error::Error;
 
 /// How long a node may be silent during a request before it is probed. PROGRESS frames come more often.
@@ -40,10 +42,14 @@ pub struct Outage {
     pub probed: Instant,
 }
 
-#[derive(Debug)]
+/// Opens a new connection to the node, and closes it.
+type Probe = Box<dyn Fn() -> Pending<'static, Result<(), Error>> + Send + Sync>;
+
 pub(super) struct Link {
-    pub(super) target: Target,
-    dialer: Dialer,
+    node: NodeId,
+    pub(super) address: String,
+    clock: Clock,
+    probe: Probe,
     /// Changes whenever bytes arrive from the node, on any connection.
     received: Arc<AtomicU64>,
     state: Mutex<State>,
@@ -59,17 +65,17 @@ struct State {
 }
 
 impl Link {
-    pub(super) fn new(dialer: Dialer, target: Target) -> Arc<Self> {
-        let state = State { used: dialer.clock().now(), ..State::default() };
-        Arc::new(Self { target, dialer, received: Arc::default(), state: Mutex::new(state) })
+    pub(super) fn new(node: NodeId, address: String, clock: Clock, probe: Probe) -> Arc<Self> {
+        let state = State { used: clock.now(), ..State::default() };
+        Arc::new(Self { node, address, clock, probe, received: Arc::default(), state: Mutex::new(state) })
     }
 
     pub(super) fn record_use(&self) {
-        self.state.lock().used = self.dialer.clock().now();
+        self.state.lock().used = self.clock.now();
     }
 
     pub(super) fn is_unused(&self) -> bool {
-        self.dialer.clock().now().since(self.state.lock().used) > UNUSED_MAX
+        self.clock.now().since(self.state.lock().used) > UNUSED_MAX
     }
 
     pub(super) fn outage(&self) -> Option<Outage> {
@@ -82,14 +88,18 @@ impl Link {
         self.state.lock().last_broken.is_some_and(|broken| broken > opened)
     }
 
-    /// Opens a connection, and records the outcome.
-    pub(super) async fn connect(self: &Arc<Self>) -> Result<Connection, Error> {
-        let began = self.dialer.clock().now();
+    /// Counts the bytes that a connection receives as signs of life.
+    pub(super) fn count_reads(&self, activity: &Activity) {
+        activity.add_reads_to(Arc::clone(&self.received));
+    }
+
+    /// Awaits an attempt to connect, and records the outcome.
+    pub(super) async fn connect<T>(self: &Arc<Self>, attempt: Pending<'_, Result<T, Error>>) -> Result<T, Error> {
+        let began = self.clock.now();
         let received = self.received();
-        let outcome = self.dialer.connect(&self.target).await;
+        let outcome = attempt.await;
         match &outcome {
-            Ok(connection) => {
-                connection.activity.add_reads_to(Arc::clone(&self.received));
+            Ok(_) => {
                 self.received.fetch_add(1, Ordering::Relaxed);
                 self.state.lock().outage = None;
             }
@@ -115,7 +125,7 @@ impl Link {
     /// Returns once the link is broken. It waits briefly even then, so that a node that is back can be used at once.
     pub(super) async fn wait_until_broken(&self) -> Error {
         loop {
-            self.dialer.clock().sleep(CHECK_PERIOD).await;
+            self.clock.sleep(CHECK_PERIOD).await;
             if self.outage().is_some() {
                 return self.error();
             }
@@ -123,7 +133,7 @@ impl Link {
     }
 
     fn record_outage(&self, probed: Instant) {
-        let now = self.dialer.clock().now();
+        let now = self.clock.now();
         let mut state = self.state.lock();
         let known = state.outage.unwrap_or(Outage { since: now, probed });
         state.outage = Some(Outage { since: known.since, probed: probed.max(known.probed) });
@@ -136,7 +146,13 @@ impl Link {
 
     fn error(&self) -> Error {
         let source = io::Error::new(ErrorKind::TimedOut, "it does not answer new connections");
-        Error::Connect { node: self.target.node, address: self.target.address.clone(), source }
+        Error::Connect { node: self.node, address: self.address.clone(), source }
+    }
+}
+
+impl std::fmt::Debug for Link {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Link(node {} at {})", self.node, self.address)
     }
 }
 
@@ -146,7 +162,7 @@ pub(super) async fn watch(link: Option<&Arc<Link>>, before_check: impl Fn()) -> 
     let Some(link) = link else {
         return std::future::pending().await;
     };
-    let clock = link.dialer.clock();
+    let clock = &link.clock;
     loop {
         let received = link.received();
         clock.sleep(SILENCE_MAX).await;
@@ -166,9 +182,9 @@ pub(super) async fn watch(link: Option<&Arc<Link>>, before_check: impl Fn()) -> 
 async fn probe_until_reachable(link: Weak<Link>) {
     let mut failures = 0;
     while let Some(link) = link.upgrade() {
-        let clock = link.dialer.clock();
+        let clock = &link.clock;
         let began = clock.now();
-        let has_failed = link.connect().await.is_err_and(|error| is_unreachable(&error));
+        let has_failed = link.connect((link.probe)()).await.is_err_and(|error| is_unreachable(&error));
         failures = if has_failed { failures + 1 } else { 0 };
         if failures >= FAILED_PROBES_MAX {
             link.record_outage(began);

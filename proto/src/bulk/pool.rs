@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::NodeId;
+use common::net::Pending;
 use common::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
@@ -100,12 +101,12 @@ impl Pool {
     pub async fn connection(&self, target: &Target) -> Result<Pooled, Error> {
         let inner = &self.0;
         let link = inner.link(target);
-        if let Some(idle) = inner.take_idle(&link) {
+        if let Some(idle) = inner.take_idle(target, &link) {
             return Ok(Pooled { held: Some((idle.connection, idle.permit)), pool: self.clone() });
         }
         tokio::select! {
             biased;
-            opened = inner.open(&link) => Ok(Pooled { held: Some(opened?), pool: self.clone() }),
+            opened = inner.open(target, &link) => Ok(Pooled { held: Some(opened?), pool: self.clone() }),
             error = link.wait_until_broken(), if inner.limits.fails_fast => Err(error),
         }
     }
@@ -116,7 +117,7 @@ impl Pool {
     /// # Errors
     /// The same as for [`Pool::connection`].
     pub async fn probe(&self, target: &Target) -> Result<(), Error> {
-        let (connection, permit) = self.0.open(&self.0.link(target)).await?;
+        let (connection, permit) = self.0.open(target, &self.0.link(target)).await?;
         self.0.release(connection, permit);
         Ok(())
     }
@@ -153,9 +154,9 @@ impl Pool {
     async fn shared_pipeline(&self, target: &Target, direction: Direction) -> Result<Pipeline, Error> {
         let inner = &self.0;
         let link = inner.link(target);
-        let cell = inner.pipeline_cell(&link, direction);
+        let cell = inner.pipeline_cell(target, &link, direction);
         let start = || async {
-            let (connection, permit) = inner.open(&link).await?;
+            let (connection, permit) = inner.open(target, &link).await?;
             let opened = connection.opened;
             Ok::<_, Error>(SharedPipeline { pipeline: Pipeline::start(connection), opened, _permit: permit })
         };
@@ -175,27 +176,28 @@ impl Pool {
 impl Inner {
     fn link(&self, target: &Target) -> Arc<Link> {
         let mut links = self.links.lock();
-        if let Some(link) = links.get(&target.node).filter(|link| link.target == *target) {
+        if let Some(link) = links.get(&target.node).filter(|link| link.address == target.address) {
             link.record_use();
             return Arc::clone(link);
         }
         links.retain(|_, link| !link.is_unused());
-        let link = Link::new(self.dialer.clone(), target.clone());
+        let link = new_link(self.dialer.clone(), target.clone());
         links.insert(target.node, Arc::clone(&link));
         link
     }
 
-    async fn open(&self, link: &Arc<Link>) -> Result<(Connection, OwnedSemaphorePermit), Error> {
-        let permit = self.acquire_permit(&link.target).await?;
-        let mut connection = Box::pin(link.connect()).await?;
+    async fn open(&self, target: &Target, link: &Arc<Link>) -> Result<(Connection, OwnedSemaphorePermit), Error> {
+        let permit = self.acquire_permit(target).await?;
+        let mut connection = link.connect(Box::pin(self.dialer.connect(target))).await?;
+        link.count_reads(connection.activity());
         connection.link = self.limits.fails_fast.then(|| Arc::clone(link));
         Ok((connection, permit))
     }
 
-    fn take_idle(&self, link: &Link) -> Option<IdleConnection> {
+    fn take_idle(&self, target: &Target, link: &Link) -> Option<IdleConnection> {
         drop(self.evict_idle());
         loop {
-            let mut found = self.idle.lock().get_mut(&link.target)?.pop()?;
+            let mut found = self.idle.lock().get_mut(target)?.pop()?;
             if found.connection.is_reusable() && !self.is_old(link, found.connection.opened) {
                 return Some(found);
             }
@@ -206,9 +208,9 @@ impl Inner {
         self.dialer.clock().now().since(opened) > self.limits.age_max || link.broke_after(opened)
     }
 
-    fn pipeline_cell(&self, link: &Link, direction: Direction) -> PipelineCell {
+    fn pipeline_cell(&self, target: &Target, link: &Link, direction: Direction) -> PipelineCell {
         let mut pipelines = self.pipelines.lock();
-        let cell = pipelines.entry((link.target.clone(), direction)).or_default();
+        let cell = pipelines.entry((target.clone(), direction)).or_default();
         // Requests in progress on an old pipeline continue. The pipeline's connection closes when they complete.
         if cell.get().is_some_and(|shared| !shared.pipeline.is_open() || self.is_old(link, shared.opened)) {
             *cell = Arc::default();
@@ -261,6 +263,17 @@ impl Inner {
             of_target.push(IdleConnection { connection, permit, since });
         }
     }
+}
+
+fn new_link(dialer: Dialer, target: Target) -> Arc<Link> {
+    let Target { node, address } = target.clone();
+    let clock = dialer.clock().clone();
+    let probe = move || -> Pending<'static, _> {
+        let dialer = dialer.clone();
+        let target = target.clone();
+        Box::pin(async move { dialer.connect(&target).await.map(drop) })
+    };
+    Link::new(node, address, clock, Box::new(probe))
 }
 
 /// A connection that returns to its pool when it is dropped, if its last request completed cleanly.
