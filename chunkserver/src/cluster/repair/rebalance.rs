@@ -31,6 +31,7 @@ use super::moves::{BalanceSummary, Move};
 use super::surplus::{Surplus, drop_verified};
 use super::survey::{Page, ScanCursor, read_page};
 use crate::cluster::core::balance::{self, Balance, ChunkCopies, DiskUse};
+use crate::cluster::core::data_paths::DataPaths;
 use crate::cluster::core::redundancy::{Copy, ReplicaAvailability};
 use crate::cluster::core::spread::Plan;
 use crate::cluster::leadership::Leadership;
@@ -45,7 +46,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 const MOVING_BYTES_MAX: u64 = 1 << 30;
 /// A move that its node has not started within this time is planned again.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Replicas that could not be moved are examined again after this time, or when the cluster's disks change.
+/// Replicas that could not be moved are examined again after this time, or when disks or data paths change.
 const LOOK_AGAIN: Duration = Duration::from_secs(600);
 
 /// The scan position on each full disk.
@@ -54,11 +55,14 @@ struct DiskScans {
     since: Instant,
     /// The cluster's disks when the scans began.
     disks: Vec<i64>,
+    /// The faults when the scans began. A move that failed because of one can succeed once it is over.
+    paths: Arc<DataPaths>,
 }
 
 pub(crate) async fn run(Leader { cluster, leadership }: Leader) {
     let mut pace = cluster.periodic_loop("rebalance", PERIOD);
-    let mut walks = DiskScans { by_disk: BTreeMap::new(), since: cluster.clock.now(), disks: Vec::new() };
+    let mut walks =
+        DiskScans { by_disk: BTreeMap::new(), since: cluster.clock.now(), disks: Vec::new(), paths: Arc::default() };
     let mut spreading = SpreadPlanner::default();
     loop {
         let outcome = walks.step(&cluster, &leadership, &mut spreading).await;
@@ -150,8 +154,9 @@ impl DiskScans {
     ) -> Result<Step, RpcError> {
         let now = cluster.clock.now();
         let known: Vec<i64> = disks.keys().copied().collect();
-        if known != self.disks || now.since(self.since) >= LOOK_AGAIN {
-            *self = Self { by_disk: BTreeMap::new(), since: now, disks: known };
+        let paths = leadership.nodes.paths();
+        if known != self.disks || paths != self.paths || now.since(self.since) >= LOOK_AGAIN {
+            *self = Self { by_disk: BTreeMap::new(), since: now, disks: known, paths };
         }
         let domains = topology.nodes.iter().map(|(node, row)| (*node, domain(row))).collect();
         let mut balance = Balance { disks, sets: topology.copy_sets(), domains: &domains };
