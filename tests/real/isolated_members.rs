@@ -63,7 +63,7 @@ fn status_at_an_isolated_supernode_blames_the_isolated_members() {
 fn broken_link_from_a_cluster_to_a_supernode_is_reported_until_it_is_repaired() {
     let mut installation = Installation::start(Shape { supernodes: 3, clusters: 1, nodes: 1 });
     let relay = Relay::between(&mut installation);
-    installation.wait_until_healthy();
+    installation.leader_of("alpha");
     let target = installation.leader_of("names");
     let address = installation.process(&target).control.clone();
     let cut = Rule { from: Some("alpha-1".to_owned()), to: Some(target.clone()), effect: Effect::Cut };
