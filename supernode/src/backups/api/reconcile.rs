@@ -298,6 +298,7 @@ pub(crate) async fn confirm(
             trash_keep_millis: context.config.timings.trash_keep.as_millis(),
         });
         pages += 1;
+        let is_stored = call.step(pages).replay(session).await?.is_some();
         let Reply::Adopted(page) = commit(pages, step).await? else { return Err(unexpected_reply()) };
         if request.paged && (page.more || !page.adopted.is_empty()) {
             let target = |file: &wire::RecoveredFile| (file.path.clone(), format!("adopted version={}", file.version));
@@ -306,7 +307,8 @@ pub(crate) async fn confirm(
             }
             return Ok(wire::ConfirmRecoveryReply { more: true, ..page });
         }
-        reply.more = page.more;
+        // More versions may have been staged since an earlier attempt found none (P6).
+        reply.more = page.more || is_stored;
     }
     for cluster in context.active_clusters().await? {
         context.ask_cluster(&cluster, Question::Confirm(request)).await?;
