@@ -185,7 +185,7 @@ pub struct HeartbeatReply {
     /// The supernodes hold patches: call PollFolds.
     #[prost(bool, tag = "15")]
     pub has_patches: bool,
-    /// Whether the erasure code or the replication factor of any bucket promises to survive two failures. Absent if unknown.
+    /// Whether any bucket's erasure code or replication factor promises to survive two failures. Absent if unknown.
     #[prost(bool, optional, tag = "40")]
     pub promises_two_failures: ::core::option::Option<bool>,
     /// The supernodes' current mark.
