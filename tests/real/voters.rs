@@ -98,8 +98,16 @@ fn grown_cluster_with_two_parity_fragments_accepts_uploads_after_two_failures() 
 
     let set = installation.run(["bucket", "set", "admin", "--erasure", "4+2"]).ok();
     assert!(!set.err.contains("voters"), "{set:?}");
-    let five = until("five voters", || Some(voters(&installation)).filter(|voters| voters.len() == 5));
+    let wait_for_five = || until("five voters", || Some(voters(&installation)).filter(|voters| voters.len() == 5));
+    let five = wait_for_five();
     assert!(hosts.iter().all(|name| five.contains(*name)), "{five:?}");
+
+    // Without this node, the first host would hold three of five votes.
+    until("the drain", || installation.try_run(["node", "drain", "d"]));
+    until("three voters", || voters(&installation).len() == 3);
+    let undrained = installation.run(["node", "undrain", "d"]).ok();
+    assert!(undrained.err.contains("get votes"), "{undrained:?}");
+    let five = wait_for_five();
 
     // The leader fails with one other voter. A joined node then leads, and its configuration must allow five voters.
     until("a leader on the first host", || {

@@ -6,7 +6,7 @@
 use common::error::Kind;
 use common::ids::{Digest, DiskId, NodeId};
 use common::lifecycle::Node;
-use consensus::{MemberOrder, VotePolicy};
+use consensus::MemberOrder;
 use proto::COPIES_DEFAULT;
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::{NodeMove, command::Command as C};
@@ -95,6 +95,7 @@ async fn execute_node_order(
         let ordered = cluster.group.order_member(node, member, order.dry_run).await;
         ordered.map_err(|error| group_error(&error))
     };
+    let mut plan = String::new();
     let to = match order.verb() {
         NodeVerb::AddVoter | NodeVerb::RemoveVoter | NodeVerb::Lead | NodeVerb::AcceptKey
             if row.state == Node::Gone =>
@@ -116,9 +117,8 @@ async fn execute_node_order(
         }
         NodeVerb::Undrain if row.state == Node::Gone => return Err(retired_error(row)),
         NodeVerb::Undrain => {
-            let group = cluster.group.status();
-            if group.member(node).is_some_and(|member| member.vote_policy != VotePolicy::Automatic) {
-                order_member(MemberOrder::Undrain).await?;
+            if cluster.group.status().member(node).is_some() {
+                plan = order_member(MemberOrder::Undrain).await?;
             }
             NodeMove::Keep
         }
@@ -136,7 +136,7 @@ async fn execute_node_order(
         }
     };
     if order.dry_run {
-        return Ok(String::new());
+        return Ok(plan);
     }
     let moves = vec![log::MoveNode { node_id: node.get(), r#move: to.into() }];
     cluster.commit(leadership.epoch, C::MoveNodes(log::MoveNodes { moves })).await?;
@@ -149,7 +149,7 @@ async fn execute_node_order(
         ));
     }
     tracing::info!(%node, name = row.name, order = ?order.verb(), state = ?state, "executed an administrator's order for a node");
-    Ok(String::new())
+    Ok(plan)
 }
 
 async fn execute_disk_order(

@@ -75,7 +75,12 @@ pub(crate) fn execute<'a>(
         }
         let view = |changed| voters::collect_view(proposer, leading_for(proposer), changed);
         let policy = order.policy();
-        let (now, then) = (view(None), view(policy.map(|policy| (node.get(), policy))));
+        let now = view(None);
+        let mut then = view(policy.map(|policy| (node.get(), policy)));
+        if order == MemberOrder::Undrain {
+            // The application cancels its own drain of the member together with this order.
+            then.departures.leaving.remove(&node.get());
+        }
         let steps = validate(&now, &then, &proposer.member_view.targets, node.get(), order).map_err(refuse)?;
         let plan: Vec<String> = steps.iter().filter_map(|step| describe(*step, name)).collect();
         let plan = plan.join(", then ");
