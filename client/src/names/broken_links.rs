@@ -12,7 +12,7 @@ use proto::names::v1 as wire;
 use proto::server::v1::InspectRequest;
 use serde::Serialize;
 
-use super::{Installation, Replication};
+use super::Installation;
 use crate::client::Client;
 use crate::health::{REPORT_AGE_MAX, members};
 
@@ -20,6 +20,8 @@ use crate::health::{REPORT_AGE_MAX, members};
 const ANSWER_MAX: Duration = Duration::from_millis(1500);
 /// The number of such members that one status tries to reach.
 const CHECKS_MAX: usize = 32;
+/// A server that the leader of the supernodes has heard within this time counts as running.
+const SILENCE_MAX: Duration = Duration::from_millis(1500);
 
 /// One direction in which connections to a running server fail.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -141,13 +143,15 @@ impl Client {
     /// Returns the broken links from this client to the servers that it calls: the running supernodes, and the leaders
     /// of the clusters. Takes at most 2 seconds.
     pub async fn find_own_broken_links(&self, installation: &Installation) -> Vec<BrokenLink> {
-        let reporting =
-            installation.clusters.iter().filter(|it| it.report_age.is_some_and(|age| age <= REPORT_AGE_MAX));
+        let is_recent = |age: Option<Duration>| age.is_some_and(|age| age <= SILENCE_MAX);
+        let reporting = installation.clusters.iter().filter(|it| is_recent(it.report_age));
         let leaders = Vec::from_iter(reporting.filter_map(|cluster| cluster.leader_control.as_ref()));
         let mut checks = Vec::new();
         for (member, role) in members(installation) {
             let (to_kind, to_cluster) = match &role {
-                Role::Supernode if member.replication == Replication::UpToDate => (ProcessKind::Supernode, None),
+                Role::Supernode if member.lag_entries.is_some() && is_recent(member.silent_for) => {
+                    (ProcessKind::Supernode, None)
+                }
                 Role::Chunkserver(name) if leaders.contains(&&member.control) => {
                     (ProcessKind::Node, Some(name.clone()))
                 }

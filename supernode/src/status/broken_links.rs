@@ -87,7 +87,9 @@ fn of_cluster(cluster: &ClusterStatus, sees_stores: bool) -> Vec<BrokenLink> {
 }
 
 fn is_running(member: &GroupMember) -> bool {
-    member.calls_leader || member.silent_millis.is_some_and(|silence| silence < SILENCE_MILLIS_MAX)
+    // A new leader counts silence from its election, and learns the lag from the first answer.
+    let has_answered = member.lag_entries.is_some();
+    member.calls_leader || (has_answered && member.silent_millis.is_some_and(|silence| silence < SILENCE_MILLIS_MAX))
 }
 
 /// The supernodes, or the nodes of one cluster.
@@ -162,6 +164,7 @@ mod tests {
             data: format!("{prefix}{node_id}:2"),
             voter: true,
             silent_millis: Some(0),
+            lag_entries: Some(0),
             ..GroupMember::default()
         })
     }
@@ -193,6 +196,7 @@ mod tests {
         assert_eq!(links(|_| {}), ["a2>a3:1?"]);
         assert_eq!(links(|to| to.calls_leader = true), ["a2>a3:1"]);
         assert_eq!(links(|to| to.silent_millis = Some(100)), ["a2>a3:1"]);
+        assert_eq!(links(|to| (to.silent_millis, to.lag_entries) = (Some(100), None)), ["a2>a3:1?"]);
         assert_eq!(links(|to| to.voter = false), ["a1>a3:1?", "a2>a3:1?"]);
         assert!(links(|to| to.set_vote_policy(VotePolicy::Excluded)).is_empty());
         assert!(links(|to| to.control = "a1:1".to_owned()).is_empty());
