@@ -37,11 +37,10 @@ impl Cluster {
     /// this cluster or the names group was rebuilt or has diverged.
     pub(super) async fn follow_names_timeline(&self, epoch: Epoch, reply: &HeartbeatReply) -> Result<(), RpcError> {
         let HeartbeatReply { names_timeline, reclaim_paused, releases_forgotten, .. } = *reply;
-        let known = self.overview.current().await?;
-        let rollbacks = [names_timeline, self.group.timeline().get(), reply.names_divergence, known.ids_skipped_to];
-        if rollbacks == [0; 4] || self.group.level() < cluster_levels::RECOVERY {
+        if self.group.level() < cluster_levels::RECOVERY {
             return Ok(());
         }
+        let known = self.overview.current().await?;
         let mut command = FollowNames { names_timeline, reclaim_paused, releases_forgotten, ..FollowNames::default() };
         if self.group.level() >= cluster_levels::SAFEGUARDS {
             command.names_divergence = reply.names_divergence;

@@ -47,13 +47,7 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     if service::recovery::is_unconfirmed(tables)? {
         in_doubt = in_doubt.min(UPLOADS_IN_DOUBT.get(tables)?);
     }
-    // Abort all open uploads, because commands that were lost in the rebuild may already have decided their outcomes.
-    // If a cluster asks about such an upload again, it gets a refusal.
-    for open in session::idle(tables, at.now, u32::MAX)? {
-        session::end(tables, &open, &End::Aborted { recorded: true }, at.now)?;
-        in_doubt = in_doubt.min(open.id.get());
-    }
-    UPLOADS_IN_DOUBT.set(tables, in_doubt)?;
+    UPLOADS_IN_DOUBT.set(tables, abort_open_uploads(tables, at.now)?.into_iter().fold(in_doubt, u64::min))?;
     counter::SNAPSHOTS_IN_DOUBT.set(tables, counter::SNAPSHOT.get(tables)?)?;
     if level_of_tables(tables)? >= levels::ADOPTION {
         row::execute(tables, "DELETE FROM adoptions WHERE stored_as >= 0", [])?;
@@ -80,6 +74,9 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
 
 /// Treats the running group like a restored one. A reused upload id would name the chunks of another file.
 pub(crate) fn hold_content(tables: &Connection, at: &DivergenceContext) -> rusqlite::Result<()> {
+    if service::recovery::DIVERGENCE.get(tables)? == 0 {
+        abort_open_uploads(tables, at.now)?;
+    }
     let unassigned = UPLOAD.get(tables)? + 1;
     let releases_made = cluster::all(tables)?.into_iter().map(|known| known.releases_made);
     let first = releases_made.fold(at.first_id.max(unassigned), u64::max);
@@ -90,6 +87,17 @@ pub(crate) fn hold_content(tables: &Connection, at: &DivergenceContext) -> rusql
     counter::DELEGATION.raise(tables, first)?;
     service::recovery::begin_divergence(tables, first, &IDS)?;
     realign_clusters(tables, first)
+}
+
+/// Aborts all open uploads, because a lost history may already have decided their outcomes. If a cluster asks about
+/// such an upload again, it gets a refusal. Returns their ids.
+fn abort_open_uploads(tables: &Connection, now: ClusterTime) -> rusqlite::Result<Vec<u64>> {
+    let mut ids = Vec::new();
+    for open in session::idle(tables, now, u32::MAX)? {
+        session::end(tables, &open, &End::Aborted { recorded: true }, now)?;
+        ids.push(open.id.get());
+    }
+    Ok(ids)
 }
 
 /// The clusters may have followed a lost history, whose numbers are all below `first`.
