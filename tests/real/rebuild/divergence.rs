@@ -51,6 +51,8 @@ fn expect_stop(installation: &mut Installation, group: &str, name: &str) {
 fn rolled_back_supernodes_are_reported_and_lose_no_file() {
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &settings());
     put(&installation, "purged", CHUNKED);
+    // A new group begins to record its history just after it has raised its feature level.
+    wait_for_entries(&installation, "supernode-1");
     let directory = metadata_dir(&installation, "supernode-2");
     let mut lost_version = 0;
     roll_back(&mut installation, "supernode", &directory, |installation| {

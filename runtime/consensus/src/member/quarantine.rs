@@ -59,13 +59,13 @@ fn find_attested<'a>(replies: &[&'a DescribeReply], node: u64, voters: &BTreeSet
     })
 }
 
-/// Waits until the group has no unconfirmed record of this member. Returns the settings with which to rejoin.
+/// Waits until the group has no unconfirmed record of this member.
 pub(crate) async fn wait_for_confirmation(
     settings: &Settings,
     seed: &SeedClient,
     directory: &DataDir,
     own: &Identity,
-) -> Result<Settings, Error> {
+) -> Result<(), Error> {
     tracing::error!(group = settings.label, "this member waits for `dbfs backup confirm`, because {REASON}; {REMEDY}");
     let members = stored_members(directory.path(), directory.cipher()).unwrap_or_default();
     let addresses = fence::addresses(settings, &members);
@@ -83,8 +83,7 @@ pub(crate) async fn wait_for_confirmation(
             settings.clock.sleep(ASK_PERIOD).await;
         }
     };
-    settings.shutdown.guard(waiting).await.ok_or(Error::Closed)?;
-    Ok(Settings { join: addresses.into_iter().collect(), ..settings.clone() })
+    settings.shutdown.guard(waiting).await.ok_or(Error::Closed)
 }
 
 #[cfg(test)]

@@ -132,10 +132,8 @@ fn identify(settings: &Settings) -> BoxFuture<'_, Result<IdentifiedMember, Error
                 identity
             }
             Stage::Member if identity.diverged_at != 0 => {
-                let settings = quarantine::wait_for_confirmation(settings, &seed, &directory, &identity).await?;
-                directory.set_stores_aside(identity.diverged_at).map_err(|error| refusal(directory.path(), error))?;
-                let identity = Identity { diverged_at: 0, ..identity };
-                rejoin(&settings, &seed, &directory, identity, &record, quarantine::REASON).await?
+                quarantine::wait_for_confirmation(settings, &seed, &directory, &identity).await?;
+                rejoin(settings, &seed, &directory, identity, &record, quarantine::REASON).await?
             }
             Stage::Member => match find_loss(&directory, &identity) {
                 Ok(None) => match fence::check_startup(settings, &seed, &directory, &identity).await? {
@@ -189,12 +187,14 @@ async fn rejoin(
     let nonce = JoinNonce::new(settings.random.bytes());
     let identity = Identity { nonce: Bytes::copy_from_slice(nonce.bytes()), ..identity };
     let joined = join(settings, seed, &identity, record).await?;
-    if identity.superseded {
+    if identity.diverged_at != 0 {
+        directory.set_stores_aside(identity.diverged_at).map_err(|error| refusal(directory.path(), error))?;
+    } else if identity.superseded {
         // Keep the old log and tables: they may hold the only copy of changes that the new timeline lacks.
         directory.set_stores_aside(joined.timeline).map_err(|error| refusal(directory.path(), error))?;
     }
     directory.remove_stores().map_err(|error| refusal(directory.path(), error))?;
-    Ok(Identity { superseded: false, ..joined })
+    Ok(Identity { superseded: false, diverged_at: 0, ..joined })
 }
 
 /// Creates the identity for an empty directory: a founder's or a joiner's.

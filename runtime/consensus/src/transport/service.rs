@@ -292,6 +292,8 @@ impl RaftRpc for RaftService {
     async fn inspect(&self, request: Request<pb::InspectRequest>) -> Reply<pb::InspectReply> {
         let caller = self.admit(&request)?;
         self.gate.check_sender(&caller, request.get_ref().envelope.as_ref())?;
+        // A hosted member answers until its successor has opened, and its history must not be held against that one.
+        self.gate.health.check().map_err(fatal)?;
         let mut reply = self.gate.history.describe().await.map_err(fatal)?;
         if let Some(computed) = self.state.digest_at(request.get_ref().digest_index) {
             reply.digest = computed.digest.bytes().to_vec().into();

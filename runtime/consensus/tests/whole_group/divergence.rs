@@ -97,6 +97,7 @@ async fn member_with_a_longer_lost_history_stays_out_until_confirmed() {
 
     eventually("the confirmation", async || nodes[leader(&nodes).await].group().confirm_divergences(|_| true).await)
         .await;
+    nodes[0].settings.join = nodes[1].settings.join.clone();
     nodes[0].start().await;
     write(&nodes, "rejoined", 1).await;
     assert_eq!(times(nodes[0].group(), "lost").await, 0);

@@ -3,7 +3,7 @@
 mod folds;
 
 use common::time::ClusterTime;
-use consensus::{RebuildContext, Timeline};
+use consensus::{DivergenceContext, RebuildContext, Timeline};
 use prost::Message;
 use proto::backup::v1::{Origin, StoredVersion, Versions};
 use proto::names_log::v1::command::Body as Command;
@@ -124,6 +124,24 @@ fn deleted_discarded_and_later_versions_are_not_adopted() {
     stage_paths(&mut group, ALPHA, &files);
     step(&mut group, ALPHA, Step::ReleaseUnreferenced(Versions { ids: vec![101] }));
     assert_eq!(adopt(&mut group), [format!("{open} /ada/open")]);
+}
+
+#[test]
+fn divergence_skips_the_lost_ids_and_recovers_their_files() {
+    let mut group = TestGroup::new();
+    let deleted = group.put("ada", "/ada/deleted");
+    group.delete("ada", "/ada/deleted", false);
+    group.now += 1_000_000;
+    group.expire(10);
+    let open = group.open("ada", "/ada/open").get();
+    // The clock of the second leader is behind.
+    for first_id in [TIMELINE, 0] {
+        let at = DivergenceContext { first_id, now: ClusterTime::from_millis(group.now) };
+        recovery::hold_content(&group.tables, &at).unwrap();
+    }
+    assert!(group.put("ada", "/ada/rewritten").get() > TIMELINE);
+    stage_paths(&mut group, ALPHA, &[(deleted.get(), "/ada/deleted"), (open, "/ada/open"), (101, "/ada/rewritten")]);
+    assert_eq!(adopt(&mut group), [format!("{open} /ada/open"), "101 /ada/rewritten*".to_owned()]);
 }
 
 #[test]

@@ -159,3 +159,16 @@ fn version_that_restored_supernodes_refuse_can_be_recovered() {
     log.apply(C::ConfirmRecovery(wire::ConfirmRecovery::default()));
     assert_eq!((reclaim(&mut log), log.version_state(1)), (false, Some(Version::Published)));
 }
+
+#[test]
+fn divergence_of_the_supernodes_holds_content_once() {
+    let mut log = with_sealed_version();
+    let follow = C::FollowNames(wire::FollowNames { names_divergence: 1000, ..Default::default() });
+    log.apply(follow.clone());
+    log.record_outcome(1, false);
+    assert!(!reclaim(&mut log));
+    log.apply(C::ConfirmRecovery(wire::ConfirmRecovery::default()));
+    // The supernodes are confirmed last, so a heartbeat may repeat their divergence.
+    log.apply(follow);
+    assert!(safeguard::allows(&log.connection, Target::Versions).unwrap());
+}
