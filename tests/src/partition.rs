@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use common::net::{Connection, Listen, Network, Pending, Transport};
@@ -15,7 +14,7 @@ type Pair = (String, String);
 
 /// The links that are cut, as pairs (from, to) of control addresses.
 #[derive(Clone, Default)]
-pub struct Cuts(Arc<Mutex<BTreeSet<Pair>>>, Arc<AtomicUsize>, Arc<Mutex<BTreeMap<Pair, LinkTraffic>>>);
+pub struct Cuts(Arc<Mutex<BTreeSet<Pair>>>, Arc<Mutex<BTreeMap<Pair, LinkTraffic>>>);
 
 /// The traffic from one member to another.
 #[derive(Clone, Copy, Default)]
@@ -46,23 +45,18 @@ impl Cuts {
 
     /// Breaks the connection from `from` to `to` once, after the given number of bytes.
     pub fn break_after(&self, from: &str, to: &str, bytes: u64) {
-        let mut sent = self.2.lock();
+        let mut sent = self.1.lock();
         sent.entry((from.to_owned(), to.to_owned())).or_default().break_at = Some(bytes);
     }
 
     /// Bytes that `from` sent to `to` over connections that it opened.
     pub fn sent(&self, from: &str, to: &str) -> u64 {
-        let sent = self.2.lock();
+        let sent = self.1.lock();
         sent.get(&(from.to_owned(), to.to_owned())).map_or(0, |sent| sent.bytes)
     }
 
     pub fn heal(&self) {
         self.0.lock().clear();
-    }
-
-    /// The number of attempts to connect over a cut link.
-    pub fn refused(&self) -> usize {
-        self.1.load(Ordering::Relaxed)
     }
 
     fn is_cut(&self, from: &str, to: &str) -> bool {
@@ -84,7 +78,6 @@ impl Transport for CuttableTransport {
     fn connect<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<Connection>> {
         Box::pin(async move {
             if self.cuts.is_cut(&self.own, address) {
-                self.cuts.1.fetch_add(1, Ordering::Relaxed);
                 return Err(io::ErrorKind::HostUnreachable.into());
             }
             let stream = CutStream {
@@ -126,7 +119,7 @@ impl AsyncWrite for CutStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.check()?;
         let written = std::task::ready!(Pin::new(&mut self.stream).poll_write(context, bytes))?;
-        let mut all = self.cuts.2.lock();
+        let mut all = self.cuts.1.lock();
         let sent = all.entry((self.from.clone(), self.to.clone())).or_default();
         sent.bytes += written as u64;
         if sent.break_at.is_some_and(|at| sent.bytes >= at) {

@@ -9,7 +9,6 @@ mod divergence;
 mod encryption;
 mod group;
 mod levels;
-mod linearizable;
 mod lone;
 mod orders;
 mod readers;

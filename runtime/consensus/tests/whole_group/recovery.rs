@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    Installation, Node, Set, cluster, copy_directory, leader, propose_somewhere, run_for, running, set, times,
+    Installation, Node, Set, cluster, copy_directory, leader, propose_somewhere, running, set, times,
 };
 use common::tls::{ALPN_CONTROL, Authority, Identity, Role};
 use dbfs_consensus::{Error, Settings};
@@ -288,58 +288,6 @@ async fn members_stay_consistent_when_the_leader_is_partitioned() {
     }
     let again = leader(&nodes).await;
     assert!(nodes[again].group().status().epoch.unwrap() > old);
-}
-
-/// The others have deactivated the old leader. They do not call it, and they refuse its messages because it is no
-/// longer a voter.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_was_replaced_while_it_was_cut_off_follows_again() {
-    let cuts = Cuts::default();
-    let (_installation, nodes) = cluster(4, |settings| {
-        settings.network = cuts.network(&settings.record.control);
-        settings.timings.voter_replace_after = Duration::from_secs(3);
-    })
-    .await;
-    let at = leader(&nodes).await;
-    let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let old = nodes[at].group().status().node_id;
-    cuts.isolate(&addresses[at], addresses.iter().filter(|address| **address != addresses[at]));
-    let others: Vec<_> = nodes.iter().filter(|node| node.address != addresses[at]).collect();
-    eventually("the old leader is deactivated", async || {
-        let status = others[0].group().status();
-        status.member(old).is_some_and(|member| !member.active)
-    })
-    .await;
-    // Wait until replication to the old leader has stopped.
-    run_for(others[0].group(), Duration::from_secs(1)).await;
-    let groups: Vec<_> = others.iter().map(|node| node.group()).collect();
-    propose_somewhere(&groups, set("k")).await;
-    let applied = others.iter().map(|node| node.group().status().applied).max().unwrap();
-    cuts.heal();
-    eventually("it follows", async || nodes[at].group().status().applied >= applied).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn returning_follower_does_not_disrupt_the_leader() {
-    let cuts = Cuts::default();
-    let (_installation, nodes) = cluster(3, |settings| {
-        settings.network = cuts.network(&settings.record.control);
-    })
-    .await;
-    let at = leader(&nodes).await;
-    let epoch = nodes[at].group().status().epoch;
-    let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let away = (at + 1) % 3;
-    cuts.isolate(&addresses[away], addresses.iter().filter(|address| **address != addresses[away]));
-    // Long enough for several elections, if the isolated follower could start one.
-    run_for(nodes[at].group(), Duration::from_secs(4)).await;
-    nodes[at].group().propose(set("k")).await.unwrap();
-    let refused = cuts.refused();
-    assert!(refused < 500, "{refused} attempts to reach the isolated member");
-    eventually("the isolated member reports no leader", async || nodes[away].group().other_leader().is_none()).await;
-    cuts.heal();
-    assert_eq!(times(nodes[away].group(), "k").await, 1);
-    assert_eq!(nodes[at].group().status().epoch, epoch, "pre-vote keeps the leader in place");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

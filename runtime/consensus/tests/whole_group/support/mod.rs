@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use common::ids::Epoch;
@@ -24,8 +24,6 @@ use tonic::transport::Channel;
 /// A state machine that counts how often each key was set, so that a command applied twice is detected.
 #[derive(Clone, Default)]
 pub struct Counters {
-    /// How long applying each command takes on this member, in milliseconds.
-    pub slow_millis: Arc<AtomicU64>,
     /// Whether this member skips commands, as it might after a bug or a memory error.
     pub is_faulty: Arc<AtomicBool>,
 }
@@ -74,7 +72,6 @@ impl Machine for Counters {
     }
 
     fn apply(&mut self, tx: &Transaction<'_>, at: &CommandContext, command: Set) -> rusqlite::Result<Done> {
-        std::thread::sleep(Duration::from_millis(self.slow_millis.load(Ordering::Relaxed)));
         let mut done = Done {
             times: 0,
             sequence: at.sequence,
@@ -135,8 +132,6 @@ pub struct Node {
     pub address: String,
     pub settings: Settings,
     pub machine: Counters,
-    /// The runtime that runs the member. `None` means the test's own runtime.
-    pub threads: Option<Handle>,
     listener: Option<Box<dyn Listen>>,
     running: Option<RunningMember>,
 }
@@ -179,7 +174,6 @@ impl Node {
             address,
             settings,
             machine: Counters::default(),
-            threads: None,
             listener: Some(listener),
             running: None,
         }
@@ -219,11 +213,7 @@ impl Node {
             let listener = Network::tcp(None).bind(&self.address).await.unwrap();
             self.listener = Some(listener);
         }
-        let opening = Group::open(self.settings.clone(), machine);
-        let group = match &self.threads {
-            Some(threads) => threads.spawn(opening).await.unwrap()?,
-            None => opening.await?,
-        };
+        let group = Box::pin(Group::open(self.settings.clone(), machine)).await?;
         let limits = ServerLimits { shutdown_grace: Duration::ZERO, ..ServerLimits::default() };
         let serving = serve(
             self.listener.take().unwrap(),
@@ -279,15 +269,6 @@ impl Node {
 
 /// Starts a group of `count` members and waits until all have joined and up to three are voters.
 pub async fn cluster(count: usize, tune: impl Fn(&mut Settings)) -> (Arc<Installation>, Vec<Node>) {
-    cluster_on(None, count, tune).await
-}
-
-/// Like [`cluster`], but runs the founder on the runtime `threads`.
-pub async fn cluster_on(
-    threads: Option<Handle>,
-    count: usize,
-    tune: impl Fn(&mut Settings),
-) -> (Arc<Installation>, Vec<Node>) {
     let installation = Installation::new();
     let mut nodes = Vec::new();
     for number in 1..=count {
@@ -301,7 +282,6 @@ pub async fn cluster_on(
             _ => addresses.clone(),
         };
         tune(&mut node.settings);
-        node.threads = threads.clone().filter(|_| at == 0);
         node.start().await;
     }
     let voters = count.min(3);
