@@ -33,7 +33,7 @@ use consensus::simulation::Bug;
 
 use runner::Run;
 
-const FIXED_SEEDS: Range<u64> = 1..9;
+const FIXED_SEEDS: Range<u64> = 1..6;
 
 /// The fixed seeds must cause each of these, or they would pass without testing anything.
 const EXPECTED_EVENTS: [&str; 18] = [

@@ -37,6 +37,8 @@ scenarios! {
     leader_behind_firewall_hands_over,
     leader_with_hung_log_hands_over,
     leader_with_hung_applier_hands_over,
+    leader_with_hung_log_and_a_cut_link_hands_over,
+    leader_that_cannot_read_its_log_hands_over,
     overload_causes_few_elections_and_no_stall,
     deposed_leader_serves_no_stale_read,
     crashed_follower_causes_no_flood_of_connections,
@@ -54,6 +56,29 @@ fn leader_with_hung_log_hands_over(world: &mut World) {
 
 fn leader_with_hung_applier_hands_over(world: &mut World) {
     assert_hand_over(world, Fault::HungDisk(Worker::Applier));
+}
+
+/// The leader cannot commit, and has the report of only one other disk.
+fn leader_with_hung_log_and_a_cut_link_hands_over(world: &mut World) {
+    world.start(3);
+    let leader = world.leader();
+    for fault in [Fault::CutTo(leader % 3 + 1), Fault::HungDisk(Worker::LogWriter)] {
+        world.inject(leader, fault);
+        world.run_for(FAULT_LENGTH);
+    }
+    assert_ne!(world.leader(), leader);
+}
+
+/// A follower needs entries that have left the cache. The leader's writes still work.
+fn leader_that_cannot_read_its_log_hands_over(world: &mut World) {
+    world.limits.log_cache_bytes = 4096;
+    world.start(3);
+    let leader = world.leader();
+    world.inject(leader % 3 + 1, Fault::Crashed);
+    world.run_for(FAULT_LENGTH);
+    world.change_faults(|faults| *faults = vec![(leader, Fault::HungDisk(Worker::Pool))]);
+    world.run_for(FAULT_LENGTH);
+    assert_ne!(world.leader(), leader);
 }
 
 fn assert_hand_over(world: &mut World, fault: Fault) {

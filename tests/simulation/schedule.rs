@@ -15,13 +15,16 @@ const WORKERS: [Worker; 3] = [Worker::LogWriter, Worker::Applier, Worker::Pool];
 pub fn run(world: &mut World, length: Duration) {
     let draw = world.environment.clone();
     world.voters = draw.one_of(&[3, 3, 5]);
-    world.limits.snapshot_entries = draw.one_of(&[10, 50, 200]);
-    world.limits.log_keep_entries = draw.one_of(&[0, 10, 100]);
+    world.limits.snapshot_entries = draw.one_of(&[5, 20, 100]);
+    world.limits.log_keep_entries = draw.one_of(&[0, 0, 10, 100]);
     world.limits.log_cache_bytes = draw.one_of(&[1024, world.limits.log_cache_bytes]);
     world.timings.voter_replace_after = draw.one_of(&[Duration::from_secs(15), world.timings.voter_replace_after]);
+    world.timings.compare_period = draw.one_of(&[Duration::from_mins(1), world.timings.compare_period]);
+    // Long faults test progress. Short ones cause more races.
+    let long_fault_percent = draw.one_of(&[10, 50, 80]);
     world.start(world.voters + draw.one_of(&[0, 1]));
     while now() < length {
-        run_round(world);
+        run_round(world, long_fault_percent);
         if draw.chance(20) {
             world.settle();
             // The group may become idle, and then sends fewer heartbeats.
@@ -30,7 +33,7 @@ pub fn run(world: &mut World, length: Duration) {
     }
 }
 
-fn run_round(world: &mut World) {
+fn run_round(world: &mut World, long_fault_percent: u64) {
     let draw = world.environment.clone();
     for _ in 0..draw.one_of(&[1, 1, 2, 3, 5]) {
         if draw.chance(25) {
@@ -39,7 +42,7 @@ fn run_round(world: &mut World) {
         }
         inject_fault(world);
         run_briefly(world);
-        if draw.chance(50) {
+        if draw.chance(long_fault_percent) {
             world.run_for(draw.up_to(Duration::from_secs(40)));
         }
         if draw.chance(30) {

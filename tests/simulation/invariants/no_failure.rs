@@ -1,4 +1,4 @@
-//! No task panics, and no member fails or refuses to start, unless it was retired.
+//! No task panics, and no member is reported as diverged. Only a retired member fails or refuses to start.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -24,7 +24,7 @@ pub fn check(host: &Host) {
     let failure = match process.opened.get() {
         None => None,
         Some(Ok(group)) if host.is_retiring && group.retirement().is_some() => None,
-        Some(Ok(group)) => group.status().fatal,
+        Some(Ok(group)) => group.status().fatal.or_else(|| group.divergences().pop().map(|found| found.detail)),
         Some(Err(Error::Retired { .. })) if host.is_retiring => None,
         Some(Err(Error::Closed)) if process.shutdown.is_triggered() => None,
         Some(Err(error)) => Some(error.to_string()),

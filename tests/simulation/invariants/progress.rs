@@ -68,7 +68,7 @@ fn has_connected_majority(hosts: &Hosts, faults: &[(HostId, Fault)]) -> bool {
         .values()
         .filter_map(Host::status)
         .map(|status| status.members.iter().filter(|it| it.voter).map(|it| host_at(&it.control)).collect::<Vec<_>>())
-        .filter(|voters| voters.len() >= wanted)
+        .filter(|voters| !voters.is_empty())
         .collect();
     let running: Vec<HostId> = hosts.iter().filter(|(_, host)| host.status().is_some()).map(|(id, _)| *id).collect();
     let is_connected_majority = |subset: u32| {
@@ -77,7 +77,7 @@ fn has_connected_majority(hosts: &Hosts, faults: &[(HostId, Fault)]) -> bool {
             Fault::CutTo(to) => includes(host) && includes(to),
             _ => includes(host),
         });
-        !is_affected && views.iter().all(|voters| voters.iter().filter(|it| !includes(**it)).count() <= wanted / 2)
+        !is_affected && views.iter().all(|voters| voters.iter().filter(|it| includes(**it)).count() > wanted / 2)
     };
     !views.is_empty() && (0..1 << running.len()).rev().any(is_connected_majority)
 }

@@ -15,6 +15,7 @@ const PERIOD: Duration = Duration::from_millis(500);
 pub(crate) async fn run(proposer: LogProposer, log: LogStore) {
     let view = &proposer.member_view;
     let mut log_timer = StallTimer::default();
+    let mut read_timer = StallTimer::default();
     let mut state_timer = StallTimer::default();
     let mut handed_over_in = None;
     loop {
@@ -23,7 +24,8 @@ pub(crate) async fn run(proposer: LogProposer, log: LogStore) {
         let applied = view.state.position.borrow().index().get();
         let unapplied = log.committed().filter(|committed| committed.index() > applied).map(|_| applied);
         // Each sample counts as one period even if it is late, so that a paused process does not blame its disk.
-        let log_wait = log_timer.sample(log.pending_transaction(), PERIOD, now);
+        let write_wait = log_timer.sample(log.pending_transaction(), PERIOD, now);
+        let log_wait = write_wait.max(read_timer.sample(log.pending_read(), PERIOD, now));
         let state_wait = state_timer.sample(unapplied, PERIOD, now);
         view.liveness.assess(&view.voter_ids(), log_wait.max(state_wait), log_timer.completed.typical_peak(now));
 

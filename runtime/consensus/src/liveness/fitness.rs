@@ -15,7 +15,7 @@ const SLOWER_FACTOR: u32 = 4;
 pub(crate) struct Report {
     /// The members that it cannot connect to.
     pub(crate) unreachable: BTreeSet<u64>,
-    /// How long it has been waiting for its log or its tables to be written.
+    /// How long it has been waiting for its log or its tables to be written, or for its log to be read.
     pub(crate) write_wait: Duration,
     /// How long its slow log writes took recently.
     pub(crate) sync: Duration,
@@ -32,7 +32,8 @@ pub(crate) fn is_fit(node: u64, voters: &BTreeSet<u64>, reports: &BTreeMap<u64, 
     is_majority(voters, is_connected) && !is_stalled(own, voters, reports, allowance)
 }
 
-/// Whether the member with the report `own` waits for its disk, while a majority of `voters` does not.
+/// Whether the member with the report `own` waits for its disk, while a majority of `voters` does not. A voter without
+/// a report counts toward that majority, because it may be cut off from this member only.
 pub(super) fn is_stalled(
     own: &Report,
     voters: &BTreeSet<u64>,
@@ -42,7 +43,9 @@ pub(super) fn is_stalled(
     let is_much_faster = |voter: &u64| {
         reports.get(voter).is_some_and(|other| other.write_wait.max(other.sync) < own.write_wait / SLOWER_FACTOR)
     };
-    own.write_wait > STALLED_AFTER + allowance && is_majority(voters, is_much_faster)
+    own.write_wait > STALLED_AFTER + allowance
+        && voters.iter().any(is_much_faster)
+        && is_majority(voters, |voter| is_much_faster(voter) || !reports.contains_key(voter))
 }
 
 fn is_majority(voters: &BTreeSet<u64>, test: impl Fn(&u64) -> bool) -> bool {

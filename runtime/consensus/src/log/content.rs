@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
@@ -31,6 +32,9 @@ pub(super) struct Shared {
     /// Transactions committed since the log was opened, and their total duration in microseconds.
     pub(super) fsyncs: Count,
     pub(super) fsync_micros: Count,
+    /// Reads of entries from the file.
+    pub(super) reads_begun: Count,
+    pub(super) reads_ended: Count,
     pub(super) free_pages: FreePages,
 }
 
@@ -88,8 +92,7 @@ impl Shared {
                     }
                     from..end.min(view.first_cached_index())
                 };
-                let (shared, wanted) = (Arc::clone(self), range.clone());
-                let read = blocking(move || shared.rows.read(wanted, bytes_left)).await;
+                let read = self.read_file(range.clone(), bytes_left).await;
                 {
                     let view = self.view.lock();
                     if view.truncations != truncations || view.first > range.start {
@@ -106,6 +109,17 @@ impl Shared {
                 bytes_left -= bytes;
             }
         }
+    }
+
+    async fn read_file(self: &Arc<Self>, range: Range<u64>, bytes_max: usize) -> io::Result<(Vec<Entry>, usize)> {
+        let shared = Arc::clone(self);
+        self.reads_begun.add(1);
+        blocking(move || {
+            let read = shared.rows.read(range, bytes_max);
+            shared.reads_ended.add(1);
+            read
+        })
+        .await
     }
 }
 

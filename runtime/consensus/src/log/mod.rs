@@ -98,6 +98,8 @@ impl LogStore {
             is_awaited: AtomicBool::new(false),
             fsyncs: Count::default(),
             fsync_micros: Count::default(),
+            reads_begun: Count::default(),
+            reads_ended: Count::default(),
             free_pages: FreePages::default(),
         });
         let (writes, waiting) = mpsc::channel(WRITES_WAITING_MAX);
@@ -146,6 +148,12 @@ impl LogStore {
         let view = self.shared.view.lock();
         let has_unflushed = view.cache.back().is_some_and(|entry| entry.index() > view.flushed);
         (has_unflushed || self.shared.is_awaited.load(Ordering::Relaxed)).then(|| self.shared.fsyncs.get())
+    }
+
+    /// If entries are being read from the file, returns a number that changes when a read ends.
+    pub(crate) fn pending_read(&self) -> Option<u64> {
+        let ended = self.shared.reads_ended.get();
+        (self.shared.reads_begun.get() > ended).then_some(ended)
     }
 
     /// If the log has more than `bytes` of payload, returns the index up to which it must be purged to fit.
