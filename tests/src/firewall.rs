@@ -5,10 +5,15 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use common::net::{Connection, Listen, Network, Pending, Transport};
+use common::time::Clock;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// As in [`Network::connect`].
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The addresses that one process cannot reach. Clones share them.
 #[derive(Clone, Default)]
@@ -47,7 +52,8 @@ impl Transport for FilteredTransport {
     fn connect<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<Connection>> {
         Box::pin(async move {
             if self.firewall.blocks(address) {
-                return std::future::pending().await;
+                Clock::real().sleep(CONNECT_TIMEOUT).await;
+                return Err(io::ErrorKind::TimedOut.into());
             }
             let stream = FilteredStream {
                 stream: self.network.connect(address).await?,
