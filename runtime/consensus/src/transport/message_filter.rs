@@ -150,8 +150,9 @@ impl MessageFilter {
             self.peers.record_unknown_caller();
             let reason = "it has no vote";
             // This can be harmless: a voter that was replaced while it was down keeps standing for election until it
-            // learns that it is no longer a voter.
-            self.refusal_log.record(node, &caller.address, reason, leads && self.progress.is_current());
+            // learns that it is no longer a voter. A replaced leader keeps sending heartbeats in its old term.
+            let is_certain = leads && !self.is_stale(&vote) && self.progress.is_current();
+            self.refusal_log.record(node, &caller.address, reason, is_certain);
             return Err(implausible_error(node, reason));
         }
         match self.progress.check_vote(&vote) {
