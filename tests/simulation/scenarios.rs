@@ -40,6 +40,7 @@ scenarios! {
     leader_with_hung_log_and_a_cut_link_hands_over,
     leader_that_cannot_read_its_log_hands_over,
     overload_causes_few_elections_and_no_stall,
+    service_resumes_at_once_after_a_long_loss_of_quorum,
     deposed_leader_serves_no_stale_read,
     crashed_follower_causes_no_flood_of_connections,
     returning_follower_does_not_disrupt_the_leader,
@@ -115,6 +116,17 @@ fn overload_causes_few_elections_and_no_stall(world: &mut World) {
         elections <= ELECTIONS_MAX && !served.contains(&0),
         "{elections} elections; requests per minute: {served:?}"
     );
+}
+
+/// The leader survives, and the followers must accept the times of its next entries.
+fn service_resumes_at_once_after_a_long_loss_of_quorum(world: &mut World) {
+    world.start(3);
+    let leader = world.leader();
+    for follower in world.host_ids().into_iter().filter(|host| *host != leader) {
+        world.inject(follower, Fault::Crashed);
+    }
+    world.run_for(Duration::from_mins(3));
+    world.settle();
 }
 
 /// The old leader has long election timeouts, so it still believes in its lease after the others have replaced it.

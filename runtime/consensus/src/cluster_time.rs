@@ -5,6 +5,8 @@
 //!   time of its last applied entry. Applying an entry never lowers the applied time.
 //! - [`Timekeeper::now`] never exceeds the stamps of any later leader. A leader's estimate is at most `ahead_max` (2
 //!   tick intervals) above its applied time, and a new leader starts `ahead_max` above the latest committed stamp.
+//! - Cluster time stands still while a leader cannot commit. Otherwise its stamps would run away from the time in its
+//!   heartbeats, and returning members would refuse its entries as forged.
 
 use std::time::Duration;
 
@@ -17,12 +19,16 @@ use crate::state::AppliedPosition;
 
 /// Cluster time is assumed to have advanced by at most this much while this member was down.
 const ABSENCE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
+/// A stamp exceeds the leader's applied time by at most this multiple of `ahead_max`.
+const STAMP_LEAD_FACTOR: u32 = 4;
 
 /// This member's knowledge of cluster time.
 pub(crate) struct Timekeeper {
     clock: Clock,
     position: watch::Receiver<AppliedPosition>,
     leading: watch::Sender<Option<OwnLeadership>>,
+    /// As the leader, this member advances cluster time from this reading.
+    own: Mutex<Reading>,
     heard: Mutex<ReceivedTime>,
     ahead_max: Duration,
 }
@@ -32,9 +38,13 @@ pub(crate) struct Timekeeper {
 pub(crate) struct OwnLeadership {
     pub(crate) term: u64,
     pub(crate) epoch: Epoch,
-    /// Cluster time at `since`.
-    base: ClusterTime,
     since: Instant,
+}
+
+#[derive(Default)]
+struct Reading {
+    time: ClusterTime,
+    at: Instant,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -43,6 +53,9 @@ struct ReceivedTime {
     at: Option<Instant>,
     /// When `time` last advanced. A leader that has lost its quorum keeps sending the same time.
     advanced: Option<Instant>,
+    /// The cluster time at `advanced`, if it has kept pace with this member's clock. It exceeds `time` if the message
+    /// was old when it was read, as after a pause of this process.
+    projected: ClusterTime,
 }
 
 impl Timekeeper {
@@ -52,6 +65,7 @@ impl Timekeeper {
             clock,
             position,
             leading: watch::Sender::new(None),
+            own: Mutex::default(),
             heard: Mutex::new(ReceivedTime::default()),
             ahead_max: tick * 2,
         }
@@ -62,10 +76,7 @@ impl Timekeeper {
         let applied = self.position.borrow().time;
         let leading = *self.leading.borrow();
         match leading {
-            Some(leading) => {
-                let estimate = leading.base + self.clock.now().since(leading.since);
-                estimate.max(applied).min(applied + self.ahead_max)
-            }
+            Some(_) => self.stamp().min(applied + self.ahead_max),
             None => applied.max(self.heard.lock().time),
         }
     }
@@ -79,10 +90,16 @@ impl Timekeeper {
         self.leading.subscribe()
     }
 
-    /// The cluster time for the next entry that `leading` appends.
-    pub(crate) fn stamp(&self, leading: OwnLeadership) -> ClusterTime {
+    /// The cluster time for the next entry that this member appends as the leader.
+    pub(crate) fn stamp(&self) -> ClusterTime {
+        let mut own = self.own.lock();
         let applied = self.position.borrow().time;
-        applied.max(leading.base + self.clock.now().since(leading.since))
+        let at = self.clock.now();
+        let limit = applied + self.ahead_max * STAMP_LEAD_FACTOR;
+        if own.time + at.since(own.at) > limit {
+            *own = Reading { time: limit, at };
+        }
+        applied.max(own.time + at.since(own.at))
     }
 
     /// The cluster time for a new leader's `LeaderStarted` entry. Call it once this member has applied everything
@@ -96,14 +113,16 @@ impl Timekeeper {
     }
 
     /// Cluster time since the last applied entry.
-    pub(crate) fn idle_time(&self, leading: OwnLeadership) -> Duration {
-        self.stamp(leading).since(self.position.borrow().time)
+    pub(crate) fn idle_time(&self) -> Duration {
+        self.stamp().since(self.position.borrow().time)
     }
 
     /// Records that this member has applied its `LeaderStarted` entry of `term`, at log index `epoch`.
     pub(crate) fn begin_leadership(&self, term: u64, epoch: Epoch) {
-        let leading = OwnLeadership { term, epoch, base: self.position.borrow().time, since: self.clock.now() };
-        self.leading.send_replace(Some(leading));
+        let time = self.position.borrow().time;
+        let since = self.clock.now();
+        *self.own.lock() = Reading { time, at: since };
+        self.leading.send_replace(Some(OwnLeadership { term, epoch, since }));
     }
 
     /// Records that this member is no longer the leader.
@@ -118,6 +137,7 @@ impl Timekeeper {
         let at = self.clock.now();
         let mut heard = self.heard.lock();
         if said > heard.time {
+            heard.projected = heard.advanced.map_or(said, |last| said.max(heard.projected + at.since(last)));
             heard.time = said;
             heard.advanced = Some(at);
         }
@@ -133,8 +153,8 @@ impl Timekeeper {
         let heard = *self.heard.lock();
         match heard.advanced {
             Some(last) => {
-                let passed_max = (self.clock.now().since(last) + self.ahead_max).saturating_mul(4);
-                heard.time.max(applied) + passed_max
+                let passed_max = (self.clock.now().since(last) + self.ahead_max).saturating_mul(STAMP_LEAD_FACTOR);
+                heard.projected.max(applied) + passed_max
             }
             None if is_new => ClusterTime::from_millis(u64::MAX),
             None => applied + ABSENCE_MAX,
@@ -144,9 +164,16 @@ impl Timekeeper {
     /// An upper bound on how far cluster time has advanced since the last entry that this member applied.
     pub(crate) fn missed_time_max(&self) -> Duration {
         match self.leadership() {
-            Some(leading) => (self.idle_time(leading) + self.ahead_max).saturating_mul(4),
+            Some(leading) => (self.uncommitted_for(leading) + self.ahead_max).saturating_mul(4),
             None => self.latest_stamp().since(self.position.borrow().time),
         }
+    }
+
+    /// An upper bound on the time since this leader last committed an entry.
+    fn uncommitted_for(&self, leading: OwnLeadership) -> Duration {
+        let idle = self.idle_time();
+        let stands_still = idle >= self.ahead_max * STAMP_LEAD_FACTOR;
+        if stands_still { self.clock.now().since(leading.since) } else { idle }
     }
 
     /// How long ago the cluster time received from leaders last advanced. `None` if no leader has sent a time yet.
@@ -202,6 +229,32 @@ mod tests {
         assert!(old.now() >= ClusterTime::from_millis(90_000));
         old.end_leadership();
         assert_eq!(old.leadership(), None);
+    }
+
+    #[test]
+    fn stamp_after_a_long_loss_of_quorum_is_plausible_to_a_restarted_follower() {
+        let time = ManualTime::default();
+        let (position, watched) = watch::channel(at(1_000));
+        let [leader, follower] =
+            [(); 2].map(|()| Timekeeper::new(time.clock(), watched.clone(), Duration::from_secs(2)));
+        leader.begin_leadership(1, Epoch::new(5));
+        time.advance(Duration::from_secs(3600));
+        follower.record_leader_time(leader.now().as_millis());
+        let stamp = leader.stamp();
+        assert!(stamp <= follower.latest_stamp());
+        position.send_replace(at(stamp.as_millis()));
+        time.advance(Duration::from_secs(1));
+        assert_eq!(leader.stamp().since(stamp), Duration::from_secs(1), "the lost hour is not made up");
+    }
+
+    #[test]
+    fn old_heartbeat_after_a_pause_does_not_make_the_present_implausible() {
+        let time = ManualTime::default();
+        let follower = Timekeeper::new(time.clock(), watch::channel(at(0)).1, Duration::from_secs(2));
+        follower.record_leader_time(1_000);
+        time.advance(Duration::from_secs(3600));
+        follower.record_leader_time(1_200);
+        assert!(follower.latest_stamp().as_millis() >= 3_601_000);
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub(crate) async fn record(proposer: &LogProposer, random: &Random, node: u64, f
     };
     let membership = engine::membership_to_schema(None, state.position.borrow().membership.membership());
     let Some(record) = records::admit(&state.divergences.borrow(), &membership, record) else { return Ok(false) };
-    let stamp = proposer.member_view.timekeeper.stamp(leading);
+    let stamp = proposer.member_view.timekeeper.stamp();
     proposer.commit_at(found.term, stamp, schema::history(Step::Record(record))).await?;
     let group = &proposer.member_view.identity.label;
     tracing::error!(group, node, detail = found.detail, "the metadata has diverged; see `dbfs status`");

@@ -83,11 +83,11 @@ pub(crate) async fn tick(proposer: LogProposer, tick: Duration) {
     loop {
         proposer.clock.tick(tick / 4).await;
         let timekeeper = &proposer.member_view.timekeeper;
-        let Some(leading) = timekeeper.leadership() else {
+        if timekeeper.leadership().is_none() {
             continue;
-        };
+        }
         let due_after = if proposer.member_view.is_idle() { tick * 3 / 2 } else { tick };
-        if timekeeper.idle_time(leading) >= due_after {
+        if timekeeper.idle_time() >= due_after {
             // The commit fails without a quorum, and cluster time then stands still.
             let _ = proposer.commit(Kind::Tick(Tick {})).await;
         }

@@ -105,7 +105,7 @@ async fn submit<R: Send + 'static>(batch: Vec<Proposal<R>>, slot: OwnedSemaphore
 
 async fn append_commands(proposer: &LogProposer, commands: Vec<Command>) -> Result<PendingEntry, Error> {
     let leading = proposer.leadership()?;
-    let stamp = proposer.member_view.timekeeper.stamp(leading);
+    let stamp = proposer.member_view.timekeeper.stamp();
     let payload = schema::encode_entry(stamp, Kind::Commands(Commands { commands }));
     proposer.append(leading.term, payload).await
 }

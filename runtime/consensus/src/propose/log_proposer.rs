@@ -86,7 +86,7 @@ impl LogProposer {
     /// Appends one of this crate's internal entries and waits until it is applied.
     pub(crate) async fn commit(&self, kind: Kind) -> Result<ApplyResult, Error> {
         let leading = self.leadership()?;
-        let stamp = self.member_view.timekeeper.stamp(leading);
+        let stamp = self.member_view.timekeeper.stamp();
         self.commit_at(leading.term, stamp, kind).await
     }
 
