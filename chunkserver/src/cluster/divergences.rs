@@ -1,9 +1,10 @@
 //! The leader's part in divergences: it is a witness of the supernodes' history, holds content while they have
 //! diverged, and reports and confirms the divergences of the cluster and of its key-value stores.
 
+use futures::future::try_join;
 use kv::core::status;
 use proto::backup::v1::{Divergence, HistoryMark};
-use proto::cluster_log::v1::{FollowNames, command::Command as C};
+use proto::cluster_log::v1::{FollowNames, command::Command as C, reply::Reply};
 use proto::error::RpcError;
 use proto::registry::v1::HeartbeatReply;
 use service::cluster_levels;
@@ -14,17 +15,29 @@ use super::kv_stores;
 use super::leadership::Leadership;
 use super::store::topology::ClusterTopology;
 
-/// The marks of the supernodes for the next heartbeat. Also commits the mark of the latest publication, so that it
-/// survives this leader.
-pub(super) async fn names_marks(cluster: &Cluster, leadership: &Leadership) -> Result<Vec<HistoryMark>, RpcError> {
-    let known = cluster.overview.current().await?;
-    leadership.names_witness.lock().record(known.names_mark);
+/// Commits `outcomes`. The same log entry stores the supernodes' mark after the latest publication, so that the mark
+/// survives this leader without a commit of its own.
+pub(super) async fn commit_with_mark(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    outcomes: C,
+) -> Result<Reply, RpcError> {
+    let known = cluster.overview.view().await?;
+    let committing = cluster.commit(leadership.epoch, outcomes);
     let names_mark = leadership.published_mark.lock().take();
-    if names_mark.is_some() && cluster.group.level() >= cluster_levels::SAFEGUARDS {
-        let command = FollowNames { names_timeline: known.names_timeline, names_mark, ..FollowNames::default() };
-        cluster.commit(leadership.epoch, C::FollowNames(command)).await?;
+    if names_mark.is_none() || cluster.group.level() < cluster_levels::SAFEGUARDS {
+        return committing.await;
     }
-    Ok(leadership.names_witness.lock().marks())
+    let command = FollowNames { names_timeline: known.names_timeline, names_mark, ..FollowNames::default() };
+    let marking = cluster.commit(leadership.epoch, C::FollowNames(command));
+    cluster.group.together(try_join(committing, marking)).await.map(|(reply, _)| reply)
+}
+
+/// The marks of the supernodes for the next heartbeat. `stored` is the committed one.
+pub(super) fn names_marks(leadership: &Leadership, stored: Option<HistoryMark>) -> Vec<HistoryMark> {
+    let mut witness = leadership.names_witness.lock();
+    witness.record(stored);
+    witness.marks()
 }
 
 /// Checks the marks in a heartbeat's reply. This must precede everything else that the reply orders.

@@ -42,7 +42,6 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         tracing::warn!("no supernode is configured: nothing can be published (chunkserver.supernodes)");
         return Ok(Step::Done);
     }
-    let names_marks = divergences::names_marks(&cluster, &leadership).await?;
     let overview = cluster.overview.current().await?;
     let releases_recorded = overview.releases_recorded;
     let abandoned = match overview.has_unreported_abandons {
@@ -66,7 +65,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         stores_dropped,
         last_order: Some(leadership.recent_orders.lock().back().cloned().unwrap_or_default()),
         abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(),
-        names_marks,
+        names_marks: divergences::names_marks(&leadership, overview.names_mark),
         cluster_mark: cluster.group.mark(),
     };
     let reply = cluster.supernodes.heartbeat(&request).await?;

@@ -29,6 +29,7 @@ use service::cluster_levels;
 use tokio::sync::mpsc;
 
 use super::Cluster;
+use super::divergences;
 use super::leadership::Leadership;
 use super::store::version;
 use answers::PublishResult;
@@ -280,7 +281,9 @@ async fn commit_outcomes(cluster: &Cluster, leadership: &Leadership, answered: P
         acknowledged: acknowledged.iter().map(|version| version.get()).collect(),
     };
     let command = log::command::Command::PublishOutcomes(command);
-    if let Reply::Contradictions(contradictions @ 1..) = cluster.commit(leadership.epoch, command).await? {
+    if let Reply::Contradictions(contradictions @ 1..) =
+        divergences::commit_with_mark(cluster, leadership, command).await?
+    {
         tracing::error!(contradictions, "the names group returned outcomes that contradict recorded ones");
     }
     if refused > 0 {

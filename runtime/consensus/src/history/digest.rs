@@ -130,6 +130,9 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU64, Ordering};
 
+    use dbfs_tests::fuzz::{Target, run};
+    use prost::Message;
+
     use super::*;
 
     /// Three tables with `rows` rows each, which are inserted in `order`, and one table without a key.
@@ -180,6 +183,14 @@ mod tests {
                 assert_eq!(differing.count(), 1, "row {row} of {table}");
             }
         }
+    }
+
+    #[test]
+    fn mutated_slices_are_hashed() {
+        let tables = database(5, "ASC");
+        let example = compute(&tables, &CompareTables { rows_max: 12, ..CompareTables::default() }).unwrap().next;
+        let hash = move |bytes: &[u8]| CompareTables::decode(bytes).map(|it| compute(&tables, &it).unwrap()).is_ok();
+        run(&[Target::parser("slice of the tables", example.map(|slice| slice.encode_to_vec()), hash).slow()]);
     }
 
     #[test]
