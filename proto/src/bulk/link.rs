@@ -1,8 +1,8 @@
 //! Whether one node can be reached, as all connections of a pool to that node see it.
 //!
 //! A network that drops packets leaves open connections silent, and so does a node that is merely slow. A new
-//! connection (a probe) tells the two apart. A link is *broken* from the time that a new connection fails while no byte
-//! arrives from the node, until a new connection succeeds.
+//! connection (a probe) tells the two apart. A link is *broken* from the time that a probe fails while no byte
+//! arrives from the node, until a new connection reaches the node.
 //!
 //! Invariant (P10, P16): at most one probe per link runs at a time. It runs in the background, so no request has to
 //! wait to find out that a link is still broken.
@@ -22,6 +22,8 @@ use super::error::Error;
 
 /// How long a node may be silent during a request before it is probed. PROGRESS frames come more often.
 const SILENCE_MAX: Duration = Duration::from_millis(1250);
+/// How long an open connection may be silent on a broken link. A congested link can fail probes and still carry data.
+const BROKEN_SILENCE_MAX: Duration = Duration::from_secs(4);
 /// How often a waiting request checks whether its link is broken.
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
 const PROBE_PAUSE: Duration = Duration::from_millis(500);
@@ -38,7 +40,7 @@ const OUT_OF_DESCRIPTORS: [i32; 2] = [23, 24];
 pub struct Outage {
     /// When the link was found broken.
     pub since: Instant,
-    /// When the latest failed attempt to connect began.
+    /// When the latest failed probe began.
     pub probed: Instant,
 }
 
@@ -93,22 +95,12 @@ impl Link {
         activity.add_reads_to(Arc::clone(&self.received));
     }
 
-    /// Awaits an attempt to connect, and records the outcome.
+    /// Awaits a request's attempt to connect. A failure only starts a probe, which has more patience.
     pub(super) async fn connect<T>(self: &Arc<Self>, attempt: Pending<'_, Result<T, Error>>) -> Result<T, Error> {
-        let began = self.clock.now();
-        let received = self.received();
         let outcome = attempt.await;
         match &outcome {
-            Ok(_) => {
-                self.received.fetch_add(1, Ordering::Relaxed);
-                self.state.lock().outage = None;
-            }
-            Err(error) if is_unreachable(error) => {
-                if self.received() == received {
-                    self.record_outage(began);
-                }
-                self.start_probing();
-            }
+            Ok(_) => self.record_contact(),
+            Err(error) if is_unreachable(error) => self.start_probing(),
             Err(_) => {}
         }
         outcome
@@ -122,14 +114,24 @@ impl Link {
         }
     }
 
-    /// Returns once the link is broken. It waits briefly even then, so that a node that is back can be used at once.
-    pub(super) async fn wait_until_broken(&self) -> Error {
+    /// Runs beside an attempt to connect, and returns once the link is broken. It waits briefly even then, so that a
+    /// node that is back can be used at once.
+    pub(super) async fn wait_until_broken(self: &Arc<Self>) -> Error {
+        let began = self.clock.now();
         loop {
             self.clock.sleep(CHECK_PERIOD).await;
             if self.outage().is_some() {
                 return self.error();
             }
+            if self.clock.now().since(began) >= SILENCE_MAX {
+                self.start_probing();
+            }
         }
+    }
+
+    fn record_contact(&self) {
+        self.received.fetch_add(1, Ordering::Relaxed);
+        self.state.lock().outage = None;
     }
 
     fn record_outage(&self, probed: Instant) {
@@ -165,10 +167,12 @@ pub(super) async fn watch(link: Option<&Arc<Link>>, before_check: impl Fn()) -> 
     let clock = &link.clock;
     loop {
         let received = link.received();
+        let silent_since = clock.now();
         clock.sleep(SILENCE_MAX).await;
         before_check();
         while link.received() == received {
-            if link.outage().is_some() {
+            let is_long = clock.now().since(silent_since) >= BROKEN_SILENCE_MAX;
+            if is_long && link.outage().is_some() {
                 return link.error();
             }
             link.record_use();
@@ -184,15 +188,17 @@ async fn probe_until_reachable(link: Weak<Link>) {
     while let Some(link) = link.upgrade() {
         let clock = &link.clock;
         let began = clock.now();
-        let has_failed = link.connect((link.probe)()).await.is_err_and(|error| is_unreachable(&error));
+        let received = link.received();
+        let has_failed = (link.probe)().await.is_err_and(|error| is_unreachable(&error));
         failures = if has_failed { failures + 1 } else { 0 };
-        if failures >= FAILED_PROBES_MAX {
+        if !has_failed {
+            link.record_contact();
+        } else if link.received() == received || failures >= FAILED_PROBES_MAX {
             link.record_outage(began);
         }
         clock.sleep(PROBE_PAUSE).await;
-        let is_unused = link.is_unused();
-        let mut state = link.state.lock();
-        if is_unused || (!has_failed && state.outage.is_none()) {
+        if !has_failed || link.is_unused() {
+            let mut state = link.state.lock();
             state.outage = None;
             state.is_probing = false;
             return;
@@ -210,4 +216,25 @@ fn is_unreachable(error: &Error) -> bool {
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::InvalidData
     );
     !was_reached && !source.raw_os_error().is_some_and(|code| OUT_OF_DESCRIPTORS.contains(&code))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn slow_handshake_breaks_a_link_only_if_the_probe_cannot_reach_the_node() {
+        let node = NodeId::new(1);
+        for (kind, is_broken) in [(ErrorKind::UnexpectedEof, false), (ErrorKind::TimedOut, true)] {
+            let failure = move || Error::Connect { node, address: String::new(), source: kind.into() };
+            let probe: Probe = Box::new(move || Box::pin(async move { Err(failure()) }));
+            let link = Link::new(node, String::new(), Clock::real(), probe);
+            let slow = Error::Timeout { node, what: "answer a new connection", limit: Duration::ZERO };
+            link.connect::<()>(Box::pin(async { Err(slow) })).await.unwrap_err();
+            while link.received() == 0 && link.outage().is_none() {
+                tokio::task::yield_now().await;
+            }
+            assert_eq!(link.outage().is_some(), is_broken, "{kind}");
+        }
+    }
 }

@@ -16,10 +16,14 @@ use common::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
-use super::dial::{Connection, Dialer, Target};
+use super::dial::{Connection, Deadlines, Dialer, Target};
 use super::error::Error;
 use super::link::{Link, Outage};
 use super::pipeline::Pipeline;
+
+/// The time limit of a probe's handshake. It exceeds the node's own limit, so on a slow link the node closes the
+/// connection first, which shows that it can be reached. A blocked port fails sooner, when TCP cannot connect.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 common::settings! {
     /// Bounds on the connections of a pool.
@@ -181,7 +185,8 @@ impl Inner {
             return Arc::clone(link);
         }
         links.retain(|_, link| !link.is_unused());
-        let link = new_link(self.dialer.clone(), target.clone());
+        let deadlines = Deadlines { connect: PROBE_TIMEOUT, ..Deadlines::default() };
+        let link = new_link(self.dialer.with_deadlines(deadlines), target.clone());
         links.insert(target.node, Arc::clone(&link));
         link
     }
