@@ -36,7 +36,7 @@ pub(crate) fn router(gateway: &Gateway) -> Router {
         .method_not_allowed_fallback(wrong_method)
         .layer(from_fn_with_state(Arc::clone(gateway), guard::handle))
         // These routes bypass the guard, because load balancers probe with any Host header.
-        .route("/healthz", get(health))
+        .route("/healthz", get("ok\n"))
         .route("/readyz", get(readiness))
         .with_state(Arc::clone(gateway))
 }
@@ -45,14 +45,6 @@ async fn wrong_method(uri: Uri) -> Problem {
     let is_link = uri.path().starts_with("/s/");
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::Method, "the route does not support this method")
         .hint(if is_link { "to upload, add the file's name to the link: `curl -T FILE URL/NAME`" } else { "" })
-}
-
-async fn health(State(gateway): State<Gateway>) -> (StatusCode, &'static str) {
-    if gateway.connectivity.is_cut_off() {
-        (StatusCode::SERVICE_UNAVAILABLE, "cut off from the supernodes\n")
-    } else {
-        (StatusCode::OK, "ok\n")
-    }
 }
 
 async fn readiness(State(gateway): State<Gateway>) -> (StatusCode, &'static str) {

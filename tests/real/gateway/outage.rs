@@ -73,8 +73,8 @@ fn cut_off_gateway_is_unready_and_answers_stalled_uploads_with_503() {
     until("the uploads", || site.installation.metric("gateway-1", "dbfs_gateway_memory_reserved_bytes") >= 300_000.0);
     let supernode = site.installation.process("supernode-1").pid.unwrap();
     let probes = || {
-        let web = ["/readyz", "/healthz"].map(|path| site.web.get(path).status);
-        [web, ["/readyz", "/quorumz"].map(|path| site.installation.probe("gateway-1", path))].concat()
+        let [ready, quorum] = ["/readyz", "/quorumz"].map(|path| site.installation.probe("gateway-1", path));
+        [site.web.get("/readyz").status, ready, quorum]
     };
 
     signal(supernode, "STOP");
@@ -83,10 +83,11 @@ fn cut_off_gateway_is_unready_and_answers_stalled_uploads_with_503() {
     for upload in uploads {
         assert_eq!(Reply::read(upload).expect(503).header("retry-after"), "2");
     }
-    until("the probes to fail", || probes() == [503; 4]);
+    until("the probes to fail", || probes() == [503; 3]);
     assert_eq!(site.installation.probe("gateway-1", "/livez"), 200);
+    site.web.get("/healthz").expect(200);
 
     signal(supernode, "CONT");
-    until("the probes to pass", || probes() == [200; 4]);
+    until("the probes to pass", || probes() == [200; 3]);
     until("an upload", || site.web.send("PUT", "/api/v1/files/admin/rest", "x").status == 201);
 }
