@@ -47,9 +47,10 @@ fn check_status(status: &Value, cut: Cut) -> Result<(), String> {
         let is_named = status["health"] == "degraded" && status["problems"].to_string().contains(&name);
         require(is_named, format!("{name} is not named"))?;
     }
-    let servers = [&status["supernodes"], &status["clusters"][0]["nodes"]].map(|list| list.as_array().unwrap());
+    let servers = [&status["names"]["members"], &status["clusters"][0]["nodes"]].map(|list| list.as_array().unwrap());
     for server in servers.into_iter().flatten().filter(|server| !affected.contains(&host(&server["name"]))) {
-        require(server["state"] == "live", format!("{} is blamed", server["name"]))?;
+        let is_well = server["replication"] == "up_to_date" && server["state"].as_str().is_none_or(|it| it == "live");
+        require(is_well, format!("{} is blamed", server["name"]))?;
     }
     Ok(())
 }
