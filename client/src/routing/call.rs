@@ -196,8 +196,9 @@ impl Router {
             protocol_version_max: PROTOCOL_VERSION,
             agent: self.settings.agent.clone(),
         };
-        let call = Call::new(CallSpec::member("hello", self.supernodes()), request).with_observer(observer);
+        let call = Call::new(CallSpec::member("hello", self.supernodes()), request.clone()).with_observer(observer);
         let reply = decode::<names::HelloRequest>(self.call(call)).await?;
+        let reply = self.current_greeting(&request, reply).await;
         let understood = PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION;
         if !understood.contains(&reply.protocol_version) {
             return Err(Error::protocol(format!(

@@ -25,7 +25,9 @@ pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wi
         .hint("upgrade the older side"));
     }
     tracing::debug!(agent = request.agent, version, "hello");
-    let status = call.context.group.status();
+    let mut status = call.context.group.status();
+    // A reply without a leader tells the client that the time and the level may be outdated.
+    status.leader.take_if(|_| !call.context.group.sees_quorum());
     Ok(wire::HelloReply {
         protocol_version: version,
         names_group_id: status.cluster_id.bytes().to_vec().into(),
