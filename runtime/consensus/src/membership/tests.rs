@@ -54,6 +54,9 @@ fn retired_member_is_removed_once_quorum_allows() {
     now.silent.insert(2, AWAY);
     assert_eq!(next_step(&now, &WANTED), None, "one live voter out of two is not a quorum");
     now.silent.insert(2, Duration::ZERO);
+    now.caught_up.remove(&2);
+    assert_eq!(next_step(&now, &WANTED), None, "the other voter has not answered this leader yet");
+    now.caught_up.insert(2);
     assert_eq!(next_step(&now, &WANTED), Some(Step::Demote(3)));
     let mut now = View { departures: now.departures, ..view(&[1, 2], &[3]) };
     assert_eq!(next_step(&now, &WANTED), Some(Step::Retire(3)));

@@ -120,8 +120,10 @@ impl<'a> VoterChoice<'a> {
     /// Demotes a retired voter without a replacement, if the others have a quorum.
     fn demote_retired(&self) -> Option<Step> {
         let retired = self.followers().find(|node| self.view.departures.retired.contains(node))?;
-        let alive = self.voters_with(Some(retired), &[]).filter(|node| self.is_alive(*node)).count();
-        (alive * 2 > self.voters.len() - 1).then_some(Step::Demote(retired))
+        // To a new leader, even a dead voter is alive at first. A voter that has caught up has really answered.
+        let answers = |node: &u64| self.is_alive(*node) && self.view.caught_up.contains(node);
+        let present = 1 + self.followers().filter(|node| *node != retired).filter(answers).count();
+        (present * 2 > self.voters.len() - 1).then_some(Step::Demote(retired))
     }
 
     /// The cost of the voters without `old` and with `new`.
