@@ -93,7 +93,7 @@ pub(crate) fn hold_content(tables: &Connection, at: &DivergenceContext) -> rusql
 /// such an upload again, it gets a refusal. Returns their ids.
 fn abort_open_uploads(tables: &Connection, now: ClusterTime) -> rusqlite::Result<Vec<u64>> {
     let mut ids = Vec::new();
-    for open in session::idle(tables, now, u32::MAX)? {
+    for open in session::idle(tables, ClusterTime::from_millis(row::NUMBER_MAX), u32::MAX)? {
         session::end(tables, &open, &End::Aborted { recorded: true }, now)?;
         ids.push(open.id.get());
     }
