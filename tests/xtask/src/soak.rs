@@ -27,15 +27,16 @@ struct Run {
     repeats: bool,
 }
 
-const RUNS: [Run; 13] = [
-    // The runs `upgrade` and `torture` have the tests that this run skips, except for the one that writes a fixture.
+const RUNS: [Run; 14] = [
+    // The next three runs have the tests that this run skips, except for the one that writes a fixture.
     Run::once(
         "long",
         "--bin dbfs --test model --test real",
-        "--ignored --skip rolling_upgrade --skip a_plan_of_ --skip write_the_data_of_this_release",
+        "--ignored --skip rolling_upgrade --skip a_plan_of_ --skip every_cut_of_ --skip write_the_data_of_this_release",
     ),
     Run::once("upgrade", "--test real", "--ignored rolling_upgrade"),
     Run::once("torture", "--test real", "--include-ignored --nocapture a_plan_of_"),
+    Run::once("cuts", "--test real", "--ignored --nocapture every_cut_of_"),
     Run::once("simulation", "--test simulation", "--ignored --nocapture new_seeds_"),
     Run::repeated("fuzz", "--lib --bins", "fuzz::", &[("DBFS_FUZZ_SECONDS", "10")]),
     Run::repeated("properties", "--lib", "", &[]),
