@@ -147,7 +147,7 @@ supernode:
   placement:
     # A cluster gets no new files once its disk usage exceeds this percentage.
     high_water_percent: 90
-    # A cluster without a heartbeat for this time gets no new files.
+    # A cluster without a heartbeat for this time gets no new files. Overloaded supernodes wait longer.
     cluster_silence_max: 5s
   # Limits (P10).
   limits:

@@ -61,17 +61,25 @@ impl Supernodes {
         self.group.order(true).is_empty()
     }
 
-    /// Reports state and load. Returns releases and aborted uploads.
+    /// Reports state and load. Returns releases and aborted uploads. `allowance` lengthens the timeout.
     /// Errors: no leading supernode could be reached, or it refused the request.
-    pub(crate) async fn heartbeat(&self, request: &wire::HeartbeatRequest) -> Result<wire::HeartbeatReply, RpcError> {
-        let call = CallSpec::leader("heartbeat", &self.group);
+    pub(crate) async fn heartbeat(
+        &self,
+        request: &wire::HeartbeatRequest,
+        allowance: Duration,
+    ) -> Result<wire::HeartbeatReply, RpcError> {
+        let call = CallSpec { server_wait: allowance, ..CallSpec::leader("heartbeat", &self.group) };
         self.client.ask(call, PATIENCE, request).await
     }
 
     /// Returns the data that a node needs to validate tickets and grants. Any supernode may answer.
     /// Errors: no supernode with a quorum could be reached.
-    pub(crate) async fn ticket_rules(&self, request: &wire::TicketRulesRequest) -> Result<wire::TicketRules, RpcError> {
-        let call = CallSpec::any("ticket rules", &self.group);
+    pub(crate) async fn ticket_rules(
+        &self,
+        request: &wire::TicketRulesRequest,
+        allowance: Duration,
+    ) -> Result<wire::TicketRules, RpcError> {
+        let call = CallSpec { server_wait: allowance, ..CallSpec::any("ticket rules", &self.group) };
         let rules = self.client.ask(call, PATIENCE, request).await?;
         self.group.learn(&rules.supernodes);
         Ok(rules)

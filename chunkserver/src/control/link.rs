@@ -86,6 +86,7 @@ impl LeaderLink {
             }
             false => member.send(Q::PATH, member.request(request.encode_request())),
         };
+        let call = CallSpec { server_wait: call.server_wait + self.cluster.group.delay_allowance(), ..call };
         self.client.ask_with::<Q>(call, patience, &send).await
     }
 

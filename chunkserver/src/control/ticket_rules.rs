@@ -22,7 +22,7 @@ async fn fetch_rules(cluster: &Cluster) -> Result<Step, RpcError> {
     }
     let asked = cluster.clock.now();
     let request = cluster.ticket_rules_request().await?;
-    let rules = cluster.supernodes.ticket_rules(&request).await?;
+    let rules = cluster.supernodes.ticket_rules(&request, cluster.group.delay_allowance()).await?;
     let step = if rules.more || rules.names_timeline > cluster.names.timeline() { Step::More } else { Step::Idle };
     cluster.names.learn(asked, rules);
     Ok(step)

@@ -175,7 +175,7 @@ impl Context {
     /// The configured rules for placing new files.
     pub(crate) fn policy(&self) -> Policy {
         Policy {
-            silence_max: self.config.placement.cluster_silence_max.get(),
+            silence_max: self.config.placement.cluster_silence_max.get() + self.group.delay_allowance(),
             high_water_permille: self.config.placement.high_water_percent * 10,
         }
     }

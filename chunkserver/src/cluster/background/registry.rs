@@ -68,7 +68,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         names_marks: divergences::names_marks(&leadership, overview.names_mark),
         cluster_mark: cluster.group.mark(),
     };
-    let reply = cluster.supernodes.heartbeat(&request).await?;
+    let reply = cluster.supernodes.heartbeat(&request, cluster.group.delay_allowance()).await?;
     divergences::check_reply(&cluster, &leadership, &reply).await?;
     cluster.follow_names_timeline(leadership.epoch, &reply).await?;
     cluster.bind_names_group(leadership.epoch, reply.names_group_id).await?;
