@@ -39,6 +39,7 @@ scenarios! {
     leader_with_hung_applier_hands_over,
     leader_with_hung_log_and_a_cut_link_hands_over,
     leader_that_cannot_read_its_log_hands_over,
+    leader_of_a_minority_does_not_block_the_election,
     overload_causes_few_elections_and_no_stall,
     service_resumes_at_once_after_a_long_loss_of_quorum,
     deposed_leader_serves_no_stale_read,
@@ -78,6 +79,19 @@ fn leader_that_cannot_read_its_log_hands_over(world: &mut World) {
     world.inject(leader % 3 + 1, Fault::Crashed);
     world.run_for(FAULT_LENGTH);
     world.change_faults(|faults| *faults = vec![(leader, Fault::HungDisk(Worker::Pool))]);
+    world.run_for(FAULT_LENGTH);
+    assert_ne!(world.leader(), leader);
+}
+
+/// The connected majority needs the one follower that still hears the leader.
+fn leader_of_a_minority_does_not_block_the_election(world: &mut World) {
+    world.voters = 5;
+    world.start(5);
+    let leader = world.leader();
+    let followers: Vec<_> = world.host_ids().into_iter().filter(|host| *host != leader).collect();
+    world.inject(followers[0], Fault::Crashed);
+    world.inject(leader, Fault::CutTo(followers[1]));
+    world.inject(leader, Fault::CutTo(followers[2]));
     world.run_for(FAULT_LENGTH);
     assert_ne!(world.leader(), leader);
 }
