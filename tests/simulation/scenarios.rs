@@ -141,6 +141,7 @@ fn service_resumes_at_once_after_a_long_loss_of_quorum(world: &mut World) {
     }
     world.run_for(Duration::from_mins(3));
     world.settle();
+    assert_eq!(world.leader(), leader);
 }
 
 /// The old leader has long election timeouts, so it still believes in its lease after the others have replaced it.

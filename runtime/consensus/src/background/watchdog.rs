@@ -11,12 +11,15 @@ use crate::log::LogStore;
 use crate::propose::log_proposer::LogProposer;
 
 const PERIOD: Duration = Duration::from_millis(500);
+/// When a quorum returns, the probes need this long to find that its links work again.
+const QUORUM_SETTLES_AFTER: Duration = Duration::from_millis(1250);
 
 pub(crate) async fn run(proposer: LogProposer, log: LogStore) {
     let view = &proposer.member_view;
     let mut log_timer = StallTimer::default();
     let mut read_timer = StallTimer::default();
     let mut state_timer = StallTimer::default();
+    let mut without_quorum_at = None;
     let mut handed_over_in = None;
     loop {
         proposer.clock.tick(PERIOD).await;
@@ -29,7 +32,11 @@ pub(crate) async fn run(proposer: LogProposer, log: LogStore) {
         let state_wait = state_timer.sample(unapplied, PERIOD, now);
         view.liveness.assess(&view.voter_ids(), log_wait.max(state_wait), log_timer.completed.typical_peak(now));
 
+        if view.liveness.leads_without_quorum() {
+            without_quorum_at = Some(now);
+        }
         if handed_over_in != Some(log.term())
+            && without_quorum_at.is_none_or(|at| now.since(at) > QUORUM_SETTLES_AFTER)
             && let Some(next) = fitter_voter(&proposer)
         {
             handed_over_in = Some(log.term());
