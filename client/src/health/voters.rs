@@ -151,14 +151,14 @@ mod tests {
         for hosts in ["aaaaa", "aabab", "abcaa"] {
             assert_eq!(report(hosts, 3, Some(0)).problems(), []);
         }
-        let mut crowded = report("aabc", 3, Some(0));
-        assert_problem(&crowded, Health::Degraded, "2 of the 3 voters of cluster alpha are on host a");
-        for node in &mut crowded.installation.clusters[0].nodes {
+        let mut uneven = report("aabc", 3, Some(0));
+        assert_problem(&uneven, Health::Degraded, "2 of the 3 voters of cluster alpha are on host a");
+        for node in &mut uneven.installation.clusters[0].nodes {
             std::mem::swap(&mut node.member.host, &mut node.member.zone);
         }
-        assert_problem(&crowded, Health::Degraded, "are in zone a");
-        crowded.installation.clusters[0].nodes[3].member.vote_policy = VotePolicy::Excluded;
-        assert_problem(&crowded, Health::Healthy, "undrain");
+        assert_problem(&uneven, Health::Degraded, "are in zone a");
+        uneven.installation.clusters[0].nodes[3].member.vote_policy = VotePolicy::Excluded;
+        assert_problem(&uneven, Health::Healthy, "undrain");
         assert_problem(&report("aabc", 3, None), Health::Healthy, "upgrade");
         assert_problem(&report("aaabc", 5, Some(5)), Health::Healthy, "set `voters` to 3");
     }

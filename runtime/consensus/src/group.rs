@@ -375,9 +375,7 @@ impl<M: Machine> Group<M> {
     /// If this member is the leader, ends its epoch and begins a new one. Call this when the caller's leader tasks have
     /// failed and work must not continue under the old epoch.
     pub fn restart_epoch(&self) {
-        let member_view = &self.inner.proposer.member_view;
-        member_view.timekeeper.end_leadership();
-        member_view.renewed.notify_one();
+        self.inner.proposer.member_view.restart_epoch();
     }
 
     /// The leader, if it is another member. Returns `None` if this member is the leader, knows no leader, or no longer

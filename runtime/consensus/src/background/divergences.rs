@@ -72,7 +72,6 @@ fn end_outdated_epoch(proposer: &LogProposer) {
     let view = &proposer.member_view;
     let latest = view.state.divergences.borrow().last().map_or(0, |record| record.index);
     if view.timekeeper.leadership().is_some_and(|leading| leading.epoch.get() < latest) {
-        view.timekeeper.end_leadership();
-        view.renewed.notify_one();
+        view.restart_epoch();
     }
 }

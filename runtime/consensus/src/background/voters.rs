@@ -64,7 +64,7 @@ pub(crate) async fn run(proposer: LogProposer, space: Arc<MemberSpace>) {
 
 /// Collects the inputs for a membership decision. If set, `changed` overrides the recorded vote policy of one member. A
 /// member that has not responded to this leader counts as silent since the leadership began.
-pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, changed: Option<(u64, VotePolicy)>) -> View {
+fn collect_view(proposer: &LogProposer, leading_for: Duration, changed: Option<(u64, VotePolicy)>) -> View {
     let unfit = proposer.member_view.unfit();
     let reports = proposer.member_view.liveness.reports();
     let metrics = proposer.raft.metrics();
@@ -113,10 +113,14 @@ pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, change
     view
 }
 
+/// [`collect_view`] for the current leadership.
+pub(crate) fn current_view(proposer: &LogProposer, changed: Option<(u64, VotePolicy)>) -> View {
+    collect_view(proposer, proposer.member_view.timekeeper.leading_for().unwrap_or_default(), changed)
+}
+
 /// The number of voters that this leader works towards.
 pub(crate) fn count_wanted(proposer: &LogProposer) -> usize {
-    let leading_for = proposer.member_view.timekeeper.leading_for().unwrap_or_default();
-    VoterChoice::new(&collect_view(proposer, leading_for, None), &proposer.member_view.targets).count()
+    VoterChoice::new(&current_view(proposer, None), &proposer.member_view.targets).count()
 }
 
 async fn execute(proposer: &LogProposer, step: Step) -> Result<(), String> {

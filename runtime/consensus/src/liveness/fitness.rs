@@ -48,6 +48,7 @@ pub(super) fn is_stalled(
         && is_majority(voters, |voter| is_much_faster(voter) || !reports.contains_key(voter))
 }
 
-fn is_majority(voters: &BTreeSet<u64>, test: impl Fn(&u64) -> bool) -> bool {
+/// Whether more than half of `voters` pass `test`.
+pub(crate) fn is_majority(voters: &BTreeSet<u64>, test: impl Fn(&u64) -> bool) -> bool {
     voters.iter().filter(|voter| test(voter)).count() * 2 > voters.len()
 }

@@ -73,7 +73,7 @@ pub(crate) fn execute<'a>(
             }
             return Ok(String::new());
         }
-        let view = |changed| voters::collect_view(proposer, leading_for(proposer), changed);
+        let view = |changed| voters::current_view(proposer, changed);
         let policy = order.policy();
         let now = view(None);
         let mut then = view(policy.map(|policy| (node.get(), policy)));
@@ -131,14 +131,10 @@ fn describe(step: Step, name: impl Fn(u64) -> String) -> Option<String> {
     })
 }
 
-fn leading_for(proposer: &LogProposer) -> Duration {
-    proposer.member_view.timekeeper.leading_for().unwrap_or_default()
-}
-
 /// Returns why the machine of `node` must stay on while `node` gives up its vote, or `None` if the machine may be
 /// switched off. Only the leader knows this.
 pub(crate) fn shutdown_blocker(proposer: &LogProposer, node: NodeId) -> Option<&'static str> {
-    let view = voters::collect_view(proposer, leading_for(proposer), None);
+    let view = voters::current_view(proposer, None);
     order_validation::shutdown_blocker(&view, &proposer.member_view.targets, node.get())
 }
 

@@ -96,6 +96,12 @@ impl MemberView {
         self.timings.election_max + self.timings.heartbeat + self.liveness.allowance()
     }
 
+    /// If this member is the leader, ends its epoch and begins a new one.
+    pub(crate) fn restart_epoch(&self) {
+        self.timekeeper.end_leadership();
+        self.renewed.notify_one();
+    }
+
     /// The members that cannot serve as the leader. Only the leader has the reports of all members.
     pub(crate) fn unfit(&self) -> BTreeSet<u64> {
         let voters = self.voter_ids();

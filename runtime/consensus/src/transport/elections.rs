@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::engine::{self, Vote};
+use crate::liveness::fitness;
 use crate::log::LogStore;
 use crate::transport::peers::Peers;
 
@@ -99,7 +100,7 @@ impl Elections {
 
 /// Whether `nodes` are a majority in each of `configs`.
 fn is_majority(configs: &[BTreeSet<u64>], nodes: &BTreeSet<u64>) -> bool {
-    configs.iter().all(|voters| voters.intersection(nodes).count() * 2 > voters.len())
+    configs.iter().all(|voters| fitness::is_majority(voters, |voter| nodes.contains(voter)))
 }
 
 /// The last leadership transfer that a leader (possibly this member) announced. An election may interrupt a live leader
