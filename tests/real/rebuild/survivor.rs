@@ -95,12 +95,19 @@ fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
     installation.start_missing();
     put(&installation, "logged", CHUNKED);
     until("a report that includes the upload", || (installation.status()?["clusters"][0]["chunks"] == 1).then_some(()));
+    wait_for_replicas(&installation, 2);
+    let on_survivor = installation.metric("alpha-3", "dbfs_disk_chunks");
     wait_until_replicated(&installation, "/clusters/0/nodes");
     kill(&mut installation, "alpha-3");
     // Simulate a power cut: the upload is in the survivor's log, but not in its tables.
     entries(&directory, "state").iter().for_each(|path| std::fs::remove_file(path).unwrap());
     old_tables.iter().for_each(|(content, path)| std::fs::write(path, content).unwrap());
     put(&installation, "late", CHUNKED);
+    // An attempt with the stopped node as its delegate leaves a replica on its primary, which the rebuild would keep.
+    until("failed attempts to be dropped", || {
+        let on_others: f64 = ["alpha-1", "alpha-2"].iter().map(|it| installation.metric(it, "dbfs_disk_chunks")).sum();
+        on_survivor + on_others == 4.0
+    });
     kill(&mut installation, "alpha");
 
     recover(&installation, "alpha-3", &["--yes"], "").ok();
