@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
 /// One tracked file.
 pub(crate) struct SourceFile {
@@ -48,6 +48,13 @@ impl SourceFile {
     }
 }
 
+/// Runs git in `root` and returns its output.
+pub(crate) fn git(root: &Path, arguments: &[&str]) -> Result<String> {
+    let output = Command::new("git").current_dir(root).args(arguments).output().context("run git")?;
+    ensure!(output.status.success(), "git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).context("the output of git is not UTF-8")
+}
+
 /// All files that are tracked, or new and not ignored. Symbolic links are left out.
 pub(crate) struct Tree {
     pub(crate) root: PathBuf,
@@ -56,15 +63,7 @@ pub(crate) struct Tree {
 
 impl Tree {
     pub(crate) fn read(root: &Path) -> Result<Self> {
-        let output = Command::new("git")
-            .args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"])
-            .current_dir(root)
-            .output()
-            .context("run git ls-files")?;
-        if !output.status.success() {
-            bail!("git ls-files: {}", String::from_utf8_lossy(&output.stderr));
-        }
-        let names = String::from_utf8(output.stdout).context("file names are UTF-8")?;
+        let names = git(root, &["ls-files", "-z", "--cached", "--others", "--exclude-standard"])?;
         let mut files = Vec::new();
         for path in names.split('\0').filter(|name| !name.is_empty()) {
             let file = root.join(path);

@@ -1,12 +1,17 @@
 //! `cargo xtask soak` runs what takes too long for `cargo test`: the tests that are marked `#[ignore = "soak"]`, and
 //! the randomized tests with many seeds.
 
+mod progress;
+
+use std::ffi::OsString;
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+
+use self::progress::Progress;
 
 const SECONDS_DEFAULT: u64 = 600;
 /// The distance between the seeds of two rounds. It is large because each round of fuzzing uses many consecutive seeds.
@@ -73,11 +78,13 @@ const RUNS: [Run; 14] = [
 pub(crate) fn run(root: &Path, mut arguments: impl Iterator<Item = String>) -> Result<()> {
     let (mut seconds, mut seed, mut selected) =
         (SECONDS_DEFAULT, RandomState::new().hash_one(0) % SEED_STEP, Vec::new());
+    let mut for_release = false;
     while let Some(argument) = arguments.next() {
         let mut number = || arguments.next().and_then(|text| text.parse().ok()).with_context(usage);
         match (argument.as_str(), RUNS.iter().find(|run| run.name == argument)) {
             ("--seconds", _) => seconds = number()?,
             ("--seed", _) => seed = number()?,
+            ("--for-release", _) => for_release = true,
             (_, Some(run)) => selected.push(run),
             (_, None) => bail!(usage()),
         }
@@ -85,15 +92,37 @@ pub(crate) fn run(root: &Path, mut arguments: impl Iterator<Item = String>) -> R
     if selected.is_empty() {
         selected.extend(&RUNS);
     }
-    selected.into_iter().try_for_each(|run| run.execute(root, seconds, seed))
+    if for_release {
+        return run_for_release(root, &selected, seconds, seed);
+    }
+    selected.into_iter().try_for_each(|run| run.execute(root, seconds, seed, &[]))
+}
+
+/// Executes the selected runs that have not passed on this commit, and lists the runs that the release still needs.
+fn run_for_release(root: &Path, selected: &[&Run], seconds: u64, seed: u64) -> Result<()> {
+    ensure!(seconds >= SECONDS_DEFAULT, "--for-release needs at least {SECONDS_DEFAULT} seconds for each run");
+    let progress = Progress::open(root)?;
+    for run in selected.iter().filter(|run| !progress.has_passed(run.name)) {
+        // As in CI, a test fails if its tools are missing.
+        run.execute(root, seconds, seed, &[("CI", "true")])?;
+        progress.record_pass(run.name)?;
+    }
+    let remaining: Vec<_> = RUNS.iter().map(|run| run.name).filter(|name| !progress.has_passed(name)).collect();
+    if remaining.is_empty() {
+        println!("soak: all runs have passed on this commit");
+    } else {
+        println!("soak: remaining for this commit: {}", remaining.join(" "));
+    }
+    Ok(())
 }
 
 fn usage() -> String {
     format!(
-        "usage: cargo xtask soak [--seconds N] [--seed N] [RUN...]\n  \
-         --seconds  duration of each run (default {SECONDS_DEFAULT}); a round that has begun always finishes\n  \
-         --seed     seed of the first round (default: random)\n  \
-         RUN        {} (default: all)",
+        "usage: cargo xtask soak [--seconds N] [--seed N] [--for-release] [RUN...]\n  \
+         --seconds      duration of each run (default {SECONDS_DEFAULT}); a round that has begun always finishes\n  \
+         --seed         seed of the first round (default: random)\n  \
+         --for-release  omit the runs that have passed on this commit, and fail if a tool is missing\n  \
+         RUN            {} (default: all)",
         RUNS.map(|run| run.name).join(", ")
     )
 }
@@ -102,6 +131,20 @@ fn cargo(directory: &Path) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(directory);
     command
+}
+
+/// Adds the programs that `.ci/run` has installed to `PATH`. The virtual environment comes first, so that `python3`
+/// finds its packages.
+fn search_path(root: &Path) -> Result<OsString> {
+    let tools = root.join("target/tools");
+    let mut installed: Vec<_> = std::fs::read_dir(&tools).into_iter().flatten().flatten().map(|it| it.path()).collect();
+    installed.sort();
+    let mut directories = vec![tools.join("python/bin")];
+    directories.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
+    directories.extend(["/usr/sbin", "/sbin"].map(PathBuf::from));
+    directories.extend(installed.iter().flat_map(|prefix| [prefix.join("bin"), prefix.join("sbin")]));
+    directories.retain(|directory| directory.is_dir());
+    std::env::join_paths(directories).context("extend PATH")
 }
 
 /// Builds [`PREVIOUS_RELEASE`] below `target/`, and returns the path of its binary.
@@ -141,7 +184,7 @@ impl Run {
     }
 
     #[allow(clippy::disallowed_methods, reason = "a soak run lasts for a span of real time")]
-    fn execute(&self, root: &Path, seconds: u64, mut seed: u64) -> Result<()> {
+    fn execute(&self, root: &Path, seconds: u64, mut seed: u64, environment: &[(&str, &str)]) -> Result<()> {
         // Listing the tests builds them, so that the build does not count toward the duration.
         let listed = self.cargo_test(root).arg("--list").stderr(Stdio::inherit()).output().context("run cargo")?;
         ensure!(listed.status.success(), "the build failed");
@@ -155,6 +198,7 @@ impl Run {
         loop {
             println!("soak: {} with seed {seed} ({tests} tests)", self.name);
             let mut round = self.cargo_test(root);
+            round.env("PATH", search_path(root)?).envs(environment.iter().copied());
             round.envs(previous.iter().map(|program| (PREVIOUS, program)));
             round.envs(["DBFS_SEED", "DBFS_FUZZ_SEED", "PROPTEST_RNG_SEED"].map(|name| (name, seed.to_string())));
             round.envs(["DBFS_TORTURE_SECONDS", "DBFS_SIMULATION_SECONDS"].map(|name| (name, seconds.to_string())));
