@@ -103,3 +103,19 @@ fn mutated_certificates_state_at_most_one_role() {
         true
     })]);
 }
+
+#[test]
+fn mutated_public_keys_and_authorities_are_refused_or_usable() {
+    let directory = tempfile::tempdir().unwrap();
+    let authority = Authority::open_or_create(directory.path()).unwrap();
+    let both = authority.keys_pem() + authority.certificate_pem();
+    let content = CertificateContent::new(Role::Gateway, &[]);
+    let key = tls::ensure_key(&directory.path().join("own")).unwrap();
+    run(&[
+        Target::parser("public key", [key], move |bytes| authority.sign(&content, bytes).is_ok()),
+        Target::parser("authority", [both.into_bytes()], |bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            Authority::from_pem(&text, &text).map(|parsed| tls::ca_pin(parsed.certificate_pem()).unwrap()).is_ok()
+        }),
+    ]);
+}

@@ -10,13 +10,15 @@
 //!
 //! An identity consists of `ca.pem`, `node.pem` (the process's certificate, then the authority's) and `node.key` (mode
 //! 0600). The key distinguishes a process from others with the same role (see [`key_of`]). The authority's own key
-//! `ca.key` stays with the operator. [`Reloadable`] replaces configurations without a restart.
+//! `ca.key` stays with the operator, or with the supernodes if machines join by invitation. [`Reloadable`] replaces
+//! configurations without a restart.
 //!
 //! A server presents its certificate and then the CA chain, ending with the self-signed certificate. If `node.pem` does
 //! not contain the CA's certificate, the server adds it.
 
 mod authority;
 mod certificate;
+mod keys;
 mod trust;
 
 use std::path::Path;
@@ -33,12 +35,13 @@ use rustls::{CertificateError, ClientConfig, ConfigBuilder, RootCertStore, Serve
 use crate::ids::Digest;
 use crate::private::check_private;
 use crate::time::WallTime;
-pub use authority::{Authority, Replacement, certificate_in};
+pub use authority::{Authority, Replacement, canonical_host, certificate_in};
 pub use certificate::{
-    CertificateContent, Error, Role, expected_name, expiry_of, fingerprint, is_cluster_name, key_of, peer_has_role,
-    to_pem, validity_in,
+    CertificateContent, Error, Role, ca_pin, digest_of_key, expected_name, expiry_of, fingerprint, is_cluster_name,
+    key_of, peer_has_role, to_pem, validity_in,
 };
-use certificate::{digest_of_key, is_issued_by, parse_certificates, read_text, write_file};
+use certificate::{is_issued_by, parse_certificates, read_text, write_file};
+pub use keys::{ensure_key, install_certificate};
 pub use trust::own_authorities;
 
 /// ALPN of the control plane: gRPC over HTTP/2.
@@ -159,6 +162,11 @@ impl Identity {
     /// The result of [`key_of`] for this identity's certificate.
     pub fn public_key(&self) -> Digest {
         self.public_key
+    }
+
+    /// The process's own certificate.
+    pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
+        self.chain.first()
     }
 
     /// A server configuration for clients that authenticate by other means (tokens, grants). Peers of the

@@ -133,6 +133,11 @@ pub mod gateway {
     generated!(pub, "gateway");
 }
 
+/// Machine -> supernode: invitations, joining and certificates.
+pub mod machines {
+    generated!(pub, "machines");
+}
+
 pub mod buckets;
 
 pub mod snapshots;

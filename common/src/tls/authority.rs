@@ -20,25 +20,26 @@
 //! Invariant: `node.key` always holds the key of the certificate in `node.pem`, even after an interrupted update.
 //! During a key replacement, `node.key` holds both keys.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PublicKeyData,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod,
+    KeyPair, KeyUsagePurpose, PublicKeyData, SerialNumber,
 };
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName};
 
 use super::certificate::{
-    CertificateContent, Error, ROLES_DOMAIN, Role, digest_of_key, is_cluster_name, is_issued_by, key_of,
+    CertificateContent, Error, ROLES_DOMAIN, Role, is_cluster_name, is_issued_by, key_identifier_of, key_of,
     parse_certificates, read_text, subject_of, to_pem, write_file,
 };
+use super::keys::{
+    PublicKey, create_private, install_certificate, key_pair_digest, parse_keys, prepare_key, read_keys, write_keys,
+};
 use super::trust::own_authorities;
-use crate::disk::ownership::{create_inheriting, is_shared_by_root};
-use crate::disk::{create_directories, parent};
-use crate::ids::Digest;
 use crate::private::check_private;
+use crate::random::Random;
 use crate::time::WallTime;
 
 const AUTHORITY_NAME: &str = "DBFS installation CA";
@@ -91,13 +92,43 @@ impl Authority {
     pub fn open(directory: &Path) -> Result<Self, Error> {
         let (certificate_path, key_path) = (directory.join("ca.pem"), directory.join("ca.key"));
         check_private(&key_path)?;
-        let text = read_text(&certificate_path)?;
-        let all = parse_certificates(&certificate_path, &text)?;
+        Self::parse(directory, read_text(&certificate_path)?, &read_text(&key_path)?)
+    }
+
+    /// Parses the contents of `ca.pem` and `ca.key`. The result has no files, so [save](Authority::save) it before a
+    /// rotation.
+    ///
+    /// # Errors
+    /// The texts hold no certificate with a matching key.
+    pub fn from_pem(ca_pem: &str, keys_pem: &str) -> Result<Self, Error> {
+        let text = format!("{}\n", crate::text::normalize(ca_pem).trim_end());
+        Self::parse(Path::new(""), text, &crate::text::normalize(keys_pem))
+    }
+
+    fn parse(directory: &Path, text: String, keys_pem: &str) -> Result<Self, Error> {
+        let all = parse_certificates(&directory.join("ca.pem"), &text)?;
         let trusted = own_authorities(&all);
         let certificate_pem: String = if trusted == all { text } else { trusted.iter().map(to_pem).collect() };
-        let own = Self { directory: directory.to_owned(), trusted, certificate_pem, keys: read_keys(&key_path)? };
+        let keys = parse_keys(&directory.join("ca.key"), keys_pem)?;
+        let own = Self { directory: directory.to_owned(), trusted, certificate_pem, keys };
         own.signing_key()?;
         Ok(own)
+    }
+
+    /// Writes `ca.key` and `ca.pem` to `directory`, and returns the authority that is stored there.
+    ///
+    /// # Errors
+    /// The files cannot be written.
+    pub fn save(&self, directory: &Path) -> Result<Self, Error> {
+        create_private(directory)?;
+        write_keys(&directory.join("ca.key"), &self.keys)?;
+        self.trust(directory)?;
+        Self::open(directory)
+    }
+
+    /// The private keys, as in `ca.key`.
+    pub fn keys_pem(&self) -> String {
+        self.keys.iter().map(KeyPair::serialize_pem).collect()
     }
 
     /// The certificates that every process and client of the installation trusts.
@@ -139,34 +170,45 @@ impl Authority {
     /// The same as for [`Authority::issue`].
     pub fn issue_with(&self, content: &CertificateContent, new_key: bool, directory: &Path) -> Result<(), Error> {
         let params = certificate_params(content)?;
-        let key_path = directory.join("node.key");
-        let mut keys = if key_path.exists() { read_keys(&key_path)? } else { Vec::new() };
-        create_inheriting(directory, || create_directories(directory, 0o700))
-            .map_err(|source| Error::File { path: directory.to_owned(), source })?;
-        // Two keys mean that a replacement was interrupted: continue with the new key.
-        if keys.is_empty() || (new_key && keys.len() == 1) {
-            keys.push(KeyPair::generate()?);
-            write_keys(&key_path, &keys)?;
-        }
-        let key = keys.last().ok_or_else(|| Error::Pem { path: key_path.clone(), what: "private key" })?;
-        let certificate = params.signed_by(key, &self.issuer()?)?;
-        if !self.signing_certificate().is_some_and(|own| is_issued_by(certificate.der(), own)) {
-            return Err(Error::Subject(self.directory.clone()));
-        }
-        self.trust(directory)?;
-        let chain: String =
-            std::iter::once(certificate.der()).chain(self.issuer_chain()).map(|shown| to_pem(shown)).collect();
-        write_file(&directory.join("node.pem"), chain.as_bytes(), 0o644)?;
-        write_keys(&key_path, std::slice::from_ref(key))
+        let key = prepare_key(directory, new_key)?;
+        install_certificate(directory, &self.certificate_pem, Some(&self.chain_for(params, &key)?))?;
+        write_keys(&directory.join("node.key"), &[key])
     }
 
-    /// The signing key and its subject name. The name is read from the CA certificate, because another program may have
-    /// created that certificate.
-    fn issuer(&self) -> Result<Issuer<'static, &KeyPair>, Error> {
+    /// Certifies a `public_key` from [`ensure_key`](super::ensure_key). Returns the content of `node.pem`.
+    ///
+    /// # Errors
+    /// The key is malformed, or a host or cluster name is not valid in a certificate.
+    pub fn sign(&self, content: &CertificateContent, public_key: &[u8]) -> Result<String, Error> {
+        self.chain_for(certificate_params(content)?, &PublicKey::parse(public_key)?)
+    }
+
+    fn chain_for(&self, params: CertificateParams, key: &dyn PublicKeyData) -> Result<String, Error> {
+        let certificate = self.certify(params, key)?;
+        if !self.has_signed(&certificate) {
+            return Err(Error::Subject(self.directory.clone()));
+        }
+        Ok(std::iter::once(&certificate).chain(self.issuer_chain()).map(|shown| to_pem(shown)).collect())
+    }
+
+    /// The issuer's name and key identifier are read from the CA certificate, because another program may have created
+    /// that certificate.
+    fn certify(
+        &self,
+        mut params: CertificateParams,
+        key: &dyn PublicKeyData,
+    ) -> Result<CertificateDer<'static>, Error> {
         let subject = self.signing_certificate().and_then(subject_of);
-        let mut params = authority_params();
-        params.distinguished_name = subject.ok_or_else(|| Error::Subject(self.directory.clone()))?;
-        Ok(Issuer::new(params, self.signing_key()?))
+        let mut issuer = authority_params();
+        issuer.distinguished_name = subject.ok_or_else(|| Error::Subject(self.directory.clone()))?;
+        // Strict verifiers, such as that of Python 3.13, require the authority key identifier.
+        if let Some(identifier) = self.signing_certificate().and_then(key_identifier_of) {
+            issuer.key_identifier_method = KeyIdMethod::PreSpecified(identifier);
+            params.use_authority_key_identifier_extension = true;
+        }
+        // The default serial number depends only on the key, and browsers refuse a renewal that repeats one.
+        params.serial_number = Some(SerialNumber::from_slice(&Random::system().bytes::<16>()));
+        Ok(params.signed_by(&key, &Issuer::new(issuer, self.signing_key()?))?.der().clone())
     }
 
     /// The certificates of the signing key. The self-signed one comes last, so that on first contact a client can pin
@@ -182,11 +224,7 @@ impl Authority {
     /// # Errors
     /// The file cannot be written.
     pub fn trust(&self, directory: &Path) -> Result<(), Error> {
-        let path = directory.join("ca.pem");
-        if read_text(&path).is_ok_and(|there| there == self.certificate_pem) {
-            return Ok(());
-        }
-        write_file(&path, self.certificate_pem.as_bytes(), 0o644)
+        install_certificate(directory, &self.certificate_pem, None)
     }
 
     /// Whether the identity in `directory` trusts every CA key that this authority trusts.
@@ -204,8 +242,23 @@ impl Authority {
     /// # Errors
     /// `node.pem` cannot be read, or holds no certificate.
     pub fn has_issued(&self, directory: &Path) -> Result<bool, Error> {
-        let certificate = certificate_in(directory)?;
-        Ok(self.signing_certificate().is_some_and(|own| is_issued_by(&certificate, own)))
+        Ok(self.has_signed(&certificate_in(directory)?))
+    }
+
+    /// Whether the current signing key signed `certificate`, which may have expired.
+    pub fn has_signed(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.signing_certificate().is_some_and(|own| is_issued_by(certificate, own))
+    }
+
+    /// Whether any trusted CA signed `certificate`, which may have expired.
+    pub fn accepts(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.trusted.iter().any(|own| is_issued_by(certificate, own))
+    }
+
+    /// Whether this authority trusts the signing key of the authority whose certificates are `ca_pem`.
+    pub fn trusts_signer_of(&self, ca_pem: &str) -> bool {
+        let signing = parse_certificates(Path::new("ca.pem"), ca_pem).ok().and_then(|all| key_of(all.first()?));
+        signing.is_some() && self.trusted.iter().any(|own| key_of(own) == signing)
     }
 
     /// The progress of this authority's rotation.
@@ -248,8 +301,8 @@ impl Authority {
         };
         let of_new = |known: &&CertificateDer<'_>| key_of(known) == Some(key_pair_digest(new));
         let (own, others): (Vec<_>, Vec<_>) = self.trusted.iter().partition(of_new);
-        let crossed = authority_params().signed_by(new, &self.issuer()?)?;
-        let trusted: Vec<_> = own.into_iter().chain([crossed.der()]).chain(others).cloned().collect();
+        let crossed = self.certify(authority_params(), new)?;
+        let trusted: Vec<_> = own.into_iter().chain([&crossed]).chain(others).cloned().collect();
         Self::write(&self.directory, &trusted)
     }
 
@@ -296,7 +349,7 @@ fn certificate_params(content: &CertificateContent) -> Result<CertificateParams,
     {
         return Err(Error::Name(cluster.clone()));
     }
-    hosts.iter().try_for_each(|host| check_host(host))?;
+    hosts.iter().try_for_each(|host| canonical_host(host).map(drop))?;
     let mut names = vec![role.server_name()];
     names.extend(hosts.iter().cloned());
     let mut params = CertificateParams::new(names).map_err(|_| Error::Name(format!("{role:?} at {hosts:?}")))?;
@@ -307,14 +360,18 @@ fn certificate_params(content: &CertificateContent) -> Result<CertificateParams,
     Ok(params)
 }
 
-/// Refuses host names that are malformed or could be taken for a role.
-fn check_host(host: &str) -> Result<(), Error> {
+/// Returns the one spelling of a host name or IP address that is used in comparisons.
+///
+/// # Errors
+/// The name is malformed, or could be taken for a role.
+pub fn canonical_host(host: &str) -> Result<String, Error> {
     let name = host.trim_end_matches('.').to_ascii_lowercase();
     let is_role = name.strip_suffix(ROLES_DOMAIN).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     if is_role || name.contains('*') {
         return Err(Error::Reserved(host.to_owned()));
     }
-    ServerName::try_from(name).map(drop).map_err(|_| Error::Name(host.to_owned()))
+    ServerName::try_from(name.as_str()).map_err(|_| Error::Name(host.to_owned()))?;
+    Ok(name.parse::<IpAddr>().map_or(name, |address| address.to_canonical().to_string()))
 }
 
 fn self_sign(key: &KeyPair) -> Result<CertificateDer<'static>, Error> {
@@ -341,28 +398,6 @@ fn set_validity(params: &mut CertificateParams, from: WallTime, until: WallTime)
     let date = |time: WallTime| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(time.as_millis() / 1000);
     params.not_before = date(from);
     params.not_after = date(until);
-}
-
-/// The digest of the public key of `key`, equal to [`key_of`] for a matching certificate.
-fn key_pair_digest(key: &KeyPair) -> Digest {
-    digest_of_key(&key.subject_public_key_info())
-}
-
-fn read_keys(path: &Path) -> Result<Vec<KeyPair>, Error> {
-    let unusable = || Error::Pem { path: path.to_owned(), what: "private key" };
-    let text = read_text(path)?;
-    let read =
-        |key: Result<PrivateKeyDer<'_>, _>| KeyPair::try_from(&key.map_err(|_| unusable())?).map_err(|_| unusable());
-    let keys: Vec<_> = PrivateKeyDer::pem_slice_iter(text.as_bytes()).map(read).collect::<Result<_, _>>()?;
-    if keys.is_empty() { Err(unusable()) } else { Ok(keys) }
-}
-
-fn write_keys(path: &Path, keys: &[KeyPair]) -> Result<(), Error> {
-    let text: String = keys.iter().map(KeyPair::serialize_pem).collect();
-    // A server that reads its identity files through a Unix group needs group access to its key too. The CA's key is
-    // never shared.
-    let is_shared = path.ends_with("node.key") && is_shared_by_root(parent(path));
-    write_file(path, text.as_bytes(), if is_shared { 0o640 } else { 0o600 })
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::asn1_rs::Tag;
-use x509_parser::prelude::{ASN1Time, AttributeTypeAndValue, GeneralName, X509Certificate};
+use x509_parser::prelude::{ASN1Time, AttributeTypeAndValue, GeneralName, ParsedExtension, X509Certificate};
 
 use crate::disk::write_durably;
 use crate::ids::Digest;
@@ -114,11 +114,22 @@ pub enum Error {
 /// # Errors
 /// `ca_pem` holds no certificate.
 pub fn fingerprint(ca_pem: &str) -> Result<String, Error> {
-    let all = parse_certificates(Path::new("the CA certificate"), ca_pem)?;
-    let digest = all.first().map(|certificate| blake3::hash(certificate)).unwrap_or_else(|| blake3::hash(b""));
-    let hex = digest.to_hex().to_string();
+    let hex = digest_of_ca(ca_pem)?.to_hex().to_string();
     let groups: Vec<&str> = (0..hex.len()).step_by(4).filter_map(|at| hex.get(at..at + 4)).collect();
     Ok(groups.join(" "))
+}
+
+/// The first half of the [`fingerprint`], by which a join token identifies its installation.
+///
+/// # Errors
+/// `ca_pem` holds no certificate.
+pub fn ca_pin(ca_pem: &str) -> Result<[u8; 16], Error> {
+    Ok(*digest_of_ca(ca_pem)?.as_bytes().first_chunk().expect("a digest has 32 bytes"))
+}
+
+fn digest_of_ca(ca_pem: &str) -> Result<blake3::Hash, Error> {
+    let all = parse_certificates(Path::new("the CA certificate"), ca_pem)?;
+    Ok(all.first().map(|certificate| blake3::hash(certificate)).unwrap_or_else(|| blake3::hash(b"")))
 }
 
 /// Whether the certificate that the peer presented states `role`.
@@ -133,7 +144,7 @@ pub fn key_of(certificate: &CertificateDer<'_>) -> Option<Digest> {
 }
 
 /// Like [`key_of`], but for the public key `info` (DER of SubjectPublicKeyInfo).
-pub(super) fn digest_of_key(info: &[u8]) -> Digest {
+pub fn digest_of_key(info: &[u8]) -> Digest {
     Digest::new(*blake3::hash(info).as_bytes())
 }
 
@@ -278,6 +289,14 @@ pub(super) fn subject_of(authority: &CertificateDer<'_>) -> Option<Distinguished
         name.push(DnType::CustomDnType(attribute.attr_type().iter()?.collect()), value);
     }
     Some(name)
+}
+
+/// The subject key identifier of `authority`, if it has one.
+pub(super) fn key_identifier_of(authority: &CertificateDer<'_>) -> Option<Vec<u8>> {
+    parse(authority)?.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::SubjectKeyIdentifier(identifier) => Some(identifier.0.to_vec()),
+        _ => None,
+    })
 }
 
 /// Whether the key of `authority` signed `certificate`, which may have expired.

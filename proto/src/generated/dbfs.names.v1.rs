@@ -851,6 +851,37 @@ pub struct StatusReply {
     /// The divergences of all groups that no administrator has confirmed.
     #[prost(message, repeated, tag = "30")]
     pub divergences: ::prost::alloc::vec::Vec<super::super::backup::v1::Divergence>,
+    /// The machines that run `dbfs server`, in order of name.
+    #[prost(message, repeated, tag = "210")]
+    pub machines: ::prost::alloc::vec::Vec<MachineStatus>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MachineStatus {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(enumeration = "ServerKind", repeated, tag = "3")]
+    pub roles: ::prost::alloc::vec::Vec<i32>,
+    #[prost(message, repeated, tag = "4")]
+    pub processes: ::prost::alloc::vec::Vec<MachineProcess>,
+}
+/// A server process that a machine is meant to run.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MachineProcess {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "ServerKind", tag = "2")]
+    pub role: i32,
+    /// Its disk or data directory. Only for administrators.
+    #[prost(string, tag = "3")]
+    pub location: ::prost::alloc::string::String,
+    /// Equal for locations on one file system of the machine; 0 if unknown.
+    #[prost(uint64, tag = "4")]
+    pub device: u64,
+    /// Why it cannot run; otherwise empty. Only for administrators.
+    #[prost(string, tag = "5")]
+    pub problem: ::prost::alloc::string::String,
 }
 /// One direction between two servers in which connections fail.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1017,6 +1048,9 @@ pub struct GroupStatus {
     /// Whether the group spreads its voters over hosts and zones by itself. Older builds do not.
     #[prost(bool, tag = "40")]
     pub spreads_voters: bool,
+    /// The answering supernode has `voters: 0`, so `voters_wanted` follows the number of members.
+    #[prost(bool, tag = "41")]
+    pub automatic_voters: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupMember {
@@ -1116,6 +1150,9 @@ pub struct NodeStatus {
     /// avoid it. If that lasts, its replicas are copied to other nodes.
     #[prost(bool, tag = "51")]
     pub data_unreachable: bool,
+    /// The node has no chunk directories. It only votes and holds key-value replicas.
+    #[prost(bool, tag = "52")]
+    pub arbiter: bool,
 }
 /// One disk of a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1230,6 +1267,9 @@ pub struct ClusterStatus {
     /// Whether an erasure code or a replication factor promises to survive two failures. Only for administrators.
     #[prost(bool, tag = "42")]
     pub promises_two_failures: bool,
+    /// The leader has `durability: automatic`, so reduced durability ends by itself when the cluster has grown.
+    #[prost(bool, tag = "43")]
+    pub automatic_durability: bool,
     #[prost(message, optional, tag = "17")]
     pub repair: ::core::option::Option<RepairStatus>,
     #[prost(message, optional, tag = "18")]
@@ -1340,6 +1380,9 @@ pub struct RepairStatus {
     /// The blocked drains of single disks. For a whole node, the reason is part of `NodeStatus.needed_because`.
     #[prost(message, repeated, tag = "42")]
     pub blocked_disk_drains: ::prost::alloc::vec::Vec<BlockedDiskDrain>,
+    /// Live chunks with a replication factor of 1 that a slow scan has found so far.
+    #[prost(uint64, tag = "43")]
+    pub unreplicated_chunks: u64,
 }
 /// A drain of one disk that cannot finish at present.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -16,7 +16,7 @@ pub struct Command {
     pub buckets_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 240"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 210, 240"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -148,6 +148,8 @@ pub mod command {
         TrimPatches(super::TrimPatches),
         #[prost(message, tag = "202")]
         ChangeDelegations(super::ChangeDelegations),
+        #[prost(message, tag = "210")]
+        ChangeMachines(super::ChangeMachines),
         /// Only stores `dedupe.rpc_reply`, unless the key already has one.
         #[prost(message, tag = "240")]
         StoreReply(super::Done),
@@ -1641,4 +1643,117 @@ pub mod demand {
             }
         }
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeMachines {
+    /// Absent if a machine has asked for the change.
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(uint64, tag = "2")]
+    pub wall_millis: u64,
+    /// If the change ends a machine's login: when all of its tokens and tickets have expired.
+    #[prost(uint64, tag = "3")]
+    pub login_expires_millis: u64,
+    #[prost(oneof = "change_machines::Change", tags = "10, 11, 12, 13, 14, 15")]
+    pub change: ::core::option::Option<change_machines::Change>,
+}
+/// Nested message and enum types in `ChangeMachines`.
+pub mod change_machines {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "10")]
+        SetAuthority(super::SetAuthority),
+        #[prost(message, tag = "11")]
+        Invite(super::super::super::machines::v1::InviteRequest),
+        #[prost(message, tag = "12")]
+        Join(super::JoinMachine),
+        #[prost(message, tag = "13")]
+        Update(super::UpdateMachine),
+        /// The machine's name.
+        #[prost(string, tag = "14")]
+        Remove(::prost::alloc::string::String),
+        #[prost(message, tag = "15")]
+        RevokeKeys(super::RevokeServerKeys),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAuthority {
+    #[prost(message, optional, tag = "1")]
+    pub authority: ::core::option::Option<super::super::machines::v1::Authority>,
+    /// The stored certificates, against which the proposer has checked the new ones. Empty if there are none.
+    #[prost(string, tag = "2")]
+    pub replaced_ca_pem: ::prost::alloc::string::String,
+    /// For the audit log.
+    #[prost(string, tag = "3")]
+    pub fingerprint: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MachineProof {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub secret_digest: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinMachine {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub invitation_digest: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub proof: ::core::option::Option<MachineProof>,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "5")]
+    pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateMachine {
+    #[prost(message, optional, tag = "1")]
+    pub proof: ::core::option::Option<MachineProof>,
+    /// Absent fields stay unchanged.
+    #[prost(message, optional, tag = "2")]
+    pub report: ::core::option::Option<MachineReport>,
+    #[prost(message, optional, tag = "3")]
+    pub login: ::core::option::Option<MachineLogin>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeServerKeys {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub digests: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// The stored state of a machine.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MachineRecord {
+    #[prost(enumeration = "super::super::names::v1::ServerKind", repeated, tag = "1")]
+    pub roles: ::prost::alloc::vec::Vec<i32>,
+    #[prost(string, tag = "2")]
+    pub cluster: ::prost::alloc::string::String,
+    /// The names with which it joined. It may always use them.
+    #[prost(string, repeated, tag = "3")]
+    pub granted_hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "4")]
+    pub report: ::core::option::Option<MachineReport>,
+    #[prost(message, optional, tag = "5")]
+    pub login: ::core::option::Option<MachineLogin>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MachineReport {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// The names in its certificates, sorted.
+    #[prost(string, repeated, tag = "2")]
+    pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "3")]
+    pub processes: ::prost::alloc::vec::Vec<super::super::names::v1::MachineProcess>,
+    /// The digest of the latest ca.pem that the machine has trusted while all of its certificates were from that CA.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub followed_ca: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MachineLogin {
+    #[prost(uint64, tag = "1")]
+    pub user_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub login_id: u64,
 }
