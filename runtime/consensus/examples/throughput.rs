@@ -65,6 +65,7 @@ async fn start(root: &Path, identity: &Arc<Identity>, name: &str, join: Vec<Stri
         found: join.is_empty(),
         join,
         voters: 3,
+        allows_single_voter: false,
         timings: Timings::default(),
         limits: Limits::default(),
         clock: Clock::real(),

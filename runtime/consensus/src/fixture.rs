@@ -30,6 +30,7 @@ pub(crate) fn settings(directory: &Path) -> Settings {
         join: Vec::new(),
         found: true,
         voters: 1,
+        allows_single_voter: false,
         timings: Timings::default(),
         limits: Limits::default(),
         clock: Clock::real(),

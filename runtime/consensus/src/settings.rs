@@ -48,6 +48,9 @@ pub struct Settings {
     /// Number of voters: 1, 3, 5 or [`VOTERS_AUTOMATIC`]. Further members are learners, and replace voters that stay
     /// unreachable.
     pub voters: usize,
+    /// With [`VOTERS_AUTOMATIC`]: whether a group of one or two members has a single voter. Two voters would both be
+    /// needed for a quorum.
+    pub allows_single_voter: bool,
     /// Periods and deadlines.
     pub timings: Timings,
     /// Sizes and counts.

@@ -53,6 +53,7 @@ impl World {
             join: self.hosts.keys().copied().map(address_of).collect(),
             found: self.hosts.is_empty(),
             voters: self.voters,
+            allows_single_voter: true,
             timings: self.timings,
             limits: self.limits,
             clock: Clock::real(),

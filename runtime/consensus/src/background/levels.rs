@@ -13,8 +13,15 @@ const PERIOD: Duration = Duration::from_secs(1);
 
 /// Runs the loop. `known` is the highest feature level that this build supports.
 pub(crate) async fn run(proposer: LogProposer, known: FeatureLevel) {
+    let mut members = proposer.member_view.state.members.subscribe();
+    // A group that serves with its first member needs its features as soon as that member is recorded.
+    let is_urgent = proposer.member_view.targets.allows_single_voter;
     loop {
-        proposer.clock.tick(PERIOD).await;
+        tokio::select! {
+            biased;
+            Ok(()) = members.changed(), if is_urgent => {}
+            () = proposer.clock.tick(PERIOD) => {}
+        }
         let level = proposer.member_view.state.position.borrow().level;
         if proposer.member_view.timekeeper.leadership().is_none() || level >= known {
             continue;

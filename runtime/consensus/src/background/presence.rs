@@ -22,6 +22,10 @@ const ISOLATED_AFTER: Duration = Duration::from_secs(5);
 /// searches only if it is the sole member.
 const OLDER_GROUP_CHECK_PERIODS: u32 = 3;
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// During its first periods at a new address, a member waits only [`EARLY_PROBE_TIMEOUT`] for addresses that are not in
+/// `join`. If its whole machine has moved, they are silent, and would delay the answers from the new addresses.
+const EARLY_PERIODS: u32 = 8;
+const EARLY_PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub(crate) struct Presence {
     pub(crate) proposer: LogProposer,
@@ -40,8 +44,12 @@ impl Presence {
         let mut announced = false;
         let mut periods = 0_u32;
         let mut keys = self.own_key.changes();
+        let mut leading = self.proposer.member_view.timekeeper.watch();
+        let recorded = self.peers.recorded_address(self.peers.identity.node.get());
+        let has_moved = recorded.is_some_and(|address| address != self.record.control);
         loop {
             periods = periods.wrapping_add(1);
+            let is_early = has_moved && periods <= EARLY_PERIODS;
             // A leader without a quorum has no epoch, so it announces itself like any other member. This matters if the
             // group replaced this member during a partition: the others neither call nor answer this member until it
             // has announced itself.
@@ -52,18 +60,20 @@ impl Presence {
                 }
             } else {
                 if self.peers.take_unknown_callers() {
-                    self.probe_addresses().await;
+                    self.probe_addresses(is_early).await;
                 }
                 let silence = self.proposer.member_view.timekeeper.since_leader_contact();
                 let isolated = silence.is_none_or(|silence| silence > ISOLATED_AFTER);
                 if !announced || isolated {
-                    announced = self.announce_to_leader().await;
+                    announced = self.announce_to_leader(is_early).await;
                 }
             }
             tokio::select! {
                 () = self.proposer.clock.tick(PERIOD) => {}
                 // Never an error: the sender lives as long as `self`.
                 _ = keys.changed() => announced = false,
+                // Joins and the feature level wait for a founder's record.
+                Ok(()) = leading.changed(), if !announced => {}
             }
         }
     }
@@ -102,14 +112,15 @@ impl Presence {
 
     /// Announces this member to the leader. If the last known leader does not accept the announcement, searches for the
     /// current leader.
-    async fn announce_to_leader(&self) -> bool {
+    async fn announce_to_leader(&self, is_early: bool) -> bool {
         if let Some(known) = self.proposer.member_view.leader()
             && known.node_id != self.peers.identity.node
+            && (!is_early || self.join.contains(&known.control))
             && self.announce_to(&known.control).await
         {
             return true;
         }
-        match self.probe_addresses().await {
+        match self.probe_addresses(is_early).await {
             Some(leader) => self.announce_to(&leader).await,
             None => false,
         }
@@ -148,7 +159,7 @@ impl Presence {
 
     /// Probes all known addresses. Records the members, their keys and their addresses, and returns the leader's
     /// address.
-    async fn probe_addresses(&self) -> Option<String> {
+    async fn probe_addresses(&self, is_early: bool) -> Option<String> {
         let members = self.proposer.member_view.state.members.borrow().clone();
         let recorded = members.iter().map(|member| member.record.control.clone());
         let mut addresses: Vec<String> = self.join.iter().cloned().chain(recorded).collect();
@@ -156,7 +167,11 @@ impl Presence {
         addresses.dedup();
         addresses.retain(|address| *address != self.record.control);
         let asked = addresses.iter().map(|address| async move {
-            let said = self.peers.seed().describe(address).await.ok()?;
+            let asking = self.peers.seed().describe(address);
+            let said = match is_early && !self.join.contains(address) {
+                true => self.proposer.clock.timeout(EARLY_PROBE_TIMEOUT, asking).await?.ok()?,
+                false => asking.await.ok()?,
+            };
             let own = &self.peers.identity;
             let is_ours = own.is_peer(&said.reply);
             // Skip this process itself: one of the addresses may be an alias of this process's address.

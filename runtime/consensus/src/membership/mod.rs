@@ -120,6 +120,8 @@ pub(crate) struct MembershipTargets {
     pub(crate) voters: usize,
     /// Whether the group may have five voters instead of `voters`.
     pub(crate) may_grow: bool,
+    /// Whether the group has one voter while it has fewer members than `voters`.
+    pub(crate) allows_single_voter: bool,
     /// A member that was silent for less than this is alive.
     pub(crate) alive_within: Duration,
     /// A member that was silent for longer than this is replaced or set aside.
@@ -137,6 +139,7 @@ impl MembershipTargets {
         Self {
             voters: if may_grow { 3 } else { settings.voters },
             may_grow,
+            allows_single_voter: may_grow && settings.allows_single_voter,
             alive_within: timings.election_max * 2,
             away_after: timings.voter_replace_after,
             forget_after: timings.member_forget_after,
@@ -154,7 +157,7 @@ pub(crate) enum Step {
     AddLearner(u64),
     /// Make a learner a voter.
     Promote(u64),
-    /// Grow from three voters to five at once, because four voters on three hosts would depend on one of them.
+    /// Add two voters at once. Two voters would both be needed, and four on three hosts would depend on one host.
     PromoteTwo([u64; 2]),
     /// Make `new` a voter and `old` a learner.
     Replace { old: u64, new: u64 },

@@ -6,6 +6,7 @@ use crate::membership::planner::next_step;
 pub(super) const WANTED: MembershipTargets = MembershipTargets {
     voters: 3,
     may_grow: false,
+    allows_single_voter: false,
     alive_within: Duration::from_secs(2),
     away_after: Duration::from_secs(300),
     forget_after: Duration::from_secs(3600),

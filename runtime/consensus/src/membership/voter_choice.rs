@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use common::spread::{Concentration, Location};
 
-use super::{MembershipTargets, Step, View, is_away, successor};
+use super::{Departures, MembershipTargets, Step, View, is_away, successor};
 
 /// The number of voters that survives two failures.
 const VOTERS_MAX: usize = 5;
@@ -47,6 +47,9 @@ impl<'a> VoterChoice<'a> {
     /// know the promise, and data that was stored under it stays covered.
     pub(crate) fn count(&self) -> usize {
         let usual = self.wanted.voters;
+        if self.wanted.allows_single_voter && self.count_members() < usual {
+            return 1;
+        }
         let has_grown = self.voters.len() > usual;
         if !self.wanted.may_grow || self.voters.len() < usual || !(has_grown || self.view.promises_two_failures) {
             return usual;
@@ -63,10 +66,20 @@ impl<'a> VoterChoice<'a> {
         }
     }
 
+    /// Counts the members that vote or may get a vote. Members that are down count, so no failure shrinks the group.
+    fn count_members(&self) -> usize {
+        let Departures { leaving, retired } = &self.view.departures;
+        let members = self.view.active.keys().filter(|node| !retired.contains(node));
+        members.filter(|node| self.voters.contains(node) || !leaving.contains(node)).count()
+    }
+
     pub(super) fn next_step(&self) -> Option<Step> {
         let count = self.count();
         let step = match self.voters.len() {
             voters if voters > count => self.demote_surplus(),
+            // Only a voter can take over from a leader that is leaving.
+            1 if self.wanted.allows_single_voter && !self.stays(self.view.us) => self.promote(),
+            1 if self.wanted.allows_single_voter => self.promote_two(|_| true),
             voters if voters == count => self.exchange(),
             3 if self.wanted.may_grow => self.exchange().or_else(|| self.promote_two(|node| self.is_steady(node))),
             3 => self.promote_two(|_| true).or_else(|| self.promote()),

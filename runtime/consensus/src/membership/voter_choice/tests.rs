@@ -13,6 +13,7 @@ use crate::membership::planner::next_step;
 use crate::membership::tests::{AWAY, WANTED, subsets, view};
 
 const AUTOMATIC: MembershipTargets = MembershipTargets { may_grow: true, ..WANTED };
+const GROWING: MembershipTargets = MembershipTargets { allows_single_voter: true, ..AUTOMATIC };
 const FIVE: MembershipTargets = MembershipTargets { voters: 5, ..WANTED };
 const BRIEFLY: Duration = Duration::from_secs(10);
 
@@ -101,6 +102,48 @@ fn order_plans_keep_the_spread() {
     now.silent.insert(4, BRIEFLY);
     let retire = MemberOrder::Retire { accept_loss: false, revoke: false };
     assert_eq!(plan(&now, 4, retire), [Step::Demote(4), Step::Demote(2)]);
+}
+
+#[test]
+fn growing_group_goes_from_one_voter_to_three_in_one_step() {
+    for (hosts, sizes) in [("a", &[1][..]), ("ab", &[1]), ("abc", &[1, 3]), ("aabbc", &[1, 3])] {
+        let mut now = group(hosts, 1);
+        assert_eq!(Some(&VoterChoice::new(&now, &GROWING).count()), sizes.last());
+        assert_eq!(Vec::from_iter(settle(&mut now, &GROWING).iter().map(BTreeSet::len)), sizes);
+    }
+    let mut now = group("abc", 1);
+    now.silent.insert(3, BRIEFLY);
+    assert_eq!(next_step(&now, &GROWING), None);
+}
+
+#[test]
+fn growing_group_returns_to_one_voter_only_after_a_retirement() {
+    let mut now = group("abc", 3);
+    now.silent.insert(3, AWAY);
+    now.apply_policies([(3, VotePolicy::Excluded)]);
+    assert_eq!(settled_hosts(now.clone(), &GROWING), "abc");
+    now.apply_policies([(3, VotePolicy::Retired)]);
+    assert_eq!(settled_hosts(now, &GROWING), "a");
+}
+
+#[test]
+fn single_voter_that_leaves_passes_its_vote_on() {
+    for policy in [VotePolicy::Excluded, VotePolicy::Retired] {
+        let mut now = group("ab", 1);
+        now.apply_policies([(1, policy)]);
+        assert_eq!(settled_hosts(now, &GROWING), "b");
+    }
+}
+
+#[test]
+fn excluding_extra_members_of_a_host_never_makes_a_host_critical() {
+    for hosts in ["abcaa", "abcaabb"] {
+        let mut now = group(hosts, 3);
+        now.apply_policies([(1, VotePolicy::Excluded), (4, VotePolicy::Excluded)]);
+        let path = settle(&mut now, &GROWING);
+        assert!(path.iter().all(|voters| tolerance(&now, voters)[0] == 1), "{path:?}");
+        assert_eq!(now.voters(), [2, 3, 5].into());
+    }
 }
 
 /// The numbers of hosts and of zones that may fail. Independent of [`Concentration`].

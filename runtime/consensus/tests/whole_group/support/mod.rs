@@ -161,6 +161,7 @@ impl Node {
             join: Vec::new(),
             found: false,
             voters: 3,
+            allows_single_voter: false,
             timings: Timings::default(),
             limits: Limits::default(),
             clock: Clock::real(),
