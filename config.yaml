@@ -53,7 +53,7 @@ supernode:
   found: false
   # Addresses of the supernodes through which a new supernode joins.
   join: []
-  # Number of voting supernodes: 1, 3 or 5.
+  # Number of voting supernodes: 1, 3 or 5. 0: one, and three once the group has three members.
   voters: 3
   # Whether rights can be granted to everyone. If false, existing grants to everyone have no effect. Use the same value
   # on all supernodes.
@@ -101,6 +101,8 @@ supernode:
   timings:
     # Lifetime of a user's token.
     token_lifetime: 12h
+    # Lifetime of the certificates of the nodes and gateways of `dbfs server`; they are renewed after two thirds of it.
+    certificate_lifetime: 365d
     # Lifetime of an upload ticket; the client renews it before it expires.
     upload_ticket_lifetime: 1h
     # Lifetime of a ticket to read a version.
@@ -237,16 +239,18 @@ chunkserver:
   # Control addresses of the nodes through which a new node joins its cluster.
   join: []
   # Number of voting nodes: 1, 3 or 5. 0: three, or five once the erasure code or the copies of a bucket promise to
-  # survive two failures. Use the same value on all nodes of a cluster.
+  # survive two failures. With automatic durability, 0 also means one voter while there are fewer than three nodes.
+  # Use the same value on all nodes of a cluster.
   voters: 0
   # Control addresses of supernodes; one that answers is enough.
   supernodes: []
   # full: every acknowledged chunk has two copies. reduced: one copy is accepted if there is no second node.
+  # automatic: reduced while fewer than three nodes store chunks (dead ones count), and full from then on.
   durability: full
   # Where and how chunks are stored.
   store:
     # One data directory per disk, for example [{path: /disks/1, capacity_bytes: 2 TiB}] (JSON on the command
-    # line).
+    # line). With automatic durability, a node without directories is an arbiter: it votes, but stores no chunks.
     directories: []
     # Bytes to keep free on every disk, so that deletions can be persisted when it is full.
     reserve_bytes: 256 MiB

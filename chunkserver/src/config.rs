@@ -86,16 +86,8 @@ pub enum Durability {
     Full,
     /// One copy is accepted if there is no second node. Receipts and `status` report the reduced durability.
     Reduced,
-}
-
-impl Durability {
-    /// Copies of every chunk that an upload needs to be acknowledged.
-    pub(crate) const fn copies_min(self) -> usize {
-        match self {
-            Durability::Full => 2,
-            Durability::Reduced => 1,
-        }
-    }
+    /// Like `Reduced` while fewer than three nodes store chunks, and like `Full` from then on. Dead nodes count.
+    Automatic,
 }
 
 common::settings! {
@@ -209,6 +201,11 @@ impl Config {
             self.voters != 1 || self.durability == Durability::Reduced,
             "voters",
             "a single voter tolerates no failure: use 3, or set `durability: reduced`",
+        )?;
+        require(
+            !self.store.directories.is_empty() || self.durability == Durability::Automatic,
+            "store.directories",
+            "name at least one data directory; a node that only votes needs `durability: automatic`",
         )?;
         self.store.validate().map_err(|error| SECTION.invalid("store", error.to_string()))?;
         let data_plane = self.data_plane.validate();
@@ -353,7 +350,8 @@ mod tests {
     #[test]
     fn inconsistent_settings_are_reported_by_key() {
         type ConfigMutation = fn(&mut Config);
-        let cases: [(&str, ConfigMutation); 14] = [
+        let cases: [(&str, ConfigMutation); 15] = [
+            ("store.directories", |config| config.store.directories.clear()),
             ("cache.directory", |config| config.cache.directory = "/tmp/a/chunks/cache".into()),
             ("cache.free_percent_min", |config| config.cache.free_percent_min = 101),
             ("voters", |config| config.voters = 2),

@@ -32,7 +32,7 @@ use crate::cluster::api::cluster_metadata::MetadataService;
 use crate::cluster::api::{FilesService, NodesService};
 use crate::cluster::background::lead;
 use crate::cluster::{Cluster, ClusterMachine, Parts, Supernodes};
-use crate::config::Config;
+use crate::config::{Config, Durability};
 use crate::control::ticket_rules;
 use crate::credentials::Credentials;
 use crate::metric_sources;
@@ -131,6 +131,7 @@ fn settings(
         join: config.join.clone(),
         found: config.found,
         voters: config.voters as usize,
+        allows_single_voter: config.durability == Durability::Automatic,
         timings: consensus::Timings {
             heartbeat: config.timings.raft_heartbeat.get(),
             election_min: config.timings.election_min.get(),

@@ -36,7 +36,7 @@ common::settings! {
         pub found: bool = false,
         /// Addresses of supernodes whose group a new supernode joins.
         pub join: Vec<String> = Vec::new(),
-        /// How many supernodes vote: 1, 3 or 5.
+        /// How many supernodes vote: 1, 3 or 5. 0: one, and three once there are three supernodes.
         pub voters: u32 = 3,
         /// Whether rights can be granted to everyone. If false, existing grants to everyone have no effect. It must be
         /// the same on all supernodes.
@@ -130,6 +130,8 @@ common::settings! {
     #[serde(default, deny_unknown_fields)]
     pub struct Timings {
         pub token_lifetime: Span = Span::seconds(12 * 3600),
+        /// Lifetime of the certificates that the supernodes issue to nodes and gateways.
+        pub certificate_lifetime: Span = Span::seconds(365 * 86_400),
         /// Lifetime of an upload ticket. The client renews the ticket before it expires.
         pub upload_ticket_lifetime: Span = Span::seconds(3600),
         /// Lifetime of a ticket for reading a version.
@@ -270,7 +272,7 @@ impl Config {
         SECTION.address("listen", address::parse(&self.listen))?;
         SECTION.address("join", address::check_distinct(&self.join))?;
         self.advertised_address(&self.listen)?;
-        SECTION.require(matches!(self.voters, 1 | 3 | 5), "voters", "write 1, 3 or 5")?;
+        SECTION.require(matches!(self.voters, 0 | 1 | 3 | 5), "voters", "write 1, 3 or 5, or 0 for automatic")?;
         SECTION.require(
             self.admin.user.is_empty() || !self.admin.password_file.as_os_str().is_empty(),
             "admin.password_file",
@@ -318,6 +320,11 @@ impl Config {
             timings.shared_ticket_lifetime <= Span::seconds(600),
             "timings.shared_ticket_lifetime",
             "write at most 10m: a revoked grant stays usable for this long",
+        )?;
+        SECTION.require(
+            timings.certificate_lifetime >= Span::seconds(3),
+            "timings.certificate_lifetime",
+            "write at least 3s",
         )?;
         let trust = timings.delegation_trust;
         SECTION.require(

@@ -16,6 +16,7 @@ use proto::control::GroupClient;
 use proto::gateway::v1::gateways_server::GatewaysServer;
 use proto::kv::v1::stores_server::StoresServer;
 use proto::loss::v1::losses_server::LossesServer;
+use proto::machines::v1::machines_server::MachinesServer;
 use proto::mounts::v1::mounts_server::MountsServer;
 use proto::names::v1::names_server::NamesServer;
 use proto::objects::v1::objects_server::ObjectsServer;
@@ -33,8 +34,9 @@ use service::inspect::InspectService;
 use service::process::{Error, Process, bind, member_record};
 
 use crate::api::{
-    AccessService, AuditService, BackupsService, BucketsService, GatewaysService, LossesService, MountsService,
-    NamesService, ObjectsService, RegistryService, ReplicationService, StoresService, TiersService, TrashService,
+    AccessService, AuditService, BackupsService, BucketsService, GatewaysService, LossesService, MachinesService,
+    MountsService, NamesService, ObjectsService, RegistryService, ReplicationService, StoresService, TiersService,
+    TrashService,
 };
 use crate::config::Config;
 use crate::context::Context;
@@ -68,6 +70,8 @@ const LOOKUPS_PER_PROCESSOR: u32 = 4;
 const CHANGES_MAX: u32 = 64;
 /// Concurrent calls that wait for the identity provider.
 const SSO_LOGINS_MAX: u32 = 16;
+/// Joining machines whose ports are tested at once.
+const PORT_CHECKS_MAX: u32 = 2;
 /// Concurrent requests that wait for the return of a delegation.
 const PARKED_MAX: u32 = 1024;
 /// Concurrent polls for recalls: one for each mount that has a delegation.
@@ -135,6 +139,7 @@ fn settings(config: &Config, seams: &Seams, identity: Identity, bound: &str) -> 
         join: config.join.clone(),
         found: config.found,
         voters: config.voters as usize,
+        allows_single_voter: true,
         timings: consensus::Timings::default(),
         limits: consensus::Limits {
             disk_reserve_bytes: config.limits.disk_reserve_bytes.get(),
@@ -177,6 +182,8 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         key_logins: KeyLimits::default(),
         provider: Provider::new(config.sso.clone(), clock.clone()),
         sso_logins: Admission::shared(SSO_LOGINS_MAX, limits.password_checks_queued_max, wait_max, clock.clone()),
+        port_checks: Admission::new(PORT_CHECKS_MAX, 0, wait_max, clock.clone()),
+        network: seams.network.clone(),
         audit: AuditQueue::default(),
         backups: BackupState::default(),
         losses: WatchState::default(),
@@ -247,6 +254,7 @@ fn routes(context: &Arc<Context>) -> Routes {
         .with(TiersServer::new(TiersService(Arc::clone(context))))
         .with(BucketsServer::new(BucketsService(Arc::clone(context))))
         .with(GatewaysServer::new(GatewaysService(Arc::clone(context))))
+        .with(MachinesServer::new(MachinesService(Arc::clone(context))))
         .with(ServerServer::new(inspect))
         .with_internal(registry)
         .with_internal(audit)

@@ -141,6 +141,7 @@ impl Replica {
             join: self.assignment.join.clone(),
             found: false,
             voters: self.assignment.voters,
+            allows_single_voter: false,
             timings: Timings {
                 heartbeat: timings.heartbeat * 3 / 4,
                 election_min: timings.election_min * 3 / 4,

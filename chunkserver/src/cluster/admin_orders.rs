@@ -199,6 +199,7 @@ fn check_drain(
                 .hint("`dbfs heal status` shows the progress; `dbfs node decommission` retires the node"));
         }
         Node::Drained => return Ok(()),
+        _ if !topology.has_disks(row.node) => return Ok(()),
         Node::Joining | Node::Live | Node::Suspect | Node::Draining => {}
     }
     let reports = leadership.nodes.reports();

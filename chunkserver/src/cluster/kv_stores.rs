@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use common::lifecycle::Node;
-use kv::core::loss;
 use kv::core::nodes::{Availability, NodeView, Nodes};
 use kv::core::placement::Planner;
+use kv::core::{growth, loss};
 use proto::backup::v1::ResetShards;
 use proto::cluster_log::v1::command::Command as C;
 use proto::error::RpcError;
@@ -63,6 +63,14 @@ pub(super) async fn apply_store_orders(
     if cluster.group.level() < cluster_levels::SAFEGUARDS {
         // A dropped store then stays open until its tickets expire.
         wanted.iter_mut().for_each(|store| store.dropped_millis = None);
+    }
+    if cluster.has_automatic_durability() && !wanted.is_empty() {
+        let topology = cluster.topology.current().await?;
+        let nodes = all_nodes(cluster, leadership, &topology);
+        for store in &mut wanted {
+            let placed = topology.stores.iter().flat_map(|it| &it.definition).find(|it| it.id == store.id);
+            store.replicas = growth::replicas_for_now(&nodes, store.replicas, placed.map(|it| it.replicas));
+        }
     }
     if !(wanted.is_empty() && dropped.is_empty()) && cluster.group.level() >= cluster_levels::KV_STORES {
         let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {

@@ -226,13 +226,20 @@ impl Nodes {
 
     /// The number of nodes that would be [`Nodes::candidates`] if their disks were not full.
     pub(crate) fn count_full(&self, topology: &ClusterTopology) -> usize {
-        let is_full = |disk: &DiskStatus| disk.capacity_bytes > 0 && disk.free_bytes == 0 && !disk.failing;
         let reports = &self.0.lock().reports;
         let chosen = topology.nodes.values().filter(|row| row.state.may_be_chosen());
         let disks = chosen.filter_map(|row| reports.get(&row.node)).map(|said| &said.disks);
         disks
             .filter(|disks| disks.iter().all(|disk| !disk.refuses_because.is_empty()) && disks.iter().any(is_full))
             .count()
+    }
+
+    /// The number of storage nodes without a known fault. Includes full nodes, and those that have yet to report.
+    pub(crate) fn count_working(&self, topology: &ClusterTopology) -> usize {
+        let State { reports, paths, .. } = &*self.0.lock();
+        let works = |said: &NodeReport| said.disks.iter().any(|disk| disk.refuses_because.is_empty() || is_full(disk));
+        let live = topology.storage_nodes().filter(|row| row.state.may_be_chosen() && !paths.is_impaired(row.node));
+        live.filter(|row| reports.get(&row.node).is_none_or(works)).count()
     }
 
     /// The nodes that report no writable disk with room for the longest fragment.
@@ -315,6 +322,10 @@ impl Nodes {
             said.planned_bytes = said.planned_bytes.saturating_add(bytes);
         }
     }
+}
+
+fn is_full(disk: &DiskStatus) -> bool {
+    disk.capacity_bytes > 0 && disk.free_bytes == 0 && !disk.failing
 }
 
 fn log_changes(before: &DataPaths, after: &DataPaths) {

@@ -37,6 +37,8 @@ pub(crate) struct OpenUpload {
     pub(crate) chunk_bytes: u64,
     /// Whether it has a row.
     pub(crate) recorded: bool,
+    /// Whether this leader has planned a chunk on one node. The seal accepts that even if the cluster has grown since.
+    pub(crate) has_single_copies: bool,
     /// Whether its client was active since the last commit of active uploads.
     touched: bool,
 }
@@ -44,7 +46,7 @@ pub(crate) struct OpenUpload {
 impl OpenUpload {
     /// An upload whose client is active.
     const fn new_active(number: ClusterUploadSeq, chunk_bytes: u64, recorded: bool) -> Self {
-        Self { number, chunk_bytes, recorded, touched: true }
+        Self { number, chunk_bytes, recorded, has_single_copies: false, touched: true }
     }
 }
 
@@ -173,6 +175,9 @@ impl Uploads {
             return Ok(Assignment::Repeated(earlier));
         }
         let place = place().map_err(AttemptRefusal::Placement)?;
+        if let Some(open) = known.open.get_mut(chunk.upload) {
+            open.has_single_copies |= place.delegate.is_none();
+        }
         let attempt = AttemptId::new(self.epoch, known.next_attempt_number(writer, random));
         let planned = PlannedAttempt { attempt, place, length: chunk.length };
         known.quota.charge(chunk, &planned);

@@ -37,14 +37,15 @@ pub(crate) async fn run(links: Arc<Links>) {
 impl SmallFileMover {
     async fn move_batch(&self) -> Result<Step, RpcError> {
         let cluster = &self.links.cluster;
-        // Do not move files to a cluster that accepts writes with only one replica. Such a move would weaken the
-        // durability that the supernodes acknowledged.
-        let is_durable = cluster.config.durability.copies_min() >= 2;
-        let leadership =
-            cluster.require_leadership().ok().filter(|ours| is_durable && ours.moves_wait.load(Ordering::Relaxed));
+        let leadership = cluster.require_leadership().ok().filter(|ours| ours.moves_wait.load(Ordering::Relaxed));
         let Some(leadership) = leadership else {
             return Ok(Step::Idle);
         };
+        // Do not move files to a cluster that accepts writes with only one replica. Such a move would weaken the
+        // durability that the supernodes acknowledged.
+        if cluster.copies_min(&*cluster.topology.view().await?) < 2 {
+            return Ok(Step::Idle);
+        }
         let affiliation = Some(cluster.affiliation().await?);
         let request = registry::BeginMovesRequest {
             cluster_id: cluster.cluster_id().bytes().to_vec().into(),

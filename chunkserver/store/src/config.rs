@@ -76,9 +76,6 @@ impl StoreConfig {
     /// Errors: [`Error::Invalid`] names the first invalid key and the reason.
     pub fn validate(&self) -> Result<(), Error> {
         let refuse = |reason: String| Err(Error::Invalid { reason });
-        if self.directories.is_empty() {
-            return refuse("store.directories: name at least one data directory".to_owned());
-        }
         let mut seen = BTreeSet::new();
         for entry in &self.directories {
             if !seen.insert(&entry.path) {

@@ -15,7 +15,7 @@ use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::{self, ALPN_BULK, ALPN_CONTROL, Authority, Identity, Role};
 use common::units::{ByteCount, Span};
-use dbfs_chunkserver::config::{Addresses, Config, Timings};
+use dbfs_chunkserver::config::{Addresses, Config, Durability, Timings};
 use dbfs_chunkserver::{Disks, Error, Seams, run};
 use dbfs_tests::partition::Cuts;
 use dbfs_tests::simulated_disk::SimulatedDisk;
@@ -88,8 +88,20 @@ impl Installation {
     }
 
     pub(crate) async fn start_with(change: impl Fn(&mut Timings)) -> Self {
-        Self::start_on(StoreConfig { segment_bytes: ByteCount::mib(64), ..StoreConfig::default() }, None, &[], change)
+        Self::configure(StoreConfig { segment_bytes: ByteCount::mib(64), ..StoreConfig::default() }, None, &[], change)
             .await
+            .start_all()
+            .await
+    }
+
+    /// Configures automatic durability, and leaves the other two nodes to the caller.
+    pub(crate) async fn start_first_node() -> Self {
+        let store = StoreConfig { segment_bytes: ByteCount::mib(64), ..StoreConfig::default() };
+        let mut installation = Self::configure(store, None, &[], |_| {}).await;
+        installation.nodes.iter_mut().for_each(|node| node.config.durability = Durability::Automatic);
+        installation.start_node(0);
+        installation.wait_for_live_nodes(1).await;
+        installation
     }
 
     /// Disks of 96 MiB, so that a few hundred chunks fill a large part of them.
@@ -99,7 +111,7 @@ impl Installation {
             reserve_bytes: ByteCount::mib(1),
             ..StoreConfig::default()
         };
-        Self::start_on(store, Some(ByteCount::mib(96)), &[], change).await
+        Self::configure(store, Some(ByteCount::mib(96)), &[], change).await.start_all().await
     }
 
     /// Two in-memory disks per node, returned in node order.
@@ -117,10 +129,10 @@ impl Installation {
             disk_hang_after,
             ..StoreConfig::default()
         };
-        (Self::start_on(store, None, &disks, change).await, disks)
+        (Self::configure(store, None, &disks, change).await.start_all().await, disks)
     }
 
-    async fn start_on(
+    async fn configure(
         store: StoreConfig,
         capacity_bytes: Option<ByteCount>,
         simulated: &[SimulatedDisk],
@@ -165,7 +177,7 @@ impl Installation {
             nodes.push(Node { config, mute: Mute::default(), firewall: Firewall::default(), simulated, running: None });
         }
         let ca = authority.certificate_pem();
-        let installation = Self {
+        Self {
             _reservation: reservation,
             names,
             clock: Clock::real(),
@@ -176,8 +188,7 @@ impl Installation {
             shutdown,
             _directory: directory,
             nodes,
-        };
-        installation.start_all().await
+        }
     }
 
     async fn start_all(mut self) -> Self {

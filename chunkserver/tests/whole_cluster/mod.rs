@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "a test")]
 
+mod growth;
 mod installation;
 mod muted_network;
 #[path = "../../src/cluster/tests/names.rs"]

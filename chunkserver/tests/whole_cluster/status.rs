@@ -9,7 +9,7 @@ use super::installation::{CHUNK, Installation, content};
 
 const CHUNKS: u64 = 6;
 
-fn status(installation: &Installation) -> ClusterStatus {
+pub(super) fn status(installation: &Installation) -> ClusterStatus {
     installation.names.received(|received| received.status.clone().unwrap())
 }
 
@@ -17,7 +17,7 @@ fn repair(installation: &Installation) -> RepairStatus {
     status(installation).repair.unwrap()
 }
 
-async fn order(installation: &Installation, order: Order) {
+pub(super) async fn order(installation: &Installation, order: Order) {
     let number = installation.names.issue(order);
     let outcome = || installation.names.received(|received| received.last_order.clone());
     installation.eventually("the order's outcome", || outcome().number == number).await;

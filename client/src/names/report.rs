@@ -1,6 +1,6 @@
 //! The status of the installation, plus data safety details that [`Installation`] does not include.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::NodeId;
 use proto::names::v1 as wire;
@@ -8,7 +8,7 @@ use proto::names::v1 as wire;
 use super::broken_links::{self, BrokenLink};
 use super::gateways::GatewayStatus;
 use super::installation::Installation;
-use super::shard_spread::count_misplaced_shards;
+use super::shard_spread::{ShardVoters, count_misplaced_shards, list_shard_voters};
 use super::survey::Survey;
 use crate::access::AccessStatus;
 use crate::backup::{BackupStatus, Divergence};
@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::health::REPORT_AGE_MAX;
 use crate::kv::{StoreState, StoreSummary};
 use crate::losses::LossStatus;
+use crate::machines::Machine;
 use crate::overlay::OverlayStatus;
 use crate::replication::ReplicationStatus;
 use crate::tier::TierStatus;
@@ -32,6 +33,8 @@ pub struct Report {
     pub safety: BTreeMap<String, Safety>,
     /// False if the supernodes are too old to spread their voters over hosts and zones.
     pub(crate) supernodes_spread_voters: bool,
+    /// Whether the supernodes have `voters: 0`, so that their number of voters follows their number of members.
+    pub supernodes_have_automatic_voters: bool,
     /// One message for each running Raft group that the installation refuses. A group is refused if it was founded
     /// twice or belongs to another installation.
     pub group_conflicts: Vec<String>,
@@ -63,12 +66,16 @@ pub struct Report {
     pub stores: Vec<StoreSummary>,
     /// The number of dropped stores that can be restored. 0 if the caller is not an administrator.
     pub dropped_stores: u64,
+    /// The addresses at which nodes serve the Redis protocol with TLS. Empty if the caller is not an administrator.
+    pub redis_tls_addresses: BTreeSet<String>,
     /// The links between the clusters, and their read caches.
     pub overlay: OverlayStatus,
     /// The S3 tiers, in order of name. Empty if the caller is not an administrator.
     pub tiers: Vec<TierStatus>,
     /// The clusters that use erasure coding. Empty if the caller is not an administrator.
     pub erasure: Vec<ErasureStatus>,
+    /// The machines that run `dbfs server`, in order of name.
+    pub machines: Vec<Machine>,
 }
 
 /// Details about the safety of one cluster's data. The fields that give reasons are empty for users who are not
@@ -93,6 +100,14 @@ pub struct Safety {
     /// For each key-value store that has any, the number of shards whose quorum depends on one host or zone although
     /// the live nodes allow better. Only for administrators.
     pub misplaced_shards: BTreeMap<String, u64>,
+    /// Whether the cluster has `durability: automatic`.
+    pub automatic_durability: bool,
+    /// The nodes without chunk directories.
+    pub arbiters: BTreeSet<NodeId>,
+    /// The chunks with a replication factor of 1 that a slow scan has found so far. Only for administrators.
+    pub(crate) unreplicated_chunks: u64,
+    /// The groups of the key-value stores. Only for administrators.
+    pub(crate) shards: BTreeSet<ShardVoters>,
 }
 
 /// The snapshots of all buckets.
@@ -150,6 +165,7 @@ impl From<Installation> for Report {
             installation,
             safety: BTreeMap::new(),
             supernodes_spread_voters: false,
+            supernodes_have_automatic_voters: false,
             backup: None,
             divergences: Vec::new(),
             losses: None,
@@ -165,9 +181,11 @@ impl From<Installation> for Report {
             answering_supernodes: Vec::new(),
             stores: Vec::new(),
             dropped_stores: 0,
+            redis_tls_addresses: BTreeSet::new(),
             overlay: OverlayStatus::default(),
             tiers: Vec::new(),
             erasure: Vec::new(),
+            machines: Vec::new(),
         }
     }
 }
@@ -192,13 +210,18 @@ impl TryFrom<wire::StatusReply> for Report {
         }
         stores.extend(wire.clusters.iter().flat_map(stores_of));
         stores.sort_by(|a, b| a.name.cmp(&b.name));
+        let with_tls = wire.clusters.iter().flat_map(|cluster| &cluster.stores).filter(|store| store.resp_tls);
+        let redis_tls_addresses = with_tls.flat_map(|store| store.resp.iter().cloned()).collect();
         let overlay = OverlayStatus::from(&wire);
         let tiers = wire.tiers.drain(..).map(TierStatus::from).collect();
         let erasure =
             wire.clusters.iter().filter_map(|it| Some(ErasureStatus::new(&it.name, it.erasure.as_ref()?))).collect();
         Ok(Self {
             dropped_stores: wire.dropped_stores,
+            redis_tls_addresses,
+            machines: wire.machines.iter().cloned().map(Machine::from).collect(),
             supernodes_spread_voters: wire.names.as_ref().is_some_and(|names| names.spreads_voters),
+            supernodes_have_automatic_voters: wire.names.as_ref().is_some_and(|names| names.automatic_voters),
             broken_links: broken_links::confirmed(&wire),
             stalled_servers: broken_links::stalled_servers(&wire),
             answering_supernodes: Vec::new(),
@@ -235,11 +258,16 @@ impl From<&wire::ClusterStatus> for Safety {
         let repair = wire.repair.clone().unwrap_or_default();
         let drains = repair.blocked_disk_drains.into_iter();
         let stores = wire.stores.iter().filter(|store| !store.dropped);
-        let misplaced = stores.map(|store| (store.name.clone(), count_misplaced_shards(wire, store)));
+        let arbiters = wire.nodes.iter().filter(|node| node.arbiter).filter_map(|node| node.member.as_ref());
+        let misplaced = stores.clone().map(|store| (store.name.clone(), count_misplaced_shards(wire, store)));
         Self {
             voters_configured: wire.voters_configured,
             promises_two_failures: wire.promises_two_failures,
             misplaced_shards: misplaced.filter(|(_, shards)| *shards > 0).collect(),
+            automatic_durability: wire.automatic_durability,
+            arbiters: arbiters.map(|member| NodeId::new(member.node_id)).collect(),
+            unreplicated_chunks: repair.unreplicated_chunks,
+            shards: stores.flat_map(list_shard_voters).collect(),
             misplaced_chunks: wire.misplaced_chunks,
             misplaced_held_because: repair.misplaced_held_because,
             unreadable_unknown_because: repair.unreadable_unknown_because,
@@ -256,6 +284,6 @@ impl Client {
     pub async fn report(&self) -> Result<Report, Error> {
         let Survey { mut reply, answering_supernodes } = self.survey_supernodes().await?;
         self.confirm_links(&mut reply).await;
-        Ok(Report { answering_supernodes, ..reply.try_into()? })
+        Ok(Report { answering_supernodes, ..reply.try_into()? }.without_removed_gateways())
     }
 }

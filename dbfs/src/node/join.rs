@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use chunkserver::config::Durability;
 use cli::context::Context;
 use cli::output::failure::Failure;
-use client::names::{GroupState, Member, Report};
+use client::names::{Member, Report};
 use common::tls::Role;
 use proto::SUPERNODES;
 use proto::error::ErrorCode;
 use serde_json::json;
 
-use super::new_server::{KeyArgs, NewNode, absolute, address, check_absent, issue_identity};
+use super::new_server::{KeyArgs, NewNode, address, check_absent, issue_identity};
 use crate::config::Config;
 use crate::local::encrypt::configured_source;
-use crate::local::layout::{connected_installation, voters_setting};
+use crate::local::layout::{absolute, connected_installation, voters_setting};
 use crate::local::provision::{create_for_server, write_config};
 
 const SUPERNODE_PORT: u16 = 7001;
@@ -70,7 +70,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     check_absent(&file)?;
     let report = context.connection(None).await?.client.report().await?;
     let (mut config, role, command, heading) = if args.cluster == SUPERNODES {
-        let config = configure_supernode(&args, &directory, &report.installation.names)?;
+        let config = configure_supernode(&args, &directory, &report)?;
         (config, Role::Supernode, "supernode", format!("Supernode {}.", args.name))
     } else {
         let config = configure_node(&args, &directory, &report)?;
@@ -100,7 +100,8 @@ fn check_name<'a>(args: &Args, mut members: impl Iterator<Item = &'a Member>) ->
     Ok(())
 }
 
-fn configure_supernode(args: &Args, directory: &Path, names: &GroupState) -> Result<Config, Failure> {
+fn configure_supernode(args: &Args, directory: &Path, report: &Report) -> Result<Config, Failure> {
+    let names = &report.installation.names;
     if args.data.is_some() || !args.disk.is_empty() {
         return Err(Failure::usage("a supernode stores no chunks: leave out --data and --disk"));
     }
@@ -112,7 +113,7 @@ fn configure_supernode(args: &Args, directory: &Path, names: &GroupState) -> Res
     own.identity_dir = directory.join("identity");
     own.listen = address(&args.host, args.control.unwrap_or(SUPERNODE_PORT));
     own.join = names.members.iter().map(|member| member.control.clone()).collect();
-    own.voters = names.voters_wanted;
+    own.voters = if report.supernodes_have_automatic_voters { 0 } else { names.voters_wanted };
     own.validate().map_err(|invalid| Failure::of(ErrorCode::Config, invalid.to_string()))?;
     Ok(config)
 }
@@ -134,7 +135,9 @@ fn configure_node(args: &Args, directory: &Path, report: &Report) -> Result<Conf
     }
     // Older builds do not report their setting, and have three voters by default.
     own.voters = report.safety_of(&cluster.name).voters_configured.unwrap_or(voters_setting(cluster.voters_wanted));
-    if cluster.durability.reduced {
+    if report.safety_of(&cluster.name).automatic_durability {
+        own.durability = Durability::Automatic;
+    } else if cluster.durability.reduced {
         own.durability = Durability::Reduced;
     }
     own.validate().map_err(|invalid| Failure::of(ErrorCode::Config, invalid.to_string()))?;

@@ -39,7 +39,8 @@ pub(super) fn check(code: Code, clusters: &[(&Cluster, Option<&ReportView>)]) ->
 
 /// Includes nodes that are down, because they only delay the conversion.
 fn count_nodes(cluster: &Cluster, report: Option<&ReportView>) -> usize {
-    let stays =
-        |node: &&NodeStatus| !matches!(node.state(), NodeState::Draining | NodeState::Drained | NodeState::Gone);
+    let stays = |node: &&NodeStatus| {
+        !node.arbiter && !matches!(node.state(), NodeState::Draining | NodeState::Drained | NodeState::Gone)
+    };
     report.map_or(cluster.members.0.members.len(), |report| report.status.nodes.iter().filter(stays).count())
 }

@@ -1,5 +1,6 @@
 //! The decisions of the cluster's leader about its stores. They are pure functions of placements and node reports.
 
+pub mod growth;
 pub mod loss;
 pub mod nodes;
 pub mod placement;

@@ -66,7 +66,7 @@ pub(super) async fn find(
     let Some(base) = base.filter(|_| cluster.group.level() >= cluster_levels::KEPT_CHUNKS) else { return Ok(kept) };
     let topology = cluster.require_leadership()?.nodes.with_doubtful_disks(cluster.topology.view().await?);
     let chunk_bytes = upload.chunk_bytes;
-    let copies_min = if sealer == Sealer::Fold { 1 } else { cluster.copies_min(upload.copies) };
+    let copies_min = if sealer == Sealer::Fold { 1 } else { cluster.copies_min(&topology).min(upload.copies as usize) };
     for page in indices.iter().map(|index| index / PAGE_CHUNKS).collect::<BTreeSet<_>>() {
         let read = move |tables: &Connection| match version::find(tables, base)? {
             Some(row) if row.state.holds_chunks() && row.chunk_bytes == chunk_bytes => {

@@ -70,6 +70,7 @@ pub(crate) async fn plan_chunks(
             size_max: ticket.size_max,
             charged_to: ticket.charged_to.map_or(principal.user, UserId::new),
             copies: ticket.copies,
+            copies_min: cluster.planned_copies_min(&leadership, &topology).min(ticket.copies as usize),
             principal,
             open,
             key: keys.current().ok_or_else(starting)?,
@@ -116,12 +117,6 @@ fn check(request: &wire::PlanChunksRequest) -> Result<(), RpcError> {
 }
 
 impl Cluster {
-    /// Returns how many copies must be stored before an upload with replication factor `wanted` is acknowledged. This
-    /// is normally two. It is one if the cluster runs with reduced durability or the bucket keeps a single copy (P1).
-    pub(super) fn copies_min(&self, wanted: u32) -> usize {
-        self.config.durability.copies_min().min(wanted as usize)
-    }
-
     /// Returns the open upload `upload`. Opens it if it is unknown.
     pub(super) async fn open_upload(
         self: &Arc<Self>,
@@ -196,6 +191,8 @@ struct Planner<'a> {
     charged_to: UserId,
     /// The upload's replication factor.
     copies: u32,
+    /// The nodes that each plan needs.
+    copies_min: usize,
     principal: Principal,
     open: OpenUpload,
     key: &'a DataPlaneKey,
@@ -258,9 +255,8 @@ impl Planner<'_> {
     /// Returns a new attempt at the chunk, or an earlier one if the user's quota allows no new attempt.
     fn assign_attempt(&self, wanted: &Chunk, avoid: &Avoided) -> Result<PlannedAttempt, RpcError> {
         let is_candidate = |node| self.candidates.iter().any(|one| one.domain.node == node);
-        let copies_min = self.cluster.copies_min(self.copies);
         let suits = |place: Placement| {
-            place.nodes().count() >= copies_min
+            place.nodes().count() >= self.copies_min
                 && place.nodes().all(|node| is_candidate(node) && !avoid.nodes.contains(&node))
         };
         let place = || self.place(wanted.length, avoid);
@@ -292,9 +288,8 @@ impl Planner<'_> {
 
     /// Chooses the nodes for the first two copies, or one node for a single copy. Repair makes any further copies.
     fn place(&self, length: u64, avoid: &Avoided) -> Result<Placement, Refusal> {
-        let copies_min = self.cluster.copies_min(self.copies);
         let sets = self.topology.copy_sets();
-        let place = placement::place(&self.candidates, sets, copies_min, length, avoid, &self.cluster.random)?;
+        let place = placement::place(&self.candidates, sets, self.copies_min, length, avoid, &self.cluster.random)?;
         Ok(Placement { delegate: place.delegate.filter(|_| self.copies > 1), ..place })
     }
 

@@ -144,7 +144,11 @@ async fn try_seal(
     let disks = topology.disks_for_seal();
     let keys = leadership.keys();
     let size_max = ticket.size_max;
-    let (copies, copies_min) = (ticket.copies, cluster.copies_min(ticket.copies));
+    let copies = ticket.copies;
+    let copies_min = match open.has_single_copies && cluster.has_automatic_durability() {
+        true => 1,
+        false => cluster.copies_min(&topology).min(copies as usize),
+    };
     let modified_wall_millis = cluster.clock.wall().as_millis();
     let (chunks, kept_chunks) = (request.receipts.len() + kept.len(), Arc::clone(&kept));
     let work = move || {

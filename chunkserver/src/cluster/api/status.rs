@@ -56,7 +56,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
     let under_replicated = (backlog.chunks + findings.unseen).max(counted.short_chunks).max(unexamined);
     let misplaced_chunks = misplaced::count(leadership, &topology).map(|chunks| chunks.min(counted.chunks));
     let erasure = leadership.repairs.erasure_report(&counted, cluster.group.now());
-    Ok(wire::ClusterStatus {
+    let status = wire::ClusterStatus {
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
         name: cluster.config.cluster.clone(),
         generation: GENERATION,
@@ -77,6 +77,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         voters_wanted: cluster.group.voters_wanted() as u32,
         voters_configured: Some(cluster.config.voters),
         promises_two_failures: cluster.group.promises_two_failures(),
+        automatic_durability: cluster.has_automatic_durability(),
         repair: Some(wire::RepairStatus {
             unreadable_unknown_because: unknown_because.unwrap_or_default(),
             misplaced_held_because: misplaced_held_because(misplaced_chunks, counted.rebalance_paused, &findings),
@@ -91,6 +92,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
             reclaim_held_because: reclaim_held_because(&topology),
             damaged_versions: findings.damaged.iter().map(|version| version.get()).collect(),
             contradictions: findings.contradictions,
+            unreplicated_chunks: findings.unreplicated,
             plan: repair_plan(plan),
             damage: Some(list_damaged_copies(cluster, &damage, &topology, &said, &findings.unreadable)),
         }),
@@ -101,7 +103,19 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         tiers: tiers::report(cluster, leadership, &counted.tiering),
         stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)),
         divergences: divergences::list(cluster, leadership, &topology),
-    })
+    };
+    Ok(if cluster.expects_single_copies(&topology) { without_second_copies(status) } else { status })
+}
+
+/// Leaves out the deficits of chunks that have a good copy. Their replication factor applies once a node joins.
+fn without_second_copies(mut status: wire::ClusterStatus) -> wire::ClusterStatus {
+    if let Some(repair) = &mut status.repair {
+        repair.plan.retain(|step| step.copies == 0);
+        repair.at_risk_chunks = repair.plan.iter().map(|step| step.chunks).sum();
+        repair.needs_nodes = false;
+        status.under_replicated_chunks = repair.at_risk_chunks;
+    }
+    status
 }
 
 /// Lists the damaged copies. `unreadable` must be sorted.
@@ -222,7 +236,7 @@ fn write_refusal_reason(cluster: &Cluster, leadership: &Leadership, topology: &C
     if let Err(consensus::Error::Full { name, .. }) = cluster.group.check_space() {
         return no_space::node_metadata(&name);
     }
-    let needed = cluster.config.durability.copies_min();
+    let needed = cluster.planned_copies_min(leadership, topology);
     let candidates = leadership.nodes.candidates(topology);
     if candidates.len() + leadership.nodes.count_full(topology) < needed {
         return format!("only {} of the {needed} nodes that a chunk needs are writable", candidates.len());
@@ -273,6 +287,7 @@ fn nodes(
         wire::NodeStatus {
             unreachable_data_nodes: paths.broken.get(&node).into_iter().flatten().map(|to| to.get()).collect(),
             data_unreachable: paths.unreachable.contains(&node),
+            arbiter: is_arbiter(cluster, topology, node, said),
             member: Some(member),
             state: node_state(row.state).into(),
             load: said.map(|said| said.load),
@@ -284,6 +299,14 @@ fn nodes(
         }
     });
     shown.collect()
+}
+
+/// A node whose disks are all offline may have none in the log either, but it reports them.
+fn is_arbiter(cluster: &Cluster, topology: &ClusterTopology, node: NodeId, said: Option<&NodeReport>) -> bool {
+    cluster.has_automatic_durability()
+        && topology.nodes.contains_key(&node)
+        && !topology.has_disks(node)
+        && said.is_none_or(|said| said.disks.is_empty())
 }
 
 /// Returns the node's reported disks, each with its drain flag and replica count from the log.
@@ -356,7 +379,7 @@ fn new_upload_durability(cluster: &Cluster, topology: &ClusterTopology) -> wire:
     let most = durability::of_nodes(live);
     wire::Durability {
         copies: most.copies.min(2),
-        reduced: cluster.has_reduced_durability(),
+        reduced: cluster.has_reduced_durability(topology),
         hosts: most.hosts.min(2),
         zones: most.zones.min(2),
     }

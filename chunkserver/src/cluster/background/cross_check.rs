@@ -3,6 +3,8 @@
 //!
 //! An inconsistency means a bug, or corruption that no checksum detected (P5). Inconsistencies are not repaired. They
 //! are counted, logged as errors and shown by `dbfs status`.
+//!
+//! The same pass counts the chunks with a replication factor of 1, which no index can find.
 
 use std::time::Duration;
 
@@ -36,11 +38,20 @@ const START: Position = Position::Manifests(VersionId::new(0), 0);
 /// The result of one step.
 struct StepResult {
     contradictions: Vec<String>,
+    unreplicated: u64,
     next: Position,
 }
 
+/// The sums of the steps of one pass.
+#[derive(Default)]
+struct Totals {
+    contradictions: u64,
+    unreplicated: u64,
+}
+
 pub(super) async fn run(Leader { cluster, leadership }: Leader) {
-    let (mut at, mut found) = (START, 0);
+    let mut at = START;
+    let mut found = Totals::default();
     let mut pace = cluster.periodic_loop("cross_check", PERIOD).wait_first();
     // The tables' revision and the time, both taken when the last pass began.
     let mut begun = None;
@@ -63,18 +74,20 @@ async fn step(
     cluster: &Cluster,
     leadership: &Leadership,
     at: &mut Position,
-    found: &mut u64,
+    found: &mut Totals,
 ) -> Result<Step, RpcError> {
     let from = *at;
     let compared = cluster.scan_local(move |tables| compare(tables, from)).await?;
     for text in compared.contradictions.iter().take(LOGGED_MAX) {
         tracing::error!("the cluster's tables contradict each other: {text}");
     }
-    *found += compared.contradictions.len() as u64;
+    found.contradictions += compared.contradictions.len() as u64;
+    found.unreplicated += compared.unreplicated;
     let is_complete = matches!((from, compared.next), (Position::Chunks(_), Position::Manifests(..)));
-    leadership.repairs.record_contradictions(*found, is_complete);
+    leadership.repairs.record_contradictions(found.contradictions, is_complete);
+    leadership.repairs.record_unreplicated(found.unreplicated, is_complete);
     if is_complete {
-        *found = 0;
+        *found = Totals::default();
     }
     *at = compared.next;
     Ok(Step::Idle)
@@ -83,6 +96,7 @@ async fn step(
 /// Compares the next rows.
 fn compare(tables: &Connection, at: Position) -> rusqlite::Result<StepResult> {
     let mut contradictions = Vec::new();
+    let mut unreplicated = 0;
     let next = match at {
         Position::Manifests(version, index) => {
             let rows = manifest::check_chunks_exist(tables, (version, index), PAGE)?;
@@ -100,10 +114,11 @@ fn compare(tables: &Connection, at: Position) -> rusqlite::Result<StepResult> {
                 contradictions
                     .push(format!("chunk {attempt} has {counted} stored copies, but its counter says {stored}"));
             }
+            unreplicated = rows.last().map_or(Ok(0), |(last, ..)| chunk::count_unreplicated(tables, after, *last))?;
             rows.last().map_or(START, |(attempt, ..)| Position::Chunks(*attempt))
         }
     };
-    Ok(StepResult { contradictions, next })
+    Ok(StepResult { contradictions, unreplicated, next })
 }
 
 #[cfg(test)]

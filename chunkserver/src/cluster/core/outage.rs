@@ -2,6 +2,7 @@
 //!
 //! Invariant (P6): copying and dropping stop if more than a third of the nodes, or two zones, were lost within minutes
 //! of each other. The data is probably intact in that case, and re-replicating it would overload the remaining nodes.
+//! One host of three or more is a single failure, however many nodes it runs.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,6 +14,8 @@ use crate::cluster::store::node::NodeRow;
 
 /// Nodes that died within this time of each other may have a common cause.
 const TOGETHER: Duration = Duration::from_secs(300);
+/// With this many hosts, the others can hold two copies after one is lost.
+const HOSTS_MIN: usize = 3;
 
 /// Returns why repair should be suspended, or `None`. Ignores nodes that died at or before the time `accepted`, because
 /// the operator has confirmed them as real losses.
@@ -27,12 +30,16 @@ pub(crate) fn detect_outage(nodes: &[NodeRow], accepted: ClusterTime) -> Option<
     dead.retain(|node| node.changed > accepted);
     let zones_of = |nodes: &[&NodeRow]| nodes.iter().map(|node| node.zone.clone()).collect::<BTreeSet<_>>();
     let is_lost = |zone: &str| staying.iter().filter(|node| node.zone == zone).all(|node| node.state == Node::Dead);
+    let hosts = BTreeSet::from_iter(staying.iter().map(|node| &node.host));
     dead.iter().find_map(|first| {
         let together: Vec<&NodeRow> = dead
             .iter()
             .copied()
             .filter(|node| node.changed >= first.changed && node.changed <= first.changed + TOGETHER)
             .collect();
+        if hosts.len() >= HOSTS_MIN && together.iter().all(|node| node.host == first.host) {
+            return None;
+        }
         let zones = zones_of(&together).iter().filter(|zone| is_lost(zone)).count();
         // If every zone has a single node, only the number of lost nodes matters, not the number of lost zones.
         let has_large_zones = zones_of(&staying).len() < staying.len();
@@ -72,6 +79,15 @@ mod tests {
         }
         assert!(is_outage(&two_zones, 6), "two lost zones are an outage, even with only 4 of 12 nodes dead");
         assert!(!is_outage(&two_zones, 4), "no zone is lost");
+    }
+
+    #[test]
+    fn one_host_of_three_is_no_outage() {
+        for (hosts, is_outage) in [("aaabc", false), ("aabbc", true), ("aaabb", true)] {
+            let mut nodes = nodes(&[Some(9), Some(9), Some(9), None, None], 5);
+            nodes.iter_mut().zip(hosts.chars()).for_each(|(node, host)| node.host = host.into());
+            assert_eq!(detect_outage(&nodes, ClusterTime::default()).is_some(), is_outage, "{hosts}");
+        }
     }
 
     #[test]

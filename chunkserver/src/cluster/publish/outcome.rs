@@ -109,7 +109,8 @@ async fn describe_published(
         None => cluster.read_local(move |tables| manifest::spread(tables, version)).await?,
     };
     let topology = cluster.topology.view().await?;
-    let (least, places) = durability::of_chunks(&spread, &topology.nodes, copies_wanted.min(2));
+    let target = if cluster.expects_single_copies(&topology) { 1 } else { copies_wanted.min(2) };
+    let (least, places) = durability::of_chunks(&spread, &topology.nodes, target);
     let places = places.into_iter().filter_map(|(node, chunks)| {
         let holder = topology.nodes.get(&node)?;
         Some(CopyPlace {
@@ -125,7 +126,7 @@ async fn describe_published(
         modified_wall_millis: modified.as_millis(),
         durability: Some(names::Durability {
             copies: least.copies,
-            reduced: cluster.has_reduced_durability() || copies_wanted < 2,
+            reduced: cluster.has_reduced_durability(&topology) || copies_wanted < 2,
             hosts: least.hosts,
             zones: least.zones,
         }),

@@ -23,6 +23,8 @@ pub(crate) struct Findings {
     pub(crate) damaged: Vec<VersionId>,
     /// The number of inconsistencies found between rows of the tables.
     pub(crate) contradictions: u64,
+    /// The number of live chunks found with a replication factor of 1.
+    pub(crate) unreplicated: u64,
     pub(crate) misplaced: Option<MisplacedCount>,
     /// Whether some misplaced chunks cannot move, because no better node has room.
     pub(crate) misplaced_lack_room: bool,

@@ -197,8 +197,8 @@ impl Survey {
         if settle_leases(cluster, leadership, &topology).await? {
             self.short = ScanSequence::under_replicated();
         }
-        let short = overview.short_chunks;
-        let nodes: Vec<_> = topology.nodes.values().cloned().collect();
+        let short = if cluster.expects_single_copies(&topology) { 0 } else { overview.short_chunks };
+        let nodes: Vec<_> = topology.nodes.values().filter(|row| topology.has_disks(row.node)).cloned().collect();
         let held_because = match overview.repair_paused {
             true => Some("an administrator has paused it".to_owned()),
             false => detect_outage(&nodes, overview.losses_accepted),

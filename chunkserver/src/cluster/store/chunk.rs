@@ -150,6 +150,13 @@ pub(crate) fn recount_replicas(
     row::all(tables, query, params![sql(after), limit])
 }
 
+/// Counts the live chunks with a replication factor of 1, after `after` and up to `last`. Fragments do not count.
+pub(crate) fn count_unreplicated(tables: &Connection, after: AttemptId, last: AttemptId) -> rusqlite::Result<u64> {
+    let query = "SELECT attempt FROM chunks WHERE attempt > ?1 AND attempt <= ?2 AND copies = 1 AND state = 1";
+    let attempts: Vec<AttemptId> = row::all(tables, query, [sql(after), sql(last)])?;
+    Ok(attempts.into_iter().filter(|attempt| Fragment::from_id(*attempt).is_none()).count() as u64)
+}
+
 /// Applies `event` to a replica, and updates the counters of its chunk and its disk. Returns the new state, or `None`
 /// if the event does not apply.
 pub(super) fn transition_replica(

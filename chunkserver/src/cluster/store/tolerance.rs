@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use common::ids::NodeId;
-use common::lifecycle::{Chunk, Node};
+use common::lifecycle::Chunk;
 use proto::erasure::Code;
 use proto::erasure::v1::Tolerance;
 use rusqlite::Connection;
@@ -41,8 +41,7 @@ fn of_replicas(topology: &ClusterTopology, copies: u32, nodes: &BTreeSet<NodeId>
 
 /// The tolerance that repair and rebalancing give a chunk with the replication factor `copies` once all nodes are up.
 pub(crate) fn of_replication_factor(topology: &ClusterTopology, copies: u32) -> Tolerance {
-    let staying = topology.nodes.values().filter(|row| !matches!(row.state, Node::Drained | Node::Gone));
-    of_replicas(topology, copies, &staying.map(|row| row.node).collect())
+    of_replicas(topology, copies, &topology.storage_nodes().map(|row| row.node).collect())
 }
 
 /// Describes the unaccepted reduction, if there is one, when the chunk's task leads to the tolerance `after`.

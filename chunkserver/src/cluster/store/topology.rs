@@ -119,6 +119,16 @@ impl ClusterTopology {
         staying.map(|row| row.node)
     }
 
+    /// Whether the log records a disk of `node`. An arbiter has none.
+    pub(crate) fn has_disks(&self, node: NodeId) -> bool {
+        self.disks_of(node).next().is_some()
+    }
+
+    /// The nodes with disks that are not drained or gone, whether they are up or not.
+    pub(crate) fn storage_nodes(&self) -> impl Iterator<Item = &NodeRow> {
+        self.nodes.values().filter(|row| !matches!(row.state, Node::Drained | Node::Gone) && self.has_disks(row.node))
+    }
+
     /// The failure domains of the nodes that may hold copies.
     pub(crate) fn domains(&self) -> Domains {
         Domains::new(self.eligible_nodes().filter_map(|node| self.nodes.get(&node)).map(domain))
@@ -144,13 +154,10 @@ impl ClusterTopology {
         self.disks_of(node).map(|disk| disk.replicas).sum()
     }
 
-    /// The copy sets over all nodes that are not draining, drained or gone, whether they are up or not.
+    /// The copy sets over the storage nodes that are not draining.
     pub(crate) fn copy_sets(&self) -> &CopySets {
         self.sets.get_or_init(|| {
-            let staying = self.nodes.values().filter(|row| match row.state {
-                Node::Joining | Node::Live | Node::Suspect | Node::Dead => true,
-                Node::Draining | Node::Drained | Node::Gone => false,
-            });
+            let staying = self.storage_nodes().filter(|row| row.state != Node::Draining);
             CopySets::new(&staying.map(domain).collect::<Vec<_>>())
         })
     }

@@ -104,6 +104,7 @@ impl Member {
             join: Vec::new(),
             found: true,
             voters: 1,
+            allows_single_voter: false,
             timings: consensus::Timings::default(),
             limits: consensus::Limits {
                 disk_reserve_bytes: config.limits.disk_reserve_bytes.get(),

@@ -20,6 +20,7 @@ use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::memory::cluster_reports::ReportView;
 use crate::core::permission::{Action, check};
+use crate::enrollment;
 use crate::erasure::policies::Policies;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::{self, Cluster};
@@ -72,10 +73,11 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     let wall_millis = context.clock.wall().as_millis();
     let facts = context.scan_local(move |tables| read_status_rows(tables, session, wall_millis)).await?;
     drop(turn);
+    let is_admin = facts.uploads_open.is_some();
     let mut reports = context.reports.all(context.policy());
     let clusters = facts.clusters.iter().filter(|cluster| !cluster.retired).map(|cluster| {
         let erasure = facts.erasure.and_then(|policies| policies.status(reports.get(&cluster.id)));
-        wire::ClusterStatus { erasure, ..cluster_status(cluster, &mut reports, facts.uploads_open.is_some()) }
+        wire::ClusterStatus { erasure, ..cluster_status(cluster, &mut reports, is_admin) }
     });
     let mut clusters = resolve_moved_version_ids(context, clusters.collect()).await?;
     let dropped_stores = crate::stores::api::list::hide_dropped(context, &mut clusters).await?;
@@ -88,16 +90,16 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     let unrecorded = || context.group.epoch().map_or(0, |ours| context.sessions.count(ours));
     let uploads_open = facts.uploads_open.map_or(0, |recorded| recorded + unrecorded());
     let lanes = [&context.clients, &context.lookups, &context.changes, &context.clusters, &context.scans];
-    let requests_queued = if facts.uploads_open.is_some() { lanes.iter().map(|lane| lane.queued()).sum() } else { 0 };
+    let requests_queued = if is_admin { lanes.iter().map(|lane| lane.queued()).sum() } else { 0 };
     let names = group_status(context);
     Ok(wire::StatusReply {
-        backup: if facts.uploads_open.is_some() { context.backup_status().await? } else { None },
-        stranded_stores: if facts.uploads_open.is_some() { stranded::all(context).await? } else { Vec::new() },
-        dropped_stores: if facts.uploads_open.is_some() { dropped_stores } else { 0 },
-        losses: if facts.uploads_open.is_some() { crate::losses::status::read(context).await? } else { None },
+        backup: if is_admin { context.backup_status().await? } else { None },
+        stranded_stores: if is_admin { stranded::all(context).await? } else { Vec::new() },
+        dropped_stores: if is_admin { dropped_stores } else { 0 },
+        losses: if is_admin { crate::losses::status::read(context).await? } else { None },
         snapshots: facts.snapshots,
         patches: facts.patches.map(|status| wire::PatchStatus { bytes_max: context.patch_bytes_max(), ..status }),
-        broken_links: broken_links::collect(context, &names, facts.uploads_open.is_some()),
+        broken_links: broken_links::collect(context, &names, is_admin),
         names: Some(names),
         clusters,
         files: facts.total.files,
@@ -106,8 +108,9 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         buckets_with_one_copy: facts.buckets_with_one_copy,
         requests_queued,
         replication: facts.replication.map(|overview| replication::api::admin::status(context, &overview)),
-        gateways: gateways::status(context, facts.uploads_open.is_some()),
+        gateways: gateways::status(context, is_admin),
         links: context.read_local(|tables| Ok(cluster_link::all(tables)?)).await?,
+        machines: context.read_local(move |tables| Ok(enrollment::tables::status(tables, is_admin)?)).await?,
         answered_by: context.group.status().node_id.get(),
         tiers: facts.tiers.status(context),
         retired_clusters: facts.clusters.iter().filter(|one| one.retired).map(|one| one.name.clone()).collect(),
@@ -118,7 +121,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
                 wire::AccessStatus { buckets, groups, grants, access_keys, audit_bytes, audit_bytes_max }
             },
         ),
-        divergences: if facts.uploads_open.is_some() { context.divergences().await? } else { Vec::new() },
+        divergences: if is_admin { context.divergences().await? } else { Vec::new() },
     })
 }
 
@@ -275,7 +278,8 @@ pub(crate) fn group_status(context: &Context) -> wire::GroupStatus {
         term: status.term,
         leader_node_id: leader.map(|leader| leader.node_id.get()),
         members: status.members.iter().map(member).collect(),
-        voters_wanted: context.config.voters,
+        voters_wanted: context.group.voters_wanted() as u32,
+        automatic_voters: context.config.voters == 0,
         spreads_voters: true,
     }
 }

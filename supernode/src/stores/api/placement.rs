@@ -67,5 +67,6 @@ fn summarize(report: &ReportView, requires_keys: bool) -> Report {
         level: report.level,
         nodes_live: nodes().filter(|node| node.state() == NodeState::Live).count() as u64,
         nodes_pending: nodes().filter(is_pending).count() as u64,
+        is_growing: report.status.automatic_durability && report.status.nodes.len() < 3,
     }
 }

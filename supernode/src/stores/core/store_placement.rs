@@ -38,6 +38,8 @@ pub(crate) struct Report {
     pub(crate) nodes_live: u64,
     /// Nodes that are joining, or have only just become silent.
     pub(crate) nodes_pending: u64,
+    /// The cluster starts a store of three replicas with one, and adds the others when it has three nodes.
+    pub(crate) is_growing: bool,
 }
 
 /// Why a cluster cannot take the store.
@@ -75,9 +77,10 @@ impl Candidate {
         if self.draining {
             return refuse("is draining".to_owned(), false);
         }
-        let Some(Report { level, nodes_live, nodes_pending }) = self.report else {
+        let Some(Report { level, nodes_live, nodes_pending, is_growing }) = self.report else {
             return refuse("sends no heartbeats".to_owned(), self.starting);
         };
+        let nodes_live = if is_growing && replicas == 3 && nodes_live > 0 { replicas } else { nodes_live };
         let total = self.replicas + shards * replicas;
         let nodes_needed = replicas.max(total.div_ceil(REPLICAS_PER_NODE_MAX));
         if nodes_live < nodes_needed {
@@ -105,7 +108,7 @@ impl Candidate {
 mod tests {
     use super::*;
 
-    const HEALTHY: Report = Report { level: KV_STORES, nodes_live: 3, nodes_pending: 0 };
+    const HEALTHY: Report = Report { level: KV_STORES, nodes_live: 3, nodes_pending: 0, is_growing: false };
 
     fn cluster(number: u8, replicas: u64, report: Option<Report>) -> Candidate {
         let (id, name) = (ClusterId::new([number; 16]), format!("c{number}"));
@@ -118,6 +121,12 @@ mod tests {
         let draining = Candidate { draining: true, ..cluster(3, 0, Some(Report { nodes_live: 50, ..HEALTHY })) };
         assert_eq!(choose(&[cluster(1, 9, Some(HEALTHY)), large.clone(), draining], 4, 3), Ok(large.id));
         assert!(choose(&[cluster(1, 0, Some(HEALTHY))], 64, 3).is_ok(), "exactly at the limit");
+    }
+
+    #[test]
+    fn growing_cluster_takes_three_replicas_on_one_node() {
+        let small = [cluster(1, 0, Some(Report { nodes_live: 1, is_growing: true, ..HEALTHY }))];
+        assert_eq!([1, 3, 5].map(|replicas| choose(&small, 4, replicas).is_ok()), [true, true, false]);
     }
 
     #[test]

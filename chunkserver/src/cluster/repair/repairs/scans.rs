@@ -54,6 +54,12 @@ impl Repairs {
         findings.contradictions = if is_complete { found } else { findings.contradictions.max(found) };
     }
 
+    /// Like [`Self::record_contradictions`], for the chunks with a replication factor of 1.
+    pub(crate) fn record_unreplicated(&self, found: u64, is_complete: bool) {
+        let findings = &mut self.state.lock().findings;
+        findings.unreplicated = if is_complete { found } else { findings.unreplicated.max(found) };
+    }
+
     /// Returns `None` if the misplaced chunks have not been counted for `domains`.
     pub(crate) fn count_misplaced(&self, domains: &Domains) -> Option<u64> {
         let findings = &self.state.lock().findings;
