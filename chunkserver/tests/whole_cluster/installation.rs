@@ -88,10 +88,8 @@ impl Installation {
     }
 
     pub(crate) async fn start_with(change: impl Fn(&mut Timings)) -> Self {
-        Self::configure(StoreConfig { segment_bytes: ByteCount::mib(64), ..StoreConfig::default() }, None, &[], change)
-            .await
-            .start_all()
-            .await
+        let store = StoreConfig { segment_bytes: ByteCount::mib(64), ..StoreConfig::default() };
+        Self::configure(store, None, &[], change).await.start_all().await
     }
 
     /// Configures automatic durability, and leaves the other two nodes to the caller.
