@@ -222,6 +222,7 @@
     - row: Logins and uploads
       panels:
         - {title: Logins by outcome, unit: ops, queries: {'{{outcome}}': 'sum by (outcome) (rate(dbfs_logins_total{@namespace}[5m]))'}}
+        - {title: Machine joins and certificates per hour, unit: short, queries: {'join {{outcome}}': 'sum by (outcome) (increase(dbfs_machine_joins_total{@namespace}[1h]))', certificates: 'sum(increase(dbfs_certificates_issued_total{@namespace}[1h]))'}}
         - {title: Shared cache lookups, unit: ops, queries: {'{{outcome}}': 'sum by (outcome) (rate(dbfs_shared_cache_lookups_total{@namespace}[5m]))'}}
         - {title: Open uploads, unit: short, queries: {uploads: 'sum(max by (namespace) (dbfs_uploads_open{@namespace}))'}}
         - {title: User requests, unit: reqps, queries: {'{{call}}': 'sum by (call) (rate(dbfs_requests_total{@, cluster="supernodes", call!~"Heartbeat|Publish|GetTicketRules"}[5m]))'}}

@@ -1,4 +1,4 @@
-//! Fuzz targets for the saved states of interrupted uploads, for byte ranges and for windows of patches.
+//! Fuzz targets for the saved states of interrupted uploads, byte ranges, windows of patches and join tokens.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,7 @@ use proto::names::v1::{PatchRange, PatchWindow};
 
 use crate::download::window::Window;
 use crate::download::{ByteRange, Extent};
+use crate::machines::JoinToken;
 use crate::upload::{Condition, ResumeState, UploadKey, UploadOptions};
 
 fn state() -> ResumeState {
@@ -70,4 +71,11 @@ fn windows_are_refused_or_supply_all_their_bytes() {
     let written = PatchRange { offset: 7, length: 2, content: "ab".into() };
     let ranges = vec![written, PatchRange { offset: 40, length: 20, ..PatchRange::default() }];
     run(&[Target::new("window", [PatchWindow { start: 5, end: 90, ranges }], PatchWindow::encode_to_vec, read)]);
+}
+
+#[test]
+fn join_tokens_are_refused_or_have_one_meaning() {
+    let token = JoinToken { ca_pin: [7; 16], secret: [0xc3; 16] };
+    let read = |bytes: &[u8]| std::str::from_utf8(bytes).ok()?.parse::<JoinToken>().ok();
+    run(&[Target::new("join token", [token], |token| token.to_string().into_bytes(), read)]);
 }

@@ -42,6 +42,7 @@ pub mod erasure;
 pub mod gateway;
 pub mod kv;
 pub mod losses;
+pub mod machines;
 pub mod mounts;
 pub mod names;
 pub mod objects;

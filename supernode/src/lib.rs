@@ -1,8 +1,8 @@
 //! A supernode: a member of the Raft group that stores users and paths, and records which cluster holds each version.
 //!
 //! **Owns**: users, groups, grants, access keys and tokens, the audit log, buckets, directories, the path of every
-//! version, quotas, the registry of clusters, the choice of a cluster for a new file, trash and release, and
-//! the leases and locks of mounts.
+//! version, quotas, the registry of clusters, the choice of a cluster for a new file, trash and release,
+//! the leases and locks of mounts, and the machines of `dbfs server` with their CA.
 //!
 //! **Never knows**: chunks, the disks of nodes, or file content, except that of small inline files. Bulk data never
 //! passes through a supernode.
@@ -42,6 +42,7 @@ mod backups;
 mod buckets;
 mod clusters;
 mod delegations;
+mod enrollment;
 mod erasure;
 mod folds;
 mod losses;

@@ -26,6 +26,10 @@ server::metrics! {
         /// Logins, by outcome: `ok`, `wrong`, `delayed` after too many attempts, or `provider_failed` if the identity
         /// provider is unreachable or misconfigured.
         logins: IntCounterVec = "dbfs_logins_total" ["outcome"],
+        /// Attempts of machines to join, by outcome: `ok`, `bad_token`, or `refused` for another reason.
+        machine_joins: IntCounterVec = "dbfs_machine_joins_total" ["outcome"],
+        /// Certificates that this process issued to machines as leader.
+        certificates_issued: IntCounter = "dbfs_certificates_issued_total",
         /// Look-ups in the shared cache that clients have reported, by outcome: `hit`, `miss`, `wrong` or
         /// `unavailable`.
         shared_cache_lookups: IntCounterVec = "dbfs_shared_cache_lookups_total" ["outcome"],

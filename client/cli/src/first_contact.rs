@@ -14,10 +14,31 @@ use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signat
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, SignatureScheme};
 
+use crate::context::Context;
 use crate::output::failure::{Exit, Failure};
+use crate::output::human;
 use client::Seams;
+use client::machines::JoinToken;
 
 const HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// Returns the CA certificate (PEM) of the server at `address`, if it is the one that `token` pins.
+pub async fn pinned_ca(context: &Context, address: &str, token: &JoinToken) -> Result<String, Failure> {
+    let ca_pem = fetch_ca(&context.seams, address).await?;
+    if !token.pins(&ca_pem) {
+        let message = format!("the join token is from another installation: {address} has a different CA");
+        return Err(Failure::of(ErrorCode::JoinToken, message)
+            .hint("check the address after --join; if the CA was replaced, create a new token with `dbfs invite`"));
+    }
+    // With such a clock, TLS would fail before the supernodes could compare the clocks.
+    let usual = common::tls::CertificateContent::new(Role::Supernode, &[]);
+    let now = context.seams.clock.wall();
+    if !(usual.valid_from..usual.valid_until).contains(&now) {
+        let message = format!("this machine's clock is wrong: it shows {}", human::date(now));
+        return Err(Failure::of(ErrorCode::Clock, message));
+    }
+    Ok(ca_pem)
+}
 
 /// Returns the CA certificate (PEM) from the certificate chain of the server at `address`.
 pub(crate) async fn fetch_ca(seams: &Seams, address: &str) -> Result<String, Failure> {
@@ -65,7 +86,7 @@ fn is_greeting(error: &std::io::Error) -> bool {
 /// Accepts any certificate chain, for display only. The server must still prove that it owns the key of its
 /// certificate.
 #[derive(Debug)]
-struct AcceptAnyCertificate(Arc<CryptoProvider>);
+pub(crate) struct AcceptAnyCertificate(pub(crate) Arc<CryptoProvider>);
 
 impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(

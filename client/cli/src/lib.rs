@@ -14,7 +14,7 @@ pub mod options;
 pub mod certificates;
 pub mod connection;
 pub mod encryption;
-mod first_contact;
+pub mod first_contact;
 mod lasting_login;
 pub mod secret;
 
@@ -36,9 +36,9 @@ use std::time::Duration;
 #[cfg(test)]
 use client::names;
 use commands::{
-    append, apply, audit, bucket, check, cluster, cp, delete, download, du, erasure, explain, grant, group, heal, key,
-    kv, leader, lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share,
-    snapshot, stat, status, sync, tier, top, trash, update, upload, user, versions,
+    append, apply, audit, bucket, check, cluster, cp, delete, download, du, erasure, explain, grant, group, heal,
+    invite, key, kv, leader, lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub,
+    search, share, snapshot, stat, status, sync, tier, top, trash, update, upload, user, versions,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -81,6 +81,7 @@ pub enum Command {
     Status(status::Args),
     Top(top::Args),
     Leader(leader::Args),
+    Invite(invite::Args),
     Lease(lease::Args),
     Login(login::Args),
     Logout(login::LogoutArgs),
@@ -156,6 +157,8 @@ const fn changes_something(command: &Command) -> bool {
         | Command::Status(_)
         | Command::Top(_)
         | Command::Leader(_)
+        // A token that nobody reads is useless.
+        | Command::Invite(_)
         | Command::Whoami
         | Command::Audit(_)
         | Command::Explain(_)
@@ -232,6 +235,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Kv(args) => kv::run(context, args).await,
         Command::Status(args) => status::run(context, args).await,
         Command::Top(args) => top::run(context, args).await,
+        Command::Invite(args) => invite::run(context, args).await,
         Command::Leader(args) => leader::run(context, args).await,
         Command::Lease(args) => lease::run(context, args).await,
         Command::Login(args) => login::run(context, args).await,

@@ -87,7 +87,7 @@ impl Client {
         self.adopt_login(self.0.ask(self.password_call_spec("login"), request).await?)
     }
 
-    pub(super) fn adopt_login(&self, reply: wire::LoginReply) -> Result<Login, Error> {
+    pub(crate) fn adopt_login(&self, reply: wire::LoginReply) -> Result<Login, Error> {
         let login = Login::try_from(reply)?;
         self.0.set_token(Some(login.token.clone()));
         Ok(login)

@@ -3,10 +3,12 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use cli::context::Context;
 use cli::output::failure::{Exit, Failure};
 use common::private::check_private;
-use common::tls::{Authority, CertificateContent, certificate_in, expected_name};
+use common::tls::{Authority, CertificateContent, certificate_in, expected_name, fingerprint};
 use proto::error::ErrorCode;
+use serde_json::json;
 use walkdir::WalkDir;
 
 use crate::local::provision::create_for_server;
@@ -26,6 +28,19 @@ pub(crate) fn open_authority(directory: &Path) -> Result<Authority, Failure> {
             .hint("pass the directory that contains ca.key, or create a CA with `dbfs cert init --ca-dir DIR`"));
     }
     Ok(Authority::open_or_create(directory)?)
+}
+
+/// Prints the path and the fingerprint of the CA in `directory`.
+pub(super) fn print_authority(context: &Context, directory: &Path, authority: &Authority) -> Result<(), Failure> {
+    let certificate = directory.join("ca.pem");
+    let fingerprint = fingerprint(authority.certificate_pem())?;
+    context
+        .console
+        .answer(&ca_json(&certificate, &fingerprint), || format!("{}\n  {fingerprint}", certificate.display()))
+}
+
+pub(super) fn ca_json(certificate: &Path, fingerprint: &str) -> serde_json::Value {
+    json!({ "ca": certificate.display().to_string(), "fingerprint": fingerprint })
 }
 
 /// Issues an identity from the CA in `ca` and writes it to `to`, readable only by its owner.

@@ -2,8 +2,9 @@
 
 pub(crate) mod identity;
 mod rotate;
+mod stored;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use cli::context::Context;
@@ -20,7 +21,9 @@ use identity::CaDirectory;
 /// Manages the CA and the server certificates.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Keep ca.key offline: anyone who has it can impersonate any server of the installation. A server needs only its own \
+`dbfs server` manages its certificates by itself. These commands are mainly for servers that you configure.
+
+Keep ca.key secret: anyone who has it can impersonate any server of the installation. A server needs only its own \
 directory with ca.pem, node.pem and node.key. It loads a new certificate within 5 s, without a restart.
 
 Examples:
@@ -43,6 +46,10 @@ enum Verb {
     /// Renews the certificate of an identity, keeping its name, hosts, lifetime and key
     Renew(RenewArgs),
     Rotate(rotate::Args),
+    /// Gives the CA and its key to the supernodes, so that `dbfs invite` can add machines
+    Upload(CaDirectory),
+    /// Saves the supernodes' CA and its key, for a rotation or a recovery
+    Download(CaDirectory),
     /// Shows the fingerprint of a CA certificate, as `dbfs login` does
     Fingerprint {
         /// The CA certificate
@@ -115,10 +122,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                     return Err(Failure::of(ErrorCode::Exists, message).hint("use another directory for a new CA"));
                 }
             }
-            let authority = Authority::open_or_create(&ca.path)?;
-            let fingerprint = fingerprint(authority.certificate_pem())?;
-            console
-                .answer(&to_json(&certificate, &fingerprint), || format!("{}\n  {fingerprint}", certificate.display()))
+            identity::print_authority(context, &ca.path, &Authority::open_or_create(&ca.path)?)
         }
         Verb::Issue(IssueArgs { ca, chunkserver, gateway, host, valid_for, to, .. }) => {
             let role = if gateway { Role::Gateway } else { chunkserver.map_or(Role::Supernode, Role::Chunkserver) };
@@ -132,11 +136,15 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         Verb::Renew(args) => renew(context, &args),
         Verb::Rotate(args) => run_interruptible(context, Some(Duration::ZERO), rotate::run(context, args)).await,
+        Verb::Upload(ca) => run_interruptible(context, Some(Duration::ZERO), stored::upload(context, &ca.path)).await,
+        Verb::Download(ca) => {
+            run_interruptible(context, Some(Duration::ZERO), stored::download(context, &ca.path)).await
+        }
         Verb::Fingerprint { file } => {
             let pem = common::text::read(&file);
             let pem = pem.map_err(|error| Failure::local("cannot read", &file, &error))?;
             let fingerprint = fingerprint(&pem)?;
-            console.answer(&to_json(&file, &fingerprint), || fingerprint.clone())
+            console.answer(&identity::ca_json(&file, &fingerprint), || fingerprint.clone())
         }
     }
 }
@@ -188,8 +196,4 @@ fn renew(context: &Context, args: &RenewArgs) -> Result<(), Failure> {
     console.answer(&json!({ "identities": rows, "dry_run": args.dry_run }), || {
         renewals.iter().map(|renewal| cells(renewal).join("  ")).collect::<Vec<_>>().join("\n")
     })
-}
-
-fn to_json(certificate: &Path, fingerprint: &str) -> serde_json::Value {
-    json!({ "ca": certificate.display().to_string(), "fingerprint": fingerprint })
 }

@@ -14,6 +14,7 @@ use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::identity::{self, CaDirectory};
+use super::stored;
 use crate::doctor;
 
 /// The time within which a server loads changed files from its identity directory.
@@ -23,7 +24,8 @@ const POLL_PERIOD: Duration = Duration::from_secs(1);
 /// Replaces the CA of a running installation, in three steps.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-DIR contains the identities of all servers. If these are copies, distribute them to the servers after each step.
+DIR contains the identities of all servers. If these are copies, distribute them to the servers after each step. \
+Machines that run `dbfs server` need no DIR: they get each step from the supernodes.
 
   dbfs cert rotate start --ca-dir ca DIR    trust both CAs
   dbfs cert rotate renew --ca-dir ca DIR    reissue the certificates
@@ -33,7 +35,7 @@ pub(super) struct Args {
     step: Step,
     #[command(flatten)]
     ca: CaDirectory,
-    /// With `finish`: do not check that the running servers use their new certificates
+    /// Contact no server. `finish` then does not check that the servers use their new certificates
     #[arg(long)]
     offline: bool,
     /// Directories with all server identities. Omit if they are issued at each start, as on Kubernetes
@@ -60,6 +62,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     for directory in &identities {
         identity::read(directory)?;
     }
+    let holder = if args.offline { None } else { stored::find_holder(context, &authority).await };
     let (authority, done) = match args.step {
         Step::Start => (start(authority, &identities)?, "trusts both CAs"),
         Step::Renew => (renew(context, authority, &identities)?, "has a certificate of the new CA"),
@@ -71,6 +74,9 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             (finish(authority, &identities)?, "trusts the new CA alone")
         }
     };
+    if let Some(client) = holder {
+        stored::upload_step(context, &client, &authority).await?;
+    }
     let fingerprint = fingerprint(authority.certificate_pem())?;
     let names: Vec<_> = identities.iter().map(|directory| directory.display().to_string()).collect();
     context.console.answer(&json!({ "identities": names, "fingerprint": fingerprint }), || {

@@ -79,6 +79,7 @@ pub(super) const ANONYMOUS_LOGIN: Need = Need::new(levels::PUBLIC_READ, "anonymo
 pub(super) const OBJECT_BATCHES: Need = Need::new(levels::OBJECT_BATCHES, "batched lookups of keys");
 pub(super) const SINGLE_SIGN_ON: Need = Need::new(levels::SINGLE_SIGN_ON, "logins through an identity provider");
 pub(super) const SNAPSHOTS: Need = Need::new(levels::SNAPSHOTS, "snapshots");
+pub(super) const MACHINES: Need = Need::new(levels::SAFEGUARDS, "invitations and a stored CA");
 pub(super) const PATCHES: Need = Need::new(levels::SAFEGUARDS, "patches");
 pub(super) const DROPPED_STORES: Need = Need::new(levels::SAFEGUARDS, "dropped stores");
 

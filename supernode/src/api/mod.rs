@@ -25,6 +25,8 @@ use proto::kv::v1 as kv;
 use proto::kv::v1::stores_server::Stores;
 use proto::loss::v1 as loss;
 use proto::loss::v1::losses_server::Losses;
+use proto::machines::v1 as machines;
+use proto::machines::v1::machines_server::Machines;
 use proto::mounts::v1 as mount;
 use proto::mounts::v1::mounts_server::Mounts;
 use proto::names::v1 as wire;
@@ -56,8 +58,8 @@ use crate::status::api::gateways;
 use crate::trash::api::{empty_trash, list_trash, restore_trash};
 use crate::uploads::api::{abort_upload, batch_open_upload, begin_moves, get_upload, open_upload, publish, put_files};
 use crate::{
-    access, audit, backups, buckets, delegations, folds, mounts, objects, replication, search, snapshots, sso, status,
-    stores, tiers, uploads,
+    access, audit, backups, buckets, delegations, enrollment, folds, mounts, objects, replication, search, snapshots,
+    sso, status, stores, tiers, uploads,
 };
 
 #[derive(Clone, Debug)]
@@ -101,6 +103,10 @@ pub(crate) struct BucketsService(pub(crate) Arc<Context>);
 /// Requests from administrators about S3 tiers.
 #[derive(Clone, Debug)]
 pub(crate) struct TiersService(pub(crate) Arc<Context>);
+
+/// Requests from and about the machines of `dbfs server`.
+#[derive(Clone, Debug)]
+pub(crate) struct MachinesService(pub(crate) Arc<Context>);
 
 /// Requests about the registry of gateways.
 #[derive(Clone, Debug)]
@@ -431,5 +437,24 @@ calls! {
         heartbeat(gateway::HeartbeatRequest) -> gateway::HeartbeatReply
             = "GatewayHeartbeat" gateways::heartbeat in lookups;
         locate(gateway::LocateRequest) -> gateway::LocateReply = "LocateGateway" gateways::locate in lookups;
+    }
+}
+
+calls! {
+    Machines for MachinesService {
+        set_authority(machines::SetAuthorityRequest) -> machines::SetAuthorityReply
+            = "SetAuthority" enrollment::api::authority::set in clients, needs MACHINES, retry replayed;
+        get_authority(machines::GetAuthorityRequest) -> machines::Authority
+            = "GetAuthority" enrollment::api::authority::get in clients, needs MACHINES;
+        invite(machines::InviteRequest) -> machines::InviteReply
+            = "Invite" enrollment::api::admin::invite in clients, needs MACHINES, retry replayed;
+        join_machine(machines::JoinMachineRequest) -> machines::Membership
+            = "JoinMachine" enrollment::api::join::handle in clients, needs MACHINES;
+        check_in(machines::CheckInRequest) -> machines::CheckInReply
+            = "CheckIn" enrollment::api::check_in::handle in clients, needs MACHINES;
+        login_machine(machines::LoginMachineRequest) -> wire::LoginReply
+            = "LoginMachine" enrollment::api::login::handle in clients, needs MACHINES;
+        remove_machine(machines::RemoveMachineRequest) -> machines::RemoveMachineReply
+            = "RemoveMachine" enrollment::api::admin::remove in clients, needs MACHINES, retry replayed;
     }
 }

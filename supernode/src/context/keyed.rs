@@ -72,6 +72,10 @@ keyed! {
     proto::backup::v1::ConfirmRecoveryRequest;
     proto::buckets::v1::ConfigureBucketRequest, unless dry_run;
     proto::loss::v1::WriteOffRequest;
+    proto::machines::v1::InviteRequest;
+    proto::machines::v1::RemoveMachineRequest;
+    // A private key cannot be guessed from its digest.
+    proto::machines::v1::SetAuthorityRequest;
     proto::mounts::v1::RegisterRequest;
 }
 

@@ -265,6 +265,7 @@ const fn may_end_logins(command: &Command) -> bool {
             | Command::SetRole(_)
             | Command::SetUserEnabled(_)
             | Command::ChangeAccess(_)
+            | Command::ChangeMachines(_)
     )
 }
 
@@ -280,11 +281,20 @@ fn unauthenticated(message: &str) -> RpcError {
 /// Creates a login token for `user`, limited by the access key `key` if there is one. Errors: `Retry` until the first
 /// leader has created a signing key.
 pub(crate) fn issue(context: &Context, user: &User, key: Option<&AccessKey>) -> Result<wire::LoginReply, RpcError> {
-    let (now, named) = (context.now(), ticket::v1::Session { user: user.name.clone() });
-    let (login, purpose) = match key {
-        Some(key) => (key.id.login(), Purpose::KeySession(named)),
-        None => (password_login(context.random.number()), Purpose::Session(named)),
-    };
+    let login = key.map_or_else(|| password_login(context.random.number()), |key| key.id.login());
+    issue_for_login(context, user, key, login)
+}
+
+/// Like [`issue`], with the id of the `login`.
+pub(crate) fn issue_for_login(
+    context: &Context,
+    user: &User,
+    key: Option<&AccessKey>,
+    login: u64,
+) -> Result<wire::LoginReply, RpcError> {
+    let now = context.now();
+    let named = ticket::v1::Session { user: user.name.clone() };
+    let purpose = if key.is_some() { Purpose::KeySession(named) } else { Purpose::Session(named) };
     let key_millis = key.and_then(|key| key.millis_left(now)).unwrap_or(u64::MAX);
     let expires_in_millis = context.config.timings.token_lifetime.as_millis().min(key_millis);
     let principal = Principal { user: user.id, generation: user.token_generation, login };

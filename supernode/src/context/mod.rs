@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{ClusterId, Epoch};
+use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
 use common::units::{ByteCount, Span};
@@ -76,6 +77,7 @@ pub(crate) struct Context {
     pub(crate) names: NamesGroup,
     pub(crate) clock: Clock,
     pub(crate) random: Random,
+    pub(crate) network: Network,
     /// Keys that sign tickets.
     pub(crate) keyring: Keyring,
     /// The last report of every cluster.
@@ -100,6 +102,8 @@ pub(crate) struct Context {
     pub(crate) provider: Provider,
     /// Limits concurrent calls that wait for the identity provider, so that it cannot delay other calls.
     pub(crate) sso_logins: Admission,
+    /// Limits concurrent tests of the ports of joining machines.
+    pub(crate) port_checks: Admission,
     pub(crate) audit: AuditQueue,
     pub(crate) backups: BackupState,
     pub(crate) losses: WatchState,

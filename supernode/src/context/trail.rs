@@ -140,7 +140,7 @@ impl Trail {
 /// Returns the audit action name for an RPC, spelled as in `machine/describe.rs`.
 fn action(call: &str) -> String {
     let action = match call {
-        "LoginWithKey" | "Authenticate" | "FinishSso" => "login",
+        "LoginWithKey" | "Authenticate" | "FinishSso" | "LoginMachine" => "login",
         "Resolve" | "BatchResolve" | "GetObject" | "BatchGetObject" | "Lookup" => "download",
         "OpenUpload" | "BatchOpenUpload" | "PutFiles" | "GetUpload" | "AbortUpload" => "upload",
         "BatchStat" | "GetSpace" => "stat",
@@ -213,6 +213,10 @@ fn action(call: &str) -> String {
         "SetRepair" => "cluster.repair",
         "LocateGateway" => "status",
         "OrderNode" => "node.order",
+        "SetAuthority" => "ca.upload",
+        "GetAuthority" => "ca.download",
+        "Invite" => "machine.invite",
+        "RemoveMachine" => "machine.remove",
         other => other,
     };
     action.to_ascii_lowercase()

@@ -48,7 +48,7 @@ use crate::uploads::apply::{
     abandoned_uploads, abort_upload, begin_moves, expire_sessions, forget, open_upload, opening, publish, put_file,
     save_progress,
 };
-use crate::{backups, buckets, delegations, folds, losses, mounts, objects, snapshots, sso, stores, tiers};
+use crate::{backups, buckets, delegations, enrollment, folds, losses, mounts, objects, snapshots, sso, stores, tiers};
 
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
@@ -133,6 +133,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ChangeReplication(command) => Reply::Done(change_replication::apply(at, &command)?),
         Command::ChangeTiers(command) => Reply::Done(tiers::apply::apply(at, &command)?),
         Command::ForgetTier(command) => Reply::Done(tiers::apply::forget(at, &command)?),
+        Command::ChangeMachines(command) => Reply::Worked(enrollment::apply::apply(at, &command)?),
         Command::SsoLogin(command) => Reply::UserMade(sso::apply::apply(at, &command)?),
         Command::RequireEncryption(command) => {
             counter::ENCRYPTION_REQUIRED.set(at.tables, command.required.into())?;

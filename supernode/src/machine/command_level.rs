@@ -68,6 +68,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         }
         Command::ForgetStores(_) => levels::KV_STORES,
         Command::StoreReply(_)
+        | Command::ChangeMachines(_)
         | Command::ExpireStores(_)
         | Command::LeaseFolds(_)
         | Command::TrimPatches(_)

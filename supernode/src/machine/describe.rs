@@ -27,7 +27,7 @@ use crate::model::audit::audit_record::{
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::trash::trash_item;
-use crate::mounts;
+use crate::{enrollment, mounts};
 
 /// Builds the record of `command` before it is applied. Returns `None` if the command is not audited.
 pub(crate) fn describe(
@@ -53,6 +53,7 @@ pub(crate) fn describe(
         Command::RetireCluster(it) => (it.caller, event("cluster.retire", "", &format!("cluster:{}", it.name), "")),
         Command::ChangeAccess(it) => (it.caller, describe_access(at, it)?),
         Command::ChangeReplication(it) => (it.caller, it.change.as_ref().map(describe_replication).unwrap_or_default()),
+        Command::ChangeMachines(it) => return enrollment::audit::describe(at, source, it),
         Command::ChangeTiers(it) => (it.caller, describe_tiers(it)),
         Command::OpenUpload(it) => (it.caller, event("upload", &it.path, "", "")),
         Command::PutFile(log::PutFile { upload: Some(it), content, .. }) => {

@@ -72,6 +72,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::SetBucket(_)
         | Command::ConfigureBucket(_)
         | Command::ChangeReplication(_)
+        | Command::ChangeMachines(_)
         | Command::ChangeTiers(_)
         | Command::ForgetTier(_)
         | Command::SsoLogin(_)

@@ -71,6 +71,20 @@ impl LargestNumber {
         self.observe(*caller, &[*key_born_millis, size, version.unwrap_or(0)]);
     }
 
+    fn visit_put_file(&mut self, put: &log::PutFile) {
+        let log::PutFile {
+            upload,
+            content: _,
+            digest: _,
+            modified_wall_millis,
+            trash_keep_millis: _,
+            copies: _,
+            inline_bytes_max: _,
+        } = put;
+        self.observe(None, &[*modified_wall_millis]);
+        upload.iter().for_each(|upload| self.visit_open_upload(upload));
+    }
+
     fn visit_publish(&mut self, publish: &log::Publish) {
         let log::Publish {
             cluster_id: _,
@@ -124,6 +138,14 @@ impl LargestNumber {
         begun.iter().for_each(|position| self.observe(None, &[position.chain_id, position.sequence]));
     }
 
+    fn visit_machines(&mut self, command: &log::ChangeMachines) {
+        let log::ChangeMachines { caller, wall_millis, login_expires_millis, change } = command;
+        self.observe(*caller, &[*wall_millis, *login_expires_millis]);
+        if let Some(log::change_machines::Change::Update(log::UpdateMachine { login: Some(login), .. })) = change {
+            self.observe(None, &[login.user_id, login.login_id]);
+        }
+    }
+
     fn visit_body(&mut self, body: &Command) {
         match body {
             Command::CreateUser(_)
@@ -135,18 +157,7 @@ impl LargestNumber {
             | Command::SetBucket(_)
             | Command::RotateSigningKey(_) => self.visit_account(body),
             Command::OpenUpload(upload) => self.visit_open_upload(upload),
-            Command::PutFile(log::PutFile {
-                upload,
-                content: _,
-                digest: _,
-                modified_wall_millis,
-                trash_keep_millis: _,
-                copies: _,
-                inline_bytes_max: _,
-            }) => {
-                self.observe(None, &[*modified_wall_millis]);
-                upload.iter().for_each(|upload| self.visit_open_upload(upload));
-            }
+            Command::PutFile(put) => self.visit_put_file(put),
             Command::SaveProgress(progress) => self.visit_progress(progress),
             Command::Publish(publish) => self.visit_publish(publish),
             Command::AbortUpload(log::AbortUpload { caller, upload_id, opening }) => {
@@ -187,6 +198,7 @@ impl LargestNumber {
             }
             Command::ExpireObjects(command) => self.observe(None, &[command.bucket_id, command.wall_millis]),
             Command::ForgetTier(log::ForgetTier { tier_id, policy_revision: _ }) => self.observe(None, &[*tier_id]),
+            Command::ChangeMachines(command) => self.visit_machines(command),
             Command::SsoLogin(it) => self.observe(None, &[it.quota_bytes.unwrap_or(0), it.wall_millis]),
             Command::RequireEncryption(log::RequireEncryption { required: _ }) => self.observe(None, &[]),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.observe(None, store_ids),

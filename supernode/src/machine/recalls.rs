@@ -5,6 +5,7 @@ use common::path::RemotePath;
 use proto::mounts::v1::change::Action;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
+use proto::names_log::v1::change_machines::Change as OfMachines;
 use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
@@ -50,6 +51,16 @@ pub(super) fn affected_by(tables: &Connection, command: &Command) -> rusqlite::R
         | Command::SetRole(log::SetRole { user_id, .. })
         | Command::SetUserEnabled(log::SetUserEnabled { user_id, .. })
         | Command::Logout(log::Logout { user_id, .. }) => Some(UserId::new(*user_id)),
+        // These end the login of a machine.
+        Command::ChangeMachines(log::ChangeMachines {
+            change:
+                Some(
+                    OfMachines::Join(_)
+                    | OfMachines::Remove(_)
+                    | OfMachines::Update(log::UpdateMachine { login: Some(_), .. }),
+                ),
+            ..
+        }) => return Ok(Some(Affected::Below(RemotePath::root()))),
         Command::SsoLogin(login) => {
             user::by_identity(tables, &user_name::identity(&login.issuer, &login.subject))?.map(|user| user.id)
         }

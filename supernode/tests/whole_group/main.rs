@@ -10,6 +10,7 @@ mod buckets;
 mod delegations;
 mod groups;
 mod hostile;
+mod machines;
 mod old_clients;
 mod public;
 mod replay;

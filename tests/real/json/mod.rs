@@ -2,6 +2,7 @@
 //! fields that `docs/reference/json.md` lists. A command without a row in `rows.rs` fails the test.
 
 mod erasure;
+mod hosts;
 mod page;
 mod rows;
 mod tiers;
@@ -50,6 +51,7 @@ fn every_command_prints_json_as_documented() {
     contract.serve("gateway", "gateway-1");
     contract.start_and_stop();
     contract.check_demo();
+    contract.check_server();
     contract.succeeded.extend(tiers::COMMANDS.map(str::to_owned));
     assert_eq!(contract.succeeded, contract.commands, "every command succeeds once");
     assert_eq!(contract.failed, contract.commands, "every command fails once");
@@ -101,8 +103,8 @@ impl Contract {
     }
 
     /// Expands a placeholder in a row's arguments. A word in capitals becomes a local file path, `@` becomes the
-    /// address of a supernode, `@data` becomes the installation's directory, `@key` becomes the id of an access key,
-    /// `@share` that of a share link, `@version` an earlier version, and `#` becomes the fingerprint of the CA.
+    /// address of a supernode, `@data` becomes the installation's directory, `@ca` that of its CA, `@key` the id of an
+    /// access key, `@share` that of a share link, `@version` an earlier version, and `#` the fingerprint of the CA.
     fn expand_placeholder(&self, word: &str) -> String {
         let first = word.split('/').next().unwrap_or_default();
         if first.len() > 1 && first.chars().all(|c| c.is_ascii_uppercase()) {
@@ -110,6 +112,7 @@ impl Contract {
         }
         match word {
             "@data" => self.installation.data().display().to_string(),
+            "@ca" => self.installation.data().join("ca").display().to_string(),
             "@key" => values(&self.run(&["key", "list"]).ok().out)[0]["access_key_id"].as_str().unwrap().to_owned(),
             "@version" => values(&self.run(&["versions", "list", "/past"]).ok().out)[1]["version"].to_string(),
             "@share" => values(&self.run(&["share", "list"]).ok().out)[0]["id"].as_str().unwrap().to_owned(),
@@ -330,6 +333,18 @@ impl Contract {
         crate::upgrade::unpack(&crate::upgrade::fixtures().join("0.1.0.tar.gz"), self.local("OLD").as_ref());
         self.check_success("salvage", &["salvage", "OLD", "--to", "SALVAGED"]);
         self.check_success("down", &["down", "--purge", "--yes", "--data", &data]);
+    }
+
+    /// `dbfs server` starts its own installation. Its ports are fixed, so it gets its own loopback address.
+    fn check_server(&mut self) {
+        let [high, low] = dbfs_tests::own_ports(1).to_be_bytes();
+        let address = format!("127.71.{high}.{low}");
+        self.check_success("server --prepare", &["server", "--prepare", "--address", &address, "--first-port", "6001"]);
+        let mut command = self.installation.command();
+        let server = dbfs_tests::Foreground(command.arg("server").spawn().unwrap());
+        dbfs_tests::until("the server", || self.run(&["server", "--check"]).code == 0);
+        self.check_success("server", &["server", "--check"]);
+        drop(server);
     }
 
     /// `dbfs demo` starts its own installation.

@@ -152,6 +152,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
     if let Some(method) = method.strip_prefix("dbfs.objects.v1.Objects/") {
         return world.objects.call(caller, to, method).await;
     }
+    if let Some(method) = method.strip_prefix("dbfs.machines.v1.Machines/") {
+        return super::machines::call(caller, to, method).await;
+    }
     if let Some(method) = method.strip_prefix("dbfs.mounts.v1.Mounts/") {
         return world.mounts.call(caller, to, method).await;
     }

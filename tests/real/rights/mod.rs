@@ -3,6 +3,7 @@
 
 pub(crate) mod callers;
 pub(crate) mod calls;
+mod machines;
 mod mounts;
 mod objects;
 mod sharing;

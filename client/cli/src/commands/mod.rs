@@ -18,6 +18,7 @@ pub(crate) mod explain;
 pub(crate) mod grant;
 pub(crate) mod group;
 pub(crate) mod heal;
+pub mod invite;
 pub(crate) mod key;
 pub(crate) mod kv;
 pub(crate) mod leader;

@@ -39,7 +39,8 @@ codes! {
         also fails if you hold too many grants below its path. The message names the limit.",
         "remove the items that are no longer needed; one grant to a group can replace many grants to users";
     Address, Unavailable, "A configured address cannot be used: another process listens on it, or it does not \
-        belong to this machine.", "find the process with `ss -ltnp`, or configure another address";
+        belong to this machine. A join fails with exit status 6 if the address is taken or is a loopback address.",
+        "find the process with `ss -ltnp`, or configure another address";
     AttemptConflict, Conflict, "A node already holds different data for this attempt to write a chunk, and rejected the new data. The client sends the chunk again as a new attempt.", "";
     BadReceipt, Integrity, "A node's receipt does not match the data that the client sent. The client sends the \
         chunk to other nodes.", "if it happens again, check the memory and the network of that node";
@@ -74,6 +75,8 @@ codes! {
     ChunkNotStored, Unavailable, "A chunk could not be stored on any of the assigned nodes, despite retries.", "check with `dbfs \
         status` that at least two live nodes of the cluster have free space";
     ClientVersion, Usage, "This small file is stored inline on the supernodes, and the client is too old to read inline files.", "upgrade the client to the servers' version";
+    Clock, Conflict, "The clock of a joining machine differs from that of the supernodes by more than 5 minutes.",
+        "correct the clock, for example with `timedatectl set-ntp true`";
     Clusters, Usage, "A bucket must use at least one cluster, and cannot use more clusters than exist. Retired and \
         draining clusters do not count.",
         "`dbfs status` shows the clusters";
@@ -192,6 +195,8 @@ codes! {
     Invalid, Usage, "The request is invalid and can never succeed. The message states why.", "";
     IsADirectory, Conflict, "The path is a directory, but the command needs a file.", "name a file in it, or \
         end the destination with / to put something into it";
+    JoinToken, Denied, "The join token is wrong, used, expired or from another installation. The message says which.",
+        "create a new token with `dbfs invite`";
     Key, Usage, "A request contains an invalid idempotency key. The sender runs an incompatible version.", "";
     KeyExpired, Usage, "The upload began so long ago that the servers no longer know its idempotency key. They refuse \
         a retry, because it could store the file twice.", "run the command again with --no-resume";
@@ -224,7 +229,8 @@ codes! {
     Leased, Conflict, "A mount holds an exclusive lease on the directory, or a lock on the file.", "make the change \
         through that mount, or unmount it; `dbfs lease list` shows it, and `dbfs lease break` ends its lease";
     LeaseLost, Conflict, "The mount's lease was broken, or expired and was taken over.", "mount the directory again";
-    Limit, Usage, "The request has a page size of zero, or a replication limit below 1 MiB/s.", "use a larger value";
+    Limit, Usage, "The request has a page size of zero, or a replication limit below 1 MiB/s. Or it exceeds a limit \
+        on machines, invitations or the members of a group.", "use a value within the limit";
     Load, Other, "A chunkserver cannot measure the load of its machine. The leader uses the last known load.",
         "see the chunkserver's log";
     LocalFile, Other, "A local file cannot be read or written. The message names the file and the reason.",
@@ -238,6 +244,8 @@ codes! {
         user is disabled. Logins are delayed after several failures.",
         "check the name and the password, or the access key";
     LoginDelayed, Unavailable, "Too many wrong passwords were given for this account or from this address. The next login is delayed. On a machine where the account has logged in before, the delay is only seconds.", "run the command again later";
+    MachineUnknown, Denied, "The supernodes do not know this machine's secret. The machine was removed or replaced, or it \
+        joined after the backup that was restored.", "join it again with a token from `dbfs invite`";
     Malformed, Usage, "A server received data that is not a valid protocol message.", "check whether another \
         program connects to its port";
     ManifestHole, Integrity, "The list of the file's chunks is incomplete. The file cannot be read.", "keep \
@@ -298,7 +306,8 @@ codes! {
     NotRunning, NotFound, "No local installation runs in this directory.", "`dbfs up` starts one; --data \
         names its directory";
     NotSealed, Conflict, "The outcome of an unfinished upload was requested.", "";
-    NoCa, Denied, "The server does not present its CA certificate, so there is no fingerprint to compare.",
+    NoCa, Denied, "The server does not present its CA certificate, so there is no fingerprint to compare. Or the \
+        supernodes cannot issue certificates until `dbfs cert upload` gives them the CA.",
         "copy ca.pem from the installation and name it with --ca";
     NoCluster, Unavailable, "No cluster accepts the file: none has registered, or each lacks a leader, live \
         nodes or space.", "`dbfs status` shows the reason for each cluster";
@@ -350,6 +359,8 @@ codes! {
         bytes, is neither . nor .., and has no control characters.", "write /bucket/dir/name";
     Pattern, Usage, "The pattern is invalid. Patterns have *, ?, ** and [a-z]; a backslash escapes the next \
         character.", "";
+    PortClosed, Conflict, "The supernodes cannot connect to ports of a joining machine. The token is still unused.",
+        "open the ports in the firewall, or name a reachable address with --address";
     Precondition, Conflict, "A precondition in the headers of an HTTP request does not hold. Nothing was changed.",
         "read the current state and decide again";
     Problems, Other, "`dbfs doctor` or `dbfs status --check` found problems. `dbfs doctor` prints a fix for each \
@@ -393,8 +404,8 @@ codes! {
         "";
     Rights, Usage, "The request names no right, or an unknown one.",
         "use list, read, write, delete or manage, separated by commas";
-    Rotation, Conflict, "Replacing the CA of an installation takes three steps, and one step was skipped. Nothing was \
-        changed.", "run the step that the message names; `dbfs cert rotate --help` shows them";
+    Rotation, Conflict, "Replacing the CA of an installation takes three steps, and one step was skipped, or the \
+        uploaded CA would lock out servers.", "run the step that the message names; `dbfs cert rotate --help` shows them";
     Seal, Other, "A cluster could not finish an upload, because its log contradicts the request.", "report it \
         with the log of the cluster's leader";
     SecondIncarnation, Conflict, "Two processes run with one identity: a data directory was copied, or a \

@@ -15,6 +15,7 @@ use super::cluster_order;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::group_error;
+use crate::enrollment::api::revoke;
 
 /// How the action is described in the error that non-administrators get.
 const ACTION: &str = "drain and retire nodes";
@@ -22,10 +23,12 @@ const ACTION: &str = "drain and retire nodes";
 pub(crate) async fn handle(call: Call, request: wire::OrderNodeRequest) -> Result<wire::OrderNodeReply, RpcError> {
     let (target, dry_run) = (format!("cluster:{}", request.cluster), request.dry_run);
     let detail = format!("{:?} node={}", request.verb(), request.node_id).to_lowercase();
+    let revoked = revoke::find_keys(&call.context, &request).await?;
     let reply = match request.cluster == SUPERNODES {
         true => order_supernode(&call, &request).await?,
         false => order_chunkserver(&call, request).await?,
     };
+    revoke::record_keys(&call, revoked).await;
     if !dry_run {
         call.trail.record(Record { target, detail, ..Record::default() });
     }

@@ -349,6 +349,11 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
     }
 }
 
+/// Creates the tables of the CA and the machines. Needs [`levels::SAFEGUARDS`].
+pub(crate) fn create_machine_tables(connection: &Connection) -> rusqlite::Result<()> {
+    connection.execute_batch(include_str!("machines.sql"))
+}
+
 /// Creates the tables of the first feature level in a new database.
 pub(crate) fn create(connection: &Connection) -> rusqlite::Result<()> {
     connection

@@ -24,6 +24,10 @@ const WITHOUT_KEY: &[&str] = &[
     "Names/AbortUpload",
     // The identity provider accepts each code once.
     "Access/FinishSso",
+    // The machine's key identifies a retry.
+    "Machines/CheckIn",
+    "Machines/JoinMachine",
+    "Machines/LoginMachine",
     // The next poll corrects the holder's view.
     "Mounts/Delegate",
     "Mounts/PollDelegations",

@@ -1,10 +1,13 @@
 //! One row or more for each request that takes a key. Later requests change or remove the objects of earlier ones.
 
 use common::error::Kind;
+use common::time::Clock;
+use common::tls::Authority;
 use dbfs_tests::eventually;
 use proto::access::v1 as access;
 use proto::buckets::v1 as buckets;
 use proto::kv::v1 as kv;
+use proto::machines::v1 as machines;
 use proto::mounts::v1 as mounts;
 use proto::names::v1 as names;
 use proto::objects::v1 as objects;
@@ -14,6 +17,7 @@ use proto::tier::v1 as tier;
 use proto::trash::v1 as trash;
 
 use super::table::{Needs, PASSWORD, Table};
+use crate::machines::{invitation, new_key, upload_of};
 
 /// Builds a message from values that convert to its fields. The other fields have their defaults.
 macro_rules! message {
@@ -41,6 +45,19 @@ pub async fn send_all(table: &mut Table) {
     change_credentials(table).await;
     change_mounts(table).await;
     change_stores(table).await;
+    change_machines(table).await;
+}
+
+async fn change_machines(table: &mut Table) {
+    let authority = Authority::open(table.installation.root.path()).unwrap();
+    table.row(upload_of(&authority)).await;
+    let ca_pin = table.row(invitation(b"secret", names::ServerKind::Node)).await.ca_pin;
+    let mut join =
+        message!(machines::JoinMachineRequest { ca_pin, secret: "secret", name: "host", address: "host.test" });
+    join.key = new_key();
+    join.wall_millis = Clock::real().wall().as_millis();
+    table.as_root(join).await;
+    table.row(message!(machines::RemoveMachineRequest { name: "host" })).await;
 }
 
 async fn change_clusters(table: &mut Table) {

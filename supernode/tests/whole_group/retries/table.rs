@@ -99,7 +99,7 @@ pub struct Table {
     pub root: Sender,
     /// The administrator `ops`, who sends the rows.
     pub ops: Sender,
-    installation: Arc<Installation>,
+    pub installation: Arc<Installation>,
     addresses: Vec<String>,
     born_millis: u64,
     rows: Vec<Row>,

@@ -1,0 +1,108 @@
+//! `dbfs invite`: creates a join token, and prints the command for the next machine.
+
+use std::collections::BTreeSet;
+
+use client::machines::ServerRole;
+use client::names::{Installation, Member, Replication};
+use common::units::Span;
+use proto::error::ErrorCode;
+use serde_json::json;
+
+use crate::context::Context;
+use crate::output::failure::Failure;
+
+/// The names group has at most this many voters, so further supernodes would only spread the CA's key.
+const SUPERNODE_HOSTS_MAX: usize = 5;
+const DEFAULT_PORT_SUFFIX: &str = ":7001";
+
+/// Prints the command with which another machine joins.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "\
+The token in the command works once. Keep it secret: a machine with the supernode role controls the whole installation.
+
+Examples:
+  dbfs invite
+  dbfs invite --roles chunkserver --expires 1d > token")]
+pub struct Args {
+    /// How long the token is valid, from 1s to 30d
+    #[arg(long, value_name = "TIME", default_value = "1h")]
+    expires: Span,
+    /// Any of supernode, chunkserver and gateway. Default: all, but no supernode once five hosts run one
+    #[arg(long, value_name = "ROLE,...", value_delimiter = ',', value_parser = parse_role)]
+    roles: Vec<ServerRole>,
+    /// The cluster for the machine's disks. Default: the only one
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<String>,
+}
+
+fn parse_role(text: &str) -> Result<ServerRole, &'static str> {
+    let found = ServerRole::ALL.into_iter().find(|role| role.to_string().eq_ignore_ascii_case(text.trim()));
+    found.ok_or("the roles are supernode, chunkserver and gateway")
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let console = &context.console;
+    console.check_stdout()?;
+    let endpoints = context.target(None)?.supernodes;
+    let client = context.connection(None).await?.client;
+    let installation = client.status().await?;
+    let cluster = choose_cluster(&installation, args.cluster.as_deref())?;
+    let is_live = |member: &&Member| matches!(member.replication, Replication::UpToDate | Replication::CatchingUp);
+    let live = Vec::from_iter(installation.names.members.iter().filter(is_live));
+    let host = choose_host(&live, &endpoints)
+        .ok_or_else(|| Failure::of(ErrorCode::NoLeader, "the supernodes have no leader"))?;
+    let roles = if args.roles.is_empty() { default_roles(&live) } else { args.roles };
+
+    let invitation = client.invite(args.expires.get(), &roles, cluster).await?;
+    let token = invitation.token.to_string();
+    let command = format!("DBFS_JOIN_TOKEN={token} dbfs server --join {host}");
+    let document = json!({
+        "token": token,
+        "command": command,
+        "expires_in_millis": args.expires.as_millis(),
+        "roles": invitation.roles,
+        "cluster": cluster,
+    });
+    console.answer(&document, || command)?;
+    console.flush()?;
+    if !console.is_json() {
+        let roles = Vec::from_iter(invitation.roles.iter().map(ServerRole::to_string)).join(", ");
+        console.note(&format!("The token works once, expires in {}, and grants these roles: {roles}.", args.expires));
+        console.note("Run the command on the new machine, with --disk DIR for each of its disks.");
+        console.note("To keep the token out of the shell's history, save this output and pass --token-file FILE.");
+        console.note(&format!("As a system service: sudo dbfs server --join {host} --token-file FILE --service"));
+    }
+    Ok(())
+}
+
+fn choose_cluster<'a>(installation: &'a Installation, wanted: Option<&str>) -> Result<&'a str, Failure> {
+    let names = Vec::from_iter(installation.clusters.iter().map(|cluster| cluster.name.as_str()));
+    let hint = format!("name one with --cluster: {}", names.join(", "));
+    match (wanted, names.as_slice()) {
+        (_, []) => Err(Failure::of(ErrorCode::NoCluster, "no cluster has registered yet")),
+        (None, [only]) => Ok(only),
+        (None, _) => Err(Failure::usage("the installation has several clusters").hint(hint)),
+        (Some(wanted), _) => names.iter().copied().find(|name| name.eq_ignore_ascii_case(wanted)).ok_or_else(|| {
+            Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster '{wanted}'")).hint(hint)
+        }),
+    }
+}
+
+/// The argument of `--join`. Prefers the default port, then the order of `endpoints`, in which a server's own
+/// supernode comes first.
+fn choose_host(live: &[&Member], endpoints: &[String]) -> Option<String> {
+    let rank = |address: &&String| {
+        (!address.ends_with(DEFAULT_PORT_SUFFIX), endpoints.iter().position(|it| it == *address).unwrap_or(usize::MAX))
+    };
+    let address = live.iter().map(|member| &member.control).min_by_key(rank)?;
+    // A shell would take the brackets of an IPv6 address for a pattern.
+    Some(match address.contains('[') {
+        true => format!("'{address}'"),
+        false => address.trim_end_matches(DEFAULT_PORT_SUFFIX).to_owned(),
+    })
+}
+
+fn default_roles(live: &[&Member]) -> Vec<ServerRole> {
+    let needs_supernode = BTreeSet::from_iter(live.iter().map(|member| &member.host)).len() < SUPERNODE_HOSTS_MAX;
+    ServerRole::ALL.into_iter().filter(|role| needs_supernode || *role != ServerRole::Supernode).collect()
+}

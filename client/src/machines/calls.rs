@@ -1,0 +1,118 @@
+//! The calls of administrators and of machines.
+
+use std::time::Duration;
+
+use common::tls::Authority;
+use proto::machines::v1 as wire;
+
+use super::messages::{CheckIn, CheckedIn, Invitation, JoinRequest, MachineKey, Membership, ServerRole};
+use super::token::JoinToken;
+use crate::client::Client;
+use crate::error::Error;
+use crate::names::Login;
+use crate::routing::CallSpec;
+
+/// How long one attempt to join may take. It includes the test of the machine's ports.
+const JOIN_WAIT_MAX: Duration = Duration::from_secs(15);
+
+impl Client {
+    /// Admin: gives the supernodes the contents of `ca.pem` and `ca.key`, so that they can issue certificates.
+    ///
+    /// # Errors
+    /// `Denied`; `E_ROTATION` if this CA would lock out servers.
+    pub async fn set_authority(&self, ca_pem: &str, keys_pem: &str) -> Result<(), Error> {
+        let authority = Some(wire::Authority { ca_pem: ca_pem.to_owned(), keys_pem: keys_pem.to_owned() });
+        self.change("upload the CA", wire::SetAuthorityRequest { authority }).await.map(drop)
+    }
+
+    /// Admin: the supernodes' CA, with its private keys. The call is recorded in the audit log.
+    ///
+    /// # Errors
+    /// `Denied`; `E_NO_CA` if they have none.
+    pub async fn authority(&self) -> Result<Authority, Error> {
+        let reply = self.get_authority(true).await?;
+        Ok(Authority::from_pem(&reply.ca_pem, &reply.keys_pem)?)
+    }
+
+    /// Admin: like [`Client::authority`], but only the content of `ca.pem`.
+    ///
+    /// # Errors
+    /// The same as for [`Client::authority`].
+    pub async fn authority_certificates(&self) -> Result<String, Error> {
+        Ok(self.get_authority(false).await?.ca_pem)
+    }
+
+    async fn get_authority(&self, with_keys: bool) -> Result<wire::Authority, Error> {
+        self.0.ask(CallSpec::leader("read the CA", self.0.supernodes()), wire::GetAuthorityRequest { with_keys }).await
+    }
+
+    /// Admin: allows one machine to join within `expires_in`, which is 1 second to 30 days.
+    ///
+    /// # Errors
+    /// `Denied`, `Invalid`; `E_NO_CA` before [`Client::set_authority`].
+    pub async fn invite(&self, expires_in: Duration, roles: &[ServerRole], cluster: &str) -> Result<Invitation, Error> {
+        let secret: [u8; 16] = self.0.settings.seams.random.bytes();
+        let roles = Vec::from_iter(ServerRole::ALL.into_iter().filter(|role| roles.contains(role)));
+        let request = wire::InviteRequest {
+            secret_digest: blake3::hash(&secret).as_bytes().to_vec().into(),
+            expires_in_millis: u64::try_from(expires_in.as_millis()).unwrap_or(u64::MAX),
+            roles: roles.iter().map(|role| role.to_wire()).collect(),
+            cluster: cluster.to_owned(),
+        };
+        let reply = self.change("invite", request).await?;
+        let ca_pin = <[u8; 16]>::try_from(&*reply.ca_pin).map_err(|_| Error::protocol("a malformed CA pin"))?;
+        Ok(Invitation { token: JoinToken { ca_pin, secret }, expires_in, roles, cluster: cluster.to_owned() })
+    }
+
+    /// Uses `token`. Needs no login, and can be repeated with the same key.
+    ///
+    /// # Errors
+    /// `E_JOIN_TOKEN`, `E_CLOCK`, `E_ADDRESS`, `E_LIMIT`, `E_PORT_CLOSED`. None of them uses up the token.
+    pub async fn join_machine(&self, token: &JoinToken, request: &JoinRequest) -> Result<Membership, Error> {
+        let request = wire::JoinMachineRequest {
+            ca_pin: token.ca_pin.to_vec().into(),
+            secret: token.secret.to_vec().into(),
+            key: Some((&request.key).into()),
+            name: request.name.clone(),
+            address: request.address.clone(),
+            hosts: request.hosts.clone(),
+            disks: request.disks,
+            check_only: request.check_only,
+            ports: request.ports.iter().copied().map(u32::from).collect(),
+            wall_millis: self.0.settings.seams.clock.wall().as_millis(),
+        };
+        Ok(self.0.ask(CallSpec::leader("join", self.0.supernodes()).within(JOIN_WAIT_MAX), request).await?.into())
+    }
+
+    /// Reports a machine's state and renews its certificates. Needs no login.
+    ///
+    /// # Errors
+    /// `E_MACHINE_UNKNOWN`; `Denied` for a role that the machine lacks.
+    pub async fn check_in(&self, report: &CheckIn) -> Result<CheckedIn, Error> {
+        let spec = CallSpec::leader("check in", self.0.supernodes());
+        let reply = self.0.ask(spec, wire::CheckInRequest::from(report)).await?;
+        let membership = reply.membership.filter(|_| reply.chains.len() == report.certificates.len());
+        Ok(CheckedIn {
+            membership: membership.ok_or_else(|| Error::protocol("an incomplete reply to a check-in"))?.into(),
+            chains: reply.chains.into_iter().map(|chain| Some(chain).filter(|it| !it.is_empty())).collect(),
+            refused_hosts: reply.refused_hosts,
+        })
+    }
+
+    /// Like [`Client::login`], as the first enabled administrator.
+    ///
+    /// # Errors
+    /// `E_MACHINE_UNKNOWN`; `Denied` unless the machine has the supernode role.
+    pub async fn log_in_machine(&self, key: &MachineKey) -> Result<Login, Error> {
+        let request = wire::LoginMachineRequest { key: Some(key.into()) };
+        self.adopt_login(self.0.ask(CallSpec::leader("login", self.0.supernodes()), request).await?)
+    }
+
+    /// Admin: invalidates a machine's key and ends its login. Its members stay in their groups.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`.
+    pub async fn remove_machine(&self, name: &str) -> Result<(), Error> {
+        self.change("remove machine", wire::RemoveMachineRequest { name: name.to_owned() }).await.map(drop)
+    }
+}

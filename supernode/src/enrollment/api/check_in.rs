@@ -1,0 +1,172 @@
+//! Records a machine's report, and issues the certificates that it needs. An unchanged report causes no commit.
+
+use std::collections::BTreeSet;
+
+use common::error::Kind;
+use common::tls::{Authority, CertificateContent, Role, digest_of_key, key_of};
+use proto::error::{ErrorCode, RpcError};
+use proto::machines::v1 as wire;
+use proto::names::v1::{MachineProcess, ServerKind};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_machines::Change;
+use rusqlite::Connection;
+
+use super::authority;
+use super::members::Members;
+use super::request::{command, digest, proof_of};
+use crate::context::Context;
+use crate::context::call::Call;
+use crate::enrollment::audit::role_names;
+use crate::enrollment::core::hosts::{Hosts, canonical, host_of, is_loopback};
+use crate::enrollment::core::renewal;
+use crate::enrollment::tables::{self, Machine};
+
+const PROCESSES_MAX: usize = 128;
+/// Longer names, paths and problems are shortened, because they must not prevent a renewal.
+const TEXT_BYTES_MAX: usize = 300;
+
+pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<wire::CheckInReply, RpcError> {
+    let context = &call.context;
+    context.require_leader()?;
+    if request.processes.len().max(request.certificates.len()) > PROCESSES_MAX {
+        let message = format!("a machine may have at most {PROCESSES_MAX} processes and certificates");
+        return Err(RpcError::new(Kind::Invalid, ErrorCode::Limit, message));
+    }
+    let proof = proof_of(request.key.as_ref())?;
+    let (machine, wanted) = authenticate(context, proof.clone(), request.certificates).await?;
+    let authority = authority::load(context).await?;
+    let members = Members::collect(context).await?;
+    let mut hosts = Hosts::parse(&request.address, &request.hosts)?;
+    refuse_foreign_hosts(&call, &machine, &members, &mut hosts).await?;
+
+    let earlier = machine.report();
+    let ca_pem = authority.certificate_pem();
+    let is_from_ca = |it: &wire::CertificateRequest| authority.has_signed(&(&*it.certificate).into());
+    let mut report = log::MachineReport {
+        address: hosts.address,
+        hosts: hosts.accepted.into_iter().collect(),
+        processes: request.processes.into_iter().map(limit_texts).collect(),
+        followed_ca: earlier.followed_ca.clone(),
+    };
+    if request.ca_pem.trim_end() == ca_pem.trim_end() && wanted.iter().flatten().all(is_from_ca) {
+        report.followed_ca = digest(ca_pem.as_bytes());
+    }
+    let issuer = Issuer { context, authority: &authority, machine: &machine, hosts: &report.hosts };
+    let chains = wanted
+        .iter()
+        .map(|it| it.as_ref().map_or(Ok(String::new()), |it| issuer.renew(it)))
+        .collect::<Result<_, _>>()?;
+    if report != earlier {
+        let update = log::UpdateMachine { proof: Some(proof), report: Some(report), login: None };
+        call.propose(command(context, None, Change::Update(update)), None).await?;
+    }
+    Ok(wire::CheckInReply {
+        membership: Some(members.membership(&machine, &authority)),
+        chains,
+        refused_hosts: hosts.refused,
+    })
+}
+
+/// Returns the machine and `requests`, with `None` in place of those for a revoked key.
+async fn authenticate(
+    context: &Context,
+    proof: log::MachineProof,
+    requests: Vec<wire::CertificateRequest>,
+) -> Result<(Machine, Vec<Option<wire::CertificateRequest>>), RpcError> {
+    let query = move |db: &Connection| {
+        let machine = tables::authenticate(db, &proof)?;
+        let mut wanted = Vec::new();
+        for request in requests {
+            let is_revoked = tables::is_revoked(db, digest_of_key(&request.public_key).bytes())?;
+            wanted.push((!is_revoked).then_some(request));
+        }
+        Ok((machine, wanted))
+    };
+    context.read(query).await
+}
+
+/// Refuses the new names that another machine, member or gateway has. A machine never loses a name to a later claim.
+async fn refuse_foreign_hosts(
+    call: &Call,
+    machine: &Machine,
+    members: &Members,
+    hosts: &mut Hosts,
+) -> Result<(), RpcError> {
+    let context = &call.context;
+    let mut own = machine.report().hosts;
+    own.extend_from_slice(&machine.record.0.granted_hosts);
+    own.extend(host_of(call.peer_address()));
+    let new = Vec::from_iter(hosts.accepted.iter().filter(|host| !is_loopback(host) && !own.contains(host)).cloned());
+    if new.is_empty() {
+        return Ok(());
+    }
+    let mut taken = BTreeSet::new();
+    for other in context.read_local(|db| Ok(tables::machines(db)?)).await? {
+        if other.id != machine.id {
+            taken.extend(other.report().hosts.into_iter().chain(canonical(&other.name)));
+        }
+    }
+    for peer in members.outside(machine) {
+        taken.extend([host_of(&peer.control), host_of(&peer.data), canonical(&peer.host)].into_iter().flatten());
+    }
+    let own_gateway = format!("{}-gateway", machine.name);
+    for gateway in context.gateways.list(context.require_leader()?, context.clock.now()) {
+        let urls = [Some(gateway.url), gateway.s3_url].into_iter().flatten().filter(|_| gateway.name != own_gateway);
+        taken.extend(urls.filter_map(|url| canonical(url::Url::parse(&url).ok()?.host_str()?)));
+    }
+    new.into_iter().filter(|host| taken.contains(host)).for_each(|host| hosts.refuse(host));
+    Ok(())
+}
+
+fn limit_texts(mut process: MachineProcess) -> MachineProcess {
+    for text in [&mut process.name, &mut process.location, &mut process.problem] {
+        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+        *text = text.replace(char::is_control, " ");
+    }
+    process
+}
+
+struct Issuer<'a> {
+    context: &'a Context,
+    authority: &'a Authority,
+    machine: &'a Machine,
+    hosts: &'a [String],
+}
+
+impl Issuer<'_> {
+    /// Returns a new chain, or an empty one if the current certificate is still good.
+    fn renew(&self, request: &wire::CertificateRequest) -> Result<String, RpcError> {
+        let now = self.context.clock.wall();
+        let lifetime = self.context.config.timings.certificate_lifetime.get();
+        let fresh = renewal::content(self.granted_role(request.role())?, self.hosts, lifetime, now);
+        let current = (&*request.certificate).into();
+        if key_of(&current) == Some(digest_of_key(&request.public_key))
+            && CertificateContent::read(&current).is_some_and(|content| renewal::is_good(content, &fresh, now))
+            && self.authority.has_signed(&current)
+        {
+            return Ok(String::new());
+        }
+        let chain = self.authority.sign(&fresh, &request.public_key).map_err(authority::invalid)?;
+        self.context.metrics.certificates_issued.inc();
+        tracing::info!(machine = self.machine.name, role = fresh.role.server_name(), "certificate issued");
+        Ok(chain)
+    }
+
+    fn granted_role(&self, kind: ServerKind) -> Result<Role, RpcError> {
+        let record = &self.machine.record.0;
+        match record.roles().find(|granted| *granted == kind) {
+            Some(ServerKind::Supernode) => Ok(Role::Supernode),
+            Some(ServerKind::Node) => Ok(Role::Chunkserver(record.cluster.clone())),
+            Some(ServerKind::Gateway) => Ok(Role::Gateway),
+            Some(ServerKind::Unspecified) | None => {
+                let message = format!(
+                    "machine {} was invited only as {}",
+                    self.machine.name,
+                    role_names(&record.roles).join(", ")
+                );
+                Err(RpcError::new(Kind::Denied, ErrorCode::Denied, message)
+                    .hint("join again with a token that has more --roles"))
+            }
+        }
+    }
+}

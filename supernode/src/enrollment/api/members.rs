@@ -1,0 +1,96 @@
+//! The members of all groups, as the leader sees them.
+
+use std::collections::BTreeMap;
+
+use common::tls::Authority;
+use consensus::Condition;
+use proto::error::RpcError;
+use proto::machines::v1::{Membership, Peer};
+use proto::names::v1::{MemberState, NodeState, NodeStatus, ServerKind};
+use proto::names_log::v1 as log;
+
+use crate::context::Context;
+use crate::enrollment::tables::Machine;
+use crate::model::clusters::cluster;
+
+pub(super) struct Members {
+    supernodes: Vec<Peer>,
+    /// By cluster. Until a cluster reports to this leader, its nodes have only addresses.
+    nodes: BTreeMap<String, Vec<Peer>>,
+    /// The leader is new, and a cluster has not had time to report.
+    pub(super) awaits_report: bool,
+}
+
+impl Members {
+    pub(super) async fn collect(context: &Context) -> Result<Self, RpcError> {
+        let epoch = context.require_leader()?;
+        let clusters = context.read_local(|db| Ok(cluster::all(db)?)).await?;
+        let policy = context.policy();
+        let silence_max = policy.silence_max;
+        let reports = context.reports.all(policy);
+        let mut members = Self { supernodes: supernodes(context), nodes: BTreeMap::new(), awaits_report: false };
+        for cluster in clusters.into_iter().filter(|cluster| !cluster.retired) {
+            let is_recent = context.reports.silence(epoch, cluster.id) <= silence_max;
+            let nodes = if let Some(report) = reports.get(&cluster.id) {
+                report.status.nodes.iter().filter_map(|node| reported_node(node, is_recent)).collect()
+            } else {
+                members.awaits_report |= is_recent;
+                cluster.members.0.members.into_iter().map(registered_node).collect()
+            };
+            members.nodes.insert(cluster.name, nodes);
+        }
+        Ok(members)
+    }
+
+    /// The members that do not run on `machine`.
+    pub(super) fn outside(&self, machine: &Machine) -> Vec<&Peer> {
+        self.supernodes.iter().chain(self.nodes.values().flatten()).filter(|peer| peer.host != machine.name).collect()
+    }
+
+    pub(super) fn membership(&self, machine: &Machine, authority: &Authority) -> Membership {
+        let record = &machine.record.0;
+        let mut peers = self.supernodes.clone();
+        peers.extend(self.nodes.get(&record.cluster).into_iter().flatten().cloned());
+        peers.sort_by_key(|peer| !peer.live);
+        Membership {
+            name: machine.name.clone(),
+            roles: record.roles.clone(),
+            cluster: record.cluster.clone(),
+            ca_pem: authority.certificate_pem().to_owned(),
+            peers,
+        }
+    }
+}
+
+fn supernodes(context: &Context) -> Vec<Peer> {
+    let reach = context.group.reach();
+    let peer = |member: &consensus::Member| Peer {
+        role: ServerKind::Supernode.into(),
+        name: member.name.clone(),
+        host: member.host.clone(),
+        control: member.control.clone(),
+        data: String::new(),
+        live: reach
+            .get(&member.node_id)
+            .is_some_and(|it| matches!(it.condition, Condition::UpToDate | Condition::CatchingUp)),
+    };
+    context.group.status().members.iter().map(peer).collect()
+}
+
+fn reported_node(node: &NodeStatus, is_recent: bool) -> Option<Peer> {
+    let member = node.member.as_ref().filter(|_| node.state() != NodeState::Gone)?;
+    let runs = !matches!(node.state(), NodeState::Unspecified | NodeState::Suspect | NodeState::Dead);
+    let answers = !matches!(member.state(), MemberState::Silent | MemberState::SetAside);
+    Some(Peer {
+        role: ServerKind::Node.into(),
+        name: member.name.clone(),
+        host: member.host.clone(),
+        control: member.control.clone(),
+        data: member.data.clone(),
+        live: is_recent && runs && answers,
+    })
+}
+
+fn registered_node(member: log::Member) -> Peer {
+    Peer { role: ServerKind::Node.into(), control: member.control, data: member.data, ..Peer::default() }
+}

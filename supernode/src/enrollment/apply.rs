@@ -1,0 +1,165 @@
+//! Applies the changes to the CA, the invitations and the machines. The proposer has checked the sizes, and everything
+//! that needs a certificate parser or the leader's memory.
+
+use std::time::Duration;
+
+use common::error::Kind;
+use common::ids::UserId;
+use common::time::ClusterTime;
+use common::tls::is_cluster_name;
+use proto::error::ErrorCode;
+use proto::machines::v1::InviteRequest;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_machines::Change;
+use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
+
+use super::audit::role_names;
+use super::tables::{self, Invitation, Machine, StoredAuthority};
+use crate::core::permission::{Action, check};
+use crate::core::refusal::Refusal;
+use crate::model::access::{revocation, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::error::ApplyError;
+use crate::model::fields::caller;
+use crate::model::schema;
+
+/// How the action is described in the error that non-administrators get.
+pub(super) const ACTION: &str = "manage machines and the CA";
+
+const INVITATION_MILLIS_MAX: u64 = 30 * 86_400_000;
+/// Used and expired invitations are kept up to this number, so that a refusal can name its cause.
+const INVITATIONS_MAX: u64 = 1000;
+
+/// The reply's count is 0 if nothing has changed.
+pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeMachines) -> Result<log::Worked, ApplyError> {
+    let change = command.change.as_ref().ok_or_else(|| unreadable("a change of machines is from a newer build"))?;
+    if !matches!(change, Change::Join(_) | Change::Update(_)) {
+        check(caller(at, command.caller)?, Action::Administer(ACTION))?;
+    }
+    let has_changed = match change {
+        Change::SetAuthority(change) => set_authority(at, change)?,
+        Change::Invite(terms) => invite(at, terms, command.wall_millis)?,
+        Change::Join(change) => join(at, command, change)?,
+        Change::Update(change) => update(at, command, change)?,
+        Change::Remove(name) => remove(at, command, name)?,
+        Change::RevokeKeys(keys) => revoke(at, keys)?,
+    };
+    Ok(log::Worked { count: has_changed.into(), ..log::Worked::default() })
+}
+
+fn set_authority(at: ApplyContext<'_>, change: &log::SetAuthority) -> Result<bool, ApplyError> {
+    let new = change.authority.clone().unwrap_or_default();
+    match tables::authority(at.tables)? {
+        Some(old) if old.ca_pem == new.ca_pem && old.keys_pem == new.keys_pem => return Ok(false),
+        Some(old) if old.ca_pem != change.replaced_ca_pem => {
+            return Err(
+                Refusal::new(Kind::Conflict, ErrorCode::Rotation, "another CA was uploaded at the same time").into()
+            );
+        }
+        Some(_) => row::execute(at.tables, "DELETE FROM authority", [])?,
+        None => schema::create_machine_tables(at.tables)?,
+    }
+    StoredAuthority { ca_pem: new.ca_pem, keys_pem: new.keys_pem }.insert(at.tables)?;
+    Ok(true)
+}
+
+pub(super) fn check_terms(terms: &InviteRequest) -> Result<(), Refusal> {
+    let problem = if !(1000..=INVITATION_MILLIS_MAX).contains(&terms.expires_in_millis) {
+        "an invitation must expire after 1s to 30d"
+    } else if terms.roles.is_empty() || role_names(&terms.roles).len() != terms.roles.len() {
+        "an invitation needs one or more distinct roles: supernode, chunkserver, gateway"
+    } else if !is_cluster_name(&terms.cluster) {
+        "an invitation needs a cluster name of 1 to 63 lower-case letters, digits and hyphens"
+    } else if terms.secret_digest.len() != blake3::OUT_LEN {
+        "the digest of an invitation's secret must have 32 bytes"
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::invalid(ErrorCode::Invalid, problem))
+}
+
+fn invite(at: ApplyContext<'_>, terms: &InviteRequest, wall_millis: u64) -> Result<bool, ApplyError> {
+    check_terms(terms)?;
+    tables::require_authority(at.tables)?;
+    if tables::invitation(at.tables, &terms.secret_digest)?.is_some() {
+        return Ok(false);
+    }
+    if row::one::<u64>(at.tables, "SELECT count(*) FROM invitations", [])? >= INVITATIONS_MAX {
+        let query = "SELECT secret_digest FROM invitations
+                     WHERE used_by IS NOT NULL OR expires_millis <= ?1 OR expires_wall_millis <= ?2
+                     ORDER BY expires_millis, secret_digest LIMIT 1";
+        let oldest: Vec<u8> = row::first(at.tables, query, (sql(at.now), sql(wall_millis)))?.ok_or_else(|| {
+            Refusal::invalid(ErrorCode::Limit, format!("the maximum of {INVITATIONS_MAX} invitations are open"))
+                .hint("use one of them, or wait until one expires")
+        })?;
+        row::execute(at.tables, "DELETE FROM invitations WHERE secret_digest = ?1", [oldest])?;
+    }
+    let invitation = Invitation {
+        secret_digest: terms.secret_digest.to_vec(),
+        terms: Encoded(terms.clone()),
+        expires: at.now + Duration::from_millis(terms.expires_in_millis),
+        expires_wall_millis: (wall_millis + terms.expires_in_millis).min(NUMBER_MAX),
+        used_by: None,
+    };
+    invitation.insert(at.tables)?;
+    Ok(true)
+}
+
+fn join(at: ApplyContext<'_>, command: &log::ChangeMachines, join: &log::JoinMachine) -> Result<bool, ApplyError> {
+    let plan = tables::plan_join(at.tables, join, at.now, command.wall_millis)?;
+    if plan.is_retry {
+        return Ok(false);
+    }
+    if let Some(replaced) = tables::by_id(at.tables, &plan.machine.id)? {
+        end_login(at, command, &replaced)?;
+    }
+    let statement = "UPDATE invitations SET used_by = ?2 WHERE secret_digest = ?1";
+    row::execute(at.tables, statement, (&*join.invitation_digest, &plan.machine.id))?;
+    plan.machine.save(at.tables)?;
+    Ok(true)
+}
+
+fn update(
+    at: ApplyContext<'_>,
+    command: &log::ChangeMachines,
+    change: &log::UpdateMachine,
+) -> Result<bool, ApplyError> {
+    let mut machine = tables::authenticate(at.tables, &change.proof.clone().unwrap_or_default())?;
+    if change.login.is_some() {
+        end_login(at, command, &machine)?;
+        machine.record.0.login = change.login;
+    }
+    if change.report.is_some() {
+        machine.record.0.report.clone_from(&change.report);
+    }
+    machine.save(at.tables)?;
+    Ok(true)
+}
+
+fn remove(at: ApplyContext<'_>, command: &log::ChangeMachines, name: &str) -> Result<bool, ApplyError> {
+    let machine = tables::by_name(at.tables, name)?.ok_or_else(|| {
+        Refusal::new(Kind::NotFound, ErrorCode::NotFound, format!("there is no machine '{name}'"))
+            .hint("`dbfs status --json` lists the machines")
+    })?;
+    end_login(at, command, &machine)?;
+    machine.delete(at.tables)?;
+    Ok(true)
+}
+
+fn revoke(at: ApplyContext<'_>, keys: &log::RevokeServerKeys) -> Result<bool, ApplyError> {
+    tables::require_authority(at.tables)?;
+    for digest in &keys.digests {
+        row::execute(at.tables, "INSERT OR IGNORE INTO revoked_server_keys (digest) VALUES (?1)", [&**digest])?;
+    }
+    Ok(true)
+}
+
+fn end_login(at: ApplyContext<'_>, command: &log::ChangeMachines, machine: &Machine) -> rusqlite::Result<()> {
+    let Some(login) = machine.record.0.login else { return Ok(()) };
+    let Some(user) = user::by_id(at.tables, UserId::new(login.user_id))? else { return Ok(()) };
+    // The revocation of a logout lasts only as long as one token, and the machine may hold later ones.
+    let statement = "DELETE FROM revocations WHERE user_id = ?1 AND login_id = ?2";
+    row::execute(at.tables, statement, (sql(user.id), sql(login.login_id)))?;
+    let expires = ClusterTime::from_millis(command.login_expires_millis);
+    revocation::end_login(at.tables, user.id, login.login_id, expires, at.now)
+}

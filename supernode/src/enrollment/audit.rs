@@ -1,0 +1,45 @@
+//! Describes the changes of machines for the audit log.
+
+use proto::audit::v1::{Record, Source};
+use proto::names::v1::ServerKind;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_machines::Change;
+
+use super::tables;
+use crate::model::apply_context::ApplyContext;
+use crate::model::audit::audit_record::{add_caller, event};
+
+pub(crate) fn describe(
+    at: ApplyContext<'_>,
+    source: Option<Source>,
+    command: &log::ChangeMachines,
+) -> rusqlite::Result<Option<Record>> {
+    let record = match &command.change {
+        Some(Change::SetAuthority(it)) => event("ca.upload", "", "", &format!("fingerprint={}", it.fingerprint)),
+        Some(Change::Invite(it)) => {
+            let roles = role_names(&it.roles).join(",");
+            let detail = format!("roles={roles} cluster={} lifetime={}s", it.cluster, it.expires_in_millis / 1000);
+            event("machine.invite", "", &format!("invitation:{}", invitation_id(&it.secret_digest)), &detail)
+        }
+        Some(Change::Join(it)) => {
+            let user = format!("machine:{}", tables::choose_name(at.tables, it)?);
+            let detail = format!("invitation={} hosts={}", invitation_id(&it.invitation_digest), it.hosts.join(","));
+            let record = event("machine.join", "", &user, &detail);
+            return Ok(Some(Record { source, user, ..record }));
+        }
+        Some(Change::Remove(name)) => event("machine.remove", "", &format!("machine:{name}"), ""),
+        Some(Change::Update(_) | Change::RevokeKeys(_)) | None => return Ok(None),
+    };
+    command.caller.map(|caller| add_caller(at, caller, source, record)).transpose()
+}
+
+/// The names of the known roles among `roles`, each once.
+pub(super) fn role_names(roles: &[i32]) -> Vec<&'static str> {
+    let all =
+        [(ServerKind::Supernode, "supernode"), (ServerKind::Node, "chunkserver"), (ServerKind::Gateway, "gateway")];
+    all.into_iter().filter_map(|(kind, name)| roles.contains(&kind.into()).then_some(name)).collect()
+}
+
+fn invitation_id(digest: &[u8]) -> String {
+    format!("{:.8}", hex::encode(digest))
+}

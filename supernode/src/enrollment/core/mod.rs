@@ -1,0 +1,5 @@
+//! Pure decisions about machines.
+
+pub(super) mod admission;
+pub(super) mod hosts;
+pub(super) mod renewal;

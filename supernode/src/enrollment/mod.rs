@@ -1,0 +1,16 @@
+//! Lets the machines of `dbfs server` join, and issues their certificates from the stored CA.
+//!
+//! Invariants (P9): an invitation admits one machine. A certificate has only a role that the machine's invitation has
+//! granted, and no name that the machine has taken from another. The tables hold only digests of the secrets of
+//! invitations and machines.
+//!
+//! Read `tables.rs` first, then `api/join.rs` and `api/check_in.rs`.
+
+pub(crate) mod api;
+pub(crate) mod apply;
+pub(crate) mod audit;
+mod core;
+pub(crate) mod tables;
+
+#[cfg(test)]
+mod tests;

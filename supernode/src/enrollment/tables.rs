@@ -1,0 +1,192 @@
+//! The rows of the CA, the invitations and the machines. Before the first upload of a CA, their tables do not exist,
+//! and the queries here find nothing.
+
+use common::error::Kind;
+use common::time::ClusterTime;
+use proto::error::ErrorCode;
+use proto::machines::v1::InviteRequest;
+use proto::names::v1::MachineStatus;
+use proto::names_log::v1 as log;
+use rusqlite::{Connection, Params};
+use service::row::{self, Encoded, FromRow, TableRow};
+
+use super::core::admission::numbered_name;
+use crate::core::refusal::Refusal;
+use crate::model::error::ApplyError;
+
+const MACHINES_MAX: u64 = 256;
+
+service::row! {
+    pub(super) struct StoredAuthority in authority {
+        pub(super) ca_pem: String,
+        pub(super) keys_pem: String,
+    }
+}
+
+service::row! {
+    pub(super) struct Invitation in invitations {
+        pub(super) secret_digest: Vec<u8>,
+        pub(super) terms: Encoded<InviteRequest>,
+        pub(super) expires: ClusterTime = expires_millis,
+        pub(super) expires_wall_millis: u64,
+        pub(super) used_by: Option<String>,
+    }
+}
+
+service::row! {
+    pub(super) struct Machine in machines {
+        pub(super) id: String = machine_id,
+        pub(super) name: String,
+        pub(super) secret_digest: Vec<u8>,
+        pub(super) record: Encoded<log::MachineRecord>,
+    }
+}
+
+impl Machine {
+    pub(super) fn report(&self) -> log::MachineReport {
+        self.record.0.report.clone().unwrap_or_default()
+    }
+
+    pub(super) fn delete(&self, tables: &Connection) -> rusqlite::Result<()> {
+        row::execute(tables, "DELETE FROM machines WHERE machine_id = ?1", [&self.id])
+    }
+
+    pub(super) fn save(&self, tables: &Connection) -> rusqlite::Result<()> {
+        self.delete(tables)?;
+        self.insert(tables)
+    }
+}
+
+pub(super) fn exist(tables: &Connection) -> rusqlite::Result<bool> {
+    row::one(tables, "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'authority')", [])
+}
+
+fn select<R: FromRow>(tables: &Connection, query: &str, parameters: impl Params) -> rusqlite::Result<Vec<R>> {
+    if exist(tables)? { row::all(tables, query, parameters) } else { Ok(Vec::new()) }
+}
+
+pub(super) fn authority(tables: &Connection) -> rusqlite::Result<Option<StoredAuthority>> {
+    Ok(select(tables, "SELECT * FROM authority", [])?.pop())
+}
+
+pub(super) fn require_authority(tables: &Connection) -> Result<StoredAuthority, ApplyError> {
+    Ok(authority(tables)?
+        .ok_or_else(|| needs_upload("the supernodes do not have the CA, so they cannot issue certificates"))?)
+}
+
+pub(super) fn needs_upload(message: &str) -> Refusal {
+    Refusal::new(Kind::Denied, ErrorCode::NoCa, message).hint("give them the CA with `dbfs cert upload --ca-dir DIR`")
+}
+
+pub(super) fn invitation(tables: &Connection, digest: &[u8]) -> rusqlite::Result<Option<Invitation>> {
+    Ok(select(tables, "SELECT * FROM invitations WHERE secret_digest = ?1", [digest])?.pop())
+}
+
+pub(super) fn machines(tables: &Connection) -> rusqlite::Result<Vec<Machine>> {
+    select(tables, "SELECT * FROM machines ORDER BY name COLLATE NOCASE", [])
+}
+
+pub(super) fn by_id(tables: &Connection, id: &str) -> rusqlite::Result<Option<Machine>> {
+    Ok(select(tables, "SELECT * FROM machines WHERE machine_id = ?1", [id])?.pop())
+}
+
+pub(super) fn by_name(tables: &Connection, name: &str) -> rusqlite::Result<Option<Machine>> {
+    Ok(select(tables, "SELECT * FROM machines WHERE name = ?1 COLLATE NOCASE", [name])?.pop())
+}
+
+pub(super) fn is_revoked(tables: &Connection, key: &[u8]) -> rusqlite::Result<bool> {
+    row::one(tables, "SELECT EXISTS (SELECT 1 FROM revoked_server_keys WHERE digest = ?1)", [key])
+}
+
+/// The comparison need not take constant time, because a digest does not help to find its secret.
+pub(super) fn authenticate(tables: &Connection, proof: &log::MachineProof) -> Result<Machine, ApplyError> {
+    let machine = by_id(tables, &proof.id)?.filter(|machine| machine.secret_digest == proof.secret_digest);
+    machine.ok_or_else(|| {
+        let message =
+            "the installation does not know this machine: it was removed or replaced, or a backup was restored";
+        Refusal::new(Kind::Denied, ErrorCode::MachineUnknown, message)
+            .hint("join again with a token from `dbfs invite`")
+            .into()
+    })
+}
+
+pub(super) fn bad_token(problem: &str) -> Refusal {
+    Refusal::new(Kind::Denied, ErrorCode::JoinToken, format!("the join token {problem}"))
+        .hint("run `dbfs invite` on a machine of the installation; each machine needs its own token")
+}
+
+/// The name that `join` gives to its machine.
+pub(super) fn choose_name(tables: &Connection, join: &log::JoinMachine) -> rusqlite::Result<String> {
+    if let Some(known) = by_id(tables, join.proof.as_ref().map_or("", |proof| &proof.id))? {
+        return Ok(known.name);
+    }
+    let mut number = 1;
+    while by_name(tables, &numbered_name(&join.name, number))?.is_some() {
+        number += 1;
+    }
+    Ok(numbered_name(&join.name, number))
+}
+
+pub(super) struct JoinPlan {
+    /// The row after the join.
+    pub(super) machine: Machine,
+    /// The machine has already joined with this token.
+    pub(super) is_retry: bool,
+}
+
+/// Checks the invitation of `join`, and changes nothing.
+pub(super) fn plan_join(
+    tables: &Connection,
+    join: &log::JoinMachine,
+    now: ClusterTime,
+    wall_millis: u64,
+) -> Result<JoinPlan, ApplyError> {
+    let proof = join.proof.clone().unwrap_or_default();
+    let invitation = invitation(tables, &join.invitation_digest)?;
+    let invitation = invitation.ok_or_else(|| bad_token("is wrong: the installation has no such invitation"))?;
+    let known = by_id(tables, &proof.id)?;
+    if let Some(user) = invitation.used_by {
+        let same = known.filter(|known| known.id == user && known.secret_digest == proof.secret_digest);
+        return Ok(JoinPlan { machine: same.ok_or_else(|| bad_token("was already used"))?, is_retry: true });
+    }
+    if now >= invitation.expires || wall_millis >= invitation.expires_wall_millis {
+        return Err(bad_token("has expired").into());
+    }
+    let InviteRequest { roles, cluster, .. } = invitation.terms.0;
+    match known.map(|known| known.record.0.cluster) {
+        Some(own) if own != cluster => {
+            let refusal = bad_token(&format!("is for cluster {cluster}, but this machine belongs to cluster {own}"));
+            return Err(refusal.hint(format!("run `dbfs invite --cluster {own}`")).into());
+        }
+        None if row::one::<u64>(tables, "SELECT count(*) FROM machines", [])? >= MACHINES_MAX => {
+            let message = format!("the installation already has the maximum of {MACHINES_MAX} machines");
+            return Err(Refusal::invalid(ErrorCode::Limit, message)
+                .hint("retire lost machines with `dbfs node decommission --host NAME`")
+                .into());
+        }
+        _ => {}
+    }
+    let report = log::MachineReport { address: join.address.clone(), hosts: join.hosts.clone(), ..Default::default() };
+    let record =
+        log::MachineRecord { roles, cluster, granted_hosts: join.hosts.clone(), report: Some(report), login: None };
+    let machine = Machine {
+        id: proof.id,
+        name: choose_name(tables, join)?,
+        secret_digest: proof.secret_digest.to_vec(),
+        record: Encoded(record),
+    };
+    Ok(JoinPlan { machine, is_retry: false })
+}
+
+/// The machines in the installation's status. Only administrators see paths and problems.
+pub(crate) fn status(tables: &Connection, is_admin: bool) -> rusqlite::Result<Vec<MachineStatus>> {
+    let describe = |machine: Machine| {
+        let log::MachineReport { address, mut processes, .. } = machine.report();
+        for process in processes.iter_mut().filter(|_| !is_admin) {
+            process.location.clear();
+            process.problem.clear();
+        }
+        MachineStatus { name: machine.name, address, roles: machine.record.0.roles, processes }
+    };
+    Ok(machines(tables)?.into_iter().map(describe).collect())
+}
