@@ -5,10 +5,12 @@ mod erasure;
 mod gateways;
 mod links;
 mod losses;
+mod machines;
 mod replication;
 mod safety;
 mod stores;
 mod tiers;
+mod tolerance;
 mod voters;
 
 use std::collections::BTreeSet;
@@ -22,6 +24,8 @@ use serde::Serialize;
 use crate::names::{
     ClusterState, DiskInfo, GroupState, Installation, Member, NodeInfo, NodeState, Repair, Replication,
 };
+
+pub use tolerance::{FaultTolerance, MayFail};
 
 /// A cluster whose last report is older than this counts as unavailable.
 pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
@@ -65,6 +69,7 @@ const START_MAJORITY: &str = "start a majority of its voters, and check that the
 const CHECK_SERVER: &str = "if this persists, check the server's process and log, and run `dbfs doctor --config` there";
 const CHECK_CLUSTER: &str = "start a majority of its voters, and check that they reach the supernodes";
 const FREE_METADATA: &str = "free some space under its `data_dir`, or delete files and empty the trash";
+const ADD_VOTERS: &str = "start or add members, or lower `voters` in the configuration";
 const AWAIT_DRAIN: &str = "wait for the drain to finish with `dbfs node drain --wait`";
 const END_DRAIN: &str = "return it to service with `dbfs node undrain`, or retire it with `dbfs node decommission`";
 const AWAIT_REPAIR: &str = "start the nodes that are down, or wait for the repair (see `dbfs heal status`)";
@@ -175,11 +180,7 @@ fn check_voters<'a>(group: &str, wanted: u32, members: impl IntoIterator<Item = 
     let voters = members.into_iter().filter(|member| member.voter).count();
     if voters < wanted as usize {
         let text = format!("{group} has {voters} of the {wanted} voters that it should have");
-        found.push(Problem::new(
-            Health::Degraded,
-            text,
-            "start or add members, or lower `voters` in the configuration",
-        ));
+        found.push(Problem::new(Health::Degraded, text, ADD_VOTERS));
     }
 }
 
@@ -231,15 +232,13 @@ fn check_cluster(cluster: &ClusterState, found: &mut Vec<Problem>) {
     if !cluster.accepts_files {
         check_accepts_files(cluster, found);
     }
-    if cluster.durability.reduced {
-        let copies = cluster.durability.copies;
-        let text = format!("cluster {name} runs with reduced durability: it promises {}", human::copies(copies));
-        found.push(Problem::new(
-            Health::Degraded,
-            text,
-            "add nodes, then remove `durability: reduced` from their configuration",
-        ));
-    }
+    found.extend(cluster.durability.reduced.then(|| reduced_durability(cluster)));
+}
+
+fn reduced_durability(cluster: &ClusterState) -> Problem {
+    let copies = human::copies(cluster.durability.copies);
+    let text = format!("cluster {} runs with reduced durability: it promises {copies}", cluster.name);
+    Problem::new(Health::Degraded, text, "add nodes, then remove `durability: reduced` from their configuration")
 }
 
 /// Whether the cluster refuses new files because an administrator drains it.

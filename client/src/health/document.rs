@@ -18,8 +18,11 @@ impl Report {
             merge(json!(cluster), extra)
         };
         let clusters: Vec<Value> = self.installation.clusters.iter().map(with_safety).collect();
+        let tolerance = self.fault_tolerance();
         let extra = json!({
             "health": health,
+            "may_fail": tolerance.may_fail,
+            "may_fail_text": tolerance.to_string(),
             "problems": problems,
             "clusters": clusters,
             "access": self.access,
@@ -35,6 +38,7 @@ impl Report {
             "overlay": self.overlay,
             "tiers": self.tiers,
             "erasure": self.erasure,
+            "machines": self.machines,
         });
         merge(json!(self.installation), extra)
     }

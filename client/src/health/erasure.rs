@@ -87,7 +87,7 @@ fn best_tolerance(cluster: &ClusterState, needed: u32, width: u32) -> Option<wir
 fn warnings(cluster: &ClusterState, safety: &Safety, code: Code) -> Vec<String> {
     let (name, width, parity) = (&cluster.name, u64::from(code.width()), u64::from(code.parity()));
     let mut hosts = BTreeMap::<&str, u64>::new();
-    for node in &cluster.nodes {
+    for node in cluster.nodes.iter().filter(|node| !safety.arbiters.contains(&node.member.node)) {
         if !matches!(node.state, NodeState::Draining | NodeState::Drained | NodeState::Gone) {
             *hosts.entry(&node.member.host).or_default() += 1;
         }

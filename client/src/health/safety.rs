@@ -39,6 +39,7 @@ impl Report {
                 .iter()
                 .map(|text| Problem::new(Health::Degraded, text.replace(char::is_control, " "), remedy)),
         );
+        super::machines::check(self, &mut found);
         found
     }
 
@@ -50,6 +51,15 @@ impl Report {
 
 fn check(cluster: &ClusterState, safety: &Safety, found: &mut Vec<Problem>) {
     let name = &cluster.name;
+    if safety.automatic_durability {
+        // A small cluster needs no attention. Its fault tolerance is reported separately.
+        found.retain(|problem| *problem != super::reduced_durability(cluster));
+        // Such a cluster began on one machine, which may still hold all copies of some chunks.
+        if safety.misplaced_chunks.is_none() && cluster.chunks > 0 {
+            let text = format!("cluster {name} is checking whether its copies are spread over the machines");
+            found.push(Problem::new(Health::Degraded, text, "wait: this follows each election and change of nodes"));
+        }
+    }
     if !safety.unreadable_unknown_because.is_empty() {
         let reason = &safety.unreadable_unknown_because;
         let text = format!("the number of unreadable files in cluster {name} is not known yet: {reason}");

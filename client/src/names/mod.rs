@@ -17,7 +17,7 @@ mod pages;
 mod repair_step;
 mod replication;
 mod report;
-mod shard_spread;
+pub(crate) mod shard_spread;
 mod sso;
 mod survey;
 mod trash;

@@ -1,8 +1,30 @@
 //! Compares the replicas of key-value shards with the hosts and zones of their cluster.
 
+use std::collections::BTreeSet;
+
+use common::ids::NodeId;
 use common::spread::{Concentration, Location};
 use proto::kv::v1::{ReplicaState, ShardStatus, StoreStatus};
 use proto::names::v1 as wire;
+
+/// The Raft group of a shard.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct ShardVoters {
+    pub(crate) store: String,
+    /// The number of voters, including those that are down.
+    pub(crate) voters: usize,
+    /// The nodes of the voters that follow the leader, and that of the leader.
+    pub(crate) up_to_date: BTreeSet<NodeId>,
+}
+
+pub(super) fn list_shard_voters(store: &StoreStatus) -> impl Iterator<Item = ShardVoters> {
+    store.shards.iter().map(|shard| {
+        let voting =
+            shard.replicas.iter().filter(|it| matches!(it.state(), ReplicaState::Leader | ReplicaState::Follower));
+        let up_to_date = BTreeSet::from_iter(voting.map(|replica| NodeId::new(replica.node_id)));
+        ShardVoters { store: store.name.clone(), voters: up_to_date.len().max(store.replicas as usize), up_to_date }
+    })
+}
 
 /// Counts the shards of `store` whose quorum depends on one host or zone, although the live nodes allow better.
 pub(super) fn count_misplaced_shards(cluster: &wire::ClusterStatus, store: &StoreStatus) -> u64 {

@@ -101,6 +101,7 @@ scenario("a key-value store shows its usage, its replicas and its addresses", as
 scenario("an administrator inspects a supernode and a node, and drains the node", async (page) => {
   await visit(page, "buckets");
   await page.getByRole("link", { name: /^Cluster health: (Healthy|Degraded)$/ }).click();
+  await see(page, /^May fail:\s+nothing; /);
   await page.locator("[data-group=supernodes]").click();
   await see(page.getByRole("dialog"), "Leader");
   await page.keyboard.press("Escape");

@@ -9,6 +9,10 @@ use utoipa::ToSchema;
 #[derive(ToSchema)]
 pub(super) struct Status {
     health: Health,
+    /// The largest single failure that is survived now: `nothing`, `process`, `disk`, `machine` or `zone`.
+    may_fail: String,
+    /// The same in words, with the reason and advice.
+    may_fail_text: String,
     problems: Vec<String>,
     /// The problems, each with its remedy.
     findings: Vec<Finding>,

@@ -160,7 +160,7 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
         let buckets = human::count(installation.buckets_with_one_copy, "bucket");
         lines.push(format!("  {buckets} with reduced durability: a single copy of each file"));
     }
-    lines.push(String::new());
+    lines.extend([format!("may fail: {}", report.fault_tolerance()), String::new()]);
     lines.extend(names_lines(console, &installation.names));
     for cluster in &installation.clusters {
         lines.push(String::new());
@@ -433,6 +433,7 @@ mod tests {
             "cluster alpha  leader alpha-2",
             "alpha-3  live",
             "- a certificate",
+            "\nmay fail: any one process; all servers run on one machine\n",
         ] {
             assert!(text.contains(part), "{part} in\n{text}");
         }

@@ -754,6 +754,8 @@ export interface components {
             gateways: components["schemas"]["Gateway"][];
             health: components["schemas"]["Health"];
             logical_bytes: number;
+            may_fail: string;
+            may_fail_text: string;
             names: components["schemas"]["NamesGroup"];
             overlay: components["schemas"]["Overlay"];
             problems: string[];

@@ -34,6 +34,7 @@ export function clusterPage({ isAdmin, signal }, onStatus) {
     // Screen readers announce every change.
     if (health.textContent !== capitalize(verdict)) fill(health, healthBadge(verdict));
     const details = status && [
+      h("p", "card padded", h("strong", {}, "May fail: "), ...withCode(status.may_fail_text)),
       figures(status, isAdmin),
       ...serverMap(status, isAdmin),
       clusterGraph(status),
@@ -71,10 +72,12 @@ export function clusterPage({ isAdmin, signal }, onStatus) {
 
 /** @param {Status["findings"][number]} finding */
 function finding({ text, fix }) {
-  const parts = capitalize(fix)
-    .split("`")
-    .map((part, index) => (index % 2 ? h("code", {}, part) : part));
-  return h("li", {}, h("strong", {}, capitalize(text)), h("p", {}, ...parts));
+  return h("li", {}, h("strong", {}, ...withCode(capitalize(text))), h("p", {}, ...withCode(capitalize(fix))));
+}
+
+/** Marks up the commands between backticks. @param {string} text */
+function withCode(text) {
+  return text.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
 }
 
 /** @param {unknown} error @returns {Status["findings"][number]} */

@@ -15,6 +15,8 @@ const withoutReport = (server) => ({ ...server, state: "no_report", heartbeat_ag
 export function expireStatus(status) {
   return {
     ...status,
+    may_fail: "nothing",
+    may_fail_text: "nothing; the state of the servers is unknown",
     names: { ...status.names, leader: null },
     supernodes: status.supernodes.map(withoutReport),
     clusters: status.clusters.map((cluster) => expireReport({ ...cluster, report_age_millis: null })),
