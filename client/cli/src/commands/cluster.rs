@@ -5,7 +5,7 @@ use proto::error::ErrorCode;
 
 use crate::commands::cluster_links::{self, LinkArgs};
 use crate::commands::cluster_removal::{self, DrainArgs, RetireArgs};
-use crate::commands::node;
+use crate::commands::node::target;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
@@ -72,7 +72,7 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
         Verb::TransferLeader { group, member, dry_run } => {
             let connection = context.connection(None).await?;
             let found = match member {
-                Some(member) => node::find(context, &connection, &format!("{group}/{member}")).await?,
+                Some(member) => target::find(context, &connection, &format!("{group}/{member}")).await?,
                 None => next_leader(context, &connection, &group).await?,
             };
             found.execute(context, &connection, NodeOrder::Lead, dry_run, "the leader").await
@@ -83,15 +83,15 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
 async fn send_node_order(context: &Context, member: MemberArgs, order: NodeOrder, done: &str) -> Result<(), Failure> {
     let MemberArgs { group, member, dry_run } = member;
     let connection = context.connection(None).await?;
-    let found = node::find(context, &connection, &format!("{group}/{member}")).await?;
+    let found = target::find(context, &connection, &format!("{group}/{member}")).await?;
     found.execute(context, &connection, order, dry_run, done).await
 }
 
 /// Chooses a voter of `group` other than the leader. The request names this voter, so that a retried request transfers
 /// the leadership only once.
-async fn next_leader(context: &Context, connection: &Connection, group: &str) -> Result<node::NodeTarget, Failure> {
-    let members = node::members_of(node::wait_for_cluster_reports(context, connection).await?, group)?;
-    let can_lead = |found: &node::NodeTarget| {
+async fn next_leader(context: &Context, connection: &Connection, group: &str) -> Result<target::NodeTarget, Failure> {
+    let members = target::members_of(target::wait_for_cluster_reports(context, connection).await?, group)?;
+    let can_lead = |found: &target::NodeTarget| {
         let member = &found.node.member;
         let stays = [VotePolicy::Automatic, VotePolicy::Preferred].contains(&member.vote_policy);
         let is_ready = member.voter && member.replication == Replication::UpToDate && stays;
