@@ -177,12 +177,12 @@ impl Config {
     }
 
     /// The gateway's URL, without a trailing slash.
-    pub(crate) fn url(&self, machine: &str, bound_port: &str) -> String {
+    pub fn url(&self, machine: &str, bound_port: &str) -> String {
         self.origin(&self.public_url, &self.listen, machine, bound_port)
     }
 
     /// The S3 endpoint, without a trailing slash.
-    pub(crate) fn s3_url(&self, machine: &str, bound_port: &str) -> String {
+    pub fn s3_url(&self, machine: &str, bound_port: &str) -> String {
         self.origin(&self.s3.public_url, &self.s3.listen, machine, bound_port)
     }
 

@@ -172,3 +172,24 @@ fn certificates_are_renewed(installation: &Installation, ca: &str) {
     }
     assert_eq!(renew(&["--before", "30d"]), installation.processes.len());
 }
+
+#[test]
+fn doctor_reports_certificates_for_another_address_until_they_are_renewed() {
+    let mut installation = Installation::start_with_gateways(Shape { supernodes: 1, clusters: 1, nodes: 1 }, 1, &[]);
+    let data = installation.data().display().to_string();
+    let renew = |installation: &Installation, host: &str| {
+        for name in ["gateway-1", "alpha-1"] {
+            let identity = format!("{data}/{name}/identity");
+            installation.run(["cert", "renew", "--ca-dir", &format!("{data}/ca"), "--host", host, &identity]).ok();
+        }
+    };
+    renew(&installation, "127.0.0.2");
+    installation.restart("gateway-1", &[("DBFS__GATEWAY__TLS__ENABLED", "true")]);
+    installation.restart("alpha-1", &[("DBFS__CHUNKSERVER__KV__TLS", "true")]);
+    until("a store", || installation.run(["kv", "create", "cache", "--replicas", "1"]).code == 0);
+    until("a finding each for the console, S3 and Redis", || {
+        installation.run(["doctor"]).out.matches("cert renew --ca-dir CA_DIR --host 127.0.0.1").count() == 3
+    });
+    renew(&installation, "127.0.0.1");
+    until("the new certificates", || installation.run(["doctor"]).out.contains("match their addresses"));
+}

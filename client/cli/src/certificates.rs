@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use common::tls::{self, ALPN_CONTROL, Role, expiry_of};
 use futures::stream::{self, StreamExt};
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::TlsConnector;
 
 use crate::context::Context;
+use crate::first_contact::AcceptAnyCertificate;
 use crate::output::failure::Failure;
 use crate::output::human;
 use client::health::members;
@@ -47,6 +48,28 @@ pub async fn shown_certificate(
     time_max: Duration,
 ) -> Result<Vec<CertificateDer<'static>>, String> {
     let name = tls::expected_name(role).map_err(|error| error.to_string())?;
+    shake_hands(context, connector, address, name, time_max).await
+}
+
+/// Returns the certificate that `address` presents to clients of `name`, whoever issued it. Sends no data.
+pub async fn unverified_certificate(
+    context: &Context,
+    address: &str,
+    name: ServerName<'static>,
+) -> Result<CertificateDer<'static>, String> {
+    let verifier = Arc::new(AcceptAnyCertificate(tls::provider()));
+    let config = tls::client_builder().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    let chain = shake_hands(context, &TlsConnector::from(Arc::new(config)), address, name, ANSWER_MAX).await?;
+    chain.into_iter().next().ok_or_else(|| "the server presented no certificate".to_owned())
+}
+
+async fn shake_hands(
+    context: &Context,
+    connector: &TlsConnector,
+    address: &str,
+    name: ServerName<'static>,
+    time_max: Duration,
+) -> Result<Vec<CertificateDer<'static>>, String> {
     let connecting = async {
         let stream = context.seams.network.connect(address).await?;
         connector.connect(name, stream).await

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cli::certificates::SOON;
 use cli::output::human;
+use client::names::Report;
 use common::error::chain;
 use common::time::WallTime;
 use common::tls::{Identity, validity_in};
@@ -12,16 +13,49 @@ use server::certificate::PublicCertificate;
 
 use super::finding::{Finding, State};
 
-const RENEW: &str = "run `dbfs cert renew` on the machine with the CA, or get a new certificate from your own issuer";
 const ROTATE: &str = "replace the CA with `dbfs cert rotate`, or with your own issuer";
 const REPLACE: &str = "replace the file; the server reloads it within seconds";
 
-/// Checks the key, the certificate chain and the CAs of an identity.
-pub(super) fn check_identity(directory: &Path, now: WallTime) -> Vec<Finding> {
-    if let Err(error) = Identity::load(directory) {
-        return vec![Finding::problem(chain(&error), "`dbfs cert issue` writes a new identity")];
+/// How the certificate of a server is renewed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Renewal {
+    /// By `dbfs server`.
+    Automatic,
+    /// By the holder of an offline CA.
+    Manual,
+}
+
+impl Renewal {
+    pub(super) fn of_installation(report: &Report) -> Self {
+        if report.machines.is_empty() { Self::Manual } else { Self::Automatic }
     }
-    let mut findings = check_file(&directory.join("node.pem"), now, RENEW, ROTATE);
+
+    /// `dbfs server` keeps the configuration files of its processes below its data directory.
+    pub(super) fn of_config(file: &Path) -> Self {
+        let file = file.canonicalize().unwrap_or_default();
+        if file.ancestors().any(|above| above.join("server.json").is_file()) { Self::Automatic } else { Self::Manual }
+    }
+
+    pub(super) const fn fix(self) -> &'static str {
+        match self {
+            Self::Automatic => {
+                "`dbfs server` renews it within seconds while it reaches the supernodes; if it does not, read its \
+                 output on that machine, and check its `--address`"
+            }
+            Self::Manual => {
+                "run `dbfs cert renew` on the machine with the CA, or get a new certificate from your own issuer"
+            }
+        }
+    }
+}
+
+/// Checks the key, the certificate chain and the CAs of an identity.
+pub(super) fn check_identity(directory: &Path, renewal: Renewal, now: WallTime) -> Vec<Finding> {
+    if let Err(error) = Identity::load(directory) {
+        let fix = if renewal == Renewal::Manual { "`dbfs cert issue` writes a new identity" } else { renewal.fix() };
+        return vec![Finding::problem(chain(&error), fix)];
+    }
+    let mut findings = check_file(&directory.join("node.pem"), now, renewal.fix(), ROTATE);
     findings.extend(check_file(&directory.join("ca.pem"), now, ROTATE, ROTATE));
     if findings.iter().any(|finding| finding.state == State::Problem) {
         findings.retain(|finding| finding.state == State::Problem);
@@ -97,11 +131,11 @@ mod tests {
         authority.issue_with(&content, true, &own).unwrap();
         let public = |now| check_public("gateway.tls", &own.join("node.pem"), &own.join("node.key"), now);
         for (now, expected) in [(1, "is not valid until"), (20, ""), (100, "expires in"), (111, "expired on")] {
-            for text in [check_identity(&own, day(now)), public(day(now))].map(problems) {
+            for text in [check_identity(&own, Renewal::Manual, day(now)), public(day(now))].map(problems) {
                 assert!(text.contains(expected) && text.is_empty() == expected.is_empty(), "day {now}: {text}");
             }
         }
-        let late = problems(check_identity(&own, day(100_000)));
+        let late = problems(check_identity(&own, Renewal::Manual, day(100_000)));
         assert!(late.contains("ca.pem expired on") && late.contains("CA certificate 2 in"), "{late}");
         let other_key = scratch.path().join("ca.key");
         assert!(

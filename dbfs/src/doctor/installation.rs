@@ -1,6 +1,5 @@
 //! Checks an installation from a client: reads its status and connects to each server address.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use cli::certificates::{expires_soon, shown_certificate};
 use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::output::human;
-use client::health::{Health, Problem, members};
+use client::health::{Health, MayFail, Problem, members};
 use client::names::{DiskInfo, Durability, Installation, Member, Replication, Report};
 use common::address::is_loopback;
 use common::tls::{self, ALPN_BULK, ALPN_CONTROL};
@@ -16,8 +15,9 @@ use futures::future::join_all;
 use proto::error::ErrorCode;
 use tokio_rustls::TlsConnector;
 
+use super::certificates::Renewal;
 use super::finding::{Finding, State};
-use super::servers;
+use super::{endpoints, servers};
 
 /// How long a server may take to accept a connection.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -29,7 +29,13 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
     let connection = context.connection_without_quorum().await?;
     let report = connection.client.report().await?;
     let mut findings = check_report(&report);
-    let installation = report.installation;
+    findings.extend(endpoints::probe(context, &report).await);
+    let renewal = Renewal::of_installation(&report);
+    let excused = report.excused_processes();
+    let mut installation = report.installation;
+    let is_expected = |it: &Member| it.replication == Replication::UpToDate || !excused.contains(&it.name);
+    installation.names.members.retain(is_expected);
+    installation.clusters.iter_mut().for_each(|cluster| cluster.nodes.retain(|node| is_expected(&node.member)));
     let reaching = probe_servers(context, &target.ca_pem, &installation);
     let comparing = servers::compare(context, &target.ca_pem, &installation);
     let (reached, compared, keys) =
@@ -37,15 +43,18 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
     findings.extend(compared.into_iter().chain(keys));
     findings.extend(match reached.unreachable.is_empty() {
         true => {
-            vec![Finding::ok(format!("all {} addresses of the servers can be reached from here", reached.addresses))]
+            vec![Finding::ok(format!(
+                "all {} addresses of the running servers can be reached from here",
+                reached.addresses
+            ))]
         }
         false => {
-            let remedy = "check that the server is running, its `advertise` address, and any firewalls";
+            let remedy = "check that the server is running, the address that it advertises, and any firewalls";
             reached.unreachable.into_iter().map(|text| Finding::problem(text, remedy)).collect()
         }
     });
     let expiring = reached.expiring.into_iter();
-    findings.extend(expiring.map(|text| Finding::problem(text, "run `dbfs cert renew` on the machine with the CA")));
+    findings.extend(expiring.map(|text| Finding::problem(text, renewal.fix())));
     Ok(findings)
 }
 
@@ -71,20 +80,15 @@ fn check_report(report: &Report) -> Vec<Finding> {
     if installation.names.leader.is_none() {
         return found;
     }
-    found.push(check_quorum_margin("the supernodes", installation.names.members.iter()));
-    found.extend(check_voter_hosts("the supernodes", installation.names.members.iter()));
+    found.push(check_fault_tolerance(report));
+    found.extend(check_quorum_margin("the supernodes", installation.names.members.iter()));
     if installation.buckets_with_one_copy > 0 {
         let buckets = human::count(installation.buckets_with_one_copy, "bucket");
         let text = format!("{buckets} with a single copy of each file: the loss of one disk loses files");
         found.push(Finding::hint(text, "`dbfs bucket set NAME --copies 2` protects later uploads"));
     }
-    let mut hosts: BTreeSet<&str> = installation.names.members.iter().map(|member| member.host.as_str()).collect();
     for cluster in &installation.clusters {
-        found.push(check_quorum_margin(
-            &format!("cluster {}", cluster.name),
-            cluster.nodes.iter().map(|node| &node.member),
-        ));
-        found.extend(check_voter_hosts(
+        found.extend(check_quorum_margin(
             &format!("cluster {}", cluster.name),
             cluster.nodes.iter().map(|node| &node.member),
         ));
@@ -95,22 +99,37 @@ fn check_report(report: &Report) -> Vec<Finding> {
         ));
         let disks = cluster.nodes.iter().flat_map(|node| node.disks.iter().map(|disk| (&node.member.name, disk)));
         found.extend(disks.filter_map(|(node, disk)| check_disk(node, disk)));
-        hosts.extend(cluster.nodes.iter().map(|node| node.member.host.as_str()));
     }
-    if hosts.len() > 1 {
-        found.extend(members(installation).filter(|(member, _)| is_loopback(&member.control)).map(|(member, _)| {
+    let is_remote = |local: &Member, other: &Member| {
+        !other.host.is_empty() && other.host != local.host && !is_loopback(&other.control)
+    };
+    for (member, _) in members(installation).filter(|(member, _)| is_loopback(&member.control)) {
+        if members(installation).any(|(other, _)| is_remote(member, other)) {
             let text = format!("{} advertises {}, which only its own machine can reach", member.name, member.control);
-            Finding::problem(text, "set `advertise` in its configuration to an address that the others can reach")
-        }));
+            let setting = if report.machines.is_empty() { "`advertise`" } else { "`dbfs server --address`" };
+            found.push(Finding::problem(text, format!("set {setting} to an address that the others can reach")));
+        }
     }
     found
 }
 
-/// Reports how many more voter failures a group can tolerate.
-fn check_quorum_margin<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Finding {
+/// A small installation is a hint. A fault that lowers the tolerance is reported as a separate problem.
+fn check_fault_tolerance(report: &Report) -> Finding {
+    let mut tolerance = report.fault_tolerance();
+    let advice = std::mem::take(&mut tolerance.advice);
+    let text = format!("may fail: {tolerance}");
+    match advice.as_str() {
+        _ if tolerance.may_fail >= MayFail::Machine => Finding::ok(text),
+        "" => Finding::hint(text, "see \"What may fail\" in docs/operate/nodes-and-disks.md"),
+        advice => Finding::hint(text, advice),
+    }
+}
+
+/// Reports how many more voter failures a group can tolerate. [`check_fault_tolerance`] covers a single voter.
+fn check_quorum_margin<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Option<Finding> {
     let voters: Vec<_> = members.filter(|member| member.voter).collect();
     let answering = voters.iter().filter(|member| member.replication == Replication::UpToDate).count();
-    match answering.checked_sub(voters.len() / 2 + 1) {
+    Some(match answering.checked_sub(voters.len() / 2 + 1) {
         None => Finding::problem(
             format!("{answering} of {} voters of {group} answer: no majority", voters.len()),
             "start the other voters; their data is still on disk",
@@ -119,49 +138,17 @@ fn check_quorum_margin<'a>(group: &str, members: impl Iterator<Item = &'a Member
             format!("{answering} of {} voters of {group} answer: another failure would lose the quorum", voters.len()),
             "start, reconnect or replace the other voters; `dbfs node ls` lists them",
         ),
-        Some(0) => Finding::hint(
-            format!("{group} has a single voter: if it fails, the group is unavailable"),
-            "run three voters",
-        ),
+        Some(0) => return None,
         Some(more) => Finding::ok(format!("{group} can lose {more} more of the voters")),
-    }
-}
-
-/// Reports a group that runs on two machines, and so loses its quorum with one of them. With more machines that is
-/// avoidable, and the status reports it.
-fn check_voter_hosts<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Option<Finding> {
-    let members: Vec<&Member> = members.collect();
-    let hosts: BTreeSet<&str> = members.iter().map(|member| member.host.as_str()).collect();
-    let voters = members.iter().filter(|member| member.voter).count();
-    let voters_on = |host: &str| members.iter().filter(|member| member.voter && member.host == host).count();
-    let (there, host) = hosts.iter().map(|host| (voters_on(host), host)).max()?;
-    (hosts.len() == 2 && there > 1 && there * 2 >= voters).then(|| {
-        let text =
-            format!("{there} of {voters} voters of {group} are on host {host}: its failure would lose the quorum");
-        Finding::hint(text, "add a member on a third machine")
     })
 }
 
-/// Reports whether the copies of each chunk are on different machines. `durability` describes new uploads, and
-/// `misplaced_chunks` describes stored chunks. The check passes only if both show that the copies are spread. Returns
-/// `None` if chunks are misplaced, because another check reports that problem.
+/// Confirms that the copies of each chunk are on different machines. `durability` describes new uploads, and
+/// `misplaced_chunks` describes stored chunks. [`check_fault_tolerance`] reports the opposite case.
 fn check_replica_spread(name: &str, durability: Durability, misplaced_chunks: Option<u64>) -> Option<Finding> {
     let zones = if durability.zones > 1 { "zones" } else { "machines" };
-    Some(match misplaced_chunks {
-        _ if durability.copies < 2 => {
-            Finding::hint(format!("cluster {name} guarantees only one copy of each chunk"), "add nodes")
-        }
-        _ if durability.hosts < 2 => Finding::hint(
-            format!("all copies of a chunk of cluster {name} are on one machine"),
-            "run nodes on at least two machines; if they already are, give each machine its own `host`",
-        ),
-        None => Finding::hint(
-            format!("cluster {name} has not checked the placement of its stored chunks yet"),
-            "check again later; upgrade any servers that are older than this command",
-        ),
-        Some(0) => Finding::ok(format!("the copies of a chunk of cluster {name} are on different {zones}")),
-        Some(_) => return None,
-    })
+    (durability.hosts > 1 && misplaced_chunks == Some(0))
+        .then(|| Finding::ok(format!("the copies of a chunk of cluster {name} are on different {zones}")))
 }
 
 fn check_disk(node: &str, disk: &DiskInfo) -> Option<Finding> {
@@ -237,16 +224,7 @@ mod tests {
     fn spread_check_passes_only_if_no_chunk_is_misplaced() {
         let durability = Durability { copies: 2, reduced: false, hosts: 2, zones: 2 };
         let state = |misplaced| check_replica_spread("alpha", durability, misplaced).map(|finding| finding.state);
-        assert_eq!([Some(0), None, Some(5)].map(state), [Some(State::Ok), Some(State::Hint), None]);
-    }
-
-    #[test]
-    fn quorum_that_depends_on_one_of_several_hosts_is_reported() {
-        let is_reported = |hosts: [&str; 3]| {
-            let members = hosts.map(|host| Member { host: host.to_owned(), ..voter(1, Replication::UpToDate) });
-            check_voter_hosts("a group", members.iter()).is_some()
-        };
-        assert_eq!([["a", "a", "b"], ["a", "b", "c"], ["a", "a", "a"]].map(is_reported), [true, false, false]);
+        assert_eq!([Some(0), None, Some(5)].map(state), [Some(State::Ok), None, None]);
     }
 
     #[test]
@@ -254,11 +232,11 @@ mod tests {
         use Replication::{Silent, UpToDate};
         let state = |members: &[Replication]| {
             let members: Vec<_> = (1..).zip(members).map(|(at, replication)| voter(at, *replication)).collect();
-            check_quorum_margin("a group", members.iter()).state
+            check_quorum_margin("a group", members.iter()).map(|finding| finding.state)
         };
-        assert_eq!(state(&[UpToDate, UpToDate, UpToDate]), State::Ok);
-        assert_eq!(state(&[UpToDate, UpToDate, Silent]), State::Problem);
-        assert_eq!(state(&[UpToDate, Silent, Silent]), State::Problem);
-        assert_eq!(state(&[UpToDate]), State::Hint);
+        assert_eq!(state(&[UpToDate, UpToDate, UpToDate]), Some(State::Ok));
+        assert_eq!(state(&[UpToDate, UpToDate, Silent]), Some(State::Problem));
+        assert_eq!(state(&[UpToDate, Silent, Silent]), Some(State::Problem));
+        assert_eq!(state(&[UpToDate]), None);
     }
 }

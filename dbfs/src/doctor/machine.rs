@@ -21,7 +21,8 @@ use proto::error::ErrorCode;
 use rustix::fs::{FsWord, statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
 
-use super::certificates::{check_identity, check_public};
+use super::certificates::{Renewal, check_identity, check_public};
+use super::endpoints;
 use super::finding::Finding;
 use super::ports::{self, Port};
 use crate::config::{self, Config};
@@ -51,6 +52,13 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     let mut findings = super::encryption::check_keys(context, &config).await;
     let (mut places, mut peers, now) = (Vec::new(), Vec::new(), context.seams.clock.wall());
     let Config { supernode, chunkserver, gateway, metrics, .. } = config;
+    let identities = [&supernode.identity_dir, &chunkserver.identity_dir, &gateway.identity_dir];
+    if identities.into_iter().chain([&supernode.data_dir, &chunkserver.data_dir]).all(|it| it.as_os_str().is_empty()) {
+        let fix = "set them; for `dbfs server`, check the files PROCESS/config.yaml in its data directory instead";
+        findings.push(Finding::problem("the file describes no server: it has no `data_dir` or `identity_dir`", fix));
+        return Ok(findings);
+    }
+    let renewal = Renewal::of_config(file);
     // The ports of each server, and the directory of its Raft group.
     let mut servers = Vec::new();
     let port = |key, address: &String| Port { key, address: address.clone() };
@@ -58,7 +66,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     if is_supernode {
         let valid = supernode.validate().map_err(|error| chain(&error));
         findings.push(check_config("supernode", valid));
-        findings.extend(check_identity(&supernode.identity_dir, now));
+        findings.extend(check_identity(&supernode.identity_dir, renewal, now));
         servers.push((
             vec![port("listen", &supernode.listen), port("metrics.listen", &metrics.listen)],
             supernode.data_dir.clone(),
@@ -72,20 +80,17 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     }
     let is_gateway = gateway != gateway::Config::default();
     if is_gateway {
-        findings.extend(check_gateway(&gateway, &metrics.listen, now));
+        findings.extend(check_gateway(&gateway, &metrics.listen, renewal, now));
         peers.extend(gateway.supernodes);
     }
     if !chunkserver.data_dir.as_os_str().is_empty() || !(is_supernode || is_gateway) {
         let valid = chunkserver.validate().map_err(|error| chain(&error));
         findings.push(check_config("chunkserver", valid));
-        findings.extend(check_identity(&chunkserver.identity_dir, now));
-        if chunkserver.kv.tls {
-            findings.extend(check_public(
-                "chunkserver.kv",
-                &chunkserver.kv.certificate_file,
-                &chunkserver.kv.key_file,
-                now,
-            ));
+        findings.extend(check_identity(&chunkserver.identity_dir, renewal, now));
+        let kv = &chunkserver.kv;
+        if kv.tls {
+            findings.extend(check_public("chunkserver.kv", &kv.certificate_file, &kv.key_file, now));
+            findings.extend(endpoints::check_node(&chunkserver, renewal));
         }
         let (control, data) = (&chunkserver.listen.control, &chunkserver.listen.data);
         let own = vec![
@@ -119,16 +124,17 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     Ok(findings)
 }
 
-fn check_gateway(config: &gateway::Config, metrics: &str, now: WallTime) -> Vec<Finding> {
+fn check_gateway(config: &gateway::Config, metrics: &str, renewal: Renewal, now: WallTime) -> Vec<Finding> {
     let valid = config.validate().map_err(|error| chain(&error));
     let mut findings = vec![check_config("gateway", valid)];
-    findings.extend(check_identity(&config.identity_dir, now));
+    findings.extend(check_identity(&config.identity_dir, renewal, now));
     if certificate_in(&config.identity_dir).is_ok_and(|own| !peer_has_role(Some(&[own]), &Role::Gateway)) {
         let fix = "`dbfs cert issue --gateway` writes a new identity";
         findings.push(Finding::problem("the certificate was not issued for a gateway", fix));
     }
     if config.tls.enabled {
         findings.extend(check_public("gateway.tls", &config.tls.certificate_file, &config.tls.key_file, now));
+        findings.extend(endpoints::check_gateway(config, &config::host(), renewal));
     }
     let port = |key, address: &str| Port { key, address: address.to_owned() };
     let own = [port("listen", &config.listen), port("s3.listen", &config.s3.listen), port("metrics.listen", metrics)];

@@ -3,6 +3,7 @@
 
 mod certificates;
 mod encryption;
+mod endpoints;
 mod finding;
 mod installation;
 mod machine;
@@ -23,8 +24,8 @@ use proto::error::ErrorCode;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Without --config, checks the installation that you are logged in to: health, remaining fault tolerance, whether \
-copies are on different machines, disks, certificates that expire within 30 days, and whether every server is \
-reachable. It also compares the versions, feature levels and clocks of the servers.
+copies are on different machines, disks, certificates that expire within 30 days or do not match their address, and \
+whether every server is reachable. It also compares the versions, feature levels and clocks of the servers.
 
 With --config, checks this machine and the certificates for that server, whether or not the server is running.
 
