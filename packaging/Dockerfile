@@ -1,6 +1,6 @@
-# The DBFS image, which contains only a static binary, CA certificates for S3 tiers and an empty /tmp.
-# Build it from the repository root:
+# The DBFS image: a static binary and the few files of image/files. Build it from the repository root:
 #   docker build --file packaging/Dockerfile --tag dbfs .
+# Podman also needs `--format docker`, because OCI images have no health check.
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /source
 COPY . .
@@ -8,14 +8,19 @@ COPY . .
 ENV RUSTFLAGS="-C target-feature=+crt-static"
 RUN target=$(rustc -vV | sed -n 's/^host: //p') \
     && cargo build --locked --profile dist --bin dbfs --target "$target" \
-    && mv "target/$target/dist/dbfs" /dbfs \
-    && install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt \
-    && install -d -m 1777 /image/tmp
+    && packaging/image/files "target/$target/dist/dbfs" /image
 
+# image/config.json repeats this stage for `cargo xtask release`. A test compares the two images.
 FROM scratch
-# The client keeps long file lists in /tmp. It is copied with its parent, because only then does it keep its mode.
-COPY --from=build /image/ /
-COPY --from=build /dbfs /usr/bin/dbfs
-ENV PATH=/usr/bin
+# Directories are copied with their parent, because only then do they keep their modes.
+COPY --from=build /image/root/ /
+COPY --from=build --chown=10001:10001 /image/user/ /
+ENV PATH=/usr/bin DBFS_SERVER_DATA=/data
 USER 10001:10001
+VOLUME /data
+# The console and S3.
+EXPOSE 7080 7090
+# Disable this check in a container that runs another command. Kubernetes ignores it.
+HEALTHCHECK --interval=5s --timeout=10s --start-period=60s --retries=3 CMD ["/usr/bin/dbfs", "server", "--check"]
 ENTRYPOINT ["/usr/bin/dbfs"]
+CMD ["server"]

@@ -1,12 +1,14 @@
 # An installation of ten containers on this machine: three supernodes, two clusters of three nodes, and a gateway. In
-# this directory: ./setup.sh once, then `docker compose up --detach`. See docs/install/containers.md.
+# this directory: ./setup.sh once, then `docker compose up --detach`. See docs/install/compose.md.
 name: dbfs
 
 x-process: &process
   image: dbfs
   user: ${DBFS_USER:?run ./setup.sh first}
   read_only: true
-  tmpfs: [/tmp]
+  # The image's volume /data and its health check are only for `dbfs server`.
+  tmpfs: [/tmp, /data]
+  healthcheck: {disable: true}
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped

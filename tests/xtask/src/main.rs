@@ -1,6 +1,7 @@
 //! `cargo xtask tidy` checks the style rules that can be automated, and checks that the generated code matches the
 //! `.proto` files. It changes no files. It prints every finding, and fails if there are any. `cargo xtask generate`
 //! regenerates the code. `cargo xtask soak` runs the tests that take too long for `cargo test`.
+//! `cargo xtask release` builds the files of a release.
 
 #[cfg(test)]
 mod compatibility;
@@ -11,6 +12,7 @@ mod generate;
 mod imports;
 mod layers;
 mod links;
+mod release;
 mod rules;
 mod services;
 mod shapes;
@@ -26,9 +28,10 @@ fn main() -> ExitCode {
     match std::env::args().nth(1).as_deref() {
         Some("tidy") => tidy(root),
         Some("generate") => generate(root),
-        Some("soak") => soak(root),
+        Some("soak") => report("soak", soak::run(root, std::env::args().skip(2))),
+        Some("release") => report("release", release::run(root, std::env::args().skip(2))),
         _ => {
-            eprintln!("usage: cargo xtask tidy | generate | soak");
+            eprintln!("usage: cargo xtask tidy | generate | soak | release");
             ExitCode::from(2)
         }
     }
@@ -52,11 +55,11 @@ fn generate(root: &Path) -> ExitCode {
     }
 }
 
-fn soak(root: &Path) -> ExitCode {
-    match soak::run(root, std::env::args().skip(2)) {
+fn report(task: &str, result: anyhow::Result<()>) -> ExitCode {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("soak: {error:#}");
+            eprintln!("{task}: {error:#}");
             ExitCode::FAILURE
         }
     }

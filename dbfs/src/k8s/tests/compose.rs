@@ -80,6 +80,7 @@ fn the_containers_form_three_groups_with_one_founder_each() {
     let file = packaging.join(text(&compose["configs"]["dbfs"]["file"]));
     let mut groups: BTreeMap<String, Vec<Member>> = BTreeMap::new();
     for (name, service) in compose["services"].as_object().unwrap() {
+        assert_eq!(service["healthcheck"]["disable"], true, "{name}: the image's check is for `dbfs server`");
         if name != "gateway" {
             let member = member(name, service, &file);
             groups.entry(member.group.clone()).or_default().push(member);

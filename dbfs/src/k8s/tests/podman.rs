@@ -83,9 +83,9 @@ impl Podman {
         let whole = fs::read_to_string(repository().join("packaging/Dockerfile")).unwrap();
         let last = &whole[whole.rfind("\nFROM ").unwrap()..];
         let context = tempfile::tempdir().unwrap();
-        fs::copy(program, context.path().join("dbfs")).unwrap();
-        fs::create_dir_all(context.path().join("image/tmp")).unwrap();
-        let first = "FROM scratch AS build\nCOPY dbfs /dbfs\nCOPY image /image";
+        let mut files = Command::new(repository().join("packaging/image/files"));
+        assert!(files.arg(program).arg(context.path().join("image")).status().unwrap().success());
+        let first = "FROM scratch AS build\nCOPY image /image";
         fs::write(context.path().join("Dockerfile"), format!("{first}{last}")).unwrap();
         self.run(&["build", "--isolation=chroot", "--layers=false", "--tag", IMAGE, context.path().to_str().unwrap()]);
     }
