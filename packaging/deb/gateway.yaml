@@ -1,5 +1,5 @@
 # The configuration of dbfs-gateway@gateway, which serves a single-machine installation at http://127.0.0.1:7080.
-# /usr/share/doc/dbfs/docs/install/linux.md says how to start it. `dbfs config-defaults` explains every key.
+# /usr/share/doc/dbfs/docs/install/systemd-units.md says how to start it. `dbfs config-defaults` explains every key.
 gateway:
   name: gateway
   listen: 127.0.0.1:7080

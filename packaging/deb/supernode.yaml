@@ -1,5 +1,5 @@
 # The configuration of dbfs-supernode@supernode, the only supernode of a single-machine installation.
-# /usr/share/doc/dbfs/docs/install/linux.md says how to start it, and how to install DBFS on several machines.
+# /usr/share/doc/dbfs/docs/install/systemd-units.md says how to start it, and how to install DBFS on several machines.
 # `dbfs config-defaults` explains every key.
 supernode:
   name: supernode

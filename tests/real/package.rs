@@ -12,6 +12,8 @@ use tempfile::TempDir;
 /// The highest `systemd-analyze security` exposure allowed for the units, times 10. This limit is documented in
 /// docs/install/linux.md.
 const EXPOSURE_MAX: &str = "12";
+const SERVER_UNITS: [&str; 4] =
+    ["dbfs-server.service", "dbfs-supernode@.service", "dbfs-chunkserver@.service", "dbfs-gateway@.service"];
 
 fn run(command: &mut Command) -> Output {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
@@ -89,9 +91,20 @@ fn install_and_purge_keep_user_data() {
     assert!(!root.join("usr/bin/dbfs").exists());
     assert_eq!(fs::read_to_string(configuration.join("a1.yaml")).unwrap(), "chunkserver:");
 
+    let of_service = [
+        "etc/default/dbfs-server",
+        "etc/systemd/system/dbfs-server.service.d/disk-1.conf",
+        "etc/systemd/system/multi-user.target.wants/dbfs-server.service",
+    ]
+    .map(|file| root.join(file));
+    for file in &of_service {
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(file, "").unwrap();
+    }
     let said = dpkg(&root, "--purge", Path::new("dbfs"));
     assert!(said.contains("/var/lib/dbfs is not empty, and stays"), "{said}");
     assert!(!configuration.exists());
+    assert_eq!(of_service.iter().find(|file| file.exists()), None);
     assert_eq!(fs::read_to_string(data.join("segment")).unwrap(), "a file");
 }
 
@@ -111,7 +124,7 @@ fn lintian_finds_nothing() {
 #[test]
 fn units_restart_slowly_without_limit_and_reload_without_procps() {
     let units = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("packaging/systemd");
-    for unit in ["dbfs-supernode@.service", "dbfs-chunkserver@.service", "dbfs-gateway@.service"] {
+    for unit in SERVER_UNITS {
         let text = fs::read_to_string(units.join(unit)).unwrap();
         let (general, service) = text.split_once("[Service]").unwrap();
         let setting = |key: &str| service.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
@@ -129,11 +142,21 @@ fn units_stay_below_the_exposure_threshold() {
         return;
     }
     let units = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("packaging/systemd");
-    for unit in ["dbfs-supernode@.service", "dbfs-chunkserver@.service", "dbfs-gateway@.service"] {
+    for unit in SERVER_UNITS {
         let mut command = Command::new("systemd-analyze");
         command.args(["security", "--offline=true", "--threshold", EXPOSURE_MAX]).arg(units.join(unit));
         let complaints = String::from_utf8(run(&mut command).stderr).unwrap();
         assert_eq!(complaints, "", "{unit}");
+    }
+}
+
+#[test]
+fn server_unit_has_every_setting_of_the_chunkserver_sandbox() {
+    let server = include_str!("../../packaging/systemd/dbfs-server.service");
+    let (_, sandbox) =
+        include_str!("../../packaging/systemd/dbfs-chunkserver@.service").split_once("# Sandbox").unwrap();
+    for setting in sandbox.lines().skip(1) {
+        assert!(server.lines().any(|line| line == setting), "{setting}");
     }
 }
 
