@@ -1,14 +1,14 @@
-//! Runs `docs/install/linux.md` on machines simulated by namespaces (`machines.sh`). Each machine installs the package
-//! of this build and runs the commands of the package's systemd units. The test then switches one machine off, and
-//! finally does a rolling restart under load.
+//! Runs the pages that install the package, on machines simulated by namespaces (`machines.sh`). Each machine installs
+//! the package of this build and runs the commands of the package's systemd units.
 
 use dbfs_tests::{Shape, Unavailable, dbfs_binary, skip, skip_unavailable};
 
-use super::page::{Block, Command, blocks};
+use super::page::{Command, runnable_blocks};
 use super::shell::Shell;
 use super::{PageRunner, read, root};
 
-pub(super) const PAGE: &str = "docs/install/linux.md";
+pub(super) const LINUX: &str = "docs/install/linux.md";
+pub(super) const UNITS: &str = "docs/install/systemd-units.md";
 
 /// A command prefix that creates new namespaces. All processes in the namespaces exit when the command exits.
 const ISOLATED: [&str; 6] = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
@@ -17,22 +17,44 @@ const PROGRAMS: &str = "ip nsenter setpriv hostname dpkg dpkg-shlibdeps strip sy
 const LOAD: &str = "dbfs upload holiday.mp4 /admin/load.mp4 && dbfs cat /admin/load.mp4 | cmp - holiday.mp4";
 
 #[test]
+fn one_command_per_machine_installs_three_machines() {
+    // The first machine runs seven processes until the third has joined.
+    let Some(mut site) = Site::create(LINUX, 15) else { return };
+    let [install, first, invite, join, status, store] = site.blocks();
+    for n in 1..=3 {
+        site.run(&format!("create_machine {n}"));
+        site.run_block_on(n, &install);
+    }
+    site.refuse(1, "sudo -u dbfs dbfs server --service", "error[E_DENIED]: only root ...");
+    site.refuse(1, "DBFS__LOG__LEVEL=debug dbfs server --service", "error[E_USAGE]: DBFS__LOG__LEVEL is set, ...");
+    site.run("export DBFS_BUCKETS=first");
+    site.run_block_on(1, &first);
+    site.run("unset DBFS_BUCKETS");
+    site.run(&on_machine(1, "dbfs ls /first"));
+    for n in 2..=3 {
+        site.run_block_on(1, &invite);
+        site.run(&on_machine(1, r#"(umask 077; dbfs invite --json | grep -oP '"token": "\K[^"]+' > token)"#));
+        site.run_block_on(n, &join);
+    }
+    site.run_block_on(1, &status);
+    site.run("cp $MACHINES/1/var/lib/dbfs/server/{ca.pem,admin.password} .");
+    site.run_block(&store, str::to_owned);
+
+    // The user dbfs cannot reach this disk. That shows only after the service has stopped.
+    site.refuse(3, "mkdir -m 700 /srv/private; dbfs server --service --disk /srv/private/disk", "error[... denied ...");
+    site.wait_for(&on_machine(3, "dbfs server --check --data /var/lib/dbfs/server"), "");
+    site.run(&on_machine(3, "umask 077; dbfs server --service --disk /srv/more/disk3"));
+    site.wait_for("dbfs status", "... machine3-disk-3 live ...");
+    site.run("test $(ls $MACHINES/3/etc/systemd/system/dbfs-server.service.d | wc -l) = 3");
+    site.read_back("holiday.mp4");
+}
+
+/// Also switches one machine off, and does a rolling restart under load.
+#[test]
 #[ignore = "soak"]
 fn the_package_serves_from_three_machines_and_from_one() {
-    if !can_create_machines() {
-        return skip(&format!(
-            "{PAGE} needs root, network namespaces and these programs: {PROGRAMS}; with them, run: \
-             cargo test -p dbfs --test real pages::machines -- --ignored"
-        ));
-    }
-    let commands = |block| match block {
-        Block::Run(commands) => commands,
-        Block::Left(reason) => panic!("{reason}"),
-    };
-    let all: Vec<Vec<Command>> = blocks(&read(PAGE)).into_iter().map(commands).collect();
-    let [build, install, identities, copy, configure, start, store, renew, start_alone, store_alone] =
-        all.try_into().unwrap();
-    let mut site = Site::create(&build[0]);
+    let Some(mut site) = Site::create(UNITS, Shape::ONE_CLUSTER.processes()) else { return };
+    let [install, identities, copy, configure, start, store, renew, start_alone, store_alone] = site.blocks();
 
     site.run_block(&identities, str::to_owned);
     for n in 1..=3 {
@@ -67,10 +89,6 @@ fn the_package_serves_from_three_machines_and_from_one() {
     for block in [install, start_alone, store_alone] {
         site.run_block_on(4, &block);
     }
-    skip_unavailable(
-        Unavailable::RunningSystemd,
-        &format!("{PAGE}: systemd does not run here, so the servers ran without its sandbox and its journal"),
-    );
 }
 
 fn can_create_machines() -> bool {
@@ -88,33 +106,57 @@ fn on_machine(n: u32, text: &str) -> String {
 }
 
 /// The machines, and the operator's shell in their network.
-struct Site(PageRunner);
+struct Site {
+    page: &'static str,
+    reader: PageRunner,
+}
 
 impl Site {
-    /// Creates the network and a file to store. Then packages the binary under test with the page's `build` command.
-    fn create(build: &Command) -> Self {
-        let mut site =
-            Self(PageRunner { shell: Shell::open_in(&ISOLATED, Shape::ONE_CLUSTER.processes()), replaced: Vec::new() });
-        let (root, program) = (root().display().to_string(), dbfs_binary().display().to_string());
+    /// Creates the network, a file to store and the package of the binary under test. `None` if the test is skipped.
+    fn create(page: &'static str, servers: u32) -> Option<Self> {
+        if !can_create_machines() {
+            skip(&format!(
+                "{page} needs root, network namespaces and these programs: {PROGRAMS}; with them, run: \
+                 cargo test -p dbfs --test real pages::machines -- --include-ignored"
+            ));
+            return None;
+        }
+        skip_unavailable(
+            Unavailable::RunningSystemd,
+            &format!("{page}: systemd does not run here, so the servers run without its sandbox and its journal"),
+        );
+        let replaced = vec![("amd64".to_owned(), "*".to_owned())];
+        let mut site = Self { page, reader: PageRunner { shell: Shell::open_in(&ISOLATED, servers), replaced } };
+        let root = root().display().to_string();
+        let program = dbfs_binary().display().to_string();
         site.run(&format!("umask 022 && . '{root}/tests/real/pages/machines.sh' && create_network"));
         site.run("head -c 1000000 /dev/urandom > holiday.mp4");
-        site.run(&format!("DPKG_DEB_COMPRESSOR_TYPE=none '{root}'/{} '{program}' $PWD/built", build.text));
-        site.run(&format!("mv built/*.deb $(basename {})", build.shown.trim()));
-        site
+        site.run(&format!("DPKG_DEB_COMPRESSOR_TYPE=none '{root}/packaging/deb/build' '{program}' $PWD"));
+        Some(site)
+    }
+
+    fn blocks<const COUNT: usize>(&self) -> [Vec<Command>; COUNT] {
+        runnable_blocks(&read(self.page))
+    }
+
+    /// Runs a command on machine `n` that must fail and print `shown`.
+    fn refuse(&mut self, n: u32, text: &str, shown: &str) {
+        self.reader.run_command(self.page, Command { text: on_machine(n, text), shown: shown.to_owned() });
     }
 
     fn run(&mut self, text: &str) {
-        self.0.run_command(PAGE, Command::silent(text.to_owned()));
+        self.reader.run_command(self.page, Command::silent(text.to_owned()));
     }
 
     /// Repeats a command until it succeeds and prints `shown`.
     fn wait_for(&mut self, text: &str, shown: &str) {
-        self.0.run_command(PAGE, Command { text: format!("{text} # after a few seconds"), shown: shown.to_owned() });
+        self.reader
+            .run_command(self.page, Command { text: format!("{text} # after a few seconds"), shown: shown.to_owned() });
     }
 
     fn run_block(&mut self, block: &[Command], adapt: impl Fn(&str) -> String) {
         for command in block.iter().filter(|command| !command.text.starts_with("journalctl")) {
-            self.0.run_command(PAGE, Command { text: adapt(&command.text), shown: command.shown.clone() });
+            self.reader.run_command(self.page, Command { text: adapt(&command.text), shown: command.shown.clone() });
         }
     }
 
@@ -146,7 +188,8 @@ impl Drop for Site {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let mut tail = std::process::Command::new("sh");
-            tail.args(["-c", "tail -n 30 machines/*/units/*.log"]).current_dir(self.0.shell.home());
+            tail.args(["-c", "tail -n 30 machines/*/units/*.log machines/*/var/lib/dbfs/server/logs/*"])
+                .current_dir(self.reader.shell.home());
             println!("{}", String::from_utf8_lossy(&tail.output().map(|ran| ran.stdout).unwrap_or_default()));
         }
     }

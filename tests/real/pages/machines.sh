@@ -1,8 +1,8 @@
-# Machines for the commands of docs/install/linux.md, with stand-ins for apt, ssh, sudo and systemctl.
+# Machines for the commands of the install pages, with stand-ins for apt, ssh, sudo and systemctl.
 #
 # `machines.rs` reads this file into a shell that has namespaces of its own for the network, mounts and processes, so
 # that everything ends with that shell. Machine N has the address 10.0.0.N, a host name, and the files below $MACHINES/N
-# as its /etc and /var/lib. All machines share the working directory.
+# as its /etc, /srv and /var/lib. All machines share the working directory.
 
 export MACHINES=$HOME/machines PATH=$PATH:/usr/sbin:/sbin
 
@@ -16,15 +16,19 @@ create_network() (
 create_machine() ( # N
   set -e
   root=$MACHINES/$1
-  mkdir -p "$root"/{etc,usr/bin,home,units,var/lib/dpkg/{info,updates}}
+  mkdir -p "$root"/{etc,srv,usr/bin/systemd/system,home,units,var/lib/dpkg/{info,updates}}
   touch "$root/var/lib/dpkg/status"
   echo 'root:x:0:0::/:/bin/sh' > "$root/etc/passwd"
   echo 'root:x:0:' > "$root/etc/group"
+  # `dbfs server --service` looks for /run/systemd/system, and runs systemctl as a program.
+  printf '#!/bin/bash -e\nsystemctl "$@"\n' > "$root/usr/bin/systemctl"
+  chmod +x "$root/usr/bin/systemctl"
   # This process keeps the namespaces. The user dbfs cannot enter $HOME, so the installed program appears in /run.
   read -r keeper < <(unshare --net --mount --uts sh -ec "
     hostname machine$1
     mount -n --bind $root/usr/bin /run
     mount -n --bind $root/var/lib /var/lib
+    mount -n --bind $root/srv /srv
     mount -n --bind $root/etc /etc
     echo \$\$
     exec sleep infinity")
@@ -32,6 +36,7 @@ create_machine() ( # N
   ip link add name "port$1" type veth peer name eth0 netns "$keeper"
   ip link set "port$1" master switch up
   on "$1" "ip link set lo up; ip address add 10.0.0.$1/24 dev eth0; ip link set eth0 up"
+  on "$1" "ip route add default via 10.0.0.100"
 )
 
 on() { # N COMMANDS
@@ -60,13 +65,18 @@ sudo() {
 
 apt() { dpkg --root "$ROOT" --force-script-chrootless --force-depends --force-unsafe-io --log=/dev/null "--$1" "$2"; }
 
-systemctl() { # enable --now | start | restart, UNIT...
+systemctl() { # VERB [FLAG]... UNIT...
   local unit
+  case "$*" in
+    show*LoadState*) setting "${!#}" ExecStart > /dev/null && echo loaded || echo not-found; return ;;
+    show*ActiveState*) is_active "${!#}" && echo active || echo inactive; return ;;
+  esac
   for unit in "${@:2}"; do
     case "$1 $unit" in
-      "enable --now") continue ;;
+      *" --now" | *" --no-block") continue ;;
       enable*) echo "$unit" >> "$ROOT/enabled" ;;
       restart*) stop_unit "$unit" TERM ;;
+      stop*) stop_unit "$unit" TERM; continue ;;
       start*) ;;
       *) return 1 ;;
     esac
@@ -74,13 +84,18 @@ systemctl() { # enable --now | start | restart, UNIT...
   done
 }
 
+is_active() { # UNIT
+  [ -e "$ROOT/units/$1.pid" ] && [ -e "/proc/$(< "$ROOT/units/$1.pid")" ]
+}
+
 setting() { # UNIT KEY
-  sed -n "s/%i/${1#*@}/g; s/^$2=//p" "$ROOT/usr/lib/systemd/system/${1%@*}@.service"
+  sed -n "s/%i/${1#*@}/g; s/^$2=//p" "$ROOT/usr/lib/systemd/system/${1/@*/@.service}"
 }
 
 # Runs the command of the installed unit as its user. The sandbox of systemd is not applied.
 start_unit() (
-  test -e "$(setting "$1" ConditionPathExists)"
+  condition=$(setting "$1" ConditionPathExists)
+  test -e "${condition:-/}"
   command=$(setting "$1" ExecStart)
   umask "$(setting "$1" UMask)"
   cd /
@@ -98,4 +113,4 @@ stop_unit() { # UNIT SIGNAL
   while [ -e "/proc/$pid" ]; do sleep 0.1; done
 }
 
-export -f sudo apt systemctl setting start_unit stop_unit
+export -f sudo apt systemctl is_active setting start_unit stop_unit

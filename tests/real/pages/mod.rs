@@ -4,6 +4,7 @@
 //! marked.
 
 mod consistency;
+mod container;
 mod machines;
 mod page;
 mod shell;
@@ -79,7 +80,7 @@ const DIRECTORIES: [&str; 6] = [".", "docs", "docs/install", "docs/internals", "
 
 /// Pages whose commands are not run, with the reason.
 const NOT_RUN: [(&str, &str); 5] = [
-    ("docs/install/containers.md", "needs Docker or Podman, and builds a release"),
+    ("docs/install/compose.md", "needs Docker Compose, and builds a release"),
     ("docs/contributing.md", "builds and tests the sources"),
     ("docs/install/kubernetes.md", "needs a Kubernetes cluster"),
     ("docs/performance.md", "takes hours, and needs root for the other file system"),
@@ -276,7 +277,9 @@ fn every_page_with_commands_is_run_or_says_why_not() {
             ERASURE,
             TIER,
             ALERTS,
-            machines::PAGE,
+            container::PAGE,
+            machines::LINUX,
+            machines::UNITS,
         ])
         .chain(NOT_RUN.map(|(page, _)| page))
         .collect();

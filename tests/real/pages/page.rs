@@ -44,6 +44,18 @@ pub(super) fn blocks(page: &str) -> Vec<Block> {
     blocks
 }
 
+/// The blocks of a page, for a test that runs each in its own way.
+///
+/// # Panics
+/// The page has another number of blocks, or one that is not run.
+pub(super) fn runnable_blocks<const COUNT: usize>(page: &str) -> [Vec<Command>; COUNT] {
+    let commands = |block| match block {
+        Block::Run(commands) => commands,
+        Block::Left(reason) => panic!("{reason}"),
+    };
+    blocks(page).into_iter().map(commands).collect::<Vec<_>>().try_into().unwrap()
+}
+
 /// Removes the section that has the second-level heading `heading`.
 pub(super) fn without_section(page: &str, heading: &str) -> String {
     let sections = page.split("\n## ").filter(|section| section.lines().next() != Some(heading));
