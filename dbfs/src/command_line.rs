@@ -9,7 +9,7 @@ use cli::options::{Options, is_dry_run};
 use cli::output::failure::{Exit, Failure};
 
 use crate::{
-    backup, bench, cert, cluster, completion, debug, demo, doctor, encryption, guesses, help, k8s, local, man,
+    backup, bench, cert, cluster, completion, debug, demo, doctor, encryption, guesses, help, k8s, local, machine, man,
     monitoring, mount, node, role, salvage,
 };
 
@@ -25,6 +25,7 @@ use crate::{
     after_help = "\
 Getting started:
   dbfs up                    start a local installation
+  dbfs server                run this machine as a server for others
   dbfs upload FILE /admin/   store a file
   dbfs demo                  watch DBFS survive node failures
 
@@ -51,6 +52,7 @@ pub(crate) enum Command {
     Cluster(cluster::Args),
     Node(node::Args),
     Backup(backup::Args),
+    Server(machine::args::Args),
     Up(local::up::Args),
     Down(local::down::Args),
     Demo(demo::Args),
@@ -85,7 +87,12 @@ impl Command {
         self.is_server()
             || matches!(
                 self,
-                Command::Up(_) | Command::Down(_) | Command::Demo(_) | Command::Cert(_) | Command::Mount(_)
+                Command::Server(_)
+                    | Command::Up(_)
+                    | Command::Down(_)
+                    | Command::Demo(_)
+                    | Command::Cert(_)
+                    | Command::Mount(_)
             )
     }
 
@@ -93,6 +100,14 @@ impl Command {
     pub(crate) const fn runs_until_signal(&self) -> bool {
         match self {
             Command::Up(args) => !args.detaches(),
+            other => other.reloads_on_hangup(),
+        }
+    }
+
+    /// Whether SIGHUP reloads certificates instead of ending the command.
+    pub(crate) const fn reloads_on_hangup(&self) -> bool {
+        match self {
+            Command::Server(args) => args.supervises(),
             other => other.is_server(),
         }
     }
@@ -102,7 +117,8 @@ impl Command {
         match self {
             Command::Client(command) => Some(cli::grace(command)),
             Command::Bench(_) | Command::Salvage(_) => Some(cli::TRANSFER_GRACE),
-            Command::Up(_)
+            Command::Server(_)
+            | Command::Up(_)
             | Command::Demo(_)
             | Command::Mount(_)
             | Command::Supernode(_)

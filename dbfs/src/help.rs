@@ -56,8 +56,10 @@ const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Servers",
         &[
+            "server",
             "up",
             "down",
+            "invite",
             "supernode",
             "chunkserver",
             "gateway",

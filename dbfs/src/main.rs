@@ -28,6 +28,7 @@ mod debug;
 mod demo;
 mod doctor;
 mod local;
+mod machine;
 mod man;
 mod mount;
 mod node;
@@ -91,7 +92,7 @@ fn main() -> ExitCode {
     let work = runtime.spawn({
         let context = Arc::clone(&context);
         async move {
-            let hangup = if line.command.is_server() {
+            let hangup = if line.command.reloads_on_hangup() {
                 signals::Hangup::Reload(context.reload.clone())
             } else {
                 signals::Hangup::End
@@ -184,6 +185,7 @@ async fn run(context: &Context, line: CommandLine, hurry: &Shutdown) -> Result<(
         Command::Supernode(args) => role::supernode(context, args).await,
         Command::Chunkserver(args) => role::chunkserver(context, args).await,
         Command::Gateway(args) => role::gateway(context, args).await,
+        Command::Server(args) => Box::pin(machine::command::run(context, args)).await,
         Command::Up(args) => run_interruptible(context, grace, Box::pin(local::up::run(context, args))).await,
         Command::Down(args) => run_interruptible(context, grace, local::down::run(context, args)).await,
         Command::Demo(args) => run_interruptible(context, grace, demo::run(context, args)).await,

@@ -62,6 +62,7 @@ mod s3;
 mod salvage;
 mod search;
 mod second_group;
+mod server;
 mod settings;
 mod shared_cache;
 mod sharing;

@@ -13,11 +13,11 @@ use common::time::WallTime;
 use proto::error::ErrorCode;
 
 use crate::context::Context;
-use crate::options::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
+use crate::options::{ACCESS_KEY_ID, SECRET_ACCESS_KEY, SERVER_DATA, SERVICE_DATA_DIR, server_profiles};
 use crate::output::failure::{Exit, Failure};
 use client::chunks_at_once;
 use client::names::Login;
-use client::profile::{Profile, Profiles};
+use client::profile::{Profile, Profiles, Store};
 use client::{Client, Limits, Settings};
 use proto::trace::TraceParent;
 
@@ -94,7 +94,7 @@ impl Context {
 
     /// Returns the profile `wanted`, or the default profile. An unreadable profile file is not an error if no profile
     /// is named and the options and environment provide all settings.
-    fn profile(&self, wanted: Option<&str>) -> Result<Option<(String, Profile)>, Failure> {
+    pub(crate) fn profile(&self, wanted: Option<&str>) -> Result<Option<(String, Profile)>, Failure> {
         let found = self.environment.profiles().and_then(|store| {
             let profiles = store.load()?;
             let chosen = profiles.choose(wanted)?;
@@ -105,8 +105,25 @@ impl Context {
         let says_all = !self.options.endpoints.is_empty() && self.options.ca.is_some() && says_who;
         match found {
             Err(_) if says_all && wanted.is_none() => Ok(None),
-            found => found,
+            found @ Ok(Some(_)) => found,
+            found => self.server_profile(wanted).map_or(found, |profile| Ok(Some(profile))),
         }
+    }
+
+    /// The profile of this machine's `dbfs server`, for a user who can read it and has chosen no other installation.
+    fn server_profile(&self, wanted: Option<&str>) -> Option<(String, Profile)> {
+        let has_profiles =
+            |store: Store| store.path().exists() && !store.load().is_ok_and(|all| all.profiles.is_empty());
+        if !self.options.endpoints.is_empty() || wanted.is_none() && self.environment.profiles().is_ok_and(has_profiles)
+        {
+            return None;
+        }
+        // A script that isolates its profiles must not reach the system's installation by accident.
+        let service = self.environment.get("XDG_CONFIG_HOME").is_none().then_some(SERVICE_DATA_DIR);
+        let data_dir = self.environment.get(SERVER_DATA).or(service)?;
+        let profiles = server_profiles(data_dir.as_ref()).load().ok()?;
+        let (name, profile) = profiles.choose(wanted).ok()??;
+        Some((name.to_owned(), profile.clone()))
     }
 
     pub async fn connect(&self, target: &Target, token: Option<String>) -> Result<Client, Failure> {

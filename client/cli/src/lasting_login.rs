@@ -28,7 +28,8 @@ impl Context {
             return Box::pin(async {});
         }
         let profile = self.stored_profile(&connection);
-        if self.password(profile.as_ref()).is_none() {
+        let is_renewed_by_server = profile.as_ref().is_some_and(|profile| profile.data_dir.is_some());
+        if self.password(profile.as_ref()).is_none() && !is_renewed_by_server {
             let expires = profile.as_ref().and_then(|profile| profile.token_expires);
             let when = expires.map(|time| format!(" at {}", human::date(time))).unwrap_or_default();
             self.console.warn(&format!("your login expires{when}, unless you repeat `dbfs login`: {ADVICE}"));
@@ -74,8 +75,8 @@ impl Context {
         if self.environment.value("DBFS_USER").is_some() && self.environment.password().is_some() {
             return None;
         }
-        let mut all = self.environment.profiles().ok()?.load().ok()?;
-        all.profiles.remove(connection.profile.as_ref()?).filter(|profile| profile.user == connection.user)
+        let (_, profile) = self.profile(Some(connection.profile.as_deref()?)).ok()??;
+        Some(profile).filter(|profile| profile.user == connection.user)
     }
 
     fn password(&self, profile: Option<&Profile>) -> Option<Secret> {

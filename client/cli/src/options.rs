@@ -108,6 +108,16 @@ pub fn is_dry_run(matches: &clap::ArgMatches) -> bool {
         || matches.subcommand().is_some_and(|(_, below)| is_dry_run(below))
 }
 
+/// The variable that names the data directory of `dbfs server`.
+pub const SERVER_DATA: &str = "DBFS_SERVER_DATA";
+/// The data directory of the system service.
+pub const SERVICE_DATA_DIR: &str = "/var/lib/dbfs/server";
+
+/// The administrator's profile that `dbfs server` keeps in `data_dir`.
+pub fn server_profiles(data_dir: &std::path::Path) -> Store {
+    Store::in_config_home(&data_dir.join("client"))
+}
+
 fn parse_bandwidth(text: &str) -> Result<ByteCount, String> {
     let rate: ByteCount = text.parse().map_err(|error| format!("{error}"))?;
     if rate < BYTES_PER_SECOND_MIN {

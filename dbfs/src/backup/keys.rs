@@ -10,7 +10,7 @@ use crate::local::encrypt::configured_source;
 use crate::local::layout::InstallationDir;
 
 /// Returns the keys in `file` if it is given. Otherwise returns the keys of the profile's installation, if that
-/// installation is encrypted and was created by `dbfs up`.
+/// installation is encrypted and was created by `dbfs up` or `dbfs server`.
 pub(super) async fn load(context: &Context, file: Option<&Path>) -> Result<Option<MasterKeys>, Failure> {
     if let Some(file) = file {
         return Ok(Some(MasterKeys::read_file(file)?));

@@ -17,10 +17,10 @@ use serde_json::json;
 
 use crate::cert::identity::open_authority;
 use crate::config::Config;
-use crate::local::layout::{Durability, InstallationDir, Size, connected_installation, voters_setting};
+use crate::local::layout::{Durability, InstallationDir, Size, absolute, connected_installation, voters_setting};
 use crate::local::provision::{create_cluster, create_for_server, write_config};
 use crate::local::{clusters, encrypt};
-use crate::node::new_server::{CONTROL_PORT, KeyArgs, NewNode, absolute, check_absent, check_identity, issue_identity};
+use crate::node::new_server::{CONTROL_PORT, KeyArgs, NewNode, check_absent, check_identity, issue_identity};
 
 const NODES_DEFAULT: u32 = 3;
 /// The first data port of nodes that share a host. The usual port would collide with their control ports.

@@ -9,6 +9,7 @@ use common::encryption::MasterKeys;
 use proto::error::ErrorCode;
 
 use super::layout::{InstallationDir, Kind, Plan};
+use super::process::RunningProcesses;
 use crate::config::{self, Config};
 use crate::encryption::key_file;
 use crate::encryption::source::KeySource;
@@ -16,8 +17,12 @@ use crate::node::disk_list;
 
 /// The source of the master keys of the first supernode, if it has one.
 pub(crate) fn configured_source(context: &Context, home: &InstallationDir) -> Option<KeySource> {
-    let first = home.plan().ok()??.supernodes.into_iter().next()?;
-    let config = config::load(&home.config(&first.name), &context.environment, &[]).ok()?;
+    let name = match home.plan().ok()? {
+        Some(plan) => plan.supernodes.into_iter().next()?.name,
+        // All processes of `dbfs server` have the same keys.
+        None => RunningProcesses::load(&home.running_file()).processes.into_keys().next()?,
+    };
+    let config = config::load(&home.config(&name), &context.environment, &[]).ok()?;
     Some(config.encryption).filter(KeySource::is_set)
 }
 

@@ -108,21 +108,33 @@ impl LocalProcesses {
     /// Starts the process `name`. If `found` is set, the process starts as the founder of its group, unless its
     /// directory already belongs to a group.
     pub(crate) fn start(&mut self, name: &str, kind: Kind<'_>, found: bool) -> Result<(), Failure> {
+        let role = match kind {
+            Kind::Supernode => "supernode",
+            Kind::Chunkserver(_) => "chunkserver",
+            Kind::Gateway => "gateway",
+        };
+        self.start_role(name, role, found, Some(threads_per_runtime()))
+    }
+
+    /// Runs the command `role` as the process `name`. `threads` limits its main runtime.
+    pub(crate) fn start_role(
+        &mut self,
+        name: &str,
+        role: &str,
+        found: bool,
+        threads: Option<u32>,
+    ) -> Result<(), Failure> {
         let fail = |error: std::io::Error| Failure::of(ErrorCode::Process, format!("cannot start {name}: {error}"));
         let log_path = self.home.log(name);
         let log = open_log(&log_path).map_err(fail)?;
         let mut command = Command::new(own_program());
-        command.arg0(own_name()).arg(match kind {
-            Kind::Supernode => "supernode",
-            Kind::Chunkserver(_) => "chunkserver",
-            Kind::Gateway => "gateway",
-        });
+        command.arg0(own_name()).arg(role);
         command.arg("--config").arg(self.home.config(name)).arg("--lifeline").arg("--log").arg(log_path);
         if found {
             command.arg("--found");
         }
-        if std::env::var_os(RUNTIME_THREADS).is_none() {
-            command.env(RUNTIME_THREADS, threads_per_runtime().to_string());
+        if let Some(threads) = threads.filter(|_| std::env::var_os(RUNTIME_THREADS).is_none()) {
+            command.env(RUNTIME_THREADS, threads.to_string());
         }
         // Use a separate process group, so that Ctrl-C reaches only this process, which then stops its children
         // gracefully.
@@ -167,6 +179,13 @@ impl LocalProcesses {
 
     pub(crate) fn is_running(&self, name: &str) -> bool {
         self.running.processes.contains_key(name)
+    }
+
+    /// Sends `signal` to the process `name` if it runs, and does not wait.
+    pub(crate) fn signal(&self, name: &str, signal: Signal) {
+        if let Some(process) = self.running.processes.get(name) {
+            process.signal(signal);
+        }
     }
 
     /// Sends SIGKILL to the process `name`, to simulate a power cut.

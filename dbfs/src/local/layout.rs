@@ -430,6 +430,16 @@ impl InstallationDir {
         }
     }
 
+    /// Restores a damaged or missing plan file from `plan`, which was read from the copy. Returns a warning if so.
+    pub(super) fn repair_plan(&self, plan: &Plan) -> Option<String> {
+        if matches!(read_plan(&self.plan_file()), Ok(Some(_))) {
+            return None;
+        }
+        let result =
+            self.save(plan).map_or_else(|failure| failure.message, |()| "restored it from its copy".to_owned());
+        Some(format!("{} was damaged or missing; {result}", self.plan_file().display()))
+    }
+
     /// Persists the plan and a copy of it: nothing can be started without this file.
     pub(crate) fn save(&self, plan: &Plan) -> Result<(), Failure> {
         for path in [self.plan_copy(), self.plan_file()] {
@@ -474,11 +484,14 @@ pub(crate) fn connected_installation(context: &Context) -> Option<InstallationDi
     target.supernodes.iter().any(|address| plan.addresses().contains(&address.as_str())).then_some(home)
 }
 
+pub(crate) fn absolute(path: &Path) -> Result<PathBuf, Failure> {
+    std::path::absolute(path).map_err(|error| Failure::local("cannot use", path, &error))
+}
+
 /// The directory that the user named, or the default directory.
 pub(crate) fn installation_dir(context: &Context, named: Option<PathBuf>) -> Result<InstallationDir, Failure> {
     if let Some(directory) = named {
-        let whole = std::path::absolute(&directory);
-        return whole.map(InstallationDir::new).map_err(|error| Failure::local("cannot use", &directory, &error));
+        return absolute(&directory).map(InstallationDir::new);
     }
     let base = context.environment.xdg("XDG_DATA_HOME", ".local/share").ok_or_else(|| {
         Failure::of(ErrorCode::NoHome, "neither HOME nor XDG_DATA_HOME is set").hint("pass a directory with --data")

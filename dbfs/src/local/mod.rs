@@ -14,9 +14,10 @@ mod ports;
 pub(crate) mod provision;
 
 pub(crate) mod launch;
+pub(crate) mod probe;
 pub(crate) mod process;
-mod ready;
-mod restarts;
+pub(crate) mod ready;
+pub(crate) mod restarts;
 mod running_up;
 mod s3_ports;
 mod start_status;

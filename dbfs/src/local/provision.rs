@@ -224,7 +224,15 @@ pub(crate) fn write_config(path: &Path, heading: &str, config: &Config) -> Resul
     let text = format!(
         "# {heading}\n# Missing keys have their defaults: `dbfs config-defaults` lists and explains every key.\n{text}"
     );
-    write_durably(path, text.as_bytes(), 0o600).map_err(fail)
+    write_if_changed(path, text.as_bytes(), 0o600)
+}
+
+/// Skips the write if nothing has changed, so that servers also start on a full disk.
+pub(crate) fn write_if_changed(path: &Path, content: &[u8], mode: u32) -> Result<(), Failure> {
+    if std::fs::read(path).is_ok_and(|stored| stored == content) {
+        return Ok(());
+    }
+    write_durably(path, content, mode).map_err(|error| Failure::local("cannot write", path, &error))
 }
 
 /// The keys of `config` whose values are not the defaults.

@@ -12,6 +12,7 @@ use proto::error::ErrorCode;
 
 use super::launch::{ExitedProcess, LocalProcesses};
 use super::layout::{Cluster, InstallationDir, Kind, Plan, Process, voters};
+use super::probe::check_ready;
 use super::start_status::{Row, StartStatus};
 
 /// The longest wait for readiness. After it, the start fails unless the installation can already serve requests.
@@ -125,7 +126,8 @@ pub(crate) async fn wait(
                 Some((client, login)) if !led.is_empty() || login.is_none() => {
                     Ok(Readiness { client, login, missing, waiting, led })
                 }
-                _ => Err(cannot_serve(&missing, &waiting)),
+                _ if missing.is_empty() => Err(not_ready(context, plan, &waiting).await),
+                _ => Err(cannot_serve(&missing)),
             };
         }
         tokio::select! {
@@ -187,11 +189,18 @@ fn with_missing(mut rows: Vec<Row>, missing: &[ExitedProcess]) -> Vec<Row> {
     rows
 }
 
-fn cannot_serve(missing: &[ExitedProcess], waiting: &[String]) -> Failure {
-    if missing.is_empty() {
-        let message = format!("not ready after {} s: {}", READY_TIMEOUT.as_secs(), waiting.join(", "));
-        return Failure::of(ErrorCode::Start, message);
+/// Asks each process why it is not ready.
+async fn not_ready(context: &Context, plan: &Plan, waiting: &[String]) -> Failure {
+    let mut lines = vec![format!("not ready after {} s: {}", READY_TIMEOUT.as_secs(), waiting.join(", "))];
+    for (process, ..) in plan.processes() {
+        if let Err(reason) = check_ready(context, &process.metrics).await {
+            lines.push(format!("  {}: {reason}", process.name));
+        }
     }
+    Failure::of(ErrorCode::Start, lines.join("\n"))
+}
+
+fn cannot_serve(missing: &[ExitedProcess]) -> Failure {
     // A server reports why it exited in its last log lines: `error[CODE]: ...`.
     let each: Vec<String> = missing.iter().map(ExitedProcess::to_string).collect();
     Failure::of(ErrorCode::ChildEnded, format!("the installation cannot serve requests: {}", each.join("\n")))

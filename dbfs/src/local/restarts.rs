@@ -12,7 +12,7 @@ pub(super) const RESTARTS_WINDOW: Duration = Duration::from_secs(60);
 
 /// Tracks restarts for each process separately, so that a crash-looping process does not delay the others.
 #[derive(Debug, Default)]
-pub(super) struct Restarts(BTreeMap<String, Record>);
+pub(crate) struct Restarts(BTreeMap<String, Record>);
 
 #[derive(Debug, Default)]
 struct Record {
@@ -24,7 +24,7 @@ struct Record {
 
 impl Restarts {
     /// Records that the process `name` ended at `now`. Returns whether it is restarted at once.
-    pub(super) fn record_exit(&mut self, name: &str, now: Instant) -> bool {
+    pub(crate) fn record_exit(&mut self, name: &str, now: Instant) -> bool {
         let record = self.0.entry(name.to_owned()).or_default();
         record.at.retain(|at| now.since(*at) < RESTARTS_WINDOW);
         let lasts = record.at.len() < RESTARTS_MAX;
@@ -33,7 +33,7 @@ impl Restarts {
     }
 
     /// Records that the process `name` could not be started at `now`; the next try is one window later.
-    pub(super) fn record_start_failure(&mut self, name: String, now: Instant) {
+    pub(crate) fn record_start_failure(&mut self, name: String, now: Instant) {
         self.0.entry(name).or_default().due = Some(now + RESTARTS_WINDOW);
     }
 
@@ -45,7 +45,7 @@ impl Restarts {
     }
 
     /// Whether the process `name` is due at `now`. If so, this records a restart.
-    pub(super) fn take_due(&mut self, name: &str, now: Instant) -> bool {
+    pub(crate) fn take_due(&mut self, name: &str, now: Instant) -> bool {
         let Some(record) = self.0.get_mut(name) else {
             return false;
         };

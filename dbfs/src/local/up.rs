@@ -107,6 +107,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         return start_missing(context, &home, existing.as_ref()).await;
     };
+    if let Some(warning) = existing.as_ref().and_then(|plan| home.repair_plan(plan)) {
+        context.console.warn(&warning);
+    }
     let mut plan = match existing {
         Some(plan) => s3_ports::add_missing(context, &home, gateways::extend(context, &home, plan, args.gateways)?),
         None => {

@@ -24,6 +24,7 @@ use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::disk_list;
+use crate::machine::disk_change::MachineDisk;
 use crate::{config, role};
 
 /// How long the node may take to open a disk, or to report its disks.
@@ -33,10 +34,12 @@ const POLL_PERIOD: Duration = Duration::from_millis(500);
 /// Adds, removes and replaces the disks of a running node.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Run this on the node's machine, as a user who can write its configuration file and its data_dir. `add` and `remove` \
-edit store.directories in that file. None of these commands deletes data on a disk.
+Run this on the disk's machine, as the server's user or as root. Without --config, it changes the disks of \
+`dbfs server`. With --config, `add` and `remove` edit store.directories in that file. None of these commands deletes \
+data on a disk.
 
-Example:
+Examples:
+  dbfs node disk replace /srv/d2
   dbfs node disk add /disks/3 --config /etc/dbfs/config.yaml")]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -50,7 +53,7 @@ enum Verb {
         #[command(flatten)]
         target: Target,
         /// Maximum space to use. Default: the whole file system
-        #[arg(long, value_name = "SIZE")]
+        #[arg(long, value_name = "SIZE", requires = "config")]
         capacity: Option<ByteCount>,
     },
     /// Drains a disk and waits until it can be unmounted (admin)
@@ -63,9 +66,12 @@ enum Verb {
 struct Target {
     /// The directory of the disk
     path: PathBuf,
-    /// The configuration file of the node
+    /// The configuration file of a node that does not run under `dbfs server`
     #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    config: Option<PathBuf>,
+    /// The data directory of `dbfs server`, if it is not found automatically
+    #[arg(long, value_name = "DIR", conflicts_with = "config")]
+    data: Option<PathBuf>,
     /// Print what would be done
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -75,6 +81,7 @@ struct Target {
 struct DiskChange<'a> {
     context: &'a Context,
     target: &'a Target,
+    config: &'a Path,
     node: chunkserver::Config,
     mounts: Mounts,
     /// The directory as written in the configuration, or its absolute path if it is not configured.
@@ -84,11 +91,20 @@ struct DiskChange<'a> {
 
 pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (Verb::Add { target, .. } | Verb::Remove(target) | Verb::Replace(target)) = &args.verb;
-    let change = DiskChange::prepare(context, target)?;
-    let done = match args.verb {
-        Verb::Add { capacity, .. } => change.add(capacity).await.map(|()| "added"),
-        Verb::Remove(_) => change.remove().await.map(|()| "removed"),
-        Verb::Replace(_) => change.replace().await.map(|()| "replaced"),
+    let done = if let Some(config) = &target.config {
+        let change = DiskChange::prepare(context, target, config)?;
+        match args.verb {
+            Verb::Add { capacity, .. } => change.add(capacity).await.map(|()| "added"),
+            Verb::Remove(_) => change.remove().await.map(|()| "removed"),
+            Verb::Replace(_) => change.replace().await.map(|()| "replaced"),
+        }
+    } else {
+        let disk = MachineDisk::new(context, target.data.as_deref(), &target.path, target.dry_run)?;
+        match args.verb {
+            Verb::Add { .. } => disk.add().await.map(|()| "added"),
+            Verb::Remove(_) => disk.remove().await.map(|()| "removed"),
+            Verb::Replace(_) => disk.replace().await.map(|()| "replaced"),
+        }
     };
     let path = target.path.display().to_string();
     let done = done.map_err(|failure| failure.at(&path))?;
@@ -101,8 +117,8 @@ fn is_same_path(one: &Path, other: &Path) -> bool {
 }
 
 impl<'a> DiskChange<'a> {
-    fn prepare(context: &'a Context, target: &'a Target) -> Result<Self, Failure> {
-        let node = config::load(&target.config, &context.environment, &[])?.chunkserver;
+    fn prepare(context: &'a Context, target: &'a Target, config: &'a Path) -> Result<Self, Failure> {
+        let node = config::load(config, &context.environment, &[])?.chunkserver;
         std::fs::read_dir(&node.data_dir).map_err(|error| {
             let failure = Failure::local("cannot read the data_dir", &node.data_dir, &error);
             failure.hint("run the command on the machine of the node, as its user or as root")
@@ -111,7 +127,7 @@ impl<'a> DiskChange<'a> {
             std::path::absolute(&target.path).map_err(|error| Failure::local("cannot use", &target.path, &error))?;
         let entry = node.store.directories.iter().find(|entry| is_same_path(&entry.path, &given));
         let (is_configured, path) = (entry.is_some(), entry.map_or(given, |entry| entry.path.clone()));
-        Ok(Self { context, target, mounts: Mounts::new(node.mounts_dir()), node, path, is_configured })
+        Ok(Self { context, target, config, mounts: Mounts::new(node.mounts_dir()), node, path, is_configured })
     }
 
     async fn add(&self, capacity_bytes: Option<ByteCount>) -> Result<(), Failure> {
@@ -208,7 +224,7 @@ impl<'a> DiskChange<'a> {
 
     /// Returns the text of the configuration file with `change` applied to its list of disks.
     fn edit(&self, change: impl FnOnce(&mut Vec<DirectoryConfig>)) -> Result<String, Failure> {
-        let (file, mut store) = (&self.target.config, self.node.store.clone());
+        let (file, mut store) = (self.config, self.node.store.clone());
         change(&mut store.directories);
         if store.directories.is_empty() {
             let failure = Failure::of(ErrorCode::Config, "this is the only disk of the node");
@@ -224,7 +240,7 @@ impl<'a> DiskChange<'a> {
     }
 
     fn write(&self, text: &str) -> Result<(), Failure> {
-        let file = &self.target.config;
+        let file = self.config;
         disk_list::write(file, text).map_err(|error| Failure::local("cannot write", file, &error))
     }
 

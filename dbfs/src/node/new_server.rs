@@ -14,6 +14,7 @@ use proto::error::ErrorCode;
 use crate::cert;
 use crate::config::Config;
 use crate::encryption::source::KeySource;
+use crate::local::layout::absolute;
 
 pub(crate) const CONTROL_PORT: u16 = 7101;
 const DATA_PORT: u16 = 7102;
@@ -99,10 +100,6 @@ impl NewNode<'_> {
         own.store.directories = disks.into_iter().map(entry).collect::<Result<_, Failure>>()?;
         Ok(config)
     }
-}
-
-pub(crate) fn absolute(path: &Path) -> Result<PathBuf, Failure> {
-    std::path::absolute(path).map_err(|error| Failure::local("cannot use", path, &error))
 }
 
 pub(super) fn address(host: &str, port: u16) -> String {

@@ -1,0 +1,179 @@
+//! Joins a machine to an installation.
+//!
+//! Invariant: the token, the clock and the ports in both directions are checked before anything changes. The token is
+//! used only once the machine's key is durable, so that the same command can finish an interrupted join.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cli::connection::Target;
+use cli::context::Context;
+use cli::output::failure::{Exit, Failure};
+use client::Client;
+use client::machines::{JoinRequest, JoinToken, MachineKey, Membership, ServerRole};
+use common::tls;
+use futures::future::join_all;
+use futures::stream::{FuturesOrdered, StreamExt};
+use proto::error::ErrorCode;
+use proto::server::v1::InspectRequest;
+use proto::server::v1::server_client::ServerClient;
+
+use super::address::{self, parse_host};
+use super::configs::Settings;
+use super::ports::{Ports, SUPERNODE_SLOTS};
+use super::record::{Record, endpoint};
+
+/// How often the ports of other machines are tried. A machine that has just failed still counts as live.
+const PEER_ATTEMPTS: u32 = 3;
+const PEER_PAUSE: Duration = Duration::from_secs(2);
+
+/// The machine that `--join` names.
+pub(super) struct Seed {
+    host: String,
+    ports: Ports,
+}
+
+impl Seed {
+    pub(super) fn parse(text: &str) -> Result<Self, Failure> {
+        if let Ok(host) = parse_host(text) {
+            return Ok(Self { host, ports: Ports::default() });
+        }
+        let invalid = || Failure::usage(format!("--join '{text}' is not HOST or HOST:PORT"));
+        let (host, port) = common::address::parse(text.trim()).map_err(|_| invalid())?;
+        Ok(Self { host: parse_host(host).map_err(|_| invalid())?, ports: Ports(port) })
+    }
+
+    /// Adds the machine's first supernode and node to the addresses in `record`, until the next check-in.
+    pub(super) fn add_to(&self, record: &mut Record) {
+        record.other_supernodes.insert(0, endpoint(&self.host, self.ports.supernode(0)));
+        record.other_nodes.insert(0, endpoint(&self.host, self.ports.node_control(0)));
+    }
+
+    /// The address of a supernode that accepts connections. The first one may have lost its disk.
+    async fn find_supernode(&self, context: &Context) -> Result<String, Failure> {
+        let slots = if self.ports == Ports::default() { SUPERNODE_SLOTS } else { 1 };
+        let probe = |address: String| async move { address::probe(context, &address).await.map(|()| address) };
+        let mut probes = FuturesOrdered::new();
+        for slot in 0..slots {
+            probes.push_back(probe(endpoint(&self.host, self.ports.supernode(slot))));
+        }
+        let mut first_cause = None;
+        while let Some(result) = probes.next().await {
+            match result {
+                Ok(address) => return Ok(address),
+                Err(cause) => first_cause = first_cause.or(Some(cause)),
+            }
+        }
+        let hint = format!("check that `dbfs server` runs on {}, and {}", self.host, self.ports.firewall_hint());
+        Err(unreachable(first_cause.unwrap_or_default()).hint(hint))
+    }
+}
+
+fn unreachable(cause: String) -> Failure {
+    Failure::new(Exit::Unavailable, ErrorCode::Unreachable, cause)
+}
+
+pub(super) fn digest_of(token: &JoinToken) -> String {
+    blake3::hash(token.to_string().as_bytes()).to_hex().to_string()
+}
+
+pub(super) fn request(record: &Record, settings: &Settings, key: &MachineKey) -> JoinRequest {
+    JoinRequest {
+        key: key.clone(),
+        name: record.name.clone(),
+        address: record.address.clone(),
+        hosts: settings.hosts(record),
+        disks: record.disks.len() as u32,
+        check_only: false,
+        ports: Vec::new(),
+    }
+}
+
+/// A connection to the installation that issued a token.
+pub(super) struct Inviter {
+    pub(super) client: Client,
+    /// The address of the supernode that answered.
+    pub(super) supernode: String,
+    ca_pem: String,
+    token: JoinToken,
+}
+
+impl Inviter {
+    pub(super) async fn connect(context: &Context, seed: &Seed, token: JoinToken) -> Result<Self, Failure> {
+        let supernode = seed.find_supernode(context).await?;
+        let ca_pem = cli::first_contact::pinned_ca(context, &supernode, &token).await?;
+        let client = context
+            .connect(&Target { supernodes: vec![supernode.clone()], ca_pem: ca_pem.clone(), profile: None }, None)
+            .await?;
+        Ok(Self { client, supernode, ca_pem, token })
+    }
+
+    /// Fails if the installation is encrypted. A supernode without a key would store its names in plain text.
+    pub(super) async fn check_unencrypted(&self, context: &Context) -> Result<(), Failure> {
+        let failed = |cause: String| unreachable(format!("cannot query {}: {cause}", self.supernode));
+        let config = Arc::new(tls::client_config(&self.ca_pem, tls::ALPN_CONTROL)?);
+        let channel = proto::control::connect(&context.seams.network, &self.supernode, &tls::Role::Supernode, config);
+        let mut server = ServerClient::new(channel.map_err(|error| failed(error.to_string()))?);
+        let reply = server.inspect(InspectRequest {}).await.map_err(|status| failed(status.message().to_owned()))?;
+        if reply.get_ref().master_key_id.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::of(ErrorCode::Config, "the installation is encrypted, but this machine has no master key")
+            .hint("copy the key file, and name it as encryption.key_file in the file of --config"))
+    }
+
+    /// Checks the token and the clock, and that this machine reaches all live servers. Fills in `record` as a join
+    /// would.
+    pub(super) async fn check(
+        &self,
+        context: &Context,
+        record: &mut Record,
+        request: JoinRequest,
+    ) -> Result<(), Failure> {
+        let request = JoinRequest { check_only: true, ..request };
+        let mut attempts = 1;
+        loop {
+            let membership = self.client.join_machine(&self.token, &request).await?;
+            let mut probes = Vec::new();
+            for peer in membership.peers.iter().filter(|peer| peer.live) {
+                for address in [&peer.control, &peer.data].into_iter().filter(|address| !address.is_empty()) {
+                    probes.push(address::probe(context, address));
+                }
+            }
+            let Some(cause) = join_all(probes).await.into_iter().find_map(Result::err) else {
+                self.adopt(record, &membership);
+                return Ok(());
+            };
+            if attempts == PEER_ATTEMPTS {
+                return Err(unreachable(cause).hint(record.ports.firewall_hint()));
+            }
+            attempts += 1;
+            context.seams.clock.sleep(PEER_PAUSE).await;
+        }
+    }
+
+    /// Has the supernodes connect to the ports of the processes in `record`. The caller listens on them.
+    pub(super) async fn check_own_ports(&self, record: &Record, request: JoinRequest) -> Result<(), Failure> {
+        let mut ports = Vec::from_iter(record.of_role(ServerRole::Supernode).map(|it| record.ports.supernode(it.slot)));
+        for node in record.of_role(ServerRole::Chunkserver) {
+            ports.extend([record.ports.node_control(node.slot), record.ports.node_data(node.slot)]);
+        }
+        self.client.join_machine(&self.token, &JoinRequest { check_only: true, ports, ..request }).await?;
+        Ok(())
+    }
+
+    /// Uses the token.
+    pub(super) async fn join(&self, record: &mut Record, request: JoinRequest) -> Result<(), Failure> {
+        let membership = self.client.join_machine(&self.token, &request).await?;
+        self.adopt(record, &membership);
+        Ok(())
+    }
+
+    fn adopt(&self, record: &mut Record, membership: &Membership) {
+        record.name.clone_from(&membership.name);
+        record.roles.clone_from(&membership.roles);
+        record.cluster.clone_from(&membership.cluster);
+        record.token_digest = digest_of(&self.token);
+        record.follow(membership);
+    }
+}

@@ -1,0 +1,32 @@
+//! `dbfs server`: runs every role that one machine of an installation needs, on the launcher of `dbfs up`.
+//!
+//! Owns the machine's record, the directories on its disks and the configurations of its processes. The supernodes own
+//! the CA and the list of machines, and the Raft groups choose their voters themselves.
+//!
+//! Read [`record`] first, then [`setup`], then [`supervisor`].
+
+mod ports;
+mod record;
+
+mod address;
+mod configs;
+mod data_dir;
+mod disks;
+mod roles;
+
+pub(crate) mod args;
+mod founding;
+mod join;
+mod setup;
+
+mod check_in;
+mod children;
+mod inspection;
+mod profile;
+mod retire;
+mod summary;
+mod supervisor;
+
+pub(crate) mod command;
+pub(crate) mod disk_change;
+mod service;

@@ -1,0 +1,285 @@
+//! The main loop of `dbfs server`: inspects the disks, starts and stops processes, and checks in with the supernodes.
+//!
+//! Invariant: the loop ends only with a signal. A lost disk, a failing process or unreachable supernodes are reported,
+//! and everything else keeps running. Neither a disk nor the network can block the loop.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cli::context::Context;
+use client::machines::{CheckIn, ProcessInfo, ServerRole};
+use client::names::{NodeState, Report};
+use common::time::Instant;
+use tokio::task::JoinHandle;
+
+use super::address;
+use super::check_in::{Outcome, Session};
+use super::children::Children;
+use super::founding::FirstStart;
+use super::inspection::{Inspector, Issued};
+use super::record::{Process, Record};
+use super::retire::Group;
+use super::setup::Machine;
+use super::summary::{self, Summary};
+use crate::local::probe::check_ready;
+
+const PERIOD: Duration = Duration::from_secs(1);
+const CHECK_IN_PERIOD: Duration = Duration::from_secs(5);
+/// The period of both while the machine starts.
+const STARTING_PERIOD: Duration = Duration::from_millis(100);
+/// After this time, the machine counts as ready once it can serve, and otherwise says why it cannot.
+const START_TIME_MAX: Duration = Duration::from_secs(30);
+/// A failing check-in is reported after this time, which is longer than an election.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+const PROBLEM_BYTES_MAX: usize = 500;
+
+/// A finished exchange with the supernodes.
+struct Exchange {
+    session: Session,
+    report: CheckIn,
+    /// The process of each certificate request in the report.
+    names: Vec<String>,
+    outcome: Outcome,
+}
+
+struct Supervisor<'a> {
+    context: &'a Context,
+    machine: Machine,
+    inspector: Inspector,
+    children: Children,
+    began: Instant,
+    is_ready: bool,
+    /// The exchange in progress.
+    exchange: Option<JoinHandle<Exchange>>,
+    session: Session,
+    exchanged_at: Instant,
+    checked_in_at: Option<Instant>,
+    latest: Outcome,
+    /// The warnings that were printed and still hold.
+    warnings: BTreeSet<String>,
+}
+
+/// Runs the machine until shutdown.
+pub(super) async fn run(context: &Context, machine: Machine) {
+    let clock = &context.seams.clock;
+    Summary::withdraw(&machine.data);
+    let mut supervisor = Supervisor {
+        context,
+        children: Children::new(&machine, clock).await,
+        machine,
+        inspector: Inspector::default(),
+        began: clock.now(),
+        is_ready: false,
+        exchange: None,
+        session: Session::default(),
+        exchanged_at: clock.now(),
+        checked_in_at: None,
+        latest: Outcome::default(),
+        warnings: BTreeSet::new(),
+    };
+    let mut reloads = context.reload.requests();
+    while context.shutdown.guard(supervisor.step()).await.is_some() {
+        tokio::select! {
+            () = clock.sleep(if supervisor.is_starting() { STARTING_PERIOD } else { PERIOD }) => {}
+            _ = reloads.changed() => supervisor.children.reload(),
+            () = context.shutdown.triggered() => break,
+        }
+    }
+    context.console.note("stopping");
+    supervisor.exchange.iter().for_each(JoinHandle::abort);
+    Summary::withdraw(&supervisor.machine.data);
+    supervisor.children.stop(&supervisor.machine, clock).await;
+}
+
+impl Supervisor<'_> {
+    fn now(&self) -> Instant {
+        self.context.seams.clock.now()
+    }
+
+    fn is_starting(&self) -> bool {
+        !self.is_ready && self.now().since(self.began) < START_TIME_MAX
+    }
+
+    async fn step(&mut self) {
+        if let Some(task) = self.exchange.take_if(|task| task.is_finished())
+            && let Ok(exchange) = task.await
+        {
+            self.finish_exchange(exchange);
+        }
+        let mut warnings = BTreeSet::from_iter(self.update_record());
+        self.inspector.inspect_all(&self.machine, &self.context.seams.clock).await;
+        self.children.stop_unwanted(self.context, &self.machine, &self.inspector);
+        let now = self.now();
+        // The gateway waits for the first buckets, and for a certificate with the current address.
+        let may_serve = self.checked_in_at.is_some() || !self.machine.record.is_founding && !self.is_starting();
+        for process in self.machine.record.processes.iter().filter(|it| may_serve || it.role != ServerRole::Gateway) {
+            self.children.start_if_due(&self.machine, &self.inspector, process, now);
+        }
+        if self.exchange.is_none() && (self.is_starting() || now.since(self.exchanged_at) >= CHECK_IN_PERIOD) {
+            self.start_exchange();
+        }
+        if !self.is_ready {
+            warnings.extend(self.announce_if_ready().await);
+        }
+        warnings.extend(self.problems());
+        warnings.difference(&self.warnings).for_each(|warning| self.context.console.warn(warning));
+        self.warnings = warnings;
+    }
+
+    /// Reads the changes of `dbfs node disk`, and stores those of the network and the latest check-in. If the record
+    /// cannot be written, the changes apply in memory, and the result is a warning.
+    fn update_record(&mut self) -> Option<String> {
+        let before = self.machine.record.clone();
+        let current = address::current(&before);
+        let retired = std::mem::take(&mut self.latest.retired);
+        let change = |record: &mut Record| {
+            record.address.clone_from(&current);
+            record.is_founding &= !self.latest.has_founded;
+            record.processes.retain(|process| !retired.contains(&process.name));
+            self.latest.reply.iter().for_each(|reply| record.follow(&reply.membership));
+        };
+        change(&mut self.machine.record);
+        let data = &self.machine.data;
+        let updated = data.update(|record| {
+            change(record);
+            Ok(())
+        });
+        match updated {
+            Ok(record) => self.machine.record = record,
+            Err(failure) => return Some(failure.message),
+        }
+        if before.is_founding && self.latest.has_founded {
+            FirstStart::forget(data);
+        }
+        for process in before.processes.iter().filter(|process| retired.contains(&process.name)) {
+            self.context.console.note(&format!("{} is no longer needed, and has left its group", process.name));
+            self.children
+                .discard(process, [before.directory_of(process, data.path()), data.path().join(&process.name)]);
+        }
+        if current != before.address {
+            self.context.console.warn(&format!("the address has changed to {current}; restarting the servers"));
+            Summary::withdraw(data);
+            self.exchange.take().iter().for_each(JoinHandle::abort);
+            self.began = self.now();
+            self.is_ready = false;
+            self.checked_in_at = None;
+        }
+        None
+    }
+
+    fn problem_of(&self, process: &Process) -> Option<&String> {
+        let of_disk = self.inspector.of(process).and_then(|location| location.problem.as_ref());
+        of_disk.or_else(|| self.children.failures.get(&process.name))
+    }
+
+    fn problems(&self) -> Vec<String> {
+        let record = &self.machine.record;
+        let mut problems = Vec::from_iter(record.processes.iter().filter_map(|it| self.problem_of(it).cloned()));
+        for host in self.latest.reply.iter().flat_map(|reply| &reply.refused_hosts) {
+            problems.push(format!("the certificates lack the name {host}, because another machine has it"));
+        }
+        let is_silent = self.now().since(self.checked_in_at.unwrap_or(self.began)) > SILENCE_MAX;
+        if let Some(failure) = self.latest.failure.as_ref().filter(|_| is_silent || self.latest.status.is_some()) {
+            problems.push(format!("cannot complete the check-in with the supernodes: {}", failure.message));
+        }
+        if is_silent && record.address.parse().is_ok_and(|address| !address::is_local(address)) {
+            problems.push(format!("this machine does not have the address {}; check --address", record.address));
+        }
+        problems
+    }
+
+    fn start_exchange(&mut self) {
+        let machine = self.machine.clone();
+        let record = &machine.record;
+        let mut report = CheckIn {
+            key: machine.key.clone(),
+            address: record.address.clone(),
+            hosts: machine.settings.hosts(record),
+            ca_pem: record.ca_pem.clone(),
+            processes: Vec::new(),
+            certificates: Vec::new(),
+        };
+        let mut names = Vec::new();
+        for process in &record.processes {
+            let location = self.inspector.of(process);
+            let mut problem = self.problem_of(process).cloned().unwrap_or_default().replace(char::is_control, " ");
+            problem.truncate(problem.floor_char_boundary(PROBLEM_BYTES_MAX));
+            report.processes.push(ProcessInfo {
+                name: process.name.clone(),
+                role: process.role,
+                location: record.disk_of(process).map_or(machine.data.path(), |disk| &disk.path).display().to_string(),
+                device: location.map_or(0, |location| location.device),
+                problem,
+            });
+            if let Some(identity) = location.and_then(|location| location.identities.get(&process.name)) {
+                report.certificates.push(identity.clone());
+                names.push(process.name.clone());
+            }
+        }
+        let context = self.context.clone();
+        let mut session = std::mem::take(&mut self.session);
+        self.exchanged_at = self.now();
+        self.exchange = Some(tokio::spawn(async move {
+            let outcome = session.exchange(&context, &machine, &report).await;
+            Exchange { session, report, names, outcome }
+        }));
+    }
+
+    fn finish_exchange(&mut self, exchange: Exchange) {
+        if let Some(reply) = &exchange.outcome.reply {
+            self.checked_in_at = Some(self.now());
+            let requests = exchange.names.into_iter().zip(exchange.report.certificates);
+            for ((name, request), chain) in requests.zip(reply.chains.clone()) {
+                let issued = chain.map(|chain_pem| (name, Issued { public_key: request.public_key, chain_pem }));
+                self.inspector.issued.extend(issued);
+            }
+        }
+        self.session = exchange.session;
+        self.latest = exchange.outcome;
+    }
+
+    /// Prints the summary once the machine is ready. Returns the reasons for a start that takes too long.
+    async fn announce_if_ready(&mut self) -> Vec<String> {
+        let record = &self.machine.record;
+        let status = self.latest.status.as_ref();
+        let mut can_serve = self.checked_in_at.is_some();
+        can_serve &= status.is_some() || !record.roles.contains(&ServerRole::Supernode);
+        let mut waiting = Vec::new();
+        for process in &record.processes {
+            let is_gateway = process.role == ServerRole::Gateway;
+            if !is_gateway && self.problem_of(process).is_some() {
+                continue;
+            }
+            let probed = check_ready(self.context, &summary::probe_address(&self.machine, process)).await;
+            can_serve &= probed.is_ok() || !is_gateway;
+            let reason = probed.err().or_else(|| find_delay(status?, record, process));
+            waiting.extend(reason.map(|reason| format!("{} is not ready: {reason}", process.name)));
+        }
+        if self.is_starting() && !waiting.is_empty() {
+            return Vec::new();
+        }
+        if can_serve {
+            self.is_ready = true;
+            let summary = Summary::of(&self.machine);
+            let published = summary.publish(&self.machine.data).and(summary.print(self.context));
+            waiting.extend(published.err().map(|failure| failure.message));
+        }
+        waiting
+    }
+}
+
+/// The reason why the installation does not rely on `process` yet, if there is one.
+fn find_delay(report: &Report, record: &Record, process: &Process) -> Option<String> {
+    let status = &report.installation;
+    if process.role == ServerRole::Gateway {
+        let refusal = status.clusters.iter().find(|cluster| cluster.name == record.cluster && !cluster.accepts_files);
+        return refusal.map(|cluster| format!("the cluster accepts no files: {}", cluster.refuses_because));
+    }
+    let Some(group) = Group::of(status, record, process) else {
+        return Some("its cluster has not reported yet".to_owned());
+    };
+    match group.find(&process.name).map(|node| node.state) {
+        Some(NodeState::Live | NodeState::Draining | NodeState::Drained) if group.has_its_voters() => None,
+        _ => Some("its group is still forming".to_owned()),
+    }
+}

@@ -1,0 +1,52 @@
+//! Certificates follow the machine's address, and are renewed before and after they expire.
+
+use common::time::Clock;
+use common::tls::{certificate_in, expiry_of};
+use dbfs_tests::until;
+
+use super::machine::{Files, Machine, enter_network};
+
+/// Waits until the console, S3 and the Redis port present certificates that are valid for `host`.
+#[track_caller]
+fn wait_until_verified(machine: &Machine, host: &str) {
+    for port in [7080, 7090, 7103] {
+        let request = format!("curl -v --noproxy '*' -m 5 --cacert share/dbfs/server/ca.pem https://{host}:{port}/");
+        // curl sends its request only after the verification.
+        until(&request, || match machine.shell(&request).err {
+            trace if trace.contains("> GET /") => Ok(()),
+            trace => Err(trace),
+        });
+    }
+}
+
+#[test]
+fn certificates_follow_the_address_and_are_renewed() {
+    if !enter_network(3) {
+        return;
+    }
+    let mut machine = Machine::new("m", 1, 0);
+    machine.start("--name m");
+    machine.retry("kv create store --replicas 1");
+    let mut files = Files::default();
+    files.store(&machine, "admin");
+    wait_until_verified(&machine, "10.0.0.1");
+
+    machine.shell("ip address flush dev eth0; ip address add 10.0.1.9/24 dev eth0").ok();
+    wait_until_verified(&machine, "10.0.1.9");
+    files.verify(&machine);
+
+    machine.stop();
+    machine.environment.push(("DBFS__SUPERNODE__TIMINGS__CERTIFICATE_LIFETIME", "15s"));
+    machine.start("");
+    let identity = machine.home.join("share/dbfs/server/dbfs-disk/m-disk-1/identity");
+    let expiry = || expiry_of(&certificate_in(&identity).unwrap()).unwrap();
+    let first = expiry();
+    until("a renewal", || expiry() > first);
+
+    machine.stop();
+    until("the certificate to expire", || Clock::real().wall().as_millis() > expiry().as_millis() + 1000);
+    machine.environment.pop();
+    machine.start("");
+    wait_until_verified(&machine, "10.0.1.9");
+    files.verify(&machine);
+}
