@@ -50,3 +50,28 @@ fn certificates_follow_the_address_and_are_renewed() {
     wait_until_verified(&machine, "10.0.1.9");
     files.verify(&machine);
 }
+
+#[test]
+#[ignore = "soak"]
+fn machines_follow_a_replacement_of_the_ca() {
+    if !enter_network(6) {
+        return;
+    }
+    let mut first = Machine::new("m1", 1, 0);
+    let mut second = Machine::new("m2", 2, 0);
+    first.start("--name m1");
+    first.invite(&second, "");
+    second.start("--name m2 --join 10.0.0.1 --token-file token");
+    let mut files = Files::default();
+    second.run("cert download --ca-dir ca").ok();
+    for step in ["start", "renew", "finish"] {
+        second.run(&format!("cert rotate {step} --ca-dir ca")).ok();
+        files.store(&first, "admin");
+    }
+    let compare = format!("cmp share/dbfs/server/ca.pem {}/ca/ca.pem", second.home.display());
+    until("both machines to trust only the new CA", || [&first, &second].iter().all(|it| it.shell(&compare).code == 0));
+    wait_until_verified(&first, "10.0.0.1");
+    second.stop();
+    second.start("");
+    files.verify(&second);
+}

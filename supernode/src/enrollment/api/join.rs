@@ -9,6 +9,7 @@ use proto::machines::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_machines::Change;
 use rusqlite::Connection;
+use time::OffsetDateTime;
 
 use super::authority;
 use super::members::Members;
@@ -19,6 +20,7 @@ use crate::enrollment::core::admission;
 use crate::enrollment::core::hosts::Hosts;
 use crate::enrollment::tables::{self, JoinPlan};
 
+const CLOCK_SKEW_MILLIS_MAX: u64 = 5 * 60_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn handle(call: Call, request: wire::JoinMachineRequest) -> Result<wire::Membership, RpcError> {
@@ -60,7 +62,7 @@ async fn admit(call: &Call, request: &wire::JoinMachineRequest) -> Result<wire::
     if plan.is_retry {
         return Ok(membership);
     }
-    admission::check_clock(request.wall_millis, context.clock.wall().as_millis())?;
+    check_clock(request.wall_millis, context.clock.wall().as_millis())?;
     admission::check_address(&join.address, &request.ports, &members.outside(&plan.machine))?;
     admission::check_room(&membership, request.disks, consensus::Limits::default().members_max)?;
     if request.check_only {
@@ -90,6 +92,27 @@ async fn check_token(
         tables::plan_join(db, &join, now, wall_millis)
     };
     context.read(query).await
+}
+
+fn check_clock(theirs_millis: u64, ours_millis: u64) -> Result<(), RpcError> {
+    if theirs_millis.abs_diff(ours_millis) <= CLOCK_SKEW_MILLIS_MAX {
+        return Ok(());
+    }
+    let message = format!(
+        "the clocks differ by more than {} minutes: this machine has {}, and the supernodes have {}",
+        CLOCK_SKEW_MILLIS_MAX / 60_000,
+        format_time(theirs_millis),
+        format_time(ours_millis)
+    );
+    let hint = "correct the wrong clock, for example with `timedatectl set-ntp true`, and use the same token again";
+    Err(RpcError::new(Kind::Conflict, ErrorCode::Clock, message).hint(hint))
+}
+
+fn format_time(wall_millis: u64) -> String {
+    match OffsetDateTime::from_unix_timestamp((wall_millis / 1000).cast_signed()) {
+        Ok(at) => format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second()),
+        Err(_) => "a time after the year 9999".to_owned(),
+    }
 }
 
 /// Opens a connection to each port, and sends nothing.

@@ -4,14 +4,12 @@ use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::machines::v1::{JoinMachineRequest, Membership, Peer};
 use proto::names::v1::ServerKind;
-use time::OffsetDateTime;
 
 use super::hosts::{host_of, is_loopback};
 use crate::core::refusal::Refusal;
 
 const NAME_BYTES_MAX: usize = 63;
 const PORTS_MAX: usize = 300;
-const CLOCK_SKEW_MILLIS_MAX: u64 = 5 * 60_000;
 
 pub(crate) fn check_form(request: &JoinMachineRequest) -> Result<(), Refusal> {
     let name = &request.name;
@@ -40,27 +38,6 @@ pub(crate) fn numbered_name(wanted: &str, number: u64) -> String {
     let suffix = if number == 1 { String::new() } else { format!("-{number}") };
     let kept = NAME_BYTES_MAX - suffix.len();
     format!("{wanted:.kept$}{suffix}")
-}
-
-pub(crate) fn check_clock(theirs_millis: u64, ours_millis: u64) -> Result<(), Refusal> {
-    if theirs_millis.abs_diff(ours_millis) <= CLOCK_SKEW_MILLIS_MAX {
-        return Ok(());
-    }
-    let message = format!(
-        "the clocks differ by more than {} minutes: this machine has {}, and the supernodes have {}",
-        CLOCK_SKEW_MILLIS_MAX / 60_000,
-        format_time(theirs_millis),
-        format_time(ours_millis)
-    );
-    let hint = "correct the wrong clock, for example with `timedatectl set-ntp true`, and use the same token again";
-    Err(Refusal::new(Kind::Conflict, ErrorCode::Clock, message).hint(hint))
-}
-
-fn format_time(wall_millis: u64) -> String {
-    match OffsetDateTime::from_unix_timestamp((wall_millis / 1000).cast_signed()) {
-        Ok(at) => format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second()),
-        Err(_) => "a time after the year 9999".to_owned(),
-    }
 }
 
 /// `others` are the members of all groups that run on other machines.

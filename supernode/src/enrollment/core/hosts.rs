@@ -1,7 +1,7 @@
 //! Decides which host names a machine's certificates get.
 
+use core::net::IpAddr;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use common::tls::canonical_host;
 use proto::error::ErrorCode;
