@@ -53,7 +53,7 @@ impl Children {
         }
     }
 
-    /// Kills the processes that were retired, or whose disk or address is gone. Schedules restarts for those that exited.
+    /// Kills the processes that were retired or have lost their disk or address. Schedules restarts after exits.
     pub(super) fn stop_unwanted(&mut self, context: &Context, machine: &Machine, inspector: &Inspector) {
         let record = &machine.record;
         let now = context.seams.clock.now();

@@ -1,4 +1,4 @@
-//! Checks and maintains the files on each disk and in the data directory: the copy of the record, keys and certificates.
+//! Checks each disk and the data directory, and maintains their copies of the record, keys and certificates.
 //!
 //! Each location has its own thread, so that a disk that hangs does not stop the supervisor. Invariant: nothing is
 //! written to a disk whose label is missing.

@@ -16,7 +16,7 @@ use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use serde_json::Value;
 
-use disk::Disk;
+use disk::{Disk, check_visible};
 
 // These four must match packaging/systemd/dbfs-server.service.
 const UNIT: &str = "dbfs-server.service";
@@ -38,6 +38,9 @@ pub(super) struct Setup {
 
 pub(super) async fn install(context: &Context, setup: &Setup) -> Result<(), Failure> {
     check_machine(context).await?;
+    if let Some(file) = setup.flags.iter().skip_while(|flag| *flag != "--config").nth(1) {
+        check_visible(Path::new(file), "/etc/dbfs")?;
+    }
     let account = Account { user: account_id("-u").await?, group: account_id("-g").await? };
     let disks: Vec<Disk> = setup.disks.iter().map(|path| Disk::check(path, account.user)).collect::<Result<_, _>>()?;
     for disk in &disks {

@@ -178,6 +178,11 @@ async fn resume(
     if !added.is_empty() {
         roles::add_missing(&mut record, data.path());
     }
+    // Clients expect a supernode at the first port, also after its disk was removed.
+    let supernodes = record.processes.iter_mut().filter(|process| process.role == ServerRole::Supernode);
+    if let Some(first) = supernodes.min_by_key(|process| process.slot) {
+        first.slot = 0;
+    }
     let mut settings = Settings::load(context, &data, &record)?;
     if record.is_founding {
         FirstStart::restore_access_key(&data, &mut settings);
@@ -199,6 +204,11 @@ async fn resume(
     Ok((machine, lock))
 }
 
+fn other_installation() -> Failure {
+    Failure::of(ErrorCode::Exists, "this machine already belongs to another installation")
+        .hint("start it without --join, or join with an empty --data directory and empty disks")
+}
+
 fn lost_key() -> Failure {
     Failure::of(ErrorCode::Identity, "this machine has lost its key with its data directory")
         .hint("run `dbfs invite`, and start with --join and the new token; the disks keep their data")
@@ -213,15 +223,17 @@ async fn join_again(
     seed: &Seed,
     has_key: bool,
 ) -> Result<(), Failure> {
-    let token = if has_key { args.token(context).ok().flatten() } else { args.token(context)? };
     let record = &mut machine.record;
+    if record.other_supernodes.is_empty() && record.other_nodes.is_empty() && record.token_digest.is_empty() {
+        return Err(other_installation());
+    }
+    let token = if has_key { args.token(context).ok().flatten() } else { args.token(context)? };
     let Some(token) = token.filter(|token| join::digest_of(token) != record.token_digest) else {
         seed.add_to(record);
         return if has_key { Ok(()) } else { Err(lost_key()) };
     };
     if !token.pins(&record.ca_pem) {
-        return Err(Failure::of(ErrorCode::Exists, "this machine belongs to another installation than the token")
-            .hint("to join with this token, pass an empty directory with --data, and empty disks"));
+        return Err(other_installation());
     }
     let inviter = match Inviter::connect(context, seed, token).await {
         // The other machines may be waiting for this one.
@@ -237,8 +249,18 @@ async fn join_again(
         processes: Vec::new(),
         certificates: Vec::new(),
     };
-    if !has_key || inviter.client.check_in(&report).await.is_err_and(|error| error.is_denied()) {
-        inviter.join(record, request).await?;
+    let is_unknown = |error: client::Error| error.error_code() == ErrorCode::MachineUnknown;
+    if has_key && !inviter.client.check_in(&report).await.is_err_and(is_unknown) {
+        return Ok(());
     }
+    let mut expected = record.clone();
+    inviter.check(context, &mut expected, request.clone()).await?;
+    if expected.cluster != record.cluster || record.roles.iter().any(|role| !expected.roles.contains(role)) {
+        let roles = Vec::from_iter(record.roles.iter().map(ToString::to_string)).join(",");
+        return Err(Failure::of(ErrorCode::JoinToken, "the token does not grant the roles that this machine has")
+            .hint(format!("run `dbfs invite --roles {roles} --cluster {}`", record.cluster)));
+    }
+    inviter.join(record, request).await?;
+    roles::add_missing(record, machine.data.path());
     Ok(())
 }

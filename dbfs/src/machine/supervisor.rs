@@ -31,7 +31,6 @@ const STARTING_PERIOD: Duration = Duration::from_millis(100);
 const START_TIME_MAX: Duration = Duration::from_secs(30);
 /// A failing check-in is reported after this time, which is longer than an election.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
-const PROBLEM_BYTES_MAX: usize = 500;
 
 /// A finished exchange with the supernodes.
 struct Exchange {
@@ -202,14 +201,12 @@ impl Supervisor<'_> {
         let mut names = Vec::new();
         for process in &record.processes {
             let location = self.inspector.of(process);
-            let mut problem = self.problem_of(process).cloned().unwrap_or_default().replace(char::is_control, " ");
-            problem.truncate(problem.floor_char_boundary(PROBLEM_BYTES_MAX));
             report.processes.push(ProcessInfo {
                 name: process.name.clone(),
                 role: process.role,
                 location: record.disk_of(process).map_or(machine.data.path(), |disk| &disk.path).display().to_string(),
                 device: location.map_or(0, |location| location.device),
-                problem,
+                problem: self.problem_of(process).cloned().unwrap_or_default(),
             });
             if let Some(identity) = location.and_then(|location| location.identities.get(&process.name)) {
                 report.certificates.push(identity.clone());

@@ -30,13 +30,7 @@ impl Disk {
             return Err(Failure::usage(format!("systemd does not accept the path {path:?}"))
                 .hint("use a UTF-8 path without control characters"));
         }
-        if let Some(hidden) = HIDDEN.iter().find(|hidden| path.starts_with(hidden) || given.starts_with(hidden)) {
-            return Err(Failure::usage(format!(
-                "the service cannot use {}: its sandbox hides {hidden}",
-                given.display()
-            ))
-            .hint(format!("mount the disk elsewhere, for example below {WRITABLE}")));
-        }
+        check_visible(given, WRITABLE)?;
         if has_foreign_files(&path, user).map_err(unreadable)? {
             return Err(Failure::usage(format!("{} is not empty, and belongs to another user", given.display()))
                 .hint(format!("name an empty or new directory, such as {}", given.join("dbfs-disk").display())));
@@ -81,6 +75,16 @@ impl Disk {
         let quoted = self.path.to_string_lossy().replace('\\', r"\\").replace('"', "\\\"").replace('%', "%%");
         format!("{ordering}\n[Service]\nReadWritePaths=\"-{quoted}\"\n")
     }
+}
+
+/// Fails if the sandbox hides `path`. The hint suggests the directory `instead`.
+pub(super) fn check_visible(path: &Path, instead: &str) -> Result<(), Failure> {
+    let resolved = resolve(path).unwrap_or_default();
+    let Some(hidden) = HIDDEN.iter().find(|hidden| path.starts_with(hidden) || resolved.starts_with(hidden)) else {
+        return Ok(());
+    };
+    let message = format!("the service cannot use {}: its sandbox hides {hidden}", path.display());
+    Err(Failure::usage(message).hint(format!("use another path, for example below {instead}")))
 }
 
 /// Resolves the symbolic links in the part of `path` that exists.
