@@ -27,13 +27,13 @@ fn one_command_per_machine_installs_three_machines() {
     }
     site.refuse(1, "sudo -u dbfs dbfs server --service", "error[E_DENIED]: only root ...");
     site.refuse(1, "DBFS__LOG__LEVEL=debug dbfs server --service", "error[E_USAGE]: DBFS__LOG__LEVEL is set, ...");
+    site.refuse(1, "dbfs server --service --config /tmp/dbfs.yaml", "error[E_USAGE]: ... hides /tmp ...");
     site.run("export DBFS_BUCKETS=first");
     site.run_block_on(1, &first);
     site.run("unset DBFS_BUCKETS");
     site.run(&on_machine(1, "dbfs ls /first"));
     for n in 2..=3 {
         site.run_block_on(1, &invite);
-        site.run(&on_machine(1, r#"(umask 077; dbfs invite --json | grep -oP '"token": "\K[^"]+' > token)"#));
         site.run_block_on(n, &join);
     }
     site.run_block_on(1, &status);
