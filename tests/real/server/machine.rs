@@ -43,7 +43,7 @@ impl Machine {
     pub(super) fn new(name: &str, number: u8, disks: u32) -> Self {
         shell(&format!(
             "ip netns add {name}
-             ip link add {name} up master switch type veth peer name eth0 address 02:00:00:00:00:{number:02x} netns {name}
+             ip link add name {name} up master switch type veth peer name eth0 address 02:00:00:00:00:{number:02x} netns {name}
              ip -n {name} address add 10.0.0.{number}/24 dev eth0
              ip -n {name} link set eth0 up
              ip -n {name} link set lo up
@@ -127,7 +127,7 @@ impl Machine {
 
     /// Disconnects the machine first, so that the others see no connection close.
     pub(super) fn destroy(self) {
-        shell(&format!("ip link delete {}", self.name));
+        shell(&format!("ip link delete dev {}", self.name));
     }
 
     /// Writes a new token to the file `token` on `other`.
