@@ -12,7 +12,7 @@ use kv::core::{growth, loss};
 use proto::backup::v1::ResetShards;
 use proto::cluster_log::v1::command::Command as C;
 use proto::error::RpcError;
-use proto::kv::v1::StoreDefinition;
+use proto::kv::v1::{StoreDefinition, StoreStatus};
 use proto::kv_log::v1::Placement;
 use server::background::Step;
 use service::cluster_levels;
@@ -28,6 +28,18 @@ pub(super) fn nodes(cluster: &Cluster, leadership: &Leadership, topology: &Clust
         return Nodes::default();
     }
     all_nodes(cluster, leadership, topology)
+}
+
+/// The status of the stores. A store that is about to grow lacks replicas from the first report of the third node on.
+pub(super) fn status(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopology) -> Vec<StoreStatus> {
+    let nodes = nodes(cluster, leadership, topology);
+    let mut stores = kv::core::status::of_stores(&topology.stores, &nodes);
+    for store in &mut stores {
+        if let Some(wanted) = leadership.store_replicas.lock().get(&store.store_id) {
+            store.replicas = growth::replicas_for_now(&nodes, *wanted, Some(store.replicas));
+        }
+    }
+    stores
 }
 
 fn all_nodes(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopology) -> Nodes {
@@ -67,6 +79,7 @@ pub(super) async fn apply_store_orders(
     if cluster.has_automatic_durability() && !wanted.is_empty() {
         let topology = cluster.topology.current().await?;
         let nodes = all_nodes(cluster, leadership, &topology);
+        *leadership.store_replicas.lock() = wanted.iter().map(|store| (store.id, store.replicas)).collect();
         for store in &mut wanted {
             let placed = topology.stores.iter().flat_map(|it| &it.definition).find(|it| it.id == store.id);
             store.replicas = growth::replicas_for_now(&nodes, store.replicas, placed.map(|it| it.replicas));

@@ -9,7 +9,7 @@
 //! reserved upload numbers. No task holds both. Of all other locks of a leadership, a task holds at most one at a time,
 //! and never across an await.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -53,6 +53,8 @@ pub(crate) struct Leadership {
     pub(crate) last_status: Mutex<ClusterStatus>,
     /// Guards the ids of the dropped key-value stores that the next heartbeat acknowledges.
     pub(crate) stores_dropped: Mutex<Vec<u64>>,
+    /// Guards the number of replicas that each key-value store should reach under automatic durability, by store id.
+    pub(crate) store_replicas: Mutex<BTreeMap<u64, u32>>,
     pub(crate) names_witness: Mutex<Witness>,
     /// The supernodes' mark after the latest publication, until it is committed.
     pub(crate) published_mark: Mutex<Option<HistoryMark>>,
@@ -83,6 +85,7 @@ impl Leadership {
             replicates: AtomicBool::new(false),
             has_patches: watch::Sender::new(false),
             stores_dropped: Mutex::default(),
+            store_replicas: Mutex::default(),
             names_witness: Mutex::default(),
             published_mark: Mutex::default(),
             confirmed_divergences: Mutex::default(),

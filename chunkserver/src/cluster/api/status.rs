@@ -101,7 +101,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         unreachable_supernodes: cluster.supernodes.unreachable(),
         erasure,
         tiers: tiers::report(cluster, leadership, &counted.tiering),
-        stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)),
+        stores: kv_stores::status(cluster, leadership, &topology),
         divergences: divergences::list(cluster, leadership, &topology),
     };
     Ok(if cluster.expects_single_copies(&topology) { without_second_copies(status) } else { status })
