@@ -77,16 +77,15 @@ impl<'a> MachineDisk<'a> {
         let number = self.find(&mut record)?.number;
         let leaving = Vec::from_iter(record.processes.iter().filter(|process| process.disk == Some(number)).cloned());
         self.check_removal(&client, &record, &leaving).await?;
-        let record = self.change(|record| {
+        self.change(|record| {
             self.find(record)?.is_leaving = true;
-            roles::add_missing(record, self.data.path());
             Ok(())
         })?;
         if self.dry_run {
             return Ok(());
         }
         for process in &leaving {
-            self.retire(&client, &record, process).await?;
+            self.retire(&client, process).await?;
             self.change(|record| {
                 record.processes.retain(|other| other != process);
                 Ok(())
@@ -120,23 +119,36 @@ impl<'a> MachineDisk<'a> {
         Ok(())
     }
 
-    /// Waits until the processes that take over have joined, and then until `process` has left its group.
-    async fn retire(&self, client: &Client, record: &Record, process: &Process) -> Result<(), Failure> {
+    /// Takes the next step in the retirement of `process`, once the processes that take over have joined. Returns the
+    /// reason to wait, or `None` once it has left its group.
+    async fn advance(&self, client: &Client, process: &Process) -> Result<Option<String>, Failure> {
+        // The server may have begun to retire an arbiter that is now needed again.
+        let record = self.change(|record| {
+            roles::add_missing(record, self.data.path());
+            Ok(())
+        })?;
+        let status = client.status().await?;
+        let Some(group) = Group::of(&status, &record, process) else {
+            return Ok(Some("its cluster has not reported yet".to_owned()));
+        };
+        let Some(node) = group.find(&process.name) else { return Ok(None) };
+        for other in record.of_role(process.role) {
+            match group.find(&other.name) {
+                Some(it) if other.is_arbiter() && matches!(it.state, NodeState::Draining | NodeState::Drained) => {
+                    client.order_node(group.name, it.member.node, NodeOrder::Undrain(None), false).await?;
+                }
+                Some(it) if it.state != NodeState::Joining => continue,
+                _ => {}
+            }
+            return Ok(Some(format!("{} has not joined yet", other.name)));
+        }
+        group.retire(client, node).await
+    }
+
+    async fn retire(&self, client: &Client, process: &Process) -> Result<(), Failure> {
         let mut said = String::new();
         loop {
-            let step = async {
-                let status = client.status().await?;
-                let Some(group) = Group::of(&status, record, process) else {
-                    return Ok(Some("its cluster has not reported yet".to_owned()));
-                };
-                let Some(node) = group.find(&process.name) else { return Ok(None) };
-                let absent = record.of_role(process.role).find(|other| group.find(&other.name).is_none());
-                match absent {
-                    Some(other) => Ok(Some(format!("{} has not joined yet", other.name))),
-                    None => group.retire(client, node).await,
-                }
-            };
-            let reason = match step.await {
+            let reason = match self.advance(client, process).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(reason)) => reason,
                 Err(failure) if failure.retryable => failure.message,

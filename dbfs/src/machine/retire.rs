@@ -71,7 +71,9 @@ impl<'a> Group<'a> {
         let lacks_replicas = |it: &ClusterState| it.under_replicated_chunks > 0 || it.repair.unreadable_chunks > 0;
         let order = match node.state {
             NodeState::Live => NodeOrder::Drain(None),
-            NodeState::Drained if !node.member.voter => NodeOrder::Decommission { accept_loss: false, revoke: false },
+            NodeState::Drained if node.needed_because.is_empty() => {
+                NodeOrder::Decommission { accept_loss: false, revoke: false }
+            }
             NodeState::Dead if self.cluster.is_some_and(lacks_replicas) => {
                 return Ok(Some("chunks lack replicas; see `dbfs heal status`".to_owned()));
             }

@@ -230,6 +230,7 @@ async fn join_again(
     let token = if has_key { args.token(context).ok().flatten() } else { args.token(context)? };
     let Some(token) = token.filter(|token| join::digest_of(token) != record.token_digest) else {
         seed.add_to(record);
+        record.address = address::current(record);
         return if has_key { Ok(()) } else { Err(lost_key()) };
     };
     if !token.pins(&record.ca_pem) {

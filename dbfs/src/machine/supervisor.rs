@@ -12,7 +12,6 @@ use client::names::{NodeState, Report};
 use common::time::Instant;
 use tokio::task::JoinHandle;
 
-use super::address;
 use super::check_in::{Outcome, Session};
 use super::children::Children;
 use super::founding::FirstStart;
@@ -21,6 +20,7 @@ use super::record::{Process, Record};
 use super::retire::Group;
 use super::setup::Machine;
 use super::summary::{self, Summary};
+use super::{address, roles};
 use crate::local::probe::check_ready;
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -135,7 +135,11 @@ impl Supervisor<'_> {
             record.address.clone_from(&current);
             record.is_founding &= !self.latest.has_founded;
             record.processes.retain(|process| !retired.contains(&process.name));
-            self.latest.reply.iter().for_each(|reply| record.follow(&reply.membership));
+            if let Some(reply) = &self.latest.reply {
+                record.follow(&reply.membership);
+                // The installation may have shrunk, and need extra voters again.
+                roles::add_missing(record, self.machine.data.path());
+            }
         };
         change(&mut self.machine.record);
         let data = &self.machine.data;

@@ -15,6 +15,27 @@ fn installation_with_one_disk_per_machine_outlives_its_first_machine() {
     grow_and_replace(1, "nothing");
 }
 
+#[test]
+#[ignore = "soak"]
+fn machine_that_is_left_alone_runs_extra_voters_again() {
+    if !enter_network(10) {
+        return;
+    }
+    let mut first = Machine::new("m1", 1, 2);
+    let mut second = Machine::new("m2", 2, 1);
+    first.start("--name m1 --disk d1 --disk d2");
+    first.invite(&second, "");
+    second.start("--name m2 --join 10.0.0.1 --token-file token --disk d1");
+    within(PATIENCE, "the arbiter to leave", || first.output().contains("m1-arbiter is no longer needed"));
+    let mut files = Files::default();
+    files.store(&first, "admin");
+    first.retry("node drain --host m2 --wait");
+    first.retry("node decommission --host m2 --yes");
+    second.destroy();
+    first.wait_until_healthy("disk");
+    files.verify(&first);
+}
+
 fn grow_and_replace(disks: u32, may_fail_at_first: &str) {
     if !enter_network(15) {
         return;
