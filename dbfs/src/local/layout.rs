@@ -532,6 +532,8 @@ mod tests {
         // An installation survives one damaged or missing file.
         std::fs::write(home.plan_file(), "{").unwrap();
         assert_eq!(home.plan().unwrap().as_ref(), Some(&plan));
+        assert!(home.repair_plan(&plan).unwrap().contains("restored"));
+        assert_eq!(home.repair_plan(&plan), None);
         std::fs::remove_file(home.plan_file()).unwrap();
         assert_eq!(home.plan().unwrap(), Some(plan));
         std::fs::write(home.plan_copy(), "{").unwrap();
