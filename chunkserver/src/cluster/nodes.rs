@@ -356,7 +356,8 @@ mod tests {
 
     fn topology(states: &[Node]) -> ClusterTopology {
         let rows = (1..).zip(states).map(|(node, state)| NodeRow::sample(node, *state));
-        ClusterTopology::new(rows.collect(), Vec::new())
+        let disk = |number: u8| DiskRow::sample(number.into(), NodeId::new(number.into()), DiskId::new([number; 16]));
+        ClusterTopology::new(rows.collect(), (1..).take(states.len()).map(disk).collect())
     }
 
     #[test]
