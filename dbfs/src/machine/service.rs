@@ -6,7 +6,7 @@
 mod disk;
 
 use std::ffi::OsString;
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -194,6 +194,10 @@ async fn run(mut command: Command) -> Result<Output, Failure> {
 fn check_status(command: &str, output: &Output) -> Result<(), Failure> {
     if output.status.success() {
         return Ok(());
+    }
+    // Ctrl-C also reaches the child.
+    if output.status.signal() == Some(libc::SIGINT) {
+        return Err(Failure::interrupted());
     }
     let message = format!("`{command}` failed ({}): {}", output.status, text(&output.stderr));
     Err(Failure::of(ErrorCode::Process, message).hint("fix the cause and run the command again"))
