@@ -48,7 +48,7 @@ pub(super) async fn find_holder(context: &Context, authority: &Authority) -> Opt
     let reason = match context.seams.clock.timeout(ANSWER_TIMEOUT, Box::pin(ask)).await {
         Some(Ok(Some(client))) => return Some(client),
         Some(Ok(None)) => "they hold another CA".to_owned(),
-        Some(Err(failure)) if has_no_copy.iter().any(|code| failure.code == *code) => return None,
+        Some(Err(failure)) if has_no_copy.contains(&failure.code) => return None,
         Some(Err(failure)) => failure.message.clone(),
         None => "they do not answer".to_owned(),
     };

@@ -18,7 +18,11 @@ use crate::model::{levels, schema};
 
 /// Tables that may be scanned, such as those with one row per cluster, store, signing key or counter. The inverted
 /// index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 11] = [
+const SMALL: [&str; 15] = [
+    "authority",
+    "invitations",
+    "machines",
+    "sqlite_schema",
     "clusters",
     "cluster_links",
     "tiers",
@@ -59,6 +63,7 @@ const MIGRATIONS: [&str; 2] = [
 fn no_statement_scans_an_unbounded_table() {
     let tables = Connection::open_in_memory().unwrap();
     schema::create_at(&tables, levels::LATEST).unwrap();
+    schema::create_machine_tables(&tables).unwrap();
     tables.execute_batch(recovery::DIGEST_INDEX).unwrap();
     tables.execute_batch(index::TABLES).unwrap();
     let variants: [(&str, &[&str]); 2] =

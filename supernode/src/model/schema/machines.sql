@@ -14,6 +14,7 @@ CREATE TABLE invitations (
     expires_wall_millis INTEGER NOT NULL,
     used_by             TEXT
 ) STRICT, WITHOUT ROWID;
+CREATE INDEX invitations_by_expiry ON invitations (expires_millis, secret_digest);
 
 CREATE TABLE machines (
     machine_id    TEXT PRIMARY KEY,
