@@ -60,6 +60,7 @@ fn machines_follow_a_replacement_of_the_ca() {
     let mut first = Machine::new("m1", 1, 0);
     let mut second = Machine::new("m2", 2, 0);
     first.start("--name m1");
+    first.retry("kv create store --replicas 1");
     first.invite(&second, "");
     second.start("--name m2 --join 10.0.0.1 --token-file token");
     let mut files = Files::default();
