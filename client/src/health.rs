@@ -31,6 +31,8 @@ pub use tolerance::{FaultTolerance, MayFail};
 pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 /// The reason that a draining cluster gives for refusing new files.
 const DRAINING: &str = "it is draining";
+/// The state of a server that is no longer needed.
+const DRAINED: &str = "drained: its machine may be switched off";
 
 /// The overall health.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -388,7 +390,7 @@ pub fn describe_disk_drain(disk: &DiskInfo) -> String {
 /// Describes whether the machine of a drained node may be switched off.
 pub fn describe_drained_node(node: &NodeInfo) -> String {
     match node.needed_because.as_str() {
-        "" => "drained: its machine may be switched off".to_owned(),
+        "" => DRAINED.to_owned(),
         reason => format!("drained, and still needed: {reason}"),
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ADD_VOTERS, CHECK_SERVER, Health, Problem, START_OR_RETIRE};
+use super::{ADD_VOTERS, CHECK_SERVER, DRAINED, Health, Problem, START_OR_RETIRE};
 use crate::machines::{Machine, ProcessInfo, ServerRole};
 use crate::names::{GatewayState, Member, NodeInfo, NodeState, Replication, Report};
 
@@ -44,6 +44,11 @@ impl Report {
             }
         }
         names
+    }
+
+    /// Describes the end of the drain of a single server. A machine of `dbfs server` also runs other servers.
+    pub fn describe_completed_drain(&self) -> &'static str {
+        if self.machines.is_empty() { DRAINED } else { "drained: it may be retired" }
     }
 
     /// Drops the silent gateways of removed machines, which each supernode remembers for some more minutes.
@@ -106,6 +111,7 @@ pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
         });
     }
     for problem in found.iter_mut() {
+        problem.text = problem.text.replace(DRAINED, report.describe_completed_drain());
         problem.fix = match problem.fix {
             CHECK_SERVER => CHECK_LOGS,
             START_OR_RETIRE => REPAIR_PROCESS,

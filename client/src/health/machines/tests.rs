@@ -101,8 +101,10 @@ fn unmounted_disk_is_one_problem() {
 }
 
 #[test]
-fn drained_machine_may_be_switched_off() {
+fn machine_may_be_switched_off_only_if_all_its_servers_are_drained() {
     let mut report = report("a1 b1 c1 d1", 3);
+    report.installation.clusters[0].nodes[3].state = NodeState::Drained;
+    assert_one_problem(&report, Health::Healthy, "is drained: it may be retired");
     stop(&mut report, 3);
     report.gateways[3].state = GatewayState::Silent;
     report.installation.names.members[3].vote_policy = VotePolicy::Excluded;

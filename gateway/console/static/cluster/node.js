@@ -68,7 +68,7 @@ async function confirmDrain(route, { name, copies, load }) {
 function describeNode(node, leads) {
   const { state, heartbeat_age_millis: age, lag_entries: lag } = node;
   const values = {
-    State: state === "drained" ? "Drained: its machine may be switched off" : capitalize(state.replaceAll("_", " ")),
+    State: state === "drained" ? "Drained: it may be stopped" : capitalize(state.replaceAll("_", " ")),
     "Still needed": capitalize(node.needed_because),
     Role: leads ? "Leader" : node.voter ? "Voter" : "Learner",
     Number: String(node.node),

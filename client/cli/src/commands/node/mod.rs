@@ -105,7 +105,7 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     match verb {
         Verb::Ls { cluster } => list(context, &connection, cluster).await,
-        Verb::Info { node } => info(context, &find(context, &connection, &node).await?),
+        Verb::Info { node } => info(context, &connection, &find(context, &connection, &node).await?).await,
         Verb::Drain { servers: Servers { host: Some(name), .. }, wait, dry_run, .. } => {
             Host::find(context, &connection, &name, NodeOrder::Drain(None)).await?.drain(wait, dry_run).await
         }
@@ -169,7 +169,7 @@ async fn list(context: &Context, connection: &Connection, only: Option<String>) 
     console.table_with_header(&header, &rows, &[])
 }
 
-fn info(context: &Context, found: &NodeTarget) -> Result<(), Failure> {
+async fn info(context: &Context, connection: &Connection, found: &NodeTarget) -> Result<(), Failure> {
     let (console, node) = (&context.console, &found.node);
     let is_leader = found.role() == "leader";
     let extra = json!({ "cluster": found.group, "leads": is_leader });
@@ -177,6 +177,9 @@ fn info(context: &Context, found: &NodeTarget) -> Result<(), Failure> {
         return console.document(&WithExtra { extra, object: node });
     }
     let state = match node.state {
+        NodeState::Drained if node.needed_because.is_empty() => {
+            connection.client.report().await?.describe_completed_drain().to_owned()
+        }
         NodeState::Drained => health::describe_drained_node(node),
         NodeState::Draining => format!("draining: {}", node.needed_because),
         state => human::word(&state),
@@ -234,11 +237,11 @@ async fn drain(
     if dry_run {
         return found.print_planned(context);
     }
-    found.send_order(connection, order, false).await?;
     let done = match &found.disk {
         Some(_) => "drained: it may be removed",
-        None => "drained: its machine may be switched off",
+        None => connection.client.report().await?.describe_completed_drain(),
     };
+    found.send_order(connection, order, false).await?;
     if !wait {
         console.note(&format!("`dbfs node info {name}` shows when it is {done}"));
         return found.report(context, "being drained");
