@@ -1,6 +1,6 @@
 //! Finds the address at which others reach this machine, and checks ports.
 
-use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
 use cli::context::Context;
@@ -37,7 +37,7 @@ pub(super) fn current(record: &Record) -> String {
         let found = record.other_supernodes.iter().find_map(|peer| source_toward(peer));
         return found.map_or_else(|| record.address.clone(), |address| address.to_string());
     }
-    let found = BEYOND_DEFAULT_ROUTE.into_iter().find_map(source_toward).or_else(of_any_interface);
+    let found = BEYOND_DEFAULT_ROUTE.into_iter().find_map(source_toward).or_else(of_any_network);
     found.map_or_else(|| LOOPBACK.to_owned(), |address| address.to_string())
 }
 
@@ -50,10 +50,14 @@ fn source_toward(peer: &str) -> Option<IpAddr> {
     announced.parse::<SocketAddr>().ok().map(|address| address.ip()).filter(|address| !is_link_local(*address))
 }
 
-fn of_any_interface() -> Option<IpAddr> {
-    let interfaces = sysinfo::Networks::new_with_refreshed_list().ok()?;
-    let all = interfaces.values().flat_map(sysinfo::NetworkData::ip_networks).map(|network| network.addr);
-    all.filter(|address| !address.is_loopback() && !is_link_local(*address)).min()
+/// The address in the first IPv4 network that has a route. Listing the interfaces would need a netlink socket, which
+/// the service's sandbox forbids.
+fn of_any_network() -> Option<IpAddr> {
+    let routes = std::fs::read_to_string("/proc/self/net/route").ok()?;
+    routes.lines().find_map(|route| {
+        let destination = u32::from_str_radix(route.split_whitespace().nth(1)?, 16).ok()?;
+        source_toward(&format!("{}:9", Ipv4Addr::from_bits(u32::from_be(destination) | 1)))
+    })
 }
 
 const fn is_link_local(address: IpAddr) -> bool {
@@ -88,6 +92,14 @@ pub(super) fn listen(addresses: &[String]) -> Result<Vec<TcpListener>, Failure> 
         })
     };
     addresses.iter().map(bind).collect()
+}
+
+/// Checks that the machine reaches itself at its address. The caller listens on the first port.
+pub(super) async fn check_own(context: &Context, record: &Record) -> Result<(), Failure> {
+    probe(context, &record.endpoint(record.ports.supernode(0))).await.map_err(|cause| {
+        Failure::of(ErrorCode::Address, format!("this machine does not reach itself: {cause}"))
+            .hint("pass one of its own addresses with --address")
+    })
 }
 
 /// Opens and closes a connection to `address`. The error is a sentence with the cause.

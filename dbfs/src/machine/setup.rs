@@ -130,10 +130,7 @@ async fn found(context: &Context, machine: &mut Machine) -> Result<File, Failure
     record.address = address::current(record);
     roles::add_missing(record, machine.data.path());
     let _listeners = address::listen(&machine.settings.validate(record)?)?;
-    address::probe(context, &record.endpoint(record.ports.supernode(0))).await.map_err(|cause| {
-        Failure::of(ErrorCode::Address, format!("this machine does not reach itself: {cause}"))
-            .hint("pass one of its own addresses with --address")
-    })?;
+    address::check_own(context, record).await?;
     let lock = create_directories(machine)?;
     machine.record.ca_pem = first_start.create_files(context, &machine.data)?;
     Ok(lock)
@@ -172,8 +169,14 @@ async fn resume(
     seed: Option<Seed>,
 ) -> Result<(Machine, File), Failure> {
     let lock = data.lock()?;
+    let earlier = record.endpoint(record.ports.supernode(0));
     args.remember(&mut record)?;
+    let has_new_endpoint = earlier != record.endpoint(record.ports.supernode(0));
     record.address = address::current(&record);
+    if has_new_endpoint {
+        let _listener = address::listen(&[address::to_bind(&record, record.ports.supernode(0))])?;
+        address::check_own(context, &record).await?;
+    }
     let added = add_new_disks(context, &mut record, &args.disks()?)?;
     if !added.is_empty() {
         roles::add_missing(&mut record, data.path());

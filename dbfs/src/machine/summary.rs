@@ -1,6 +1,6 @@
 //! The addresses and the login that `dbfs server` prints once it is ready, and the health check that repeats them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cli::context::Context;
 use cli::output::console::Colour;
@@ -16,6 +16,9 @@ use super::record::Process;
 use super::setup::Machine;
 use crate::local::probe::check_ready;
 use crate::local::provision::write_if_changed;
+
+/// The files that Docker and Podman create in a container.
+const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Summary {
@@ -88,6 +91,9 @@ impl Summary {
             ("logs", Some(self.directory.join("logs").display().to_string())),
         ] {
             value.iter().try_for_each(|value| console.line(&format!("  {name:<7}  {value}")))?;
+        }
+        if CONTAINER_MARKERS.iter().any(|marker| Path::new(marker).exists()) {
+            console.line("If this container has published ports, use those and the address of its host.")?;
         }
         console.line("`dbfs status` shows what may fail, and `dbfs invite` adds a machine.")?;
         console.line("ready")?;

@@ -10,6 +10,7 @@ use cli::context::Context;
 use client::machines::{CheckIn, ProcessInfo, ServerRole};
 use client::names::{NodeState, Report};
 use common::time::Instant;
+use proto::error::ErrorCode;
 use tokio::task::JoinHandle;
 
 use super::check_in::{Outcome, Session};
@@ -182,8 +183,19 @@ impl Supervisor<'_> {
             problems.push(format!("the certificates lack the name {host}, because another machine has it"));
         }
         let is_silent = self.now().since(self.checked_in_at.unwrap_or(self.began)) > SILENCE_MAX;
-        if let Some(failure) = self.latest.failure.as_ref().filter(|_| is_silent || self.latest.status.is_some()) {
-            problems.push(format!("cannot complete the check-in with the supernodes: {}", failure.message));
+        match &self.latest.failure {
+            Some(failure) if failure.code == ErrorCode::MachineUnknown => problems.push(
+                "the installation no longer knows this machine: stop it if it was retired, or start it with --join \
+                 and a new token if an older backup was restored"
+                    .to_owned(),
+            ),
+            Some(failure) if is_silent || self.latest.status.is_some() => {
+                problems.push(format!("cannot complete the check-in with the supernodes: {}", failure.message));
+            }
+            _ => {}
+        }
+        if !record.is_address_fixed && common::address::is_loopback(&record.endpoint(1)) {
+            problems.push("found no network, so other machines cannot join; --address names an address".to_owned());
         }
         if is_silent && record.address.parse().is_ok_and(|address| !address::is_local(address)) {
             problems.push(format!("this machine does not have the address {}; check --address", record.address));

@@ -36,6 +36,7 @@ fn certificates_follow_the_address_and_are_renewed() {
     files.verify(&machine);
 
     machine.stop();
+    assert!(machine.run("server --prepare --address 10.0.2.2").err.contains("does not reach itself"));
     machine.environment.push(("DBFS__SUPERNODE__TIMINGS__CERTIFICATE_LIFETIME", "15s"));
     machine.start("");
     let identity = machine.home.join("share/dbfs/server/dbfs-disk/m-disk-1/identity");

@@ -31,6 +31,7 @@ fn machine_that_is_left_alone_runs_extra_voters_again() {
     files.store(&first, "admin");
     first.retry("node drain --host m2 --wait");
     first.retry("node decommission --host m2 --yes");
+    within(PATIENCE, "the retired machine to notice", || second.output().contains("no longer knows this machine"));
     second.destroy();
     first.wait_until_healthy("disk");
     files.verify(&first);
