@@ -50,8 +50,8 @@ fn source_toward(peer: &str) -> Option<IpAddr> {
     announced.parse::<SocketAddr>().ok().map(|address| address.ip()).filter(|address| !is_link_local(*address))
 }
 
-/// The address in the first IPv4 network that has a route. Listing the interfaces would need a netlink socket, which
-/// the service's sandbox forbids.
+/// The address in the first IPv4 network that has a route. Unlike `/sys/class/net`, the routes always belong to the
+/// network namespace of this process.
 fn of_any_network() -> Option<IpAddr> {
     let routes = std::fs::read_to_string("/proc/self/net/route").ok()?;
     routes.lines().find_map(|route| {

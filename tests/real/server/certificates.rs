@@ -31,7 +31,7 @@ fn certificates_follow_the_address_and_are_renewed() {
     files.store(&machine, "admin");
     wait_until_verified(&machine, "10.0.0.1");
 
-    machine.shell("ip address flush dev eth0; ip address add 10.0.1.9/24 dev eth0").ok();
+    machine.shell("ip address flush dev lan0; ip address add 10.0.1.9/24 dev lan0").ok();
     wait_until_verified(&machine, "10.0.1.9");
     files.verify(&machine);
 

@@ -32,7 +32,7 @@ fn refused_join_names_its_cause_and_keeps_the_token() {
     check_refused(&second, "--join 10.0.0.3 --token-file token", "10.0.0.3:7001: the port is closed");
     check_refused(&second, &format!("{JOIN} --disk d1/"), "given twice");
     for (machine, port) in [(&first, "7102"), (&second, "7101")] {
-        machine.shell(&format!("iptables -A INPUT -i eth0 -p tcp --dport {port} -j DROP")).ok();
+        machine.shell(&format!("iptables -A INPUT -i lan0 -p tcp --dport {port} -j DROP")).ok();
         check_refused(&second, JOIN, port);
         machine.shell("iptables -F").ok();
     }

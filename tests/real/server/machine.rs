@@ -43,9 +43,9 @@ impl Machine {
     pub(super) fn new(name: &str, number: u8, disks: u32) -> Self {
         shell(&format!(
             "ip netns add {name}
-             ip link add name {name} up master switch type veth peer name eth0 address 02:00:00:00:00:{number:02x} netns {name}
-             ip -n {name} address add 10.0.0.{number}/24 dev eth0
-             ip -n {name} link set eth0 up
+             ip link add name {name} up master switch type veth peer name lan0 address 02:00:00:00:00:{number:02x} netns {name}
+             ip -n {name} address add 10.0.0.{number}/24 dev lan0
+             ip -n {name} link set lan0 up
              ip -n {name} link set lo up
              mkdir /run/{name}"
         ));
