@@ -61,25 +61,25 @@ impl DirectClient {
         }
     }
 
-    async fn open(&self) -> OpenStoreReply {
+    async fn open(&self) -> Result<OpenStoreReply, RpcError> {
         let known = self.opened.lock().clone();
         if let Some(opened) = known {
-            return opened;
+            return Ok(opened);
         }
         let request = self.admin.request(OpenStoreRequest { name: self.store.clone() });
-        let opened = self.supernode.clone().open_store(request).await.unwrap().into_inner();
-        self.opened.lock().insert(opened).clone()
+        let opened = self.supernode.clone().open_store(request).await?.into_inner();
+        Ok(self.opened.lock().insert(opened).clone())
     }
 
     pub(super) async fn new_write_id(&self) -> WriteId {
         let session = Random::system().bytes::<16>().to_vec().into();
-        WriteId { session, sequence: 1, born_millis: self.open().await.issued_millis }
+        WriteId { session, sequence: 1, born_millis: self.open().await.unwrap().issued_millis }
     }
 
     /// A connection to `node`, and a target that lets it forward requests.
     pub(super) async fn forwarder(&self, node: &str) -> (KvClient, Target) {
         self.opened.lock().take();
-        (self.nodes[node].clone(), Target { ticket: self.open().await.ticket, ..Target::default() })
+        (self.nodes[node].clone(), Target { ticket: self.open().await.unwrap().ticket, ..Target::default() })
     }
 
     pub(super) async fn execute(
@@ -89,7 +89,7 @@ impl DirectClient {
         operations: Vec<Operation>,
         write_id: Option<WriteId>,
     ) -> Result<ExecuteReply, RpcError> {
-        let ticket = self.open().await.ticket;
+        let ticket = self.open().await?.ticket;
         let target = Some(Target { ticket, stale: mode == Mode::Stale, redirect: mode != Mode::Forward });
         let request = ExecuteRequest { target, operations, write_id, by_shard: false };
         let reply = self.nodes[node].clone().execute(request).await;
