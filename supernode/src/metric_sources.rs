@@ -31,6 +31,10 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
         let lane = lane.clone();
         register_queue(registry, name, move || lane.usage())?;
     }
+    // Prometheus sees the first join as an increase only if the series has existed before.
+    for outcome in ["ok", "bad_token", "refused"] {
+        context.metrics.machine_joins.with_label_values(&[outcome]);
+    }
     let shared = Arc::clone(context);
     BackupMetrics::read_with(registry, &[], move |metrics| set_backup_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
