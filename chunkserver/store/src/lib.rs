@@ -292,6 +292,10 @@ impl Store {
     /// settings do not change. Only one task may call this.
     /// Errors: [`Error::Invalid`] if the configuration is invalid: nothing changes.
     pub async fn follow(&self, config: &StoreConfig) -> Result<Vec<String>, Error> {
+        // Only an arbiter has no directories, and it has none from its start.
+        if config.directories.is_empty() && !self.0.config.directories.is_empty() {
+            return Err(Error::Invalid { reason: "store.directories: name at least one data directory".to_owned() });
+        }
         self.0.reconfigure(config).await
     }
 
