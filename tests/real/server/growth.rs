@@ -66,7 +66,9 @@ fn grow_and_replace(disks: u32, may_fail_at_first: &str) {
     first.destroy();
     files.verify(&third);
     files.store(&second, "admin");
-    third.wait_for_status("the loss", |status| status["health"] == "degraded" && status["may_fail"] != "machine");
+    third.wait_for_status("the loss", |status| {
+        status["problems"].to_string().contains("machine m1 does not answer") && status["may_fail"] != "machine"
+    });
 
     let replacement = join(&second, 3, "m4", 1);
     replacement.retry("node decommission --host m1 --force --yes");
