@@ -51,7 +51,7 @@ pub async fn shown_certificate(
     shake_hands(context, connector, address, name, time_max).await
 }
 
-/// Returns the certificate that `address` presents to clients of `name`, whoever issued it. Sends no data.
+/// Returns the certificate that `address` presents to clients of `name`, without verifying it. Sends no data.
 pub async fn unverified_certificate(
     context: &Context,
     address: &str,

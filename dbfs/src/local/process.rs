@@ -86,6 +86,11 @@ fn find_servers(configs: &BTreeMap<String, PathBuf>) -> Vec<(String, Identity)> 
     .collect()
 }
 
+/// Whether a process has the disk at `directory` open. A node locks the directory while it uses it.
+pub(crate) fn is_locked(directory: &Path) -> bool {
+    std::fs::File::open(directory).is_ok_and(|opened| opened.try_lock().is_err())
+}
+
 fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|text| text.trim().to_owned()).unwrap_or_default()
 }

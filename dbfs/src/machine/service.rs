@@ -12,16 +12,17 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use cli::context::Context;
+use cli::options::SERVICE_DATA_DIR;
 use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use serde_json::Value;
 
+use crate::local::launch::own_program;
 use disk::{Disk, check_visible};
 
-// These four must match packaging/systemd/dbfs-server.service.
+// These three and the data directory must match packaging/systemd/dbfs-server.service.
 const UNIT: &str = "dbfs-server.service";
 const USER: &str = "dbfs";
-const DATA: &str = "/var/lib/dbfs/server";
 const ENVIRONMENT_FILE: &str = "/etc/default/dbfs-server";
 
 const DROP_INS: &str = "/etc/systemd/system/dbfs-server.service.d";
@@ -88,8 +89,8 @@ impl Account {
     /// `dbfs server MODE` for the unit's data directory, without root's rights and environment.
     fn server_command(self, mode: &str) -> Command {
         // The user may be unable to reach this program by its path.
-        let mut command = Command::new("/proc/self/exe");
-        command.arg0("dbfs").args(["server", mode, "--data", DATA]);
+        let mut command = Command::new(own_program());
+        command.arg0("dbfs").args(["server", mode, "--data", SERVICE_DATA_DIR]);
         command.uid(self.user).gid(self.group).current_dir("/").env_clear();
         command
     }
@@ -166,7 +167,7 @@ async fn wait_until_ready(context: &Context, account: Account) -> Result<(), Fai
     let journal = run_program("journalctl", &["--unit", UNIT, "--lines=10", "--output=cat"]).await;
     let journal = journal.map(|output| text(&output.stdout)).unwrap_or_default();
     Err(Failure::of(ErrorCode::Start, format!("{UNIT} {problem}; its journal ends with:\n{journal}"))
-        .hint(format!("the service keeps trying; the logs of its processes are in {DATA}/logs")))
+        .hint(format!("the service keeps trying; the logs of its processes are in {SERVICE_DATA_DIR}/logs")))
 }
 
 async fn property(name: &str) -> Result<String, Failure> {
@@ -216,7 +217,7 @@ mod tests {
         let units = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/systemd");
         let unit = std::fs::read_to_string(units.join(UNIT)).unwrap();
         assert!(unit.contains(&format!("\nUser={USER}\n")));
-        assert!(unit.contains(&format!("\nExecStart=/usr/bin/dbfs server --data {DATA}\n")));
+        assert!(unit.contains(&format!("\nExecStart=/usr/bin/dbfs server --data {SERVICE_DATA_DIR}\n")));
         assert!(unit.contains(&format!("\nEnvironmentFile=-{ENVIRONMENT_FILE}\n")));
     }
 }

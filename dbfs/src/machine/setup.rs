@@ -20,6 +20,7 @@ use super::join::{self, Inviter, Seed};
 use super::record::{DISK_DIRECTORY, Disk, Record};
 use super::{address, disks, roles};
 use crate::local::layout::cluster_name;
+use crate::local::process::is_locked;
 
 /// A machine that is ready to start.
 #[derive(Clone)]
@@ -67,11 +68,11 @@ fn find_record(context: &Context, data: &DataDir, given: &[PathBuf]) -> Result<O
     Ok(Some(record))
 }
 
-/// Fails if a server with another data directory runs on the disks. A node locks its chunk directory.
+/// Fails if a server with another data directory runs on the disks.
 fn check_unused(record: &Record, data: &DataDir) -> Result<(), Failure> {
     for node in record.of_role(ServerRole::Chunkserver) {
         let chunks = record.directory_of(node, data.path()).join("chunks");
-        if File::open(&chunks).is_ok_and(|directory| directory.try_lock().is_err()) {
+        if is_locked(&chunks) {
             let message = format!("another `dbfs server` uses {}", chunks.display());
             return Err(Failure::of(ErrorCode::DataDirInUse, message).hint("stop it first, or use other disks"));
         }

@@ -24,6 +24,7 @@ use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::disk_list;
+use crate::local::process::is_locked;
 use crate::machine::disk_change::MachineDisk;
 use crate::{config, role};
 
@@ -282,9 +283,4 @@ impl<'a> DiskChange<'a> {
     fn cannot_write(&self, error: &std::io::Error) -> Failure {
         Failure::local("cannot write to", &self.node.data_dir, error)
     }
-}
-
-/// Whether a process has the disk open. A node locks the directory while it uses it.
-fn is_locked(directory: &Path) -> bool {
-    std::fs::File::open(directory).is_ok_and(|opened| opened.try_lock().is_err())
 }
