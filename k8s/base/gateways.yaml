@@ -79,6 +79,11 @@ spec:
             - {name: DBFS__GATEWAY__S3__LISTEN, value: "0.0.0.0:7090"}
             - name: DBFS__GATEWAY__SUPERNODES
               value: '["supernode-0.supernodes:7001", "supernode-1.supernodes:7001", "supernode-2.supernodes:7001"]'
+            # For `kubectl exec POD -- dbfs ...`.
+            - {name: HOME, value: /run/dbfs}
+            - {name: DBFS_CA, value: /run/dbfs/identity/ca.pem}
+            - {name: DBFS_ENDPOINTS, value: "dbfs:7001,supernodes:7001"}
+            - {name: DBFS_POD, value: $(NAMESPACE)/$(POD)}
           ports:
             - {name: web, containerPort: 7080}
             - {name: s3, containerPort: 7090}

@@ -1,4 +1,4 @@
-# No process of DBFS calls the Kubernetes API.
+# No server of DBFS calls the Kubernetes API.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

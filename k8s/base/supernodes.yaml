@@ -98,9 +98,11 @@ spec:
               valueFrom: {secretKeyRef: {name: dbfs-admin, key: access-key-id, optional: true}}
             - name: DBFS__SUPERNODE__ADMIN__SECRET_ACCESS_KEY
               valueFrom: {secretKeyRef: {name: dbfs-admin, key: secret-access-key, optional: true}}
-            # For `kubectl exec supernode-0 -- dbfs ...`.
+            # For `kubectl exec supernode-0 -- dbfs ...`. The second endpoint also reaches pods that are not ready.
             - {name: HOME, value: /run/dbfs}
             - {name: DBFS_CA, value: /run/dbfs/identity/ca.pem}
+            - {name: DBFS_ENDPOINTS, value: "dbfs:7001,supernodes:7001"}
+            - {name: DBFS_POD, value: $(NAMESPACE)/$(POD)}
           ports:
             - {name: control, containerPort: 7001}
             - {name: metrics, containerPort: 9100}

@@ -112,6 +112,11 @@ spec:
             # Replication prefers clusters at different sites. The label is optional.
             - name: DBFS__CHUNKSERVER__SITE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['dbfs-site']"}}
+            # For `kubectl exec POD -- dbfs ...`.
+            - {name: HOME, value: /run/dbfs}
+            - {name: DBFS_CA, value: /run/dbfs/identity/ca.pem}
+            - {name: DBFS_ENDPOINTS, value: "dbfs:7001,supernodes:7001"}
+            - {name: DBFS_POD, value: $(NAMESPACE)/$(POD)}
           ports:
             - {name: control, containerPort: 7101}
             - {name: data, containerPort: 7102}
