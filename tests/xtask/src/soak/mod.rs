@@ -1,6 +1,7 @@
-//! `cargo xtask soak` runs what takes too long for `cargo test`: the tests that are marked `#[ignore = "soak"]`, and
-//! the randomized tests with many seeds.
+//! `cargo xtask soak` runs what takes too long for `cargo test`: the tests that are marked `#[ignore = "soak"]`, the
+//! randomized tests with many seeds, and a scenario on real kubelets.
 
+mod kubernetes;
 mod progress;
 
 use std::ffi::OsString;
@@ -23,16 +24,25 @@ const PREVIOUS: &str = "DBFS_PREVIOUS";
 
 struct Run {
     name: &'static str,
+    work: Work,
+}
+
+enum Work {
+    Tests(Tests),
+    Kubernetes,
+}
+
+struct Tests {
     /// The arguments of `cargo test --workspace` that select the test binaries.
     targets: &'static str,
     /// The arguments of the test binaries.
-    tests: &'static str,
+    arguments: &'static str,
     environment: &'static [(&'static str, &'static str)],
     /// Whether the run repeats with new seeds until its time is up.
     repeats: bool,
 }
 
-const RUNS: [Run; 14] = [
+const RUNS: [Run; 15] = [
     // The next three runs have the tests that this run skips, except for the one that writes a fixture.
     Run::once(
         "long",
@@ -72,6 +82,8 @@ const RUNS: [Run; 14] = [
         "--include-ignored machines_are_replaced",
         &[("DBFS_REPLACEMENTS", "34")],
     ),
+    // This run is last, because it fails on a machine that cannot run kubelets.
+    Run { name: "kubernetes", work: Work::Kubernetes },
 ];
 
 /// Executes the named runs, or all runs, in sequence. Stops at the first failure.
@@ -163,51 +175,63 @@ fn build_previous_release(root: &Path) -> Result<PathBuf> {
 }
 
 impl Run {
-    const fn once(name: &'static str, targets: &'static str, tests: &'static str) -> Self {
-        Self { name, targets, tests, environment: &[], repeats: false }
+    const fn once(name: &'static str, targets: &'static str, arguments: &'static str) -> Self {
+        Self { name, work: Work::Tests(Tests { targets, arguments, environment: &[], repeats: false }) }
     }
 
     const fn repeated(
         name: &'static str,
         targets: &'static str,
-        tests: &'static str,
+        arguments: &'static str,
         environment: &'static [(&'static str, &'static str)],
     ) -> Self {
-        Self { name, targets, tests, environment, repeats: true }
+        Self { name, work: Work::Tests(Tests { targets, arguments, environment, repeats: true }) }
     }
 
+    fn execute(&self, root: &Path, seconds: u64, seed: u64, environment: &[(&str, &str)]) -> Result<()> {
+        match &self.work {
+            Work::Tests(tests) => tests.execute(self.name, root, seconds, seed, environment),
+            Work::Kubernetes => kubernetes::execute(root),
+        }
+    }
+}
+
+impl Tests {
     fn cargo_test(&self, root: &Path) -> Command {
         let mut command = cargo(root);
         command.args(["test", "--workspace", "--locked", "--no-fail-fast"]).args(self.targets.split(' '));
-        command.arg("--").args(self.tests.split_whitespace()).envs(self.environment.iter().copied());
+        command.arg("--").args(self.arguments.split_whitespace()).envs(self.environment.iter().copied());
         command
     }
 
     #[allow(clippy::disallowed_methods, reason = "a soak run lasts for a span of real time")]
-    fn execute(&self, root: &Path, seconds: u64, mut seed: u64, environment: &[(&str, &str)]) -> Result<()> {
+    fn execute(
+        &self,
+        name: &str,
+        root: &Path,
+        seconds: u64,
+        mut seed: u64,
+        environment: &[(&str, &str)],
+    ) -> Result<()> {
         // Listing the tests builds them, so that the build does not count toward the duration.
         let listed = self.cargo_test(root).arg("--list").stderr(Stdio::inherit()).output().context("run cargo")?;
         ensure!(listed.status.success(), "the build failed");
         let tests = String::from_utf8_lossy(&listed.stdout).lines().filter(|line| line.ends_with(": test")).count();
-        ensure!(tests > 0, "the run {} selects no test", self.name);
+        ensure!(tests > 0, "the run {name} selects no test");
         let previous = match std::env::var_os(PREVIOUS) {
             Some(program) => Some(std::path::absolute(program)?),
-            None => (self.name == "upgrade").then(|| build_previous_release(root)).transpose()?,
+            None => (name == "upgrade").then(|| build_previous_release(root)).transpose()?,
         };
         let begun = Instant::now();
         loop {
-            println!("soak: {} with seed {seed} ({tests} tests)", self.name);
+            println!("soak: {name} with seed {seed} ({tests} tests)");
             let mut round = self.cargo_test(root);
             round.env("PATH", search_path(root)?).envs(environment.iter().copied());
             round.envs(previous.iter().map(|program| (PREVIOUS, program)));
             round.envs(["DBFS_SEED", "DBFS_FUZZ_SEED", "PROPTEST_RNG_SEED"].map(|name| (name, seed.to_string())));
             round.envs(["DBFS_TORTURE_SECONDS", "DBFS_SIMULATION_SECONDS"].map(|name| (name, seconds.to_string())));
             let status = round.status().context("run cargo")?;
-            ensure!(
-                status.success(),
-                "failed; to repeat: cargo xtask soak --seconds {seconds} --seed {seed} {}",
-                self.name
-            );
+            ensure!(status.success(), "failed; to repeat: cargo xtask soak --seconds {seconds} --seed {seed} {name}");
             if !self.repeats || begun.elapsed() >= Duration::from_secs(seconds) {
                 return Ok(());
             }

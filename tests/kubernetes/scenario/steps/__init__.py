@@ -1,0 +1,1 @@
+"""The steps of the scenario. __main__.py has their order."""
