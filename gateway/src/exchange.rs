@@ -9,6 +9,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{Extensions, HeaderMap, StatusCode};
 use client::Client;
+use common::time::Instant;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use proto::error::ErrorCode;
@@ -35,6 +36,7 @@ pub(crate) struct Exchange {
     id: Arc<Mutex<Option<String>>>,
     /// Set once the request is admitted as an anonymous one.
     pub(crate) anonymous: Option<Arc<Permit>>,
+    received: Instant,
     _active: Arc<GaugeGuard>,
 }
 
@@ -47,6 +49,7 @@ impl Exchange {
             address: client_address(peer, headers, &gateway.proxies),
             id: Arc::default(),
             anonymous: None,
+            received: gateway.seams.clock.now(),
             _active: Arc::new(GaugeGuard::new(&gateway.metrics.requests_active, 1)),
         }
     }
@@ -57,6 +60,11 @@ impl Exchange {
 
     pub(crate) fn id(&self) -> String {
         self.id.lock().get_or_insert_with(|| hex::encode(self.gateway.seams.random.bytes::<16>())).clone()
+    }
+
+    /// The time since the request's headers arrived.
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.gateway.seams.clock.now().since(self.received)
     }
 
     pub(crate) fn client(&self, token: Option<String>) -> Client {

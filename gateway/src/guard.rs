@@ -72,7 +72,11 @@ pub(crate) async fn handle(exchange: Exchange, request: Request, next: Next) -> 
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     tracing::debug!(id, %method, route, status = status.as_u16(), from = %exchange.address, "request answered");
-    exchange.gateway.metrics.requests.with_label_values(&[route.as_str(), status.as_str()]).inc();
+    let metrics = &exchange.gateway.metrics;
+    // The method is not a label, because clients can invent methods.
+    let kind = if method.is_safe() || method.as_str() == "PROPFIND" { "read" } else { "write" };
+    metrics.requests.with_label_values(&[route.as_str(), status.as_str()]).inc();
+    metrics.request_seconds.with_label_values(&[route.as_str(), kind]).observe(exchange.elapsed().as_secs_f64());
     ([("x-request-id", id)], response).into_response()
 }
 

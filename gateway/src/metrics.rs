@@ -1,6 +1,6 @@
 //! Gateway metrics.
 
-use prometheus::{IntCounter, IntCounterVec, IntGauge};
+use prometheus::{HistogramVec, IntCounter, IntCounterVec, IntGauge};
 use server::metrics::{Section, section};
 
 /// The metric tables of this crate.
@@ -15,6 +15,10 @@ server::metrics! {
         requests: IntCounterVec = "dbfs_gateway_requests_total" ["route", "status"],
         /// S3 requests answered, by operation and status code.
         s3_requests: IntCounterVec = "dbfs_gateway_s3_requests_total" ["operation", "status"],
+        /// Time until the headers of an HTTP response, including any upload. `kind` is `read` or `write`.
+        request_seconds: HistogramVec = "dbfs_gateway_request_seconds" ["route", "kind"],
+        /// Time until the result of an S3 request, including an upload but not a download.
+        s3_request_seconds: HistogramVec = "dbfs_gateway_s3_request_seconds" ["operation"],
         /// HTTP requests in progress, including downloads.
         requests_active: IntGauge = "dbfs_gateway_requests_active",
         /// Bytes of request bodies.

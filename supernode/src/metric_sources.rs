@@ -62,7 +62,13 @@ fn set_cluster_metrics(metrics: &ClusterMetrics, context: &Context) {
     if context.group.epoch().is_none() {
         return;
     }
-    for report in context.reports.all(context.policy()).into_values() {
+    let policy = context.policy();
+    let reports = context.reports.all(policy);
+    for name in context.census.lock().iter().flat_map(|census| &census.clusters) {
+        let is_reporting = reports.values().any(|it| it.status.name == *name && it.age <= policy.silence_max);
+        metrics.silent.set([name], f64::from(u8::from(!is_reporting)));
+    }
+    for report in reports.into_values() {
         let (name, load) = ([report.status.name.as_str()], report.status.load.unwrap_or_default());
         metrics.report_age.set(name, report.age.as_secs_f64());
         metrics.accepts_files.set(name, f64::from(u8::from(report.refuses_because.is_none())));
@@ -72,6 +78,7 @@ fn set_cluster_metrics(metrics: &ClusterMetrics, context: &Context) {
         metrics.capacity.set(name, load.capacity_bytes as f64);
         metrics.used.set(name, load.used_bytes as f64);
         metrics.free.set(name, load.free_bytes as f64);
+        metrics.reserve.set(name, policy.reserve_bytes(load.capacity_bytes) as f64);
         metrics.in_flight.set(name, load.in_flight_bytes as f64);
     }
 }
@@ -125,6 +132,7 @@ fn set_replication_metrics(metrics: &ReplicationMetrics, context: &Context) {
 fn set_backup_metrics(metrics: &BackupMetrics, context: &Context) {
     if let Some(status) = context.backups.last_status.lock().as_ref().filter(|_| context.group.epoch().is_some()) {
         metrics.age.set([], status.age_millis.unwrap_or(context.now().as_millis()) as f64 / 1000.0);
+        metrics.exists.set([], f64::from(u8::from(status.age_millis.is_some())));
         metrics.overdue.set([], f64::from(u8::from(status.overdue)));
         metrics.key_missing.set([], f64::from(u8::from(status.key_without_backup.is_some())));
         for (store, is_stranded) in context.backups.stranded_stores.lock().iter() {

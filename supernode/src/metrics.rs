@@ -62,6 +62,8 @@ server::metrics! {
     pub(crate) struct ClusterMetrics {
         /// Time since the last report of the cluster.
         report_age: ReadGauge = "dbfs_cluster_report_age_seconds" ["cluster"],
+        /// For each cluster that is not retired: 1 if the leader has no recent report from it, otherwise 0.
+        silent: ReadGauge = "dbfs_cluster_silent" ["cluster"],
         /// 1 while the cluster gets new files, otherwise 0.
         accepts_files: ReadGauge = "dbfs_cluster_accepts_files" ["cluster"],
         /// The feature level that the cluster reports.
@@ -76,6 +78,8 @@ server::metrics! {
         used: ReadGauge = "dbfs_cluster_used_bytes" ["cluster"],
         /// Bytes available for new chunks.
         free: ReadGauge = "dbfs_cluster_free_bytes" ["cluster"],
+        /// Free space below which the cluster gets no new files, according to `placement.high_water_percent`.
+        reserve: ReadGauge = "dbfs_cluster_reserve_bytes" ["cluster"],
         /// Node memory used by chunks that are being received.
         in_flight: ReadGauge = "dbfs_cluster_in_flight_bytes" ["cluster"],
     }
@@ -167,6 +171,8 @@ server::metrics! {
     pub(crate) struct BackupMetrics {
         /// Time since the latest backup, or since the installation was founded.
         age: ReadGauge = "dbfs_backup_age_seconds",
+        /// 1 if a backup has ever completed, otherwise 0.
+        exists: ReadGauge = "dbfs_backup_exists",
         /// 1 if backups are scheduled and none has succeeded for twice the interval, otherwise 0.
         overdue: ReadGauge = "dbfs_backup_overdue",
         /// 1 if the supernodes encrypt and no complete backup has their current master key, otherwise 0.

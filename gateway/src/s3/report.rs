@@ -10,7 +10,9 @@ use crate::exchange::Exchange;
 pub(super) fn count(exchange: &Exchange, operation: &str, status: StatusCode) {
     let from = exchange.address;
     tracing::debug!(id = exchange.id(), operation, status = status.as_u16(), %from, "request answered");
-    exchange.gateway.metrics.s3_requests.with_label_values(&[operation, status.as_str()]).inc();
+    let metrics = &exchange.gateway.metrics;
+    metrics.s3_requests.with_label_values(&[operation, status.as_str()]).inc();
+    metrics.s3_request_seconds.with_label_values(&[operation]).observe(exchange.elapsed().as_secs_f64());
 }
 
 pub(super) fn error_response(exchange: &Exchange, operation: &str, error: Error) -> Response {

@@ -61,6 +61,13 @@ pub(crate) struct Policy {
     pub(crate) high_water_permille: u32,
 }
 
+impl Policy {
+    /// The space above the high-water mark.
+    pub(crate) fn reserve_bytes(self, capacity_bytes: u64) -> u128 {
+        u128::from(capacity_bytes) * u128::from(1000_u32.saturating_sub(self.high_water_permille)) / 1000
+    }
+}
+
 /// Chooses one of `candidates` for a file of `size_hint` bytes (`None`: unknown).
 /// Errors: no cluster can take the file. The kind is `Full` if an available cluster lacks room, or if a cluster has
 /// recently reported that it is full. Otherwise the kind is `Retry`.
@@ -138,10 +145,8 @@ impl<Id> Candidate<Id> {
     /// Whether the file and the known bytes in flight fit below the high-water mark. Both are counted twice, because
     /// every byte is stored at least twice.
     fn has_room(&self, size_hint: Option<u64>, policy: Policy) -> bool {
-        let reserved =
-            u128::from(self.capacity_bytes) * u128::from(1000_u32.saturating_sub(policy.high_water_permille)) / 1000;
         let wanted = (u128::from(self.known_in_flight_bytes) + u128::from(size_hint.unwrap_or(0))) * 2;
-        u128::from(self.free_bytes) > reserved + wanted
+        u128::from(self.free_bytes) > policy.reserve_bytes(self.capacity_bytes) + wanted
     }
 
     /// The cluster's strength, between [`STRENGTH_MIN`] and 1.

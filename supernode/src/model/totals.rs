@@ -62,6 +62,8 @@ pub(crate) struct UsageStats {
     pub(crate) access: Option<AccessTotals>,
     pub(crate) snapshots: Option<SnapshotStatus>,
     pub(crate) patches: PatchStatus,
+    /// The names of the clusters that are not retired.
+    pub(crate) clusters: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -20,6 +20,7 @@ pub(crate) async fn count(context: Arc<Context>, epoch: Epoch) -> Result<Step, R
     let wall_millis = context.clock.wall().as_millis();
     census.snapshots =
         context.scan_local(move |tables| Ok(crate::snapshots::read::status(tables, wall_millis)?)).await?;
+    census.clusters = context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
     *context.census.lock() = Some(census);
     Ok(Step::Idle)
 }
