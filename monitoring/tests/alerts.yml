@@ -541,3 +541,78 @@ tests:
           - exp_labels: {node: 'b:/mnt', severity: 'warning'}
             exp_annotations: {summary: "Mount b:/mnt has failed, or could not store files", runbook_url: docs/operate/alerts.md#dbfsmountfailing}
       - {eval_time: 90m, alertname: DbfsMountFailing}
+  - name: DbfsMountFailing, after the mount of a volume has exited
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_mount_failed{cluster="mounts", node="h1", volume="v1"}', values: '0x3 stale'}
+      - {series: 'dbfs_mount_unsaved_files_total{cluster="mounts", node="h1", volume="v1"}', values: '0 0 1 1 stale'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: DbfsMountFailing}
+      - eval_time: 10m
+        alertname: DbfsMountFailing
+        exp_alerts:
+          - exp_labels: {node: 'h1', volume: 'v1', severity: 'warning'}
+            exp_annotations: {summary: "Mount v1 on h1 has failed, or could not store files", runbook_url: docs/operate/alerts.md#dbfsmountfailing}
+      - {eval_time: 65m, alertname: DbfsMountFailing}
+  - name: DbfsVolumeFailed
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_csi_failed_volumes{cluster="mounts", node="h1"}', values: '1x7 0x2'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DbfsVolumeFailed}
+      - eval_time: 6m
+        alertname: DbfsVolumeFailed
+        exp_alerts:
+          - exp_labels: {node: 'h1', severity: 'critical'}
+            exp_annotations: {summary: "Host h1 cannot mount volumes that its pods need", runbook_url: docs/operate/alerts.md#dbfsvolumefailed}
+      - {eval_time: 9m, alertname: DbfsVolumeFailed}
+  - name: DbfsVolumeFilesUnsaved
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_csi_unsaved_files{cluster="mounts", node="h1", pod="old"}', values: '0 2 stale'}
+      - {series: 'dbfs_csi_unsaved_files{cluster="mounts", node="h1", pod="new"}', values: '_x4 2x3 0x2'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: DbfsVolumeFilesUnsaved}
+      - eval_time: 3m
+        alertname: DbfsVolumeFilesUnsaved
+        exp_alerts:
+          - exp_labels: {node: 'h1', severity: 'warning'}
+            exp_annotations: {summary: "Host h1 holds files that its volumes could not store", runbook_url: docs/operate/alerts.md#dbfsvolumefilesunsaved}
+      - {eval_time: 9m, alertname: DbfsVolumeFilesUnsaved}
+  - name: DbfsCorruptionFound, before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_damaged_copies_total{cluster="c1", node="a1"}', values: '_ 3x65'}
+      - {series: 'process_start_time_seconds{cluster="c1", node="a1"}', values: '_ 50x65'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: DbfsCorruptionFound}
+      - eval_time: 2m
+        alertname: DbfsCorruptionFound
+        exp_alerts:
+          - exp_labels: {cluster: 'c1', node: 'a1', severity: 'warning'}
+            exp_annotations: {summary: "a1 in c1 found corrupt or missing replicas", runbook_url: docs/operate/alerts.md#dbfscorruptionfound}
+      - {eval_time: 62m, alertname: DbfsCorruptionFound}
+  - name: DbfsAuditRecordsDropped, before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_audit_records_dropped_total{cluster="c1", node="a1"}', values: '_ 3x65'}
+      - {series: 'process_start_time_seconds{cluster="c1", node="a1"}', values: '_ 50x65'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: DbfsAuditRecordsDropped}
+      - eval_time: 2m
+        alertname: DbfsAuditRecordsDropped
+        exp_alerts:
+          - exp_labels: {cluster: 'c1', node: 'a1', severity: 'warning'}
+            exp_annotations: {summary: "a1 dropped audit records", runbook_url: docs/operate/alerts.md#dbfsauditrecordsdropped}
+      - {eval_time: 62m, alertname: DbfsAuditRecordsDropped}
+  - name: DbfsVolumeRestarted
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_csi_mount_restarts_total{cluster="mounts", node="h1"}', values: '0 0 1 1'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: DbfsVolumeRestarted}
+      - eval_time: 3m
+        alertname: DbfsVolumeRestarted
+        exp_alerts:
+          - exp_labels: {node: 'h1', severity: 'warning'}
+            exp_annotations: {summary: "A mount on host h1 was replaced; its containers may need a restart", runbook_url: docs/operate/alerts.md#dbfsvolumerestarted}

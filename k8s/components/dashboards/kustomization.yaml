@@ -6,7 +6,9 @@ resources:
   - cluster.yaml
   - gateways.yaml
   - kv.yaml
+  - mounts.yaml
   - node.yaml
   - overview.yaml
+  - protection.yaml
   - supernodes.yaml
   - users.yaml

@@ -1,7 +1,9 @@
 //! Generates the Grafana dashboards in `monitoring/dashboards/` from `monitoring/dashboards.yaml`.
 //!
-//! A panel takes about 30 lines of Grafana JSON but one line in the source. Ids, positions, units and the data source
-//! are generated, so they are always consistent. `tidy` fails if a dashboard is out of date.
+//! Ids, positions, selectors and the data source are generated, so they are always consistent. `tidy` fails if a
+//! dashboard is out of date. `tests/real/monitoring/` tests the queries.
+
+mod panel;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,6 +11,8 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
+
+use panel::{Panel, data_source};
 
 /// The description of the dashboards, relative to the root.
 const SOURCE: &str = "monitoring/dashboards.yaml";
@@ -18,9 +22,8 @@ pub(crate) const TARGET: &str = "monitoring/dashboards";
 /// The number of columns in Grafana's grid.
 const COLUMNS: usize = 24;
 
-/// The query of the annotation on every dashboard.
-const LEADER_CHANGES: &str =
-    r#"sum by (namespace, cluster) (increase(dbfs_raft_leaderships_total{namespace=~"$namespace"}[1m])) > 0"#;
+/// Selects one installation. Without such a label the variable is empty, which matches all series that lack it.
+const INSTALLATION: &str = r#"namespace="$namespace""#;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -28,11 +31,11 @@ struct Dashboard {
     /// The name of the dashboard's file, without `.json`.
     file: String,
     title: String,
-    /// The labels that the user can filter by.
-    variables: Vec<String>,
-    /// Labels that have a fixed value on this dashboard.
+    /// The labels that the user can filter by, after choosing an installation.
     #[serde(default)]
-    constants: BTreeMap<String, String>,
+    variables: Vec<String>,
+    /// The label matcher for the processes that this dashboard is about.
+    scope: String,
     rows: Vec<Row>,
 }
 
@@ -43,40 +46,22 @@ struct Row {
     panels: Vec<Panel>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Panel {
-    title: String,
-    unit: String,
-    #[serde(default, rename = "type")]
-    kind: PanelKind,
-    /// The lowest value that is shown in red.
-    bad_from: Option<u32>,
-    /// Maps each legend text to its PromQL expression.
-    queries: BTreeMap<String, String>,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum PanelKind {
-    /// A chart over time.
-    #[default]
-    Chart,
-    /// The value at the end of the time range.
-    Stat,
-    /// The names of the series that exist, without their values.
-    Names,
-}
-
 /// Returns the JSON text of every dashboard, by file name.
 pub(crate) fn compile(root: &Path) -> Result<BTreeMap<String, String>> {
     let text = std::fs::read_to_string(root.join(SOURCE)).with_context(|| format!("read {SOURCE}"))?;
-    let dashboards: Vec<Dashboard> = serde_saphyr::from_str(&text).with_context(|| format!("parse {SOURCE}"))?;
+    compile_text(&text).with_context(|| format!("parse {SOURCE}"))
+}
+
+fn compile_text(text: &str) -> Result<BTreeMap<String, String>> {
+    let dashboards: Vec<Dashboard> = serde_saphyr::from_str(text)?;
+    dashboards.iter().flat_map(|one| &one.rows).flat_map(|row| &row.panels).try_for_each(Panel::validate)?;
     Ok(dashboards.iter().map(|one| (format!("{}.json", one.file), print(&one.to_json()))).collect())
 }
 
 impl Dashboard {
     fn to_json(&self) -> Value {
+        // A counter of leaderships would miss a process that is elected before its first scrape.
+        let term = format!("dbfs_raft_term{{{INSTALLATION}}}");
         json!({
             "uid": format!("dbfs-{}", self.file),
             "title": self.title,
@@ -85,15 +70,18 @@ impl Dashboard {
             "refresh": "30s",
             "time": {"from": "now-6h", "to": "now"},
             "graphTooltip": 1,
-            "links": [{"type": "dashboards", "title": "DBFS", "tags": ["dbfs"], "includeVars": true, "keepTime": true}],
+            "links": [{
+                "type": "dashboards", "title": "DBFS", "tags": ["dbfs"], "includeVars": true, "keepTime": true,
+                "asDropdown": false, "targetBlank": false, "icon": "dashboard", "tooltip": "",
+            }],
             "annotations": {"list": [{
-                "name": "Leader changes",
+                "name": "Elections",
                 "enable": true,
                 "iconColor": "orange",
                 "datasource": data_source(),
-                "expr": LEADER_CHANGES,
+                "expr": format!("max by (cluster) ({term}) > max by (cluster) ({term} offset 1m)"),
                 "step": "60s",
-                "titleFormat": "{{cluster}} has a new leader",
+                "titleFormat": "{{cluster}} held an election",
             }]},
             "templating": {"list": self.templating()},
             "panels": self.panels(),
@@ -104,10 +92,12 @@ impl Dashboard {
         let mut all = vec![json!({
             "name": "datasource", "label": "Data source", "type": "datasource", "query": "prometheus",
         })];
-        for (name, value) in &self.constants {
-            all.push(json!({"name": name, "type": "constant", "query": value, "hide": 2}));
-        }
-        let mut above = Vec::new();
+        all.push(json!({
+            "name": "namespace", "label": "Installation", "type": "query", "datasource": data_source(),
+            "query": format!("label_values(dbfs_build_info{{{}}}, namespace)", self.scope),
+            "refresh": 2, "sort": 1, "multi": false, "includeAll": false,
+        }));
+        let mut above = vec![INSTALLATION.to_owned(), self.scope.clone()];
         for name in &self.variables {
             let query = format!("label_values(dbfs_build_info{{{}}}, {name})", above.join(", "));
             all.push(json!({
@@ -127,69 +117,27 @@ impl Dashboard {
                 "gridPos": {"x": 0, "y": y, "w": COLUMNS, "h": 1},
             }));
             y += 1;
-            let width = COLUMNS / row.panels.len().max(1);
-            let height = if row.panels.iter().all(|panel| panel.kind == PanelKind::Stat) { 4 } else { 8 };
+            let left_edge = |at: usize| at * COLUMNS / row.panels.len();
+            let height = row.panels.iter().map(Panel::height).max().unwrap_or(0);
             for (at, panel) in row.panels.iter().enumerate() {
-                let place = json!({"x": at * width, "y": y, "w": width, "h": height});
-                all.push(self.panel(panel, all.len() + 1, &place));
+                let place = json!({"x": left_edge(at), "y": y, "w": left_edge(at + 1) - left_edge(at), "h": height});
+                all.push(panel.to_json(all.len() + 1, &place, |query| self.expand_selectors(query)));
             }
             y += height;
         }
         all
     }
 
-    fn panel(&self, panel: &Panel, id: usize, place: &Value) -> Value {
-        let names: Vec<&String> = self.variables.iter().chain(self.constants.keys()).collect();
-        let selected: Vec<String> = names.iter().map(|name| label_matcher(name)).collect();
-        // Only charts use range queries. In other panels, a range query would also show former leaders, and the last
-        // value of a series that has ended.
-        let is_instant = panel.kind != PanelKind::Chart;
-        let targets = ('A'..).zip(&panel.queries).map(|(id, (legend, query))| {
-            let by_some = names.iter().enumerate().fold(query.clone(), |query, (at, name)| {
-                let up_to: Vec<&str> = selected.iter().take(at + 1).map(String::as_str).collect();
-                query.replace(&format!("{{@{name}"), &format!("{{{}", up_to.join(", ")))
-            });
-            let query = by_some.replace("{@", &format!("{{{}", selected.join(", ")));
-            json!({
-                "refId": id, "datasource": data_source(), "expr": query, "legendFormat": legend,
-                "instant": is_instant, "range": !is_instant,
-            })
-        });
-        let mut steps = vec![json!({"color": "green", "value": null})];
-        steps.extend(panel.bad_from.map(|from| json!({"color": "red", "value": from})));
-        let text = if panel.kind == PanelKind::Names { "name" } else { "auto" };
-        let (kind, options) = match panel.kind {
-            PanelKind::Chart => ("timeseries", json!({"tooltip": {"mode": "multi", "sort": "desc"}})),
-            PanelKind::Stat | PanelKind::Names => {
-                ("stat", json!({"textMode": text, "reduceOptions": {"calcs": ["last"]}}))
-            }
-        };
-        // Without this mapping, "No data" has the colour of the lowest threshold.
-        let no_data = is_instant.then(|| {
-            json!({"type": "special", "options": {"match": "null", "result": {"text": "No data", "color": "orange"}}})
-        });
-        json!({
-            "type": kind,
-            "title": panel.title,
-            "datasource": data_source(),
-            "fieldConfig": {
-                "defaults": {
-                    "unit": panel.unit,
-                    "thresholds": {"mode": "absolute", "steps": steps},
-                    "mappings": no_data.as_slice(),
-                },
-                "overrides": [],
-            },
-            "options": options,
-            "targets": targets.collect::<Vec<_>>(),
-            "id": id,
-            "gridPos": place,
-        })
+    /// Replaces each `@` as the header of the source describes.
+    fn expand_selectors(&self, query: &str) -> String {
+        let mut query = query.replace("@namespace", INSTALLATION);
+        let mut matchers = format!("{INSTALLATION}, {}", self.scope);
+        for name in &self.variables {
+            matchers = format!("{matchers}, {}", label_matcher(name));
+            query = query.replace(&format!("@{name}"), &matchers);
+        }
+        query.replace("@}", &format!("{matchers}}}")).replace("@,", &format!("{matchers},"))
     }
-}
-
-fn data_source() -> Value {
-    json!({"type": "prometheus", "uid": "${datasource}"})
 }
 
 fn label_matcher(label: &str) -> String {
@@ -214,12 +162,24 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn panel_without_description_is_refused() {
+        let compile_panel = |description: &str| {
+            let panel = format!("{{title: Files, unit: short, queries: {{files: dbfs_files}}{description}}}");
+            compile_text(&format!("[{{file: a, title: A, scope: s, rows: [{{row: R, panels: [{panel}]}}]}}]"))
+        };
+        compile_panel(", description: Excludes the trash.").unwrap();
+        for description in ["", ", description: ' '"] {
+            assert_eq!(compile_panel(description).unwrap_err().to_string(), "the panel \"Files\" has no description");
+        }
+    }
+
     /// Checks for mistakes that Grafana would accept but display incorrectly.
     #[test]
     fn dashboards_have_no_mistakes() {
         let root = crate::root();
         let dashboards = compile(root).unwrap();
-        assert_eq!(dashboards.len(), 7);
+        assert_eq!(dashboards.len(), 9);
         for (file, text) in &dashboards {
             let dashboard: Value = serde_json::from_str(text).unwrap();
             let (mut ids, mut cells) = (BTreeSet::new(), BTreeSet::new());
@@ -236,10 +196,8 @@ mod tests {
                     assert_ne!(panel["fieldConfig"]["defaults"]["unit"], "", "{title}: no unit");
                     assert!(!panel["targets"].as_array().unwrap().is_empty(), "{title}: no query");
                     for target in panel["targets"].as_array().unwrap() {
-                        let (query, is_stat) = (target["expr"].as_str().unwrap(), panel["type"] == "stat");
+                        let is_stat = panel["type"] == "stat";
                         assert!(target["instant"] == is_stat && target["range"] != is_stat, "{title}: query type");
-                        assert!(!query.contains("vector(0)"), "{title}: shows 0 when nothing is scraped");
-                        assert!(query.contains("$namespace"), "{title}: mixes installations");
                     }
                 }
             }

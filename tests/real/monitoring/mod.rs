@@ -1,13 +1,17 @@
 //! A real Prometheus scrapes a real installation with the rules and dashboards of `monitoring/`. Every expression
-//! returns data, and real faults fire alerts.
+//! returns data, and real faults fire alerts. The Python scripts check the dashboards with simulated series, and
+//! `schema/` checks their JSON.
+
+mod overview;
 
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use dbfs_tests::{
-    Installation, Prometheus, Ran, S3Server, Shape, Unavailable, own_ports, promtool, skip_unavailable, until,
+    Installation, Prometheus, Ran, S3Server, Shape, Unavailable, own_ports, promtool, skip, skip_unavailable, until,
     write_generated,
 };
 use serde_json::Value;
@@ -21,7 +25,11 @@ use crate::repair::{damage, holders};
 
 /// Fragments of expressions that may return no data here, each with the reason.
 const EMPTY: &[(&str, &str)] = &[
-    ("[1m])) > 0", "no leader changes until a process is killed"),
+    ("offset", "the history is too short"),
+    (":deriv", "the history is too short"),
+    ("ALERTS", "a panel shows either the firing alerts or 0"),
+    ("dbfs_csi_", "no CSI driver runs"),
+    ("dbfs_mount_cache_hit_bytes_total", "the mount has no disk cache"),
     ("outcome!=\"ok\"", "no loop fails while everything runs"),
     ("dbfs_shared_cache_lookups_total", "no client has a shared cache"),
     ("dbfs_data_failures_total", "no put and no get fails while everything runs"),
@@ -70,6 +78,27 @@ fn rules_are_right_and_each_alert_has_its_page() {
 }
 
 #[test]
+fn all_panels_survive_restarts_elections_and_outages() {
+    run_script("test_panels.py");
+}
+
+#[test]
+fn overview_shows_known_states() {
+    run_script("test_overview.py");
+}
+
+fn run_script(name: &str) {
+    if !Prometheus::is_installed() {
+        return;
+    }
+    let script = monitoring_dir().join("../tests/real/monitoring").join(name);
+    match Command::new("python3").arg("-B").arg(script).output() {
+        Ok(output) => assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr)),
+        Err(error) => skip(&format!("the tests of the dashboards need python3: {error}")),
+    }
+}
+
+#[test]
 fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     if !Prometheus::is_installed() {
         return;
@@ -91,6 +120,7 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     for process in ["supernode-1", "alpha-1", "gateway-1"] {
         promtool(&["check", "metrics"], &installation.metrics(process)).ok();
     }
+    overview::check_healthy(&installation, &prometheus);
     let all = expressions(&prometheus);
     assert!(all.len() > 100, "{}", all.len());
     let may_be_empty = |expression: &str| EMPTY.iter().any(|(part, _)| expression.contains(part));
@@ -101,6 +131,8 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     until("every expression to return data", || {
         // A rate needs activity after the first scrape.
         installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
+        Web::new(&installation.gateway_url(0)).get("/").expect(200);
+        Web::new(&installation.s3_url(0)).get("/").expect(403);
         let before = missing.len();
         missing.retain(|expression| prometheus.query(expression).is_empty() && !may_be_empty(expression));
         if missing.len() < before {
@@ -110,7 +142,7 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     });
     until("the snapshot to be counted", || !prometheus.query("dbfs_snapshots == 1").is_empty());
 
-    check_variables(&prometheus);
+    check_variables(&prometheus, mount.is_some());
     skip_unavailable(
         Unavailable::Grafana,
         "Grafana does not draw the dashboards here; to see them, follow docs/operate/monitoring.md#dashboards",
@@ -154,13 +186,14 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     });
     installation.process(killed).kill();
     fires("DbfsMemberDown", killed);
+    overview::check_failures(&mut installation, &prometheus, damaged);
 }
 
 /// Evaluates `label_values(SERIES, LABEL)` for each dashboard variable as Grafana does, substituting a chosen value for
 /// each earlier variable.
-fn check_variables(prometheus: &Prometheus) {
+fn check_variables(prometheus: &Prometheus, has_mount: bool) {
     let mut checked = 0;
-    for file in files("dashboards") {
+    for file in files("dashboards").into_iter().filter(|file| has_mount || !file.ends_with("mounts.json")) {
         let dashboard: Value = serde_json::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
         let variables = dashboard["templating"]["list"].as_array().unwrap();
         let mut chosen: Vec<(String, String)> = Vec::new();
@@ -170,8 +203,8 @@ fn check_variables(prometheus: &Prometheus) {
             let arguments = query.strip_prefix("label_values(").and_then(|rest| rest.strip_suffix(')')).unwrap();
             let (series, label) = arguments.rsplit_once(", ").unwrap();
             let first = || Some(prometheus.query(series).first()?["metric"][label].as_str()?.to_owned());
-            // No series has a namespace here, so Grafana offers only "All".
-            let value = if label == "namespace" { ".*".to_owned() } else { until(&query, first) };
+            // No series has a namespace here, so that variable is empty.
+            let value = if label == "namespace" { String::new() } else { until(&query, first) };
             chosen.push((format!("${}", variable["name"].as_str().unwrap()), value));
         }
         checked += chosen.len();
@@ -219,8 +252,6 @@ fn run_typical_commands(installation: &Installation, source: &str) {
     installation.run(["upload", coded.to_str().unwrap(), "/coded/f"]).ok();
     installation.run(["kv", "create", "cache", "--shards", "1", "--quota", "1MiB"]).ok();
     installation.run(["kv", "put", "cache", "greeting", "hello"]).ok();
-    Web::new(&installation.gateway_url(0)).get("/").expect(200);
-    Web::new(&installation.s3_url(0)).get("/").expect(403);
     Web::new(&installation.gateway_url(0)).get("/public/admin/f").expect(404);
 }
 
@@ -235,9 +266,11 @@ fn expressions(prometheus: &Prometheus) -> BTreeSet<String> {
         let annotations = list(&dashboard["annotations"]["list"]);
         let targets = list(&dashboard["panels"]).into_iter().flat_map(|panel| list(&panel["targets"]));
         for query in annotations.into_iter().chain(targets) {
-            let expression = query["expr"].as_str().unwrap().to_owned();
+            let expression = query["expr"].as_str().unwrap();
+            // A final filter hides the values of a healthy or idle installation.
+            let expression = expression.trim_end_matches(" > 0").trim_end_matches(" < 0").to_owned();
             all.insert(variables.iter().fold(expression, |expression, variable| {
-                let value = if variable["type"] == "constant" { variable["query"].as_str().unwrap() } else { ".*" };
+                let value = variable["allValue"].as_str().unwrap_or_default();
                 expression.replace(&format!("${}", variable["name"].as_str().unwrap()), value)
             }));
         }
