@@ -25,6 +25,7 @@ const RESERVED_ENTRIES: usize = 7;
 const RESERVED_BYTES: usize = 256;
 
 pub(crate) const LINK_BYTES_MAX: u64 = 4095;
+pub(crate) const DEFAULT_UMASK: u32 = 0o022;
 const SET_UID: u32 = 0o4000;
 const SET_GID: u32 = 0o2000;
 const MODE_BITS: u32 = 0o7777;
@@ -168,10 +169,11 @@ impl Properties {
     }
 
     /// The caller fills in the fields that are not metadata.
-    pub(crate) fn to_attributes(&self, kind: Kind, default: Owner) -> Attributes {
+    pub(crate) fn to_attributes(&self, kind: Kind, default: Owner, umask: u32) -> Attributes {
         let stored_mode = self.entries.get(MODE).and_then(|text| u32::from_str_radix(text, 8).ok());
         let is_executable = kind == Kind::Directory || self.entries.contains_key(EXECUTABLE);
-        let mode = stored_mode.unwrap_or(if is_executable { 0o755 } else { 0o644 }) & MODE_BITS;
+        let widest_mode = if is_executable { 0o777 } else { 0o666 };
+        let mode = stored_mode.unwrap_or(widest_mode & !umask) & MODE_BITS;
         // The kernel takes -1 for "no id".
         let id = |key, default| self.parse(key).filter(|id| *id != u32::MAX).unwrap_or(default);
         Attributes {
@@ -351,10 +353,11 @@ mod tests {
 
     #[test]
     fn entries_of_the_command_line_become_attributes() {
-        let preserved = stored(&[(MODE, "0640"), (MODIFIED_NANOS, "-5")]).to_attributes(Kind::File, OWNER);
+        let preserved =
+            stored(&[(MODE, "0640"), (MODIFIED_NANOS, "-5")]).to_attributes(Kind::File, OWNER, DEFAULT_UMASK);
         assert_eq!((preserved.mode, preserved.modified, preserved.owner), (0o640, -5, OWNER));
-        assert_eq!(stored(&[(EXECUTABLE, TRUE)]).to_attributes(Kind::File, OWNER).mode, 0o755);
-        let malformed = stored(&[(MODE, "rw"), (UID, "4294967295")]).to_attributes(Kind::File, OWNER);
+        assert_eq!(stored(&[(EXECUTABLE, TRUE)]).to_attributes(Kind::File, OWNER, DEFAULT_UMASK).mode, 0o755);
+        let malformed = stored(&[(MODE, "rw"), (UID, "4294967295")]).to_attributes(Kind::File, OWNER, DEFAULT_UMASK);
         assert_eq!((malformed.mode, malformed.modified, malformed.owner), (0o644, 7, OWNER));
         let link = stored(&[(TYPE, SYMLINK)]);
         assert_eq!([0, 1, 4096].map(|size| link.kind_of_file(size)), [Kind::File, Kind::Symlink, Kind::File]);
@@ -370,7 +373,7 @@ mod tests {
             assert_eq!(properties.xattr(name).as_deref(), Some(value));
         }
         assert_eq!(properties.xattr_names().count(), cases.len());
-        assert_eq!(properties.to_attributes(Kind::File, OWNER).mode, 0o600);
+        assert_eq!(properties.to_attributes(Kind::File, OWNER, DEFAULT_UMASK).mode, 0o600);
         assert!(properties.to_pairs().contains(&Pair { key: "color".to_owned(), value: "red".to_owned() }));
         assert_eq!(properties.edit_xattr("large", Some(&[b'x'; BYTES_MAX])).unwrap_err().errno, Errno::NOSPC);
         assert_eq!(properties.edit_xattr(&"n".repeat(200), Some(b"")).unwrap_err().errno, Errno::RANGE);

@@ -10,14 +10,14 @@ fn read(bytes: &[u8]) -> Option<BTreeMap<String, String>> {
     let lines = std::str::from_utf8(bytes).ok()?.lines().filter_map(|line| line.trim().split_once('='));
     let entries: BTreeMap<String, String> = lines.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     let mut properties = Properties::from_stored(entries.clone(), 0, 0);
-    let attributes = properties.to_attributes(properties.kind_of_file(0), Owner { uid: 0, gid: 0 });
+    let attributes = properties.to_attributes(properties.kind_of_file(0), Owner { uid: 0, gid: 0 }, 0);
     assert!(attributes.mode <= 0o7777);
     for name in properties.xattr_names() {
         properties.edit_xattr(name, properties.xattr(name).as_deref()).ok();
     }
     let change = AttributeChange { modified: Some(Time::At(5)), drops_privileges: true, ..AttributeChange::default() };
     properties.apply(&change.to_edit(&attributes, 6), 6);
-    assert_eq!(properties.to_attributes(attributes.kind, attributes.owner).accessed, attributes.accessed);
+    assert_eq!(properties.to_attributes(attributes.kind, attributes.owner, 0).accessed, attributes.accessed);
     Some(entries)
 }
 

@@ -35,7 +35,7 @@ pub use calls::xattrs::XattrMode;
 pub use error::{Errno, Error};
 pub use filesystem::{Filesystem, KernelCache};
 pub use fuse::Session;
-pub use options::Options;
+pub use options::{CACHE_DIRECTORY, Options, RECOVERY_DIRECTORY};
 pub use report::{Report, Space, Statistics};
 pub use state::handles::{CreatedFile, HandleId, OpenMode};
 pub use state::lock_table::{Lock, LockKind};

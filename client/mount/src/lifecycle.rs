@@ -55,7 +55,7 @@ impl Filesystem {
             let lease =
                 options.exclusive.then_some(if reply.has_rules { Policy::WriteThrough } else { Policy::WriteBack });
             let state = State {
-                tree: Tree::new(root, options.path.clone(), options.owner, lease, options.cache_ttl),
+                tree: Tree::new(root, options.path.clone(), options.owner, options.umask, lease, options.cache_ttl),
                 handles: Default::default(),
                 queue: Default::default(),
                 new_files: HashMap::new(),
@@ -176,6 +176,18 @@ impl Filesystem {
         self.working_state()?.unreported.take().map_or(Ok(()), Err)
     }
 
+    /// Waits, without a time limit, until all names and closed files are published or refused. A refusal remains for
+    /// [`Filesystem::sync_directory`] to report.
+    pub fn store_closed_files(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.store_deferred_creations().await?;
+            self.wait_for_tasks().await;
+            self.drain().await?;
+            self.wait_for_tasks().await;
+            Ok(())
+        })
+    }
+
     async fn wait_for_tasks(&self) {
         self.tasks.subscribe().wait_for(|count| *count == 0).await.ok();
     }
@@ -203,14 +215,7 @@ impl Filesystem {
     /// locks. A file that is still open may be incomplete, so its changes are not published.
     pub fn close(&self) -> BoxFuture<'_, Report> {
         Box::pin(async move {
-            let flush = async {
-                self.store_deferred_creations().await?;
-                self.wait_for_tasks().await;
-                self.drain().await?;
-                self.wait_for_tasks().await;
-                Ok(())
-            };
-            if self.while_progressing(flush).await.is_err() {
+            if self.while_progressing(self.store_closed_files()).await.is_err() {
                 self.state
                     .lock()
                     .failure

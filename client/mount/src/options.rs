@@ -6,8 +6,13 @@ use std::time::Duration;
 use common::path::RemotePath;
 use common::units::ByteCount;
 
-use crate::attributes::Owner;
+use crate::attributes::{DEFAULT_UMASK, Owner};
 use crate::state::absorb::is_in_snapshot;
+
+/// The name of the recovery directory in a state directory.
+pub const RECOVERY_DIRECTORY: &str = "unsaved";
+/// The name of the disk cache in a state directory.
+pub const CACHE_DIRECTORY: &str = "disk-cache";
 
 /// What to mount, and how.
 #[derive(Clone, Debug)]
@@ -35,6 +40,8 @@ pub struct Options {
     pub allow_other: bool,
     /// The owner of files that have no stored owner.
     pub owner: Owner,
+    /// The permissions that files without a stored mode lack.
+    pub umask: u32,
     /// How long a shared mount trusts names and attributes.
     pub cache_ttl: Duration,
     /// How long a call waits for the servers without progress before it fails with `EIO`.
@@ -57,8 +64,8 @@ impl Options {
             read_only: is_in_snapshot(path.as_str()),
             path,
             directory,
-            recovery_directory: state_directory.join("unsaved"),
-            cache_directory: state_directory.join("disk-cache"),
+            recovery_directory: state_directory.join(RECOVERY_DIRECTORY),
+            cache_directory: state_directory.join(CACHE_DIRECTORY),
             staging_directory: state_directory,
             host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
             exclusive: false,
@@ -66,6 +73,7 @@ impl Options {
             delegations: true,
             allow_other: false,
             owner: Owner { uid: rustix::process::geteuid().as_raw(), gid: rustix::process::getegid().as_raw() },
+            umask: DEFAULT_UMASK,
             cache_ttl: Duration::from_secs(1),
             outage_timeout: Duration::from_secs(60),
             flush_interval: Duration::from_secs(5),

@@ -36,6 +36,15 @@ pub(crate) struct Args {
     /// Let other local users use the mount, subject to the files' modes
     #[arg(long)]
     pub(super) allow_other: bool,
+    /// The owner of files and directories that have no stored owner. Default: your user id
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(..i64::from(u32::MAX)))]
+    pub(super) uid: Option<u32>,
+    /// The group of files and directories that have no stored group. Default: your group id
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(..i64::from(u32::MAX)))]
+    pub(super) gid: Option<u32>,
+    /// The permissions that files and directories without a stored mode lack, in octal
+    #[arg(long, value_name = "MASK", default_value = "022", value_parser = parse_umask)]
+    pub(super) umask: u32,
     /// How long a shared mount caches names and attributes
     #[arg(long, value_name = "DURATION", default_value = "1s")]
     pub(super) cache_ttl: Span,
@@ -65,6 +74,13 @@ pub(crate) struct Args {
     /// Serve /metrics and /readyz at this host:port
     #[arg(long, value_name = "ADDRESS")]
     pub(super) metrics: Option<String>,
+    /// Report to `dbfs csi mounter`, which runs on this host
+    #[arg(long, value_name = "HOST", hide = true, conflicts_with = "detach")]
+    pub(super) supervised_on: Option<String>,
+}
+
+fn parse_umask(text: &str) -> Result<u32, &'static str> {
+    u32::from_str_radix(text, 8).ok().filter(|mask| *mask <= 0o777).ok_or("must be an octal number from 0 to 777")
 }
 
 fn parse_timeout(text: &str) -> Result<Span, String> {

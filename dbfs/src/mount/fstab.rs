@@ -7,7 +7,10 @@ use std::ffi::OsString;
 use std::path::Path;
 
 const SWITCHES: [&str; 5] = ["exclusive", "write-back", "no-delegations", "read-only", "allow-other"];
-const WITH_VALUE: [&str; 13] = [
+const WITH_VALUE: [&str; 16] = [
+    "uid",
+    "gid",
+    "umask",
     "cache-ttl",
     "outage-timeout",
     "flush-interval",

@@ -1,7 +1,15 @@
 //! The metrics of a mount process.
 
 use ::mount::Filesystem;
+use cli::context::Context;
+use cli::output::failure::Failure;
+use common::error::chain;
+use common::shutdown::Shutdown;
+use proto::error::ErrorCode;
 use server::metrics::{MetricTable, PrometheusError, ReadCounter, ReadGauge};
+use server::probes;
+
+use crate::role;
 
 server::metrics! {
     /// Mounts
@@ -61,6 +69,21 @@ server::metrics! {
         /// 1 if all calls fail until the directory is mounted again, for example because the lease was lost.
         failed: ReadGauge = "dbfs_mount_failed",
     }
+}
+
+/// Serves the metrics and probes of the result at `address`, until the process exits.
+pub(crate) async fn serve(
+    context: &Context,
+    address: Option<String>,
+    node: String,
+) -> Result<supernode::Seams, Failure> {
+    let seams = role::seams(context, None);
+    let config = probes::Config { listen: address.unwrap_or_default(), token: String::new() };
+    let owner = probes::Owner { cluster: "mounts".to_owned(), node };
+    probes::serve(&config, &owner, &supernode::Seams { shutdown: Shutdown::new(), ..seams.clone() })
+        .await
+        .map_err(|error| Failure::of(ErrorCode::Address, chain(&error)).hint("give --metrics a free host:port"))?;
+    Ok(seams)
 }
 
 pub(super) fn register(registry: &prometheus::Registry, filesystem: Filesystem) -> Result<(), PrometheusError> {

@@ -12,9 +12,10 @@ pub(crate) mod detach;
 pub(crate) mod fstab;
 pub(crate) mod metrics;
 mod outcome;
-mod state;
-mod system;
-mod table;
+pub(crate) mod state;
+pub(crate) mod supervised;
+pub(crate) mod system;
+pub(crate) mod table;
 
 #[cfg(test)]
 mod fuzz;

@@ -6,26 +6,23 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ::mount::{Filesystem, Options, Report, Session};
+use ::mount::{Filesystem, Options, Owner, Report, Session};
 use cli::commands::lease;
 use cli::connection::Connection;
 use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::{Remote, run_interruptible};
-use common::error::chain;
 use common::shutdown::Shutdown;
-use proto::error::ErrorCode;
 use proto::mounts::v1::{RegisterRequest, Step};
 use serde_json::json;
-use server::probes;
 
 use super::args::Args;
 use super::checks::{self, cannot};
 use super::detach::Streams;
 use super::state::{self, Record, RecordFile};
-use super::{metrics, outcome, system, table};
+use super::{metrics, outcome, supervised, system, table};
 use crate::local::process::Identity;
-use crate::{logs, role};
+use crate::logs;
 
 /// After a signal, how long programs that still use the mount may take to close their files.
 const BUSY_WAIT: Duration = Duration::from_secs(3);
@@ -86,6 +83,9 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
         delegations: !args.no_delegations,
         read_only: args.read_only || defaults.read_only,
         allow_other: args.allow_other,
+        host: args.supervised_on.clone().unwrap_or_else(|| defaults.host.clone()),
+        owner: Owner { uid: args.uid.unwrap_or(defaults.owner.uid), gid: args.gid.unwrap_or(defaults.owner.gid) },
+        umask: args.umask,
         cache_ttl: args.cache_ttl.get(),
         outage_timeout: args.outage_timeout.get(),
         flush_interval: args.flush_interval.get(),
@@ -96,7 +96,8 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
     };
     let preparing = async {
         let record_file = RecordFile::lock(context, &state_directory).await?;
-        let seams = serve_metrics(context, args, &options).await?;
+        let node = format!("{}:{}", options.host, directory.display());
+        let seams = metrics::serve(context, args.metrics.clone(), node).await?;
         let connection = context.connection(remote.profile.as_deref()).await?;
         end_previous_mount(&connection, record_file.read()).await;
         Ok::<_, Failure>((record_file, seams, connection))
@@ -120,6 +121,9 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
     // The process must not keep the caller's directory busy.
     std::env::set_current_dir("/").ok();
     announce(context, &options, mount.record.mount_id, &state_directory);
+    if args.supervised_on.is_some() {
+        supervised::start(context, mount.filesystem.clone(), mount.record.device.clone(), seams.metrics);
+    }
     if let Some(Err(error)) = context.environment.get("NOTIFY_SOCKET").map(system::notify_ready) {
         tracing::warn!(%error, "cannot notify the service manager");
     }
@@ -131,17 +135,6 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
         }
     }
     Ok((mount, session))
-}
-
-/// Serves the metrics until the process exits.
-async fn serve_metrics(context: &Context, args: &Args, options: &Options) -> Result<supernode::Seams, Failure> {
-    let seams = supernode::Seams { shutdown: Shutdown::new(), ..role::seams(context, None) };
-    let config = probes::Config { listen: args.metrics.clone().unwrap_or_default(), token: String::new() };
-    let node = format!("{}:{}", options.host, options.directory.display());
-    probes::serve(&config, &probes::Owner { cluster: "mounts".to_owned(), node }, &seams)
-        .await
-        .map_err(|error| Failure::of(ErrorCode::Address, chain(&error)).hint("give --metrics a free host:port"))?;
-    Ok(seams)
 }
 
 /// Ends the lease, locks and delegations of a process that could not do so itself. If that fails, they expire.

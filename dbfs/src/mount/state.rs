@@ -24,7 +24,7 @@ use super::system;
 use super::table::Entry;
 use crate::local::process::Identity;
 
-const RECORD: &str = "dbfs-mount.json";
+pub(crate) const RECORD: &str = "dbfs-mount.json";
 const RECORD_BYTES_MAX: u64 = 64 << 10;
 /// The parent of root's state directories if there is no home directory, as at boot.
 const SYSTEM_DIRECTORY: &str = "/var/lib/dbfs-mounts";

@@ -15,6 +15,8 @@ use std::time::Duration;
 use common::time::Clock;
 use rustix::io::Errno;
 
+use super::table::{Entry, Table};
+
 /// The kernel's default of 128 KiB would split each sequential read into many requests.
 const READ_AHEAD_KIB: &str = "1024";
 /// The kernel answers at once for a dead mount. A live mount may wait for its servers.
@@ -48,6 +50,14 @@ pub(super) fn unmount(directory: &Path, if_busy: IfBusy) -> io::Result<()> {
         message if message.ends_with("busy") => Err(Errno::BUSY.into()),
         message => Err(io::Error::other(message)),
     }
+}
+
+/// Removes all DBFS mounts from `directory`, whether they are busy, hung or dead.
+pub(crate) fn detach_all(directory: &Path) -> io::Result<()> {
+    while Table::read()?.find(directory).is_some_and(Entry::is_dbfs) {
+        unmount(directory, IfBusy::Detach)?;
+    }
+    Ok(())
 }
 
 /// Runs `fusermount3`, or else its predecessor.

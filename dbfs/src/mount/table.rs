@@ -13,26 +13,40 @@ const LINKS_MAX: usize = 40;
 
 /// A line of the mount table. See proc_pid_mountinfo(5).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     /// `MAJOR:MINOR`, which identifies the file system while it is in use.
-    pub(super) device: String,
+    pub(crate) device: String,
     pub(super) directory: PathBuf,
     pub(super) kind: String,
-    pub(super) source: String,
+    pub(crate) source: String,
     /// The user who mounted a FUSE file system.
     pub(super) owner: Option<u32>,
 }
 
 impl Entry {
-    pub(super) fn is_dbfs(&self) -> bool {
+    pub(crate) fn is_dbfs(&self) -> bool {
         self.kind == "fuse.dbfs"
     }
 }
 
-/// The topmost mount at `directory`, which is a result of [`resolve`].
+/// The mount table at one moment.
+pub(crate) struct Table(Vec<Entry>);
+
+impl Table {
+    pub(crate) fn read() -> io::Result<Self> {
+        Ok(Self(std::fs::read(TABLE)?.split(|byte| *byte == b'\n').filter_map(parse).collect()))
+    }
+
+    /// The topmost mount at `directory`, which is a result of [`resolve`].
+    pub(crate) fn find(&self, directory: &Path) -> Option<&Entry> {
+        self.0.iter().rfind(|entry| entry.directory == directory)
+    }
+}
+
+/// Like [`Table::find`], in the current table.
 pub(super) fn find(directory: &Path) -> Result<Option<Entry>, Failure> {
-    let table = std::fs::read(TABLE).map_err(|error| Failure::local("cannot read", Path::new(TABLE), &error))?;
-    Ok(table.split(|byte| *byte == b'\n').filter_map(parse).rfind(|entry| entry.directory == directory))
+    let table = Table::read().map_err(|error| Failure::local("cannot read", Path::new(TABLE), &error))?;
+    Ok(table.find(directory).cloned())
 }
 
 pub(super) fn parse(line: &[u8]) -> Option<Entry> {
@@ -64,7 +78,7 @@ fn unescape(mut field: &[u8]) -> Vec<u8> {
 
 /// The path of `directory` as the mount table spells it. Unlike `canonicalize`, never looks inside the last component,
 /// which need not exist.
-pub(super) fn resolve(directory: &Path) -> io::Result<PathBuf> {
+pub(crate) fn resolve(directory: &Path) -> io::Result<PathBuf> {
     let mut path = std::path::absolute(directory)?;
     for _ in 0..LINKS_MAX {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return path.canonicalize() };

@@ -102,7 +102,8 @@ mod tests {
     /// The requests for one lookup of each name, in a directory whose numbers descend as its names ascend.
     fn count_requests(entries: u64, order: impl Iterator<Item = u64>) -> usize {
         let new = |number, kind| Node::new(number, kind, Properties::default(), NOW);
-        let mut tree = Tree::new(new(2, Kind::Directory), "/b".parse().unwrap(), Owner { uid: 0, gid: 0 }, None, TTL);
+        let mut tree =
+            Tree::new(new(2, Kind::Directory), "/b".parse().unwrap(), Owner { uid: 0, gid: 0 }, 0, None, TTL);
         tree.directory(NodeId::ROOT).unwrap().was_listed = true;
         for index in 0..entries {
             tree.insert(new(100_000 - index, Kind::File), NodeId::ROOT, &format!("{index:05}")).unwrap();

@@ -110,5 +110,8 @@ pub(super) fn entry(id: NodeId, found: &Attributes) -> (FileAttr, Duration) {
 /// The entry of a name that does not exist, or of `.` and `..`, which the kernel does not cache.
 pub(super) fn placeholder(number: u64) -> FileAttr {
     let owner = Owner { uid: 0, gid: 0 };
-    attributes(&Attributes { number, ..crate::attributes::Properties::default().to_attributes(Kind::Directory, owner) })
+    attributes(&Attributes {
+        number,
+        ..crate::attributes::Properties::default().to_attributes(Kind::Directory, owner, 0)
+    })
 }

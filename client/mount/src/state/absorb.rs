@@ -299,7 +299,7 @@ mod tests {
 
     fn tree() -> Tree {
         let root = Node::new(2, Kind::Directory, Properties::default(), NOW);
-        Tree::new(root, "/b".parse().unwrap(), Owner { uid: 0, gid: 0 }, None, Duration::from_secs(1))
+        Tree::new(root, "/b".parse().unwrap(), Owner { uid: 0, gid: 0 }, 0, None, Duration::from_secs(1))
     }
 
     /// A version of the file with the inode number 9.

@@ -37,6 +37,7 @@ pub(crate) struct Tree {
     pub(crate) delegations: Delegations,
     root_path: RemotePath,
     owner: Owner,
+    umask: u32,
     /// Orders local changes and requests.
     tick: u64,
     /// Like `Directory::forgotten_at`, for hard-linked files in a trusted cache. Any directory may list those.
@@ -46,7 +47,14 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    pub(crate) fn new(root: Node, root_path: RemotePath, owner: Owner, lease: Option<Policy>, ttl: Duration) -> Self {
+    pub(crate) fn new(
+        root: Node,
+        root_path: RemotePath,
+        owner: Owner,
+        umask: u32,
+        lease: Option<Policy>,
+        ttl: Duration,
+    ) -> Self {
         let nodes = HashMap::from([(NodeId::ROOT, Node { references: 1, link: Link::Linked, ..root })]);
         Self {
             nodes,
@@ -57,6 +65,7 @@ impl Tree {
             delegations: Delegations::default(),
             root_path,
             owner,
+            umask,
             tick: 0,
             forgotten_at: 0,
             last_alias: 1 << 63,
@@ -114,6 +123,7 @@ impl Tree {
 
     pub(crate) fn attributes(&mut self, id: NodeId, now: Instant) -> Result<Attributes> {
         let owner = self.owner;
+        let umask = self.umask;
         let is_leased = self.is_leased();
         let delegated_ttl = self.policy(id).trusts_cache().then_some(self.ttl);
         let node = self.node(id)?;
@@ -129,7 +139,7 @@ impl Tree {
             size: node.file().map_or(DIRECTORY_BYTES, |file| file.content().size),
             links: node.name_count(),
             valid_for,
-            ..node.properties.to_attributes(node.kind, owner)
+            ..node.properties.to_attributes(node.kind, owner, umask)
         })
     }
 
