@@ -70,6 +70,7 @@ pub(crate) enum Command {
     Encryption(encryption::Args),
     Monitoring(monitoring::Args),
     K8s(k8s::Args),
+    Csi(crate::csi::command::Args),
     /// Prints a commented configuration file with all defaults
     ConfigDefaults,
     Completion(completion::Args),
@@ -92,6 +93,7 @@ impl Command {
                     | Command::Down(_)
                     | Command::Demo(_)
                     | Command::Cert(_)
+                    | Command::Csi(_)
                     | Command::Mount(_)
             )
     }
@@ -108,6 +110,7 @@ impl Command {
     pub(crate) const fn reloads_on_hangup(&self) -> bool {
         match self {
             Command::Server(args) => args.supervises(),
+            Command::Csi(_) => true,
             other => other.is_server(),
         }
     }
@@ -121,6 +124,7 @@ impl Command {
             | Command::Up(_)
             | Command::Demo(_)
             | Command::Mount(_)
+            | Command::Csi(_)
             | Command::Supernode(_)
             | Command::Chunkserver(_)
             | Command::Gateway(_) => None,

@@ -67,6 +67,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "encryption",
             "config-defaults",
             "k8s",
+            "csi",
             "monitoring",
         ],
     ),

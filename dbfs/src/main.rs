@@ -24,6 +24,7 @@ mod k8s;
 mod backup;
 mod bench;
 mod cluster;
+mod csi;
 mod debug;
 mod demo;
 mod doctor;
@@ -108,7 +109,7 @@ fn main() -> ExitCode {
                 // For a server, SIGTERM is a normal shutdown (exit 0) and Ctrl-C is an interruption (exit 130).
                 Ok(()) if serves && interrupted.is_set() => Exit::Interrupted,
                 Ok(()) => Exit::Ok,
-                Err(failure) => fail(&context, &failure),
+                Err(failure) => fail(&context, &k8s::hints::adapt(&context, failure)),
             }
         }
     });
@@ -169,6 +170,7 @@ async fn run(context: &Context, line: CommandLine, hurry: &Shutdown) -> Result<(
     if !line.command.is_server() {
         let filter = match line.options.verbose {
             0 if matches!(line.command, Command::Mount(_)) => "error,dbfs_mount=warn,dbfs::mount=warn,dbfs::logs=warn",
+            0 | 1 if matches!(line.command, Command::Csi(_)) => "warn,dbfs::csi=info,dbfs_csi=info",
             0 => "error",
             1 => "warn,dbfs_client=info",
             _ => "info,dbfs_client=debug,dbfs_mount=debug",
@@ -199,7 +201,8 @@ async fn run(context: &Context, line: CommandLine, hurry: &Shutdown) -> Result<(
         Command::Cert(args) => cert::run(context, args).await,
         Command::Encryption(args) => run_interruptible(context, grace, encryption::run(context, args)).await,
         Command::Monitoring(args) => monitoring::run(context, args),
-        Command::K8s(args) => k8s::run(context, args),
+        Command::K8s(args) => run_interruptible(context, grace, Box::pin(k8s::run(context, args))).await,
+        Command::Csi(args) => Box::pin(crate::csi::command::run(context, args)).await,
         Command::ConfigDefaults => config::print_defaults(context),
         Command::Completion(args) => completion::run(context, CommandLine::command(), &args),
         Command::Man(args) => man::run(context, CommandLine::command(), &args),

@@ -1,8 +1,10 @@
 //! Tests the JSON contract. With `--json`, every command prints only JSON, whether it succeeds or fails, and uses the
 //! fields that `docs/reference/json.md` lists. A command without a row in `rows.rs` fails the test.
 
+mod csi;
 mod erasure;
 mod hosts;
+mod k8s;
 mod page;
 mod rows;
 mod tiers;
@@ -49,10 +51,12 @@ fn every_command_prints_json_as_documented() {
     contract.serve("supernode", "supernode-1");
     contract.serve("chunkserver", "beta-1");
     contract.serve("gateway", "gateway-1");
+    contract.serve_volumes();
     contract.start_and_stop();
     contract.check_demo();
     contract.check_server();
     contract.succeeded.extend(tiers::COMMANDS.map(str::to_owned));
+    contract.succeeded.extend(k8s::COMMANDS.map(str::to_owned));
     assert_eq!(contract.succeeded, contract.commands, "every command succeeds once");
     assert_eq!(contract.failed, contract.commands, "every command fails once");
 }
@@ -142,6 +146,10 @@ impl Contract {
         if arguments.contains(&"--profile") || arguments.contains(&"login") {
             // Another user, with separate profiles.
             command.env("XDG_CONFIG_HOME", self.local("bob")).env("DBFS_PASSWORD", "good enough for anybody");
+        }
+        if arguments.contains(&"restore-keys") {
+            let password = std::fs::read_to_string(self.installation.data().join("admin.password")).unwrap();
+            command.env("DBFS_USER", "admin").env("DBFS_PASSWORD", password).env("DBFS_CSI_KEY_SEED", rows::KEY);
         }
         Ran::from(command.output().unwrap())
     }

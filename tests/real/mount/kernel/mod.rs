@@ -48,12 +48,12 @@ pub(crate) fn is_isolated(programs: &str) -> bool {
 }
 
 /// Starts an installation if the calling test [`is_isolated`].
-fn start(programs: &str) -> Option<Installation> {
+pub(crate) fn start(programs: &str) -> Option<Installation> {
     is_isolated(programs).then(|| Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS))
 }
 
 /// A shell that runs `script` in the scratch directory, where `dbfs` is the command with the installation's profile.
-fn shell(installation: &Installation, script: &str) -> Command {
+pub(crate) fn shell(installation: &Installation, script: &str) -> Command {
     let dbfs = installation.command();
     let mut shell = Command::new("timeout");
     shell.args(["--kill-after", "10", "900", "bash", "-euxo", "pipefail", "-c", script]);
@@ -65,7 +65,7 @@ fn shell(installation: &Installation, script: &str) -> Command {
 }
 
 #[track_caller]
-fn run(installation: &Installation, script: &str) -> String {
+pub(crate) fn run(installation: &Installation, script: &str) -> String {
     Ran::from(shell(installation, script).output().unwrap()).ok().out
 }
 
