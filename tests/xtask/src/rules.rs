@@ -11,7 +11,7 @@ const EMPTY_NAMES: [&str; 8] =
     ["utils.rs", "util.rs", "helpers.rs", "helper.rs", "misc.rs", "types.rs", "manager.rs", "common.rs"];
 
 /// The crates of this workspace that each crate may depend on, in layers.
-const EDGES: [(&str, &[&str]); 16] = [
+const EDGES: [(&str, &[&str]); 17] = [
     ("common", &[]),
     ("proto", &["common"]),
     ("server", &["common", "proto"]),
@@ -24,6 +24,7 @@ const EDGES: [(&str, &[&str]); 16] = [
     ("chunkserver", &["common", "proto", "server", "consensus", "service", "chunkstore", "kv", "tier"]),
     ("client", &["common", "proto"]),
     ("mount", &["common", "proto", "client"]),
+    ("csi", &["common"]),
     ("gateway", &["common", "proto", "server", "client"]),
     ("bench", &["common", "proto"]),
     ("cli", &["common", "proto", "client"]),
