@@ -22,6 +22,8 @@ pub mod commands;
 pub mod output;
 mod transfer;
 
+pub use commands::bucket::deletion::purge as purge_bucket;
+pub use commands::bucket::options::parse_settings as parse_bucket_settings;
 pub use transfer::attributes::restore as restore_attributes;
 pub use transfer::remote::Remote;
 

@@ -148,8 +148,13 @@ async fn is_empty(client: &Client, bucket: &RemotePath, has_history: bool) -> Re
     Ok(first.is_none_or(|page| page.is_empty()) && !trash::has_items(client, bucket).await?)
 }
 
-/// Permanently deletes the content, the history and the trash of `bucket`.
-async fn purge(client: &Client, bucket: &RemotePath, history: HistorySettings, now: WallTime) -> Result<(), Failure> {
+/// Permanently deletes the content, the history and the trash of `bucket`. Deletes nothing if a version is locked.
+pub async fn purge(
+    client: &Client,
+    bucket: &RemotePath,
+    history: HistorySettings,
+    now: WallTime,
+) -> Result<(), Failure> {
     if history.object_lock {
         check_unlocked(client, bucket, now).await?;
     }

@@ -1,6 +1,6 @@
 //! `dbfs bucket`: creates, lists, changes and deletes buckets.
 
-mod deletion;
+pub(crate) mod deletion;
 pub(crate) mod options;
 pub(crate) mod row;
 pub(crate) mod setting;

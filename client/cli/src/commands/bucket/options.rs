@@ -140,6 +140,16 @@ impl BucketOptions {
     }
 }
 
+/// Parses options of `bucket create`, such as `--copies=3`. The error is one line that names the option.
+pub fn parse_settings(options: &[String]) -> Result<BucketConfig, String> {
+    let command = <BucketOptions as clap::Args>::augment_args(clap::Command::new("create"));
+    command
+        .try_get_matches_from(["create", "NAME"].into_iter().chain(options.iter().map(String::as_str)))
+        .and_then(|matches| <BucketOptions as clap::FromArgMatches>::from_arg_matches(&matches))
+        .map(|options| options.config())
+        .map_err(|error| error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned())
+}
+
 fn without_location(name: &str) -> Result<Spanned<String>, Infallible> {
     Ok(Spanned::new(name.to_owned(), Location::UNKNOWN, Location::UNKNOWN))
 }
