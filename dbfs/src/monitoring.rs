@@ -92,6 +92,7 @@ fn metrics_reference() -> String {
     sections.extend(kv::metrics::sections());
     sections.extend(gateway::metrics::sections());
     sections.push(section::<crate::mount::metrics::Metrics>());
+    sections.push(section::<crate::csi::mounter::metrics::Metrics>());
     let mut text = HEADER.to_owned();
     for Section { title, rows } in sections {
         // Writing to a string cannot fail.
