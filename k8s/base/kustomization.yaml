@@ -1,5 +1,5 @@
 # Common to every installation: the namespace, the supernodes, the gateways, the network policy and the shared
-# configuration. The nodes of a cluster are in cluster/. See docs/install/kubernetes.md.
+# configuration. The nodes of a cluster are in cluster/. See docs/install/kustomize.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dbfs

@@ -1,7 +1,14 @@
-//! `dbfs k8s`: Kubernetes manifests. The files in `k8s/` describe fixed sizes; `manifests.rs` derives other sizes from
-//! them.
+//! `dbfs k8s`: Kubernetes manifests, and the hooks of the Helm chart. The overlays in `k8s/` describe fixed sizes;
+//! `manifests.rs` derives other sizes from them.
 
 mod manifests;
+
+mod api;
+mod init;
+mod object;
+mod restart;
+
+pub(crate) mod hints;
 #[cfg(test)]
 mod tests;
 
@@ -11,7 +18,7 @@ use serde_json::json;
 
 use crate::local::layout::{Durability, Size};
 
-/// Generates Kubernetes manifests.
+/// Generates Kubernetes manifests, and runs the hooks of the Helm chart.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Example:\n  dbfs k8s render --clusters 4 --image example.org/dbfs:1 | kubectl apply -f -")]
 pub(crate) struct Args {
@@ -23,6 +30,10 @@ pub(crate) struct Args {
 enum Verb {
     /// Prints the manifests of an installation. The defaults match `kubectl kustomize k8s/overlays/ha`
     Render(RenderArgs),
+    /// Checks a Helm release against the stored data, and creates its missing secrets. Runs in a pod
+    Init(init::InitArgs),
+    /// Replaces outdated supernodes and nodes one at a time, and waits until all servers are ready. Runs in a pod
+    Restart(restart::RestartArgs),
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -50,8 +61,15 @@ struct RenderArgs {
     image: String,
 }
 
-pub(crate) fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let Verb::Render(args) = args.verb;
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    match args.verb {
+        Verb::Render(args) => render(context, &args),
+        Verb::Init(args) => init::run(context, args).await,
+        Verb::Restart(args) => restart::run(context, args).await,
+    }
+}
+
+fn render(context: &Context, args: &RenderArgs) -> Result<(), Failure> {
     let size = Size { supernodes: args.supernodes, clusters: args.clusters, nodes: args.nodes };
     size.check(args.durability)?;
     let mut all = manifests::render(size, args.gateways, args.durability, &args.image);

@@ -18,6 +18,9 @@
 {{- if and (eq .expose.type "gatewayApi") (not .expose.parentRefs) }}
 {{- fail "expose.type gatewayApi needs expose.parentRefs" }}
 {{- end }}
+{{- if and .csi.enabled (semverCompare "<1.29.0-0" $.Capabilities.KubeVersion.Version) }}
+{{- fail "csi.enabled needs Kubernetes 1.29 or later" }}
+{{- end }}
 {{- if and .csi.enabled .csi.dynamic }}
 {{- $claims := list .backups }}
 {{- range include "dbfs.groups" $ | fromYaml }}

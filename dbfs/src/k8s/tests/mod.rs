@@ -1,11 +1,11 @@
 //! Checks what the Kubernetes schemas (`schemas.rs`) cannot check: that the objects are consistent with each other, and
 //! that DBFS accepts their arguments and configuration.
 
+mod chart;
 mod compose;
 mod gateways;
 mod podman;
 mod pods;
-mod restart;
 mod schemas;
 
 use std::collections::BTreeSet;
@@ -49,7 +49,8 @@ fn installations() -> Vec<(String, Vec<Value>)> {
     let overlays = std::fs::read_dir(repository().join("k8s/overlays")).unwrap();
     let overlays = overlays.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let built = overlays.filter_map(|name| kustomize(&name).map(|built| (name, built)));
-    rendered.into_iter().chain(built).collect()
+    let chart = chart::large_installation().map(|all| ("chart".to_owned(), all));
+    rendered.into_iter().chain(built).chain(chart).collect()
 }
 
 const fn size(supernodes: u32, clusters: u32, nodes: u32) -> Size {
@@ -258,12 +259,16 @@ fn check_pod(pod: &Pod, all: &[Value]) {
         if let Some(map) = volume["configMap"]["name"].as_str() {
             find_object(all, "ConfigMap", map);
         }
-        // The operator creates these secrets by hand, as described in docs/install/kubernetes.md.
+        // The chart creates these secrets, or the operator does, as described in docs/install/kustomize.md.
         if let Some(secret) = volume["secret"]["secretName"].as_str() {
             assert!(["dbfs-ca", "dbfs-admin", "dbfs-master-key"].contains(&secret), "{secret}");
         }
     }
     assert_eq!(mounted, volumes);
+    for needed in ["HOME", "DBFS_CA", "DBFS_ENDPOINTS", "DBFS_POD"] {
+        let variables = list(&spec["containers"][0]["env"]);
+        assert!(variables.iter().any(|one| one["name"] == needed), "`kubectl exec {}` needs {needed}", pod.name);
+    }
     let probes = [("startupProbe", "/quorumz"), ("readinessProbe", "/readyz"), ("livenessProbe", "/livez")];
     for (probe, path) in probes {
         let get = &spec["containers"][0][probe]["httpGet"];

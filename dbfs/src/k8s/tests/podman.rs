@@ -107,7 +107,7 @@ impl Podman {
         self.run(&["import", "--change", path, "--change", entry, &archive, IMAGE]);
     }
 
-    /// Creates the secrets described in docs/install/kubernetes.md as a kubelet would mount them: as files in memory
+    /// Creates the secrets described in docs/install/kustomize.md as a kubelet would mount them: as files in memory
     /// that the pods' group can read.
     fn create_secrets(&self) {
         let authority = self.memory.path().join("dbfs-ca");
@@ -189,7 +189,9 @@ impl Podman {
             let short = format!("{}.{service}", other.name);
             json!({ "ip": self.address(other), "hostnames": [short, format!("{short}.{}.svc", other.namespace)] })
         });
-        spec["hostAliases"] = names.collect();
+        let supernode = self.pods.iter().find(|other| other.set == "supernode").unwrap();
+        let services = json!({ "ip": self.address(supernode), "hostnames": ["dbfs", "supernodes"] });
+        spec["hostAliases"] = names.chain([services]).collect();
         // With `Always` podman starts the init containers again and again.
         spec["restartPolicy"] = json!("OnFailure");
         let whole = json!({
@@ -258,7 +260,7 @@ fn file_survives_the_loss_of_each_dev_pod() {
     }
     let podman = Podman::start(kustomize("dev").expect("kubectl"));
     podman.wait_until_ready();
-    let login = ["login", "supernode-0.supernodes:7001", "--user", "admin", "--password-stdin"];
+    let login = ["login", "dbfs:7001", "--user", "admin", "--password-stdin"];
     let login = || until("a login", || podman.dbfs(&login, b"a password for this test\n").ok());
     login();
     let file: Vec<u8> = (0..300_000_u32).flat_map(|number| number.to_le_bytes()).collect();

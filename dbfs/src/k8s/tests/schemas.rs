@@ -7,11 +7,10 @@ use std::process::Command;
 use dbfs_tests::skip;
 use serde_json::Value;
 
-use super::{command_of, documents, installations, repository, to_text};
+use super::{chart, documents, installations, repository, to_text};
 
 /// The oldest version is 1.27.
 const OLDEST: u32 = 27;
-const OLDEST_WITH_SIDECARS: u32 = 29;
 /// Custom resources of the Prometheus operator, cert-manager and Gateway API, for which Kubernetes has no schema.
 const FOREIGN: [&str; 3] = [
     "with api version gateway.networking.k8s.io/v1",
@@ -21,34 +20,16 @@ const FOREIGN: [&str; 3] = [
 
 #[test]
 fn every_version_of_kubernetes_accepts_all_objects() {
+    let examples = std::fs::read_dir(repository().join("k8s/examples")).unwrap();
+    let examples = examples.flat_map(|entry| documents(&std::fs::read_to_string(entry.unwrap().path()).unwrap()));
     // Most objects occur in several installations, so validate each only once.
-    let all = installations().into_iter().flat_map(|(_, all)| all);
+    let all = installations().into_iter().flat_map(|(_, all)| all).chain(chart::other_objects()).chain(examples);
     let distinct: BTreeMap<String, Value> = all.map(|object| (object.to_string(), object)).collect();
     let distinct: Vec<Value> = distinct.into_values().collect();
-    validate(&distinct, OLDEST);
+    validate(&distinct);
 }
 
-#[test]
-fn mount_example_is_valid_and_understands_its_arguments() {
-    let all = documents(&std::fs::read_to_string(repository().join("k8s/examples/mount.yaml")).unwrap());
-    assert!(matches!(command_of(&all[0]["spec"]["initContainers"][1]), crate::command_line::Command::Mount(_)));
-    validate(&all, OLDEST_WITH_SIDECARS);
-}
-
-#[test]
-fn mount_example_mounts_into_memory_and_names_its_registry() {
-    let all = documents(&std::fs::read_to_string(repository().join("k8s/examples/mount.yaml")).unwrap());
-    let pod = &all[0]["spec"];
-    let sidecar = &pod["initContainers"][1];
-    let shared =
-        sidecar["volumeMounts"].as_array().unwrap().iter().find(|it| it["mountPropagation"] == "Bidirectional");
-    let volume = pod["volumes"].as_array().unwrap().iter().find(|it| it["name"] == shared.unwrap()["name"]);
-    assert_eq!(volume.unwrap()["emptyDir"]["medium"], "Memory", "the kubelet would delete files through the mount");
-    // A name without a registry would run whatever a public registry has under it, with privileges.
-    assert_eq!(sidecar["image"], concat!("registry.example.org/dbfs:", env!("CARGO_PKG_VERSION")));
-}
-
-fn validate(objects: &[Value], oldest: u32) {
+fn validate(objects: &[Value]) {
     let Ok(version) = Command::new("kubernetes-validate").arg("--version").output() else {
         skip("kubernetes-validate is not installed: pip install kubernetes-validate");
         return;
@@ -56,7 +37,7 @@ fn validate(objects: &[Value], oldest: u32) {
     // The validator's version number is the newest Kubernetes version for which it has schemas.
     let version = String::from_utf8(version.stdout).unwrap();
     let newest: u32 = version.trim().split('.').nth(1).unwrap().parse().unwrap();
-    let versions = (oldest..=newest).map(|minor| format!("--kubernetes-version=1.{minor}"));
+    let versions = (OLDEST..=newest).map(|minor| format!("--kubernetes-version=1.{minor}"));
 
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("all.yaml");

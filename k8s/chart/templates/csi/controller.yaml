@@ -19,6 +19,7 @@ metadata:
   labels: {{ toJson $labels }}
 spec:
   replicas: 1
+  strategy: {type: Recreate}
   selector:
     matchLabels: {{ toJson $labels }}
   template:
