@@ -1,4 +1,4 @@
-//! The commands that run in pods, against a stand-in for the Kubernetes API. `dbfs/src/k8s/tests/` checks the manifests.
+//! The commands that run in pods, against a stand-in for the Kubernetes API.
 
 mod api;
 pub(crate) mod init;
