@@ -54,10 +54,10 @@ impl Kubelet {
         until("the mounter", || is_ready(&self.metrics));
     }
 
-    /// Creates `/admin/NAME` and a key for it. `options` are its mount options.
+    /// Creates the bucket `name` and a key for it. `options` are its mount options.
     pub(super) fn create_volume(&self, name: &str, options: &[&str]) -> NodeStageVolumeRequest {
-        let script = format!("mkdir stage-{name}; dbfs mkdir /admin/{name} >&2; dbfs key create --path /admin/{name}");
-        let key = self.run(&script);
+        self.run(&format!("mkdir stage-{name}; dbfs bucket create {name} --quota 64MiB"));
+        let key = self.run(&format!("dbfs key create --path /{name}"));
         let secrets = key.lines().filter_map(|line| line.split_once('='));
         let mount_flags = options.iter().map(|option| (*option).to_owned()).collect();
         NodeStageVolumeRequest {
@@ -68,7 +68,7 @@ impl Kubelet {
                 access_mode: Some(AccessMode { mode: Mode::SingleNodeMultiWriter.into() }),
             }),
             secrets: secrets.map(|(name, value)| (name.to_owned(), format!("{value}\r\n"))).collect(),
-            volume_context: HashMap::from([("path".to_owned(), format!("/admin/{name}"))]),
+            volume_context: HashMap::from([("path".to_owned(), format!("/{name}"))]),
         }
     }
 

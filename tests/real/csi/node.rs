@@ -10,9 +10,8 @@ const UNPRIVILEGED: &str = "setpriv --reuid 1000 --regid 1000 --clear-groups sh 
 #[test]
 fn unprivileged_pods_share_a_volume_and_every_call_can_be_repeated() {
     let Some(kubelet) = Kubelet::start() else { return };
-    kubelet.run("dbfs bucket set admin --quota 64MiB");
     let volume = kubelet.create_volume("data", &["cache_size=1MiB"]);
-    kubelet.run("echo first | dbfs upload - /admin/data/in/log");
+    kubelet.run("echo first | dbfs upload - /data/in/log");
     for pod in ["one", "one", "two words", "reader"] {
         stage(&volume).unwrap();
         publish(to_pod(&volume, pod)).unwrap();
@@ -35,7 +34,7 @@ fn unprivileged_pods_share_a_volume_and_every_call_can_be_repeated() {
     unstage(&volume).unwrap();
     unstage(&volume).unwrap();
     kubelet.wait_until_clean();
-    assert_eq!(kubelet.run("dbfs cat /admin/data/in/log"), "first\nsecond\n");
+    assert_eq!(kubelet.run("dbfs cat /data/in/log"), "first\nsecond\n");
 
     kubelet.start_pod("owned", &["uid=70,gid=71", "umask=027"], "owner");
     assert_eq!(kubelet.run("stat -c '%a %u %g' owner"), "750 70 71\n");
@@ -55,9 +54,9 @@ fn wrong_volume_is_refused_with_its_reason_and_gets_no_directory() {
     let cases = [
         (wrong_secret, Code::PermissionDenied, "access key"),
         (NodeStageVolumeRequest { secrets: [].into(), ..volume.clone() }, Code::InvalidArgument, "nodeStageSecretRef"),
-        (with_attribute("path", "other:/admin/data"), Code::InvalidArgument, "must begin with /"),
+        (with_attribute("path", "other:/data"), Code::InvalidArgument, "must begin with /"),
         (with_attribute("readOnly", "true"), Code::InvalidArgument, "mountOptions"),
-        (with_attribute("path", "/admin/data/later"), Code::NotFound, "/admin/data/later"),
+        (with_attribute("path", "/data/later"), Code::NotFound, "/data/later"),
     ];
     for (wrong, code, reason) in cases {
         let status = stage(&wrong).unwrap_err();
@@ -68,8 +67,8 @@ fn wrong_volume_is_refused_with_its_reason_and_gets_no_directory() {
     }
     kubelet.wait_until_clean();
 
-    kubelet.run("dbfs mkdir /admin/data/later");
-    let later = with_attribute("path", "/admin/data/later");
+    kubelet.run("dbfs mkdir /data/later");
+    let later = with_attribute("path", "/data/later");
     stage(&later).unwrap();
     publish(to_pod(&later, "pod")).unwrap();
     // A second PersistentVolume with the same handle must not get the files of the first.
@@ -83,5 +82,5 @@ fn wrong_volume_is_refused_with_its_reason_and_gets_no_directory() {
 
     kubelet.run("echo kept > pod/file; mkdir -p outer/inner; mount --bind pod outer/inner");
     unpublish(&later, "outer").unwrap_err();
-    assert_eq!(kubelet.run("dbfs cat /admin/data/later/file"), "kept\n");
+    assert_eq!(kubelet.run("dbfs cat /data/later/file"), "kept\n");
 }

@@ -43,7 +43,7 @@ fn open_file_survives_a_killed_plugin_and_a_forced_deletion() {
         assert!(writer.finish());
     });
     kubelet.wait_until_clean();
-    assert_eq!(kubelet.run("dbfs cat /admin/data/meanwhile; dbfs cat /admin/data/open"), "stored\nbefore after");
+    assert_eq!(kubelet.run("dbfs cat /data/meanwhile; dbfs cat /data/open"), "stored\nbefore after");
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn dead_mount_is_replaced_never_looks_empty_and_blocks_no_removal() {
     unstage(&volume).unwrap();
     kubelet.start_mounter();
     kubelet.wait_until_clean();
-    assert_eq!(kubelet.run("dbfs cat /admin/data/file"), "kept\n");
+    assert_eq!(kubelet.run("dbfs cat /data/file"), "kept\n");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn unpublishing_stores_queued_writes_or_leaves_the_mount_running() {
     kubelet.run("for n in $(seq 20); do echo $n > pod/$n; done");
     unpublish(&volume, "pod").unwrap();
     signal(mount, "KILL");
-    assert_eq!(kubelet.run("dbfs cat /admin/data/20"), "20\n");
+    assert_eq!(kubelet.run("dbfs cat /data/20"), "20\n");
 
     until("the new mount", || publish(to_pod(&volume, "pod")).is_ok());
     kubelet.run("ls -l pod");
@@ -114,7 +114,7 @@ fn unpublishing_stores_queued_writes_or_leaves_the_mount_running() {
         scope.spawn(|| until("the unmount", || unstage(&volume).is_ok()));
         kubelet.installation.start_missing();
     });
-    assert_eq!(kubelet.run("dbfs cat /admin/data/late"), "queued\n");
+    assert_eq!(kubelet.run("dbfs cat /data/late"), "queued\n");
     kubelet.wait_until_clean();
 }
 
@@ -137,7 +137,7 @@ fn stopped_mounter_keeps_an_open_file_and_reports_it_until_it_is_removed() {
     unstage(&volume).unwrap();
     kubelet.wait_for_metric("dbfs_csi_volumes", 0);
     kubelet.wait_for_metric("dbfs_csi_unsaved_files", 1);
-    let copy = format!("{STATE}/volumes/data-*/unsaved/admin/data/open");
+    let copy = format!("{STATE}/volumes/data-*/unsaved/data/open");
     assert_eq!(kubelet.run(&format!("cat {copy}; rm {copy}")), "before");
     kubelet.wait_until_clean();
 }
