@@ -18,7 +18,7 @@ fn hint_in_a_pod_has_the_login_command() {
     let address = unused.local_addr().unwrap().to_string();
     let login = format!("`kubectl -n files exec -it supernode-0 -- dbfs login {address} --user admin`");
     for (endpoints, hint) in [(address.as_str(), login.as_str()), ("", "use a supernode or csi-mounter pod")] {
-        for arguments in ["status", "list /", "node list", "whoami --profile other"] {
+        for arguments in ["status", "list /", "node ls", "whoami --profile other"] {
             let mut command = Command::new(dbfs_binary());
             command.env_clear().env("XDG_CONFIG_HOME", home.path()).env("DBFS_CA", &ca);
             command.env("DBFS_POD", "files/supernode-0").env("DBFS_ENDPOINTS", endpoints);
