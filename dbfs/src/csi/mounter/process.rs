@@ -103,7 +103,12 @@ fn lines(stream: impl Read) -> impl Iterator<Item = String> {
 fn forward_log(stderr: impl Read, volume: &str) -> String {
     let mut error = String::new();
     for line in lines(stderr) {
-        tracing::info!(volume, "{line}");
+        // A log line begins with its time and its level.
+        match line.split_once(' ').and_then(|(_, rest)| rest.trim_start().split_once(' ')) {
+            Some(("ERROR", message)) => tracing::error!(volume, "{message}"),
+            Some(("WARN", message)) => tracing::warn!(volume, "{message}"),
+            _ => tracing::info!(volume, "{line}"),
+        }
         if line.starts_with("error[") {
             error = line;
         }

@@ -200,6 +200,9 @@ impl Mount {
             tracing::error!(volume, "killing a mount process that does not answer");
             self.process.signal(Signal::KILL);
             self.heard_at = now;
+        } else if now - self.heard_at > SILENT_TICKS_MAX / 2 {
+            // A process that was only stopped can still store its changes.
+            self.process.signal(Signal::CONT);
         }
     }
 

@@ -100,6 +100,15 @@ fn hung_or_failed_mount_is_replaced() {
 }
 
 #[test]
+fn stopped_process_is_continued_before_it_would_be_killed() {
+    let mut case = Case::mounted("beat 0; kill -STOP $$; beat 1; read -r line");
+    until("the second heartbeat", || {
+        assert!(!case.advance(Demand::Staged, SILENT_TICKS_MAX));
+        case.volume.status().flushes_ended == 1
+    });
+}
+
+#[test]
 fn refused_mount_reports_its_error_and_is_retried_less_and_less_often() {
     let mut case = Case::new("echo 'error[E_DENIED]: no' >&2; echo 'hint: ask' >&2; exit 4");
     let mut starts = Vec::new();
