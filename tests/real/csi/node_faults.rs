@@ -104,8 +104,7 @@ fn unpublishing_stores_queued_writes_or_leaves_the_mount_running() {
     signal(mount, "KILL");
     assert_eq!(kubelet.run("dbfs cat /data/20"), "20\n");
 
-    until("the new mount", || publish(to_pod(&volume, "pod")).is_ok());
-    kubelet.run("ls -l pod");
+    until("the new mount", || publish(to_pod(&volume, "pod")).is_ok() && kubelet.error_of("ls -l pod").is_none());
     kubelet.installation.kill_all();
     kubelet.run("echo queued > pod/late");
     // This outlasts the outage timeout.
