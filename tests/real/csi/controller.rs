@@ -8,6 +8,7 @@ use ::csi::v1::volume_capability::access_mode::Mode;
 use ::csi::v1::volume_capability::{AccessMode, AccessType, MountVolume};
 use ::csi::volume::derive_key;
 use client::access::KeyCredentials;
+use client::names::{NewUser, Role};
 use dbfs_tests::{Foreground, Installation, Ran, Shape, eventually, signal};
 use proto::mounts::v1 as mounts;
 use proto::objects::v1 as objects;
@@ -294,6 +295,11 @@ async fn more_volumes_exist_than_one_user_may_own(driver: &Driver) {
 #[tokio::test(flavor = "multi_thread")]
 async fn controller_starts_before_the_servers_and_outlives_its_token_and_the_admin_password() {
     let mut installation = Installation::start(SHAPE);
+    // This login is issued before tokens become short-lived.
+    let operator = clients::connect(&installation).await;
+    let user = NewUser { name: "operator".into(), password: "a password".into(), role: Role::Admin, quota: None };
+    operator.create_user(user).await.unwrap();
+    operator.login("operator", "a password").await.unwrap();
     installation.process("supernode-1").kill();
     let mut driver = Driver::start(installation).await;
     let mut identity = v1::identity_client::IdentityClient::new(driver.channel.clone());
@@ -301,10 +307,8 @@ async fn controller_starts_before_the_servers_and_outlives_its_token_and_the_adm
 
     driver.installation.restart("supernode-1", &[("DBFS__SUPERNODE__TIMINGS__TOKEN_LIFETIME", "5s")]);
     let id = driver.create_plain("pvc-early").await;
-    let admin = clients::connect(&driver.installation).await;
-    admin.set_password(None, "another password").await.unwrap();
-    admin.login("admin", "another password").await.unwrap();
-    admin.logout(Some("csi-controller")).await.unwrap();
+    operator.set_password(Some("admin"), "another password").await.unwrap();
+    operator.logout(Some("csi-controller")).await.unwrap();
     driver.delete(&id).await.unwrap();
 
     signal(driver.process.0.id(), "TERM");
