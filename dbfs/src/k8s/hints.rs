@@ -18,7 +18,7 @@ pub(crate) fn adapt(context: &Context, failure: Failure) -> Failure {
         }
         None if lacks_login => failure.hint("this pod does not connect to DBFS: use a supernode or csi-mounter pod"),
         _ if failure.code == ErrorCode::Unreachable => {
-            failure.hint(format!("check that the servers run: `kubectl -n {namespace} get pods`"))
+            failure.hint("check that the servers run, and that no network policy blocks this pod")
         }
         _ => failure,
     }
