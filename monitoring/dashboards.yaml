@@ -38,8 +38,9 @@
         - title: Under-replicated chunks
           type: stat
           description: >-
-            Chunks with too few copies. After a failure, repair brings this back to 0. Stop no other node meanwhile, and
-            run `dbfs heal status` if it does not fall. Unknown: no leader reports for the cluster.
+            Chunks with too few copies. The copies of a silent node count until it is dead, by default for 30 seconds.
+            Repair brings this back to 0. Stop no other node meanwhile, and run `dbfs heal status` if it does not fall.
+            Unknown: no leader reports for the cluster.
           unit: short
           bad_from: 1
           texts:
@@ -81,15 +82,17 @@
         - title: Unresponsive servers
           type: stat
           description: >-
-            Members that have not answered their leader for 10 seconds, and gateways that send no heartbeats. It is 0
-            except during restarts. `dbfs status` names the servers. Unknown: no leader reports for the group.
+            Members that do not answer their leader, and gateways that send no heartbeats. It is 0 except during
+            restarts. `dbfs status` names the servers. Unknown: no leader reports for the group.
           unit: short
           bad_from: 1
           texts:
             - *unknown
           queries:
             '{{cluster}}': >-
-              sum by (cluster) (min by (cluster, node) (dbfs_raft_member_silent_seconds{@}) > bool 10)
+              count by (cluster) (min by (cluster, node) (dbfs_raft_member_silent_seconds{@}) > 10
+              or max by (cluster, node) (dbfs_raft_voter_reached{@}) == 0)
+              or 0 * max by (cluster) (dbfs_raft_member_silent_seconds{@})
               or 0 * max by (cluster) (cluster:dbfs_raft_leads:max{@}) - 1
             gateways: max(dbfs_gateways{@, state="silent"}) > 0
         - title: Firing alerts
@@ -107,8 +110,8 @@
         - title: Certificate expiry
           type: stat
           description: >-
-            Time until the first certificate of a running server expires. Red below 30 days. The dashboard "Data
-            protection" names the server. Renew with `dbfs cert renew`.
+            Time until the first identity of a running server expires. Separate HTTPS and Redis certificates are not
+            included. Red below 30 days. The dashboard "Data protection" names the server. Renew with `dbfs cert renew`.
           unit: d
           good_from: 30
           texts:
@@ -140,13 +143,15 @@
         - title: Failed requests
           description: >-
             The share of client requests that ended with a server error. Clients retry most of them, so a short peak at
-            an election is normal. Empty while there are no requests. If it lasts, see the runbook of DbfsErrorRatio.
+            an election is normal. Empty without requests, or without a leader. If it lasts, see the runbook of
+            DbfsErrorRatio.
           unit: percentunit
           queries:
             '{{cluster}}': >-
               (sum by (cluster) (cluster_outcome:dbfs_client_requests:rate5m{@, outcome=~"Busy|Corrupt|Fatal|Retry"})
               or 0 * sum by (cluster) (cluster_outcome:dbfs_client_requests:rate5m{@}))
               / (sum by (cluster) (cluster_outcome:dbfs_client_requests:rate5m{@}) > 0)
+              unless on (cluster) cluster:dbfs_raft_leads:max{@} == 0
             HTTP: >-
               (sum(rate(dbfs_gateway_requests_total{@, route!~"/healthz|/readyz", status=~"50[0234]"}[5m]))
               or 0 * sum(rate(dbfs_gateway_requests_total{@, route!~"/healthz|/readyz"}[5m])))

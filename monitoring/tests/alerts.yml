@@ -1,6 +1,7 @@
 # Test input and expected output for every alert: promtool test rules monitoring/tests/alerts.yml
 rule_files: [../rules/recorded.yml, ../rules/alerts.yml]
 evaluation_interval: 1m
+group_eval_order: [dbfs-recorded, dbfs]
 tests:
   - name: DbfsProcessDown
     interval: 1m
@@ -59,6 +60,18 @@ tests:
     alert_rule_test:
       - {eval_time: 0m, alertname: DbfsMemberDown}
       - eval_time: 3m
+        alertname: DbfsMemberDown
+        exp_alerts:
+          - exp_labels: {cluster: 'c3', node: 'a1', severity: 'warning'}
+            exp_annotations: {summary: "a1 in c3 is not responding to its leader", runbook_url: docs/operate/alerts.md#dbfsmemberdown}
+  - name: DbfsMemberDown, when a new leader has only begun to measure the silence
+    interval: 30s
+    input_series:
+      - {series: 'dbfs_raft_member_silent_seconds{cluster="c3", node="a1", instance="old"}', values: '60x3 stale'}
+      - {series: 'dbfs_raft_member_silent_seconds{cluster="c3", node="a1", instance="new"}', values: '_x4 5'}
+      - {series: 'dbfs_raft_voter_reached{cluster="c3", node="a1", instance="new"}', values: '_x4 0'}
+    alert_rule_test:
+      - eval_time: 2m
         alertname: DbfsMemberDown
         exp_alerts:
           - exp_labels: {cluster: 'c3', node: 'a1', severity: 'warning'}

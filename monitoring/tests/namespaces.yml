@@ -1,6 +1,7 @@
 # Two installations with the same cluster and node names: promtool test rules monitoring/tests/namespaces.yml
 rule_files: [../rules/recorded.yml, ../rules/alerts.yml]
 evaluation_interval: 1m
+group_eval_order: [dbfs-recorded, dbfs]
 tests:
   - name: A healthy installation neither hides nor shares the alerts of another
     interval: 1m

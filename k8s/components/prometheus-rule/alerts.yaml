@@ -39,9 +39,12 @@ spec:
             summary: "{{ $labels.cluster }} will lose its quorum if another voter fails"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsquorumatrisk"
         - alert: DbfsMemberDown
+          # The last two lines cover a new leader, which measures the silence only from its election.
           expr: |
             (max by (namespace, cluster, node) (dbfs_raft_member_silent_seconds)
               or max by (namespace, cluster, node) (last_over_time(dbfs_raft_member_silent_seconds[1m]))) > 10
+            or (max by (namespace, cluster, node) (last_over_time(dbfs_raft_member_silent_seconds[1m])) > 10
+              and node:dbfs_raft_voter_reached:max == 0)
           for: 1m
           labels: {severity: warning}
           annotations:

@@ -158,6 +158,10 @@ STATES = {
             DAYS: both("Over a year"),
         },
     ),
+    "node-down-at-an-election": State(
+        Installation(NORMAL | {"dbfs_raft_voter_reached": lambda it: it.minute < END or not is_stopped_node(it)}),
+        {SILENT: USUAL[SILENT] | {"beta": Red(1)}},
+    ),
     "gateway-down": State(
         Installation(NORMAL | {"dbfs_gateways": 1}),
         {SILENT: USUAL[SILENT] | {"gateways": Red(1)}, ALERTS: {"DbfsGatewaySilent": Red(1)}},
@@ -174,10 +178,10 @@ STATES = {
     "checking-for-loss": State(Installation(NORMAL | {"dbfs_loss_checks": 1}), {LOST: {"lost versions": "Unknown"}}),
     "no-leader": State(
         Installation(
-            NORMAL | {"dbfs_cluster_report_age_seconds": in_beta(600), "dbfs_cluster_silent": in_beta(1)},
+            NORMAL | TRAFFIC | {"dbfs_cluster_report_age_seconds": in_beta(600), "dbfs_cluster_silent": in_beta(1)},
             leads=lambda it: it.node == "n1" and (it.group != "beta" or it.minute < EVENT),
         ),
-        BETA_WITHOUT_LEADER,
+        BETA_WITHOUT_LEADER | served(0.099, 0) | {FAILED: dict.fromkeys(["supernodes", "alpha", "HTTP", "S3"], 0)},
     ),
     "cluster-down-for-hours": State(
         Installation(
