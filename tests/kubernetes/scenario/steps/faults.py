@@ -6,7 +6,10 @@ import pods
 import volumes
 from hosts import SPARE_HOST
 from pods import STEADY_WRITERS, WRITER, Pod
-from programs import get, kubectl, until
+from programs import get, kubectl, run, until
+
+# The kubelet binds a subPath itself, and has its own code to clean it up. The step `share` has written the file.
+SUB_PATH_POD = Pod("sub-path", SPARE_HOST, claims=("dynamic",), mount_fields={"dynamic": {"subPath": "talk"}})
 
 
 def remove_and_verify(*writers: Pod) -> None:
@@ -14,6 +17,7 @@ def remove_and_verify(*writers: Pod) -> None:
     SPARE_HOST.wait_until_unmounted()
     for writer in writers:
         ledger.verify(writer.name)
+    assert "question" in run("dbfs", "cat", f"{volumes.path_of('dynamic')}/talk/text")
 
 
 def kill_plugin() -> None:
@@ -40,17 +44,17 @@ def kill_plugin() -> None:
 
 
 def force_delete() -> None:
-    """The restarted kubelet finds the directory of an unknown pod, with live mounts in it, and cleans it up."""
+    """The restarted kubelet finds the directories of unknown pods, with live mounts in them, and cleans them up."""
     writer = Pod("orphan", SPARE_HOST, WRITER)
-    pods.start_writers(writer)
-    uid = get("pod", writer.name)["metadata"]["uid"]
-    assert len([mount for mount in SPARE_HOST.mounts() if uid in mount]) == len(writer.claims)
+    pods.start(writer, SUB_PATH_POD)
+    uids = {get("pod", pod.name)["metadata"]["uid"] for pod in [writer, SUB_PATH_POD]}
+    assert any("volume-subpaths" in mount for mount in SPARE_HOST.mounts())
 
     SPARE_HOST.control("stop-kubelet")
-    kubectl("delete", "pod", writer.name, "--force", "--grace-period=0")
+    kubectl("delete", "pod", writer.name, SUB_PATH_POD.name, "--force", "--grace-period=0")
     pods.wait_for_progress(writer)
     SPARE_HOST.control("start-kubelet")
-    until("the pod's directory is gone", lambda: uid not in SPARE_HOST.run("ls", "/var/lib/kubelet/pods"))
+    until("the directories are gone", lambda: uids.isdisjoint(SPARE_HOST.run("ls", "/var/lib/kubelet/pods").split()))
     remove_and_verify(writer)
 
 
@@ -60,14 +64,21 @@ def kill_mounts() -> None:
     propagated = Pod("propagated", SPARE_HOST, WRITER, mount_fields=propagation)
     private = Pod("private", SPARE_HOST, WRITER)
     pods.start_writers(propagated, private)
-    mounter = SPARE_HOST.mounter_process()
 
-    for processes in [SPARE_HOST.children(mounter), [mounter]]:
-        SPARE_HOST.signal("KILL", *processes)
+    def check_recovery() -> None:
         wait_until_disconnected(private)
         pods.wait_for_progress(propagated)
         private.kill_container()
         pods.wait_for_progress(private)
+
+    mounter = SPARE_HOST.mounter_process()
+    SPARE_HOST.signal("KILL", *SPARE_HOST.children(mounter))
+    check_recovery()
+    SPARE_HOST.signal("KILL", mounter)
+    check_recovery()
+    kubectl("-n", "dbfs", "delete", "pod", SPARE_HOST.driver_pod("csi-mounter")["metadata"]["name"])
+    check_recovery()
+
     assert pods.restart_count(get("pod", propagated.name)) == 0
     remove_and_verify(propagated, private)
 
@@ -79,8 +90,8 @@ def wait_until_disconnected(pod: Pod) -> None:
 def remove_pod_with_dead_mount() -> None:
     """The mounter is paused, so that it cannot replace the mounts."""
     writer = Pod("stranded", SPARE_HOST, WRITER)
-    pods.start_writers(writer)
-    uid = get("pod", writer.name)["metadata"]["uid"]
+    pods.start(writer, SUB_PATH_POD)
+    pods.wait_for_progress(writer)
     mounter = SPARE_HOST.mounter_process()
 
     SPARE_HOST.signal("STOP", mounter)
@@ -88,8 +99,8 @@ def remove_pod_with_dead_mount() -> None:
         SPARE_HOST.signal("KILL", *SPARE_HOST.children(mounter))
         wait_until_disconnected(writer)
         writer.kill_container()
-        pods.delete(writer)
-        assert not [mount for mount in SPARE_HOST.mounts() if uid in mount]
+        pods.delete(writer, SUB_PATH_POD)
+        assert not any("/pods/" in mount for mount in SPARE_HOST.mounts())
     finally:
         SPARE_HOST.signal("CONT", mounter)
     remove_and_verify(writer)

@@ -5,11 +5,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::cargo;
-
-pub(super) fn execute(root: &Path) -> Result<()> {
+pub(super) fn execute(root: &Path, mut cargo: Command) -> Result<()> {
     // These targets select the same features as the other runs, so that no crate is compiled twice.
-    let build = cargo(root).args(["build", "--workspace", "--locked", "--bin", "dbfs", "--test", "model"]).status();
+    let build = cargo.args(["build", "--workspace", "--locked", "--bin", "dbfs", "--test", "model"]).status();
     ensure!(build.context("run cargo")?.success(), "the build failed");
     let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
     println!("soak: kubernetes");

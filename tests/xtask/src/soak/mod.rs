@@ -191,7 +191,7 @@ impl Run {
     fn execute(&self, root: &Path, seconds: u64, seed: u64, environment: &[(&str, &str)]) -> Result<()> {
         match &self.work {
             Work::Tests(tests) => tests.execute(self.name, root, seconds, seed, environment),
-            Work::Kubernetes => kubernetes::execute(root),
+            Work::Kubernetes => kubernetes::execute(root, cargo(root)),
         }
     }
 }
