@@ -15,13 +15,16 @@ UNITS = {"Mi": 1 << 20, "Gi": 1 << 30}
 
 
 def call(method: str, request: Object) -> Object:
-    """Retries after any error, as the sidecars do."""
+    """Retries after any error of the controller, as the sidecars do."""
     container = ["kubectl", "-n", "dbfs", "exec", "deployment/csi-controller", "--container=provisioner", "--"]
     grpcurl = ["grpcurl", "-plaintext", "-import-path=/", "-proto=csi.proto", "-d", json.dumps(request)]
+    errors: set[str] = set()
 
     def send() -> str:
         sent = attempt(*container, *grpcurl, "unix:///csi/csi.sock", f"csi.v1.Controller/{method}")
-        if sent.returncode != 0:
+        assert sent.returncode == 0 or "Code: " in sent.stderr, f"{method} did not reach the controller: {sent.stderr}"
+        if sent.returncode != 0 and sent.stderr not in errors:
+            errors.add(sent.stderr)
             print(f"   {method}: {' '.join(sent.stderr.split())}")
         return sent.stdout
 
