@@ -132,7 +132,7 @@ mod tests {
         let command = <super::super::args::Args as clap::Args>::augment_args(clap::Command::new("mount"));
         let own: Vec<&str> = command.get_arguments().filter_map(clap::Arg::get_long).collect();
         let options = [SWITCHES.as_slice(), &WITH_VALUE].concat();
-        assert!(own.iter().all(|flag| *flag == "detach" || options.contains(flag)), "{own:?}");
+        assert!(own.iter().all(|flag| ["detach", "supervised-on"].contains(flag) || options.contains(flag)), "{own:?}");
         let command = <cli::options::Options as clap::Args>::augment_args(command.clone());
         assert!(options.iter().all(|option| command.get_arguments().any(|flag| flag.get_long() == Some(option))));
     }

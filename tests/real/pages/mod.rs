@@ -79,12 +79,13 @@ const ALERTS: &str = "docs/operate/alerts.md";
 const DIRECTORIES: [&str; 6] = [".", "docs", "docs/install", "docs/internals", "docs/operate", "docs/reference"];
 
 /// Pages whose commands are not run, with the reason.
-const NOT_RUN: [(&str, &str); 7] = [
+const NOT_RUN: [(&str, &str); 8] = [
     ("docs/install/compose.md", "needs Docker Compose, and builds a release"),
     ("docs/contributing.md", "builds and tests the sources"),
     ("docs/install/kubernetes.md", "needs a Kubernetes cluster"),
     ("docs/install/kustomize.md", "needs a Kubernetes cluster"),
     ("docs/operate/kubernetes.md", "needs a Kubernetes cluster"),
+    ("docs/volumes.md", "needs a Kubernetes cluster"),
     ("docs/performance.md", "takes hours, and needs root for the other file system"),
     ("docs/operate/monitoring.md", "needs Prometheus and Grafana; `monitoring/` tests the rules with Prometheus"),
 ];
