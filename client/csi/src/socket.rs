@@ -46,6 +46,11 @@ pub struct Listener {
 }
 
 impl Listener {
+    /// A handle that accepts connections. The socket's file exists only as long as `self`.
+    pub fn to_async(&self) -> io::Result<UnixListener> {
+        UnixListener::from_std(self.socket.try_clone()?.into())
+    }
+
     fn owns_path(&self) -> bool {
         fs::symlink_metadata(&self.path).is_ok_and(|found| found.ino() == self.inode)
     }
@@ -53,7 +58,7 @@ impl Listener {
     /// Accepts connections until the socket is deleted and cannot be created again.
     async fn accept(mut self, connections: mpsc::Sender<UnixStream>, clock: &Clock) -> io::Result<()> {
         loop {
-            let socket = UnixListener::from_std(self.socket.try_clone()?.into())?;
+            let socket = self.to_async()?;
             while self.owns_path() {
                 match clock.timeout(CHECK_INTERVAL, socket.accept()).await {
                     Some(Ok((connection, _))) => _ = connections.send(connection).await,

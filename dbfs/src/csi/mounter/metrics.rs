@@ -1,6 +1,7 @@
 //! The metrics of the mounter, and those of its mount processes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use prometheus::core::Desc;
 use prometheus::proto::MetricFamily;
@@ -25,7 +26,7 @@ server::metrics! {
 }
 
 /// The latest heartbeat of each mount, by volume id.
-pub(super) type Heartbeats = BTreeMap<String, Heartbeat>;
+pub(super) type Heartbeats = BTreeMap<String, Arc<Heartbeat>>;
 
 pub(super) fn register(registry: &Registry, mounts: &watch::Receiver<Heartbeats>) -> Result<Metrics, PrometheusError> {
     for row in crate::mount::metrics::Metrics::ROWS {

@@ -4,6 +4,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -41,7 +42,7 @@ impl Launcher {
 
 pub(super) struct MountProcess {
     child: Child,
-    heartbeat: watch::Receiver<Option<Heartbeat>>,
+    heartbeat: watch::Receiver<Option<Arc<Heartbeat>>>,
     /// Returns the last error message of the process.
     log: Option<JoinHandle<String>>,
     pub(super) flushes_requested: u64,
@@ -54,7 +55,7 @@ impl MountProcess {
         let (sender, heartbeat) = watch::channel(None);
         std::thread::Builder::new().spawn(move || {
             for heartbeat in lines(stdout).filter_map(|line| serde_json::from_str(&line).ok()) {
-                sender.send_replace(Some(heartbeat));
+                sender.send_replace(Some(Arc::new(heartbeat)));
             }
         })?;
         let log = std::thread::Builder::new().spawn(move || forward_log(stderr, &volume_id))?;
@@ -65,7 +66,7 @@ impl MountProcess {
     }
 
     /// The latest heartbeat. The first one arrives when the volume is mounted.
-    pub(super) fn heartbeat(&self) -> Option<Heartbeat> {
+    pub(super) fn heartbeat(&self) -> Option<Arc<Heartbeat>> {
         self.heartbeat.borrow().clone()
     }
 

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,14 +12,14 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use common::shutdown::Shutdown;
 use proto::error::ErrorCode;
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixStream;
 use tokio::sync::watch;
 
 use super::leftovers;
 use super::metrics::{self, Heartbeats, Metrics};
 use super::process::Launcher;
 use super::volume::{Demand, Volume};
-use crate::csi::state::{StateDirectory, VolumeName, ignore_missing};
+use crate::csi::state::{StateDirectory, VolumeName};
 use crate::csi::status::{self, Answer, EXCHANGE_TIMEOUT, Question};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -49,8 +48,9 @@ pub(in crate::csi) async fn run(
         ca.ok_or_else(|| Failure::usage("the mounter needs --endpoints and --ca, or DBFS_ENDPOINTS and DBFS_CA"))?;
     let state = StateDirectory::create(state_directory)?;
     let _lock = lock(state_directory)?;
-    let socket = state.socket();
-    let listener = listen(&socket).map_err(|error| Failure::local("cannot listen on", &socket, &error))?;
+    let cannot_listen = |error| Failure::local("cannot listen on", &state.socket(), &error);
+    let socket = ::csi::socket::listen(&state.socket()).map_err(cannot_listen)?;
+    let listener = socket.to_async().map_err(cannot_listen)?;
     let heartbeats = watch::Sender::default();
     let metrics = metrics::register(&seams.metrics, &heartbeats.subscribe())
         .map_err(|error| Failure::of(ErrorCode::Process, format!("cannot register the metrics: {error}")))?;
@@ -90,13 +90,6 @@ fn lock(directory: &Path) -> Result<File, Failure> {
     let in_use = |_| Failure::of(ErrorCode::Mount, format!("another mounter uses {}", directory.display()));
     file.try_lock().map_err(in_use)?;
     Ok(file)
-}
-
-fn listen(socket: &Path) -> io::Result<UnixListener> {
-    ignore_missing(std::fs::remove_file(socket))?;
-    let listener = UnixListener::bind(socket)?;
-    std::fs::set_permissions(socket, PermissionsExt::from_mode(0o600))?;
-    Ok(listener)
 }
 
 impl Mounter {

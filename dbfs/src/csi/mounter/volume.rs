@@ -7,6 +7,7 @@
 //! process.
 
 use std::process::Command;
+use std::sync::Arc;
 
 use rustix::process::Signal;
 
@@ -137,7 +138,7 @@ impl Volume {
         self.mount.is_some()
     }
 
-    pub(super) fn heartbeat(&self) -> Option<Heartbeat> {
+    pub(super) fn heartbeat(&self) -> Option<Arc<Heartbeat>> {
         self.mount.as_ref()?.process.heartbeat()
     }
 
@@ -153,7 +154,7 @@ impl Volume {
             return MountStatus { failure, ..MountStatus::default() };
         };
         MountStatus {
-            device: (mount.phase == Phase::Serving).then_some(heartbeat.device),
+            device: (mount.phase == Phase::Serving).then(|| heartbeat.device.clone()),
             failure,
             flushes_requested: mount.process.flushes_requested,
             flushes_ended: heartbeat.flushes,
