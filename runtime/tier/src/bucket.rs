@@ -17,18 +17,14 @@ use object_store::{
     BackoffConfig, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig,
     StaticCredentialProvider,
 };
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::tier::v1::{Location, S3Bucket};
 
 use crate::body::Body;
 use crate::failure::{Cause, Failure};
+use crate::signature::request_url;
 use crate::storage_class::StorageClass;
 use crate::transport::{RETRIES_MAX, Transport};
 use crate::{Error, location};
-
-/// The characters that are percent-encoded in a query, and in a path.
-const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-const PATH: &AsciiSet = &QUERY.remove(b'/');
 
 /// A client of one S3 bucket. Object names are relative to the tier's prefix. Cloning is cheap.
 #[derive(Clone)]
@@ -64,7 +60,7 @@ impl Buckets {
 impl Bucket {
     fn open(bucket: &S3Bucket, location: &Location, clock: &Clock, timeout: Duration) -> Result<Self, Error> {
         let url = location::bucket_url(bucket)?;
-        let transport = Transport::new(bucket, &location.ca_pem, clock, timeout)?;
+        let transport = Transport::new(bucket, None, &location.ca_pem, clock, timeout)?;
         let backoff = BackoffConfig { max_backoff: Duration::from_secs(1), ..BackoffConfig::default() };
         // The transport signs the requests. Without a provider, `object_store` would use the cloud's metadata service.
         let no_credentials = AwsCredential { key_id: String::new(), secret_key: String::new(), token: None };
@@ -124,13 +120,8 @@ impl Bucket {
         name: Option<&str>,
         query: &[(&str, &str)],
     ) -> Result<Response<Bytes>, Failure> {
-        let mut url = self.url.to_string();
-        if let Some(name) = name {
-            url = format!("{url}/{}", utf8_percent_encode(self.path(name).as_ref(), PATH));
-        }
-        for (index, (key, value)) in query.iter().enumerate() {
-            url = format!("{url}{}{key}={}", if index == 0 { '?' } else { '&' }, utf8_percent_encode(value, QUERY));
-        }
+        let key = name.map(|name| self.path(name).to_string());
+        let url = request_url(&self.url, key.as_deref(), query);
         let request = Request::builder().method(method).uri(url).body(HttpRequestBody::empty());
         self.transport.exchange(request.map_err(|error| Failure::of(&error))?).await
     }

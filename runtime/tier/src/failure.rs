@@ -13,10 +13,13 @@ use crate::error::{causes, printable, root_cause};
 const LOCK_WORDS: [&str; 7] =
     ["object lock", "objectlock", "bucket lock", "retention", "worm", "legal hold", "immutab"];
 
-const CHECK_CREDENTIALS: &str = "check the credentials, their permissions and --region";
+pub(crate) const CHECK_CREDENTIALS: &str = "check the credentials, their permissions and --region";
 const CHECK_BUCKET: &str = "check --endpoint and --bucket, and whether the provider needs --virtual-host";
-const CHECK_REDIRECT: &str = "redirects are not followed: set --endpoint and --region to those of the bucket, and check \
-                              whether the provider needs --virtual-host";
+pub(crate) const CHECK_REDIRECT: &str = "redirects are not followed: set --endpoint and --region to those of the \
+    bucket, and check whether the provider needs --virtual-host";
+pub(crate) const PASS_CA_FILE: &str =
+    "pass the S3 server's CA certificate, or its self-signed certificate, with --s3-ca-file";
+pub(crate) const ADD_VIRTUAL_HOST: &str = "add --virtual-host";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
@@ -40,6 +43,16 @@ pub(crate) enum Cause {
 pub(crate) struct Failure {
     pub(crate) cause: Cause,
     pub(crate) reason: String,
+    pub(crate) reply: Refusal,
+}
+
+/// The server's reply to a failed request. All fields are empty if there was none.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Refusal {
+    pub(crate) status: u16,
+    pub(crate) code: String,
+    /// The bucket's region, if the server names it.
+    pub(crate) region: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -48,11 +61,12 @@ struct ErrorReply {
     code: String,
     message: String,
     endpoint: String,
+    region: String,
 }
 
 impl Failure {
     pub(crate) fn new(cause: Cause, reason: &str) -> Self {
-        Self { cause, reason: printable(reason) }
+        Self { cause, reason: printable(reason), reply: Refusal::default() }
     }
 
     /// Classifies an error of a library. If the error wraps a `Failure`, returns that.
@@ -76,9 +90,7 @@ impl Failure {
             rustls::Error::InvalidCertificate(
                 Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. },
             ) => "renew the S3 server's certificate, or correct the clock",
-            rustls::Error::InvalidCertificate(_) => {
-                "pass the S3 server's CA certificate, or its self-signed certificate, with --s3-ca-file"
-            }
+            rustls::Error::InvalidCertificate(_) => PASS_CA_FILE,
             _ => "check that the endpoint's port serves HTTPS with TLS 1.2 or later",
         };
         Self::new(Cause::Setting(hint), &format!("TLS failed: {error}"))
@@ -86,14 +98,17 @@ impl Failure {
 
     /// Classifies a reply whose status is not a success.
     pub(crate) fn of_reply(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Self {
-        let ErrorReply { code, message, endpoint } = quick_xml::de::from_reader(body).unwrap_or_default();
+        let ErrorReply { code, message, endpoint, region } = quick_xml::de::from_reader(body).unwrap_or_default();
+        let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+        let region = header("x-amz-bucket-region").map_or(region, str::to_owned);
+        let reply = Refusal { status: status.as_u16(), code: code.clone(), region };
         if status.is_redirection() {
-            let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
             let target = header(header::LOCATION.as_str()).or(Some(endpoint.as_str()).filter(|it| !it.is_empty()));
             let region = header("x-amz-bucket-region").map(|region| format!(" in region {region}")).unwrap_or_default();
             // The query of a URL may contain a signature.
             let target = target.and_then(|url| url.split('?').next()).unwrap_or("another endpoint");
-            return Self::new(Cause::Setting(CHECK_REDIRECT), &format!("the server redirects to {target}{region}"));
+            let reason = format!("the server redirects to {target}{region}");
+            return Self { reply, ..Self::new(Cause::Setting(CHECK_REDIRECT), &reason) };
         }
         let detail = if code.is_empty() { String::from_utf8_lossy(body) } else { format!("{code}: {message}").into() };
         let (words, is_refusal) = (detail.to_ascii_lowercase(), status.is_client_error());
@@ -106,12 +121,12 @@ impl Failure {
             (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "AuthorizationHeaderMalformed") => {
                 Cause::Setting(CHECK_CREDENTIALS)
             }
-            (_, "SecondLevelDomainForbidden" | "PathStyleDomainForbidden") => Cause::Setting("add --virtual-host"),
+            (_, "SecondLevelDomainForbidden" | "PathStyleDomainForbidden") => Cause::Setting(ADD_VIRTUAL_HOST),
             _ if is_refusal && LOCK_WORDS.iter().any(|word| words.contains(word)) => Cause::Locked,
             (401 | 403, _) => Cause::Denied,
             _ => Cause::Other,
         };
-        Self::new(cause, format!("{status}: {detail}").trim_end_matches([':', ' ', '\n']))
+        Self { reply, ..Self::new(cause, format!("{status}: {detail}").trim_end_matches([':', ' ', '\n'])) }
     }
 
     /// `verb` and `name` describe the request.

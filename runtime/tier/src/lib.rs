@@ -1,7 +1,9 @@
 //! Access to the S3 buckets of a tier.
 //!
 //! **Owns**: the S3 client with its timeouts, the format of the objects that hold chunks, and the copies of metadata
-//! backups and of the tier's secret. The supernodes call their identity provider over the same connections ([`web`]).
+//! backups and of the tier's secret. The supernodes call their identity provider and webhooks over the same
+//! connections ([`web`]).
+//! `dbfs import` reads other buckets through [`source`].
 //!
 //! **Never knows**: which chunks belong in a tier, and when an object may be deleted. The cluster's log decides that.
 //!
@@ -12,6 +14,7 @@ pub mod location;
 
 mod connector;
 mod failure;
+mod signature;
 pub mod storage_class;
 mod transport;
 
@@ -19,6 +22,7 @@ pub mod body;
 pub mod bucket;
 pub mod deletion;
 pub mod listing;
+pub mod source;
 pub mod web;
 
 pub mod backups;

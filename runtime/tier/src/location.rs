@@ -26,7 +26,7 @@ pub fn check(location: &Location) -> Result<Vec<&S3Bucket>, Error> {
     Ok(buckets)
 }
 
-fn check_bucket(bucket: &S3Bucket) -> Result<(), Error> {
+pub(crate) fn check_bucket(bucket: &S3Bucket) -> Result<(), Error> {
     for (field, name) in [("bucket name", &bucket.name), ("region", &bucket.region)] {
         if !is_name(name) {
             return Err(invalid(&format!("the {field} must be 1 to 255 letters, digits, '-', '_' or '.'")));

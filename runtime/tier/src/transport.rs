@@ -22,7 +22,6 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use md5::{Digest, Md5};
 use object_store::ClientOptions;
-use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpResponseBody,
     HttpService,
@@ -33,6 +32,7 @@ use proto::tier::v1::S3Bucket;
 use crate::Error;
 use crate::connector::{self, Connector};
 use crate::failure::{Cause, Failure};
+use crate::signature::Signer;
 use crate::storage_class::StorageClass;
 
 /// The maximum number of retries within one request. Callers also retry, so these retries only need to outlast brief
@@ -45,6 +45,8 @@ const PIECE_BYTES: usize = 16 << 10;
 const BUFFERED_MIB_MAX: u32 = 4;
 /// The limit on a reply other than an object.
 const REPLY_BYTES_MAX: usize = 16 << 20;
+/// S3's 2 KiB of metadata can have about 1,000 keys, each of which is a header.
+const REPLY_HEADERS_MAX: usize = 2048;
 /// Shorter than the 20 s after which AWS closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -55,8 +57,7 @@ pub(crate) struct Transport(Arc<Shared>);
 
 struct Shared {
     client: Client<Connector, RequestBody>,
-    credential: AwsCredential,
-    region: String,
+    signer: Signer,
     clock: Clock,
     timeout: Duration,
     /// Whether a reply has shown that the bucket keeps versions.
@@ -67,17 +68,28 @@ struct Shared {
 type Progress = Arc<Mutex<(Instant, Duration)>>;
 
 impl Transport {
-    pub(crate) fn new(bucket: &S3Bucket, ca_pem: &str, clock: &Clock, timeout: Duration) -> Result<Self, Error> {
+    pub(crate) fn new(
+        bucket: &S3Bucket,
+        session_token: Option<String>,
+        ca_pem: &str,
+        clock: &Clock,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
         let tls = connector::tls_config(ca_pem, !bucket.endpoint.to_ascii_lowercase().starts_with("http:"))?;
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
+            .http1_max_headers(REPLY_HEADERS_MAX)
             .build(connector::new(tls, timeout / 2, timeout * (2 + BUFFERED_MIB_MAX)));
-        let (key_id, secret_key) = (bucket.access_key_id.clone(), bucket.secret_access_key.clone());
+        let signer = Signer {
+            key_id: bucket.access_key_id.clone(),
+            secret: bucket.secret_access_key.clone(),
+            session_token,
+            region: bucket.region.clone(),
+        };
         Ok(Self(Arc::new(Shared {
             client,
-            credential: AwsCredential { key_id, secret_key, token: None },
-            region: bucket.region.clone(),
+            signer,
             clock: clock.clone(),
             timeout,
             has_seen_versions: AtomicBool::new(false),
@@ -106,7 +118,7 @@ impl Transport {
     }
 
     /// Returns the head of a successful reply.
-    async fn send(&self, request: HttpRequest) -> Result<Response<Incoming>, Failure> {
+    pub(crate) async fn send(&self, request: HttpRequest) -> Result<Response<Incoming>, Failure> {
         let (request, pieces) = prepare(request).await?;
         // A server may need a long time to join the parts of a multipart upload.
         let limit = self.timeout() * if request.method() == Method::POST { 1 + BUFFERED_MIB_MAX } else { 1 };
@@ -134,9 +146,11 @@ impl Transport {
     }
 
     async fn attempt(&self, mut request: HttpRequest, body: RequestBody) -> Result<Response<Incoming>, Failure> {
-        // Leave the payload's hash out of the signature, which covers its MD5 already.
-        let signer = AwsAuthorizer::new(&self.0.credential, "s3", &self.0.region).with_sign_payload(false);
-        signer.try_authorize(&mut request, None).map_err(|error| Failure::new(Cause::Other, &error.to_string()))?;
+        // The server compares the time with its own, even if our clock is simulated.
+        self.0
+            .signer
+            .sign(&mut request, Clock::real().wall())
+            .map_err(|error| Failure::new(Cause::Other, &error.to_string()))?;
         let reply = self.0.client.request(request.map(|_| body)).await.map_err(|error| Failure::of(&error))?;
         if reply.headers().get("x-amz-version-id").is_some_and(|id| id != "null") {
             self.0.has_seen_versions.store(true, Ordering::Relaxed);
