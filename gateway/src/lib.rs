@@ -32,6 +32,7 @@ mod problem;
 mod read_only;
 mod request_body;
 mod state;
+mod stream_slots;
 
 mod api;
 mod console;
@@ -48,3 +49,5 @@ pub use config::{Config, Limits, S3, ShutdownTimes, Tls};
 pub use error::Error;
 pub use routes::openapi_document;
 pub use run::run;
+pub use s3::foreign::{Digester, ForeignObject, combine_digests};
+pub use s3::foreign_settings;

@@ -30,6 +30,8 @@ mod xml;
 mod acl;
 mod bucket;
 mod cors;
+pub(crate) mod foreign;
+pub mod foreign_settings;
 mod form;
 mod form_policy;
 mod list;

@@ -27,11 +27,7 @@ type Grants<'a> = BTreeMap<&'a str, Rights>;
 
 pub(in crate::s3) fn parse(bucket: &str, body: &[u8]) -> Result<SetPolicy> {
     let text = str::from_utf8(body).map_err(malformed)?.trim_start_matches('\u{feff}');
-    if text.len() > POLICY_BYTES_MAX {
-        return Err(malformed(format!("it has more than {POLICY_BYTES_MAX} bytes")));
-    }
-    serde_json::from_str::<UniqueNames>(text).map_err(malformed)?;
-    let document: Value = serde_json::from_str(text).map_err(malformed)?;
+    let document = parse_json(text)?;
     let policy = object(&document, "the policy", &["Version", "Id", "ID", "Statement"])?;
     if policy.get("Version").is_some_and(|version| !VERSIONS.iter().any(|known| version == known)) {
         return Err(malformed("Version must be 2012-10-17 or 2008-10-17"));
@@ -48,6 +44,14 @@ pub(in crate::s3) fn parse(bucket: &str, body: &[u8]) -> Result<SetPolicy> {
         rights: rights.bits(),
     });
     Ok(SetPolicy { policy: text.to_owned(), paths: paths.collect() })
+}
+
+pub(in crate::s3) fn parse_json(text: &str) -> Result<Value> {
+    if text.len() > POLICY_BYTES_MAX {
+        return Err(malformed(format!("it has more than {POLICY_BYTES_MAX} bytes")));
+    }
+    serde_json::from_str::<UniqueNames>(text).map_err(malformed)?;
+    serde_json::from_str(text).map_err(malformed)
 }
 
 fn add_statement<'a>(bucket: &str, statement: &'a Value, grants: &mut Grants<'a>) -> Result<()> {
