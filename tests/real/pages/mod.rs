@@ -18,7 +18,7 @@ use page::{Block, Command, blocks, without_section};
 use shell::Shell;
 
 /// Pages that share one installation. The `dbfs up` command in the README starts it.
-const FOR_USERS: [&str; 8] = [
+const FOR_USERS: [&str; 9] = [
     "README.md",
     "docs/http.md",
     "docs/sharing.md",
@@ -27,6 +27,7 @@ const FOR_USERS: [&str; 8] = [
     "docs/using.md",
     "docs/versions.md",
     "docs/snapshots.md",
+    "docs/changes.md",
 ];
 
 /// Pages that need an installation and FUSE.
@@ -39,8 +40,9 @@ const QUICK_START: &str = "docs/quick-start.md";
 /// A page that starts and deletes its own installation, and needs Redis clients.
 const KEY_VALUE: &str = "docs/kv.md";
 
-/// A page that starts its own installation, and needs S3 clients.
+/// Pages that need S3 clients. The first starts their installation.
 const S3: &str = "docs/s3.md";
+const WEBHOOKS: &str = "docs/webhooks.md";
 
 /// Pages that share the manually created installation. Each page continues from the state that the previous page
 /// leaves.
@@ -65,6 +67,9 @@ const ERASURE: &str = "docs/operate/erasure-coding.md";
 
 /// A page that starts and deletes an installation, and needs an S3 server.
 const TIER: &str = "docs/operate/s3-tier.md";
+
+/// A page that starts an installation, and needs MinIO and S3 clients.
+const MINIO: &str = "docs/moving-from-minio.md";
 
 /// Pages that restore the manually created installation, and need an S3 server.
 const RESTORES: [&str; 2] = ["docs/operate/trial-restore.md", "docs/operate/lost-site.md"];
@@ -170,7 +175,9 @@ fn mount_examples_work() {
 #[test]
 fn s3_examples_work() {
     if crate::s3::has_clients() {
-        PageRunner::new(Shape::FULL.processes(), &[]).run_page(S3);
+        let mut reader = PageRunner::new(Shape::FULL.processes(), &[("8099", own_ports(1).to_string())]);
+        reader.run_page(S3);
+        reader.run_page(WEBHOOKS);
     }
 }
 
@@ -204,6 +211,12 @@ fn erasure_coding_examples_work() {
 fn tier_examples_work() {
     let Some(server) = S3Server::start() else { return };
     PageRunner::new(Shape::ONE_CLUSTER.processes(), &[("127.0.0.1:9000", server.address().to_owned())]).run_page(TIER);
+}
+
+#[test]
+fn moving_from_minio_examples_work() {
+    let Some(server) = crate::s3::has_clients().then(S3Server::start).flatten() else { return };
+    PageRunner::new(Shape::ONE_CLUSTER.processes(), &[("127.0.0.1:9000", server.address().to_owned())]).run_page(MINIO);
 }
 
 #[test]
@@ -273,12 +286,14 @@ fn every_page_with_commands_is_run_or_says_why_not() {
             LINKS,
             KEY_VALUE,
             S3,
+            WEBHOOKS,
             SALVAGE,
             LOST_CLUSTER,
             OVERLAY,
             ENCRYPTION,
             ERASURE,
             TIER,
+            MINIO,
             ALERTS,
             container::PAGE,
             machines::LINUX,
