@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::download::{self, ByteRange, DownloadOptions, Sink};
 use crate::error::Error;
 use crate::names::Entry;
-use crate::routing::CallSpec;
+use crate::routing::{CallSpec, levels};
 use crate::upload::{SendScope, Source, UploadOptions, UploadReceipt};
 
 /// Changes are combined into requests of up to this size.
@@ -70,6 +70,11 @@ impl<'a> Objects<'a> {
     /// Whether the supernodes are known to check `Write.assumes_versioning`.
     pub fn checks_assumptions(self) -> bool {
         self.0.0.takes_object_batches()
+    }
+
+    /// Fails with `E_FEATURE_LEVEL` unless the supernodes accept versions with an origin.
+    pub fn require_imports(self) -> Reply<'a, ()> {
+        Box::pin(self.0.0.require_level(levels::SAFEGUARDS, "imports"))
     }
 
     /// Resolves the current version of the file at `path`, or else `version`, for [`Objects::read`]. Unlike the id in

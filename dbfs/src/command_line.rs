@@ -9,8 +9,8 @@ use cli::options::{Options, is_dry_run};
 use cli::output::failure::{Exit, Failure};
 
 use crate::{
-    backup, bench, cert, cluster, completion, debug, demo, doctor, encryption, guesses, help, k8s, local, machine, man,
-    monitoring, mount, node, role, salvage,
+    backup, bench, cert, cluster, completion, debug, demo, doctor, encryption, guesses, help, import, k8s, local,
+    machine, man, monitoring, mount, node, role, salvage,
 };
 
 /// A replicated, self-healing distributed file system in one binary.
@@ -49,6 +49,7 @@ pub(crate) enum Command {
     Mount(mount::args::Args),
     #[command(alias = "umount")]
     Unmount(mount::unmount::Args),
+    Import(import::command::Args),
     Cluster(cluster::Args),
     Node(node::Args),
     Backup(backup::Args),
@@ -93,6 +94,7 @@ impl Command {
                     | Command::Down(_)
                     | Command::Demo(_)
                     | Command::Cert(_)
+                    | Command::Import(_)
                     | Command::Csi(_)
                     | Command::Mount(_)
             )
@@ -119,7 +121,7 @@ impl Command {
     pub(crate) const fn shutdown_timeout(&self) -> Option<Duration> {
         match self {
             Command::Client(command) => Some(cli::grace(command)),
-            Command::Bench(_) | Command::Salvage(_) => Some(cli::TRANSFER_GRACE),
+            Command::Bench(_) | Command::Import(_) | Command::Salvage(_) => Some(cli::TRANSFER_GRACE),
             Command::Server(_)
             | Command::Up(_)
             | Command::Demo(_)

@@ -28,6 +28,7 @@ mod csi;
 mod debug;
 mod demo;
 mod doctor;
+mod import;
 mod local;
 mod machine;
 mod man;
@@ -184,6 +185,7 @@ async fn run(context: &Context, line: CommandLine, hurry: &Shutdown) -> Result<(
         Command::Client(command) => cli::run(context, command).await,
         Command::Mount(args) => Box::pin(mount::serve::run(context, args, hurry)).await,
         Command::Unmount(args) => run_interruptible(context, grace, mount::unmount::run(context, args)).await,
+        Command::Import(args) => run_interruptible(context, grace, Box::pin(import::command::run(context, args))).await,
         Command::Supernode(args) => role::supernode(context, args).await,
         Command::Chunkserver(args) => role::chunkserver(context, args).await,
         Command::Gateway(args) => role::gateway(context, args).await,

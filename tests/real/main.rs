@@ -10,6 +10,7 @@
 mod access;
 mod append;
 mod certificates;
+mod changes;
 mod clients;
 mod contract;
 mod copies;
@@ -34,6 +35,7 @@ mod full_disk;
 mod gateway;
 mod history_fixture;
 mod hot_files;
+mod import;
 mod interfaces;
 mod isolated_members;
 mod join;
@@ -84,6 +86,7 @@ mod updates;
 mod upgrade;
 mod versions;
 mod voters;
+mod webhooks;
 
 /// Tests start in alphabetical order. This one takes the longest, so its name makes it start first.
 #[test]

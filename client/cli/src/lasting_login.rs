@@ -37,6 +37,17 @@ impl Context {
         Box::pin(async move { context.renew_forever(&connection, profile).await })
     }
 
+    /// Like [`Context::keep_logged_in`], without the warnings, for a command that cannot use an access key.
+    pub fn renew_login(&self, connection: &Connection) -> BoxFuture<'static, ()> {
+        let context = self.clone();
+        let connection = connection.clone();
+        Box::pin(async move {
+            if context.environment.value("DBFS_TOKEN").is_none() {
+                context.renew_forever(&connection, context.stored_profile(&connection)).await;
+            }
+        })
+    }
+
     async fn renew_forever(&self, connection: &Connection, mut profile: Option<Profile>) {
         let clock = &self.seams.clock;
         let halfway_to = |expires: Option<WallTime>| {

@@ -8,13 +8,14 @@ mod k8s;
 mod page;
 mod rows;
 mod tiers;
+mod webhooks;
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::process::{Child, Stdio};
 
-use dbfs_tests::{Installation, Ran, Shape, interruptible, signal, skip, until};
+use dbfs_tests::{Installation, Ran, S3Server, Shape, interruptible, signal, skip, until};
 use serde_json::Value;
 
 use page::Page;
@@ -44,6 +45,8 @@ fn every_command_prints_json_as_documented() {
     contract.change_disks();
     contract.mount();
     contract.watch();
+    contract.read_changes();
+    contract.check_webhooks();
     contract.check_doctor();
     for (arguments, path) in rows::FAILURES {
         contract.check_failure(arguments, path);
@@ -147,6 +150,9 @@ impl Contract {
             // Another user, with separate profiles.
             command.env("XDG_CONFIG_HOME", self.local("bob")).env("DBFS_PASSWORD", "good enough for anybody");
         }
+        if arguments.first() == Some(&"import") {
+            command.env("AWS_ACCESS_KEY_ID", S3Server::KEY_ID).env("AWS_SECRET_ACCESS_KEY", S3Server::SECRET);
+        }
         if arguments.contains(&"restore-keys") {
             let password = std::fs::read_to_string(self.installation.data().join("admin.password")).unwrap();
             command.env("DBFS_USER", "admin").env("DBFS_PASSWORD", password).env("DBFS_CSI_KEY_SEED", rows::KEY);
@@ -183,7 +189,7 @@ impl Contract {
         }
         let printed = values(&ran.out);
         assert!(!printed.is_empty(), "{arguments:?} printed nothing");
-        let summary = if matches!(section, "sync" | "check" | "heal write-off") {
+        let summary = if matches!(section, "sync" | "check" | "import" | "heal write-off") {
             &format!("{section} summary")
         } else {
             "summary"
@@ -249,6 +255,16 @@ impl Contract {
             self.page.check(section, &values(&ran.out)[0]);
             self.succeeded.insert(self.command_of(arguments));
         }
+    }
+
+    fn read_changes(&mut self) {
+        self.run(&["bucket", "create", "feed", "--changes", "on", "--versioning", "on"]).ok();
+        let start = self.run(&["watch", "/feed", "--print-cursor"]).ok().json();
+        self.page.check("watch checkpoint", &start);
+        self.run(&["cp", "/admin/t/a", "/feed/a"]).ok();
+        self.run(&["mv", "/feed/a", "/feed/b"]).ok();
+        self.check_success("watch", &["watch", "/feed", "--once", "--cursor", start["cursor"].as_str().unwrap()]);
+        self.run(&["bucket", "delete", "--force", "--yes", "feed"]).ok();
     }
 
     /// `status --watch` prints until it is interrupted.

@@ -5,8 +5,8 @@ use dbfs_tests::{Installation, S3Server, Shape, until, write_generated};
 use super::Contract;
 
 /// The commands that succeed only in this module's test.
-pub(super) const COMMANDS: [&str; 7] =
-    ["tier-add", "tier-list", "tier-status", "tier-verify", "tier-take-over", "tier-remove", "backup-fetch"];
+pub(super) const COMMANDS: [&str; 8] =
+    ["tier-add", "tier-list", "tier-status", "tier-verify", "tier-take-over", "tier-remove", "backup-fetch", "import"];
 
 #[test]
 fn tier_commands_print_json_as_documented() {
@@ -38,6 +38,8 @@ fn tier_commands_print_json_as_documented() {
     let fetch = with_s3("backup fetch FETCHED");
     until("a backup in the tier", || (contract.run(&fetch).code == 0).then_some(()));
     contract.check_success("backup list", &fetch);
+    let source = format!("s3://{}", S3Server::BUCKET);
+    contract.check_success("import", &["import", &source, "/imported", "--endpoint-url", &s3.endpoint()]);
 
     assert!(COMMANDS.into_iter().all(|command| contract.succeeded.contains(command)), "{:?}", contract.succeeded);
 }

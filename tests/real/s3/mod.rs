@@ -52,6 +52,16 @@ fn batches_and_hints_of_a_gateway_change_no_result() {
 }
 
 #[test]
+fn webhooks_receive_the_selected_events() {
+    run("test_webhooks.py", SMALLEST, 1, &[]);
+}
+
+#[test]
+fn imported_versions_and_many_metadata_keys_work() {
+    run("test_imported.py", WITH_INLINE_FILES, 1, &[]);
+}
+
+#[test]
 fn nginx_example_works() {
     match Command::new("nginx").arg("-v").output() {
         Ok(_) => run("test_proxy.py", SMALLEST, 1, &[]),
@@ -92,10 +102,16 @@ fn run(file: &str, shape: Shape, gateways: u32, overrides: Overrides) {
         return;
     }
     let installation = Installation::start_with_gateways(shape, gateways, &[SMALL_SEGMENTS, overrides].concat());
+    let uses_tls = overrides.iter().any(|(name, _)| name.ends_with("TLS__ENABLED"));
+    let mut pytest = pytest(&installation, &format!("{DIRECTORY}/{file}"), uses_tls);
+    println!("{}", Ran::from(pytest.output().unwrap()).ok().out);
+}
+
+/// The command that runs the tests at `path`, which can import `harness.py`.
+pub(crate) fn pytest(installation: &Installation, path: &str, uses_tls: bool) -> Command {
     let processes = installation.processes.iter();
     let pids: Map<_, _> = processes.clone().map(|process| (process.name.clone(), json!(process.pid))).collect();
     let urls: Vec<_> = processes.filter(|process| process.role == Role::Gateway).map(|process| &process.s3).collect();
-    let uses_tls = overrides.iter().any(|(name, _)| name.ends_with("TLS__ENABLED"));
     let scheme = if uses_tls { "https://" } else { "http://" };
     let description = json!({
         "dbfs": dbfs_binary(),
@@ -107,12 +123,13 @@ fn run(file: &str, shape: Shape, gateways: u32, overrides: Overrides) {
 
     let mut pytest = Command::new("python3");
     pytest.args(["-B", "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--durations=3"]);
-    pytest.arg(format!("{DIRECTORY}/{file}")).arg("--basetemp").arg(installation.scratch().join("pytest"));
+    pytest.arg(path).arg("--basetemp").arg(installation.scratch().join("pytest"));
     // The clients must not find the developer's credentials, configuration or proxy.
     pytest.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", installation.scratch());
     pytest.envs(std::env::vars().filter(|(name, _)| name == "PYTEST_ADDOPTS"));
     pytest.envs(installation.command().get_envs().filter_map(|(name, value)| Some((name, value?))));
     pytest.envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")]);
     pytest.env("INSTALLATION", description.to_string()).current_dir(installation.scratch());
-    println!("{}", Ran::from(pytest.output().unwrap()).ok().out);
+    pytest.env("PYTHONPATH", DIRECTORY);
+    pytest
 }

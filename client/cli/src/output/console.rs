@@ -315,10 +315,15 @@ impl Console {
 
     /// Like [`Console::note`], while a progress bar may be shown. The bar is redrawn below the note.
     pub(crate) fn note_above_bar(&self, text: &str) {
+        self.clear_bar();
+        self.note(text);
+    }
+
+    /// Erases the progress bar, if one may be shown, so that the next output begins on an empty line.
+    pub fn clear_bar(&self) {
         if self.shown == Shown::Bar {
             let _ = write!(self.err.lock(), "\r\u{1b}[2K");
         }
-        self.note(text);
     }
 
     /// Prints an important message to stderr, even with `-q`. With `--json`, prints the object `{"note": ...}`.

@@ -15,7 +15,7 @@ const STEP_BYTES: usize = 256 << 10;
 /// Limits the memory of a body that arrives in tiny pieces.
 const STEP_PIECES_MAX: usize = 64;
 
-pub(super) struct Hashing {
+pub(in crate::s3) struct Hashing {
     /// Completes when the previous step has ended.
     hashers: BoxFuture<'static, Result<Box<Hashers>>>,
     waiting: Vec<Bytes>,
@@ -39,13 +39,13 @@ impl Hashers {
 }
 
 impl Hashing {
-    pub(super) fn new(with_sha256: bool, algorithm: Option<ChecksumAlgorithm>) -> Self {
+    pub(in crate::s3) fn new(with_sha256: bool, algorithm: Option<ChecksumAlgorithm>) -> Self {
         let sha256 = with_sha256.then(|| digest::Context::new(&digest::SHA256));
         let hashers = Hashers { md5: Md5::new(), sha256, checksum: algorithm.map(checksum::Hasher::new) };
         Self { hashers: ready(Ok(Box::new(hashers))).boxed(), waiting: Vec::new() }
     }
 
-    pub(super) async fn update(&mut self, piece: Bytes) -> Result<()> {
+    pub(in crate::s3) async fn update(&mut self, piece: Bytes) -> Result<()> {
         self.waiting.push(piece);
         if self.waiting.len() == STEP_PIECES_MAX || self.waiting.iter().map(Bytes::len).sum::<usize>() >= STEP_BYTES {
             let (hashers, pieces) = (self.hashers.as_mut().await?, std::mem::take(&mut self.waiting));
@@ -56,7 +56,7 @@ impl Hashing {
     }
 
     /// Returns the digests to store, and the SHA-256 if it was computed.
-    pub(super) async fn finish(self) -> Result<(Digests, Option<Vec<u8>>)> {
+    pub(in crate::s3) async fn finish(self) -> Result<(Digests, Option<Vec<u8>>)> {
         let Hashers { md5, sha256, checksum } = *self.hashers.await?.update(&self.waiting);
         let digests = Digests { md5: md5.finalize().to_vec().into(), checksum: checksum.map(checksum::Hasher::finish) };
         Ok((digests, sha256.map(|hasher| hasher.finish().as_ref().to_vec())))

@@ -21,7 +21,7 @@ use md5::{Digest as _, Md5};
 use parking_lot::Mutex;
 use proto::objects::v1::{Checksum, ChecksumAlgorithm, Digests};
 
-use digests::Hashing;
+pub(super) use digests::Hashing;
 pub(super) use pieces::Pieces;
 use pieces::incomplete;
 

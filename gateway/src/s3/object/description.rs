@@ -3,19 +3,20 @@
 
 use axum::http::HeaderMap;
 use proto::metadata::{
-    CONTENT_TYPE, MODIFIED_NANOS, PREFIX, S3_MODIFIED, WEBDAV_PREFIX, format_seconds, parse_seconds,
+    BYTES_MAX, CONTENT_TYPE, MODIFIED_NANOS, PREFIX, S3_MODIFIED, WEBDAV_PREFIX, charged_bytes, format_seconds,
+    parse_seconds,
 };
 use proto::objects::v1::{Attributes, BucketSettings, Description, Pair};
 
 use super::metadata_text::{self, LATIN_1, RAW_CHARSET, UTF_8};
 use super::{ObjectInfo, lock, set_header, tags};
 use crate::s3::call::Call;
-use crate::s3::error::{Error, Result};
+use crate::s3::error::{Code, Error, Result};
 use crate::s3::guard::ENCRYPTION;
 use crate::s3::timestamp;
 use crate::transfer::media_type;
 
-const METADATA_PREFIX: &str = "x-amz-meta-";
+pub(in crate::s3) const METADATA_PREFIX: &str = "x-amz-meta-";
 /// The standard headers that are stored with an object.
 pub(in crate::s3) const STORED_HEADERS: [&str; 6] =
     ["cache-control", "content-disposition", "content-encoding", "content-language", CONTENT_TYPE, "expires"];
@@ -37,29 +38,51 @@ pub(super) fn needs_settings(call: &Call) -> bool {
 
 pub(super) fn describe(call: &Call, settings: &BucketSettings, encrypted: bool) -> Result<Description> {
     let (retention, legal_hold) = lock::from_headers(call, settings)?;
-    let mut metadata = media_type::metadata(call.header(CONTENT_TYPE));
-    let mut raw_charset = None;
-    for name in call.headers.keys() {
-        if let Some(key) = name.as_str().strip_prefix(METADATA_PREFIX) {
-            if key.starts_with(proto::metadata::PREFIX) {
-                return Err(Error::argument(format!("the metadata key {key} is reserved")));
+    let StoredHeaders { metadata, headers } = StoredHeaders::parse(&call.headers);
+    if let Some(reserved) = metadata.iter().find(|pair| pair.name.starts_with(PREFIX)) {
+        return Err(Error::argument(format!("the metadata key {} is reserved", reserved.name)));
+    }
+    // The supernodes would refuse far too many keys as an oversized request.
+    let bytes = charged_bytes(metadata.len(), metadata.iter().map(|pair| pair.name.len() + pair.value.len()).sum());
+    if bytes > BYTES_MAX {
+        return Err(Error::new(
+            Code::MetadataTooLarge,
+            format!("{bytes} bytes of metadata exceed the limit of {BYTES_MAX}"),
+        ));
+    }
+    let tags = tags::parse_header(call.header("x-amz-tagging").unwrap_or_default())?;
+    let attributes = Attributes { headers, tags, retention, legal_hold, encrypted, ..Default::default() };
+    Ok(Description { metadata, attributes: Some(attributes) })
+}
+
+/// The user metadata and the standard headers of an object.
+pub(in crate::s3) struct StoredHeaders {
+    pub(in crate::s3) metadata: Vec<Pair>,
+    pub(in crate::s3) headers: Vec<Pair>,
+}
+
+impl StoredHeaders {
+    pub(in crate::s3) fn parse(received: &HeaderMap) -> Self {
+        let content_type = received.get(CONTENT_TYPE).and_then(|value| str::from_utf8(value.as_bytes()).ok());
+        let mut metadata = media_type::metadata(content_type);
+        let mut raw_charset = None;
+        for name in received.keys() {
+            if let Some(key) = name.as_str().strip_prefix(METADATA_PREFIX) {
+                let (text, charset) = metadata_text::decode(&header_bytes(received, name.as_str()));
+                raw_charset = raw_charset.or(charset);
+                metadata.insert(key.to_owned(), text);
             }
-            let (text, charset) = metadata_text::decode(&header_bytes(&call.headers, name.as_str()));
-            raw_charset = raw_charset.or(charset);
-            metadata.insert(key.to_owned(), text);
+        }
+        let headers = STORED_HEADERS.into_iter().filter_map(|name| {
+            let value = header_text(received, name);
+            let value = if name == "content-encoding" { without_chunking(&value) } else { value };
+            (!value.is_empty()).then(|| Pair::new(name, value))
+        });
+        Self {
+            metadata: metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect(),
+            headers: headers.chain(raw_charset.map(|charset| Pair::new(RAW_CHARSET, charset))).collect(),
         }
     }
-    let headers = STORED_HEADERS.into_iter().filter_map(|name| {
-        let value = header_text(&call.headers, name);
-        let value = if name == "content-encoding" { without_chunking(&value) } else { value };
-        (!value.is_empty()).then(|| Pair::new(name, value))
-    });
-    let headers = headers.chain(raw_charset.map(|charset| Pair::new(RAW_CHARSET, charset)));
-    let tags = tags::parse_header(call.header("x-amz-tagging").unwrap_or_default())?;
-    let attributes =
-        Attributes { headers: headers.collect(), tags, retention, legal_hold, encrypted, ..Default::default() };
-    let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
-    Ok(Description { metadata, attributes: Some(attributes) })
 }
 
 /// Joins repeated headers.

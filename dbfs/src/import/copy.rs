@@ -1,0 +1,156 @@
+//! Copies one version or delete marker.
+//!
+//! Invariant (P3): a version is published in one commit with all its attributes, and only after its content was compared
+//! with the source's ETag and checksum. The import can therefore be killed at any time.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared, ready};
+use proto::objects::v1::change::Action;
+use proto::objects::v1::origin::Position;
+use proto::objects::v1::{CompleteImport, CompleteMultipart, GetObjectRequest};
+use proto::objects::{NULL_VERSION, UNKNOWN_VERSION};
+use tier::source::{self, Head, Listed, Portion};
+use tokio::sync::oneshot;
+
+use super::attributes::Described;
+use super::content::{self, Staged, Target, WHOLE_BYTES_MAX};
+use super::error::Error;
+use super::multipart::{self, Layout};
+use super::report::Outcome;
+use super::session::Session;
+use super::stored::Stored;
+use super::verify::Evidence;
+
+/// The position of a version, which is known once the next newer version is published.
+pub(super) struct Turn(Shared<BoxFuture<'static, Option<Position>>>);
+
+impl Turn {
+    pub(super) fn at(position: Position) -> Self {
+        Self(ready(Some(position)).boxed().shared())
+    }
+
+    pub(super) fn after(newer: oneshot::Receiver<Position>) -> Self {
+        Self(newer.map(Result::ok).boxed().shared())
+    }
+
+    pub(super) async fn wait(&self) -> Result<Position, Error> {
+        self.0.clone().await.ok_or_else(|| Error::Omitted("the import stopped at a newer version".to_owned()))
+    }
+}
+
+pub(super) struct Copied {
+    pub(super) version: u64,
+    pub(super) outcome: Outcome,
+}
+
+/// Makes every check of [`copy`] that needs no content.
+pub(super) async fn rehearse(session: &Session, listed: &Listed) -> Result<Outcome, Error> {
+    check(session, listed)?;
+    if !listed.is_delete_marker {
+        // Only a request proves that the version is readable.
+        let head = session.source.head(listed, None).await?;
+        Described::of_head(session, listed, &head).await?.report_losses(session, listed);
+    }
+    Ok(Outcome::Copied)
+}
+
+pub(super) async fn copy(session: &Arc<Session>, listed: &Listed, turn: &Turn) -> Result<Copied, Error> {
+    check(session, listed)?;
+    let copied = if listed.is_delete_marker {
+        copy_marker(session, listed, turn).await
+    } else if let Some(layout) = Layout::read(session, listed).await? {
+        Box::pin(copy_parts(session, listed, layout, turn)).await
+    } else {
+        Box::pin(copy_content(session, listed, turn)).await
+    };
+    match copied {
+        Err(error @ Error::Omitted(_)) => find_copy(session, listed).await.ok_or(error),
+        other => other,
+    }
+}
+
+fn check(session: &Session, listed: &Listed) -> Result<(), Error> {
+    if listed.details.as_ref().is_some_and(|details| details.has_customer_key) {
+        return Err(source::Error::CustomerKey.into());
+    }
+    session.origin(listed, None).validate().map_err(Error::Omitted)?;
+    session.limits.check_version(&session.mapping, listed).map_err(Error::Omitted)
+}
+
+async fn copy_marker(session: &Session, listed: &Listed, turn: &Turn) -> Result<Copied, Error> {
+    let origin = session.origin(listed, Some(turn.wait().await?));
+    let version = session.change(&listed.key, Action::ImportMarker(origin)).await?;
+    Ok(Copied { version, outcome: Outcome::Copied })
+}
+
+async fn copy_content(session: &Session, listed: &Listed, turn: &Turn) -> Result<Copied, Error> {
+    let _memory = if listed.size > WHOLE_BYTES_MAX {
+        turn.wait().await?;
+        Some(session.streams.reserve(content::memory_bytes(listed.size)).await)
+    } else {
+        None
+    };
+    let (head, download) = session.source.get(listed, Portion::Whole).await?;
+    let described = Described::of_get(session, listed, &head).await?;
+    let target = async {
+        let origin = session.origin(listed, Some(turn.wait().await?));
+        Target::of_version(session, listed, described.with_origin(origin))
+    };
+    let algorithm = head.checksum.as_ref().filter(|it| !it.composite).map(|it| it.algorithm());
+    let mut staged = Staged::receive(session, download, listed.size, algorithm, target.boxed()).await?;
+    let outcome = match evidence(session, listed, &head).verify(&mut staged.digests, 0) {
+        Ok(outcome) => outcome,
+        Err(error) => {
+            staged.discard(session).await;
+            return Err(error);
+        }
+    };
+    let version = staged.publish(session).await?;
+    described.report_losses(session, listed);
+    Ok(Copied { version, outcome })
+}
+
+async fn copy_parts(session: &Arc<Session>, listed: &Listed, layout: Layout, turn: &Turn) -> Result<Copied, Error> {
+    let head = session.source.head(listed, None).await?;
+    let described = Described::of_head(session, listed, &head).await?;
+    let description = described.with_origin(session.origin(listed, None));
+    let upload = multipart::upload(session, listed, layout, description, head.checksum.as_ref()).await?;
+    let mut digests = gateway::combine_digests(&upload.parts, head.checksum.as_ref());
+    let outcome = evidence(session, listed, &head).verify(&mut digests, upload.parts.len() as u32)?;
+
+    let parts = upload.parts.iter().map(|part| part.version).collect();
+    let complete = CompleteImport {
+        parts: Some(CompleteMultipart { multipart_id: upload.id, parts, digests: Some(digests) }),
+        origin: Some(session.origin(listed, Some(turn.wait().await?))),
+    };
+    let version = session.change(&listed.key, Action::CompleteImport(complete)).await?;
+    if upload.is_resumed {
+        described.refresh(session, listed, version).await;
+    }
+    described.report_losses(session, listed);
+    Ok(Copied { version, outcome })
+}
+
+fn evidence<'a>(session: &Session, listed: &'a Listed, head: &'a Head) -> Evidence<'a> {
+    Evidence {
+        etag: &listed.etag,
+        checksum: head.checksum.as_ref(),
+        etag_may_differ: head.is_encrypted || session.options.ignore_etags,
+    }
+}
+
+/// Finds the copy that a concurrent run, or the last request of a killed run, has made since the listing.
+async fn find_copy(session: &Session, listed: &Listed) -> Option<Copied> {
+    let request = GetObjectRequest {
+        bucket: session.mapping.bucket.clone(),
+        key: session.mapping.key(&listed.key),
+        version: Some(if listed.version_id.is_some() { UNKNOWN_VERSION } else { NULL_VERSION }),
+        version_id: listed.version_id.clone().unwrap_or_default(),
+        ..GetObjectRequest::default()
+    };
+    let object = session.client.objects().get(request).await.ok()?.object?;
+    let stored = Stored::new(object, listed.key.clone(), &session.fingerprint(&listed.key));
+    stored.is_copy_of(listed).then_some(Copied { version: stored.version, outcome: Outcome::Unchanged })
+}

@@ -1,0 +1,66 @@
+//! Runs a bounded number of tasks, each for one version, and reports their outcomes.
+
+use std::sync::Arc;
+
+use cli::output::failure::Failure;
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use tokio::task::JoinSet;
+
+use super::error::{Error, source_failure, task_failure};
+use super::report::{Outcome, Subject};
+use super::session::Session;
+
+/// Dropping it cancels the tasks.
+pub(super) struct Jobs {
+    session: Arc<Session>,
+    tasks: JoinSet<Result<(), Failure>>,
+}
+
+impl Jobs {
+    pub(super) fn new(session: &Arc<Session>) -> Self {
+        Self { session: Arc::clone(session), tasks: JoinSet::new() }
+    }
+
+    /// Waits for a free slot. Fails if an earlier task has ended the run.
+    pub(super) async fn start(
+        &mut self,
+        subject: Subject,
+        work: BoxFuture<'static, Result<Outcome, Error>>,
+    ) -> Result<(), Failure> {
+        while let Some(ended) = self.tasks.try_join_next() {
+            ended.map_err(task_failure)??;
+        }
+        self.wait_for_at_most(usize::from(self.session.options.jobs) - 1).await?;
+        let session = Arc::clone(&self.session);
+        self.tasks.spawn(async move {
+            let outcome = match work.await {
+                Ok(outcome) => outcome,
+                Err(Error::Vanished) => Outcome::Vanished,
+                Err(Error::Omitted(reason)) => Outcome::Omitted(reason),
+                Err(Error::SourceUnavailable(reason)) => {
+                    // One damaged object must not end the run, but an outage must.
+                    session.source.list(&subject.key).try_next().await.map_err(source_failure)?;
+                    Outcome::Omitted(reason)
+                }
+                Err(Error::Fatal(failure)) => return Err(failure),
+            };
+            session.report.record(&subject, &outcome);
+            Ok(())
+        });
+        Ok(())
+    }
+
+    pub(super) async fn finish(mut self) -> Result<(), Failure> {
+        self.wait_for_at_most(0).await
+    }
+
+    async fn wait_for_at_most(&mut self, tasks: usize) -> Result<(), Failure> {
+        while self.tasks.len() > tasks
+            && let Some(ended) = self.tasks.join_next().await
+        {
+            ended.map_err(task_failure)??;
+        }
+        Ok(())
+    }
+}

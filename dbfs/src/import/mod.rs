@@ -1,0 +1,32 @@
+//! `dbfs import`: copies a bucket of another S3 store, with its history.
+//!
+//! The command keeps no state. It merges the version listings of both sides, so the first run, a resumed run and a later
+//! run are the same code. Read `command.rs` first, then `plan.rs`, then `copy.rs`.
+
+pub(crate) mod command;
+
+mod mapping;
+mod preflight;
+mod session;
+mod settings;
+
+mod jobs;
+mod listings;
+mod plan;
+mod schedule;
+mod stored;
+
+mod attributes;
+mod content;
+mod copy;
+mod limits;
+mod multipart;
+mod removal;
+mod verify;
+
+mod budget;
+mod error;
+mod report;
+
+#[cfg(test)]
+mod fuzz;

@@ -1,0 +1,115 @@
+//! Executes the steps of the merge in parallel.
+//!
+//! The versions of one key are published in sequence, because each names the previous one as its position. Slots and
+//! memory are assigned in that order too, so a task waits only for tasks that already have theirs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cli::context::Context;
+use cli::output::console::Shown;
+use cli::output::failure::Failure;
+use common::time::Clock;
+use futures::FutureExt;
+use proto::objects::v1::origin::Position;
+use tier::source::Listed;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+use super::attributes;
+use super::budget::Budget;
+use super::content::WHOLE_BYTES_MAX;
+use super::copy::{self, Turn};
+use super::error::Error;
+use super::jobs::Jobs;
+use super::listings::Listings;
+use super::plan::Step;
+use super::removal::Removals;
+use super::report::Outcome;
+use super::session::Session;
+
+/// A shorter run is not worth a second listing for its progress bar.
+const ESTIMATE_AFTER: Duration = Duration::from_secs(3);
+const HIDDEN: &str = "it is only an earlier version in DBFS, where the key has a version that is not from this source";
+
+/// Returns the imported versions that the source has not listed.
+pub(super) async fn copy_all(context: &Context, session: &Arc<Session>) -> Result<Removals, Failure> {
+    let _display = session.report.show_progress(&context.seams.clock);
+    let wants_estimate = context.console.shown() != Shown::Nothing && !session.options.dry_run;
+    let mut estimate = JoinSet::new();
+    let mut listings = Listings::new(session);
+    let mut jobs = Jobs::new(session);
+    let mut removals = Removals::default();
+    let memory = Budget::default();
+    let mut next_turn = Turn::at(Position::NewerThan(0));
+    while let Some(step) = listings.next_step().await? {
+        let session = Arc::clone(session);
+        match step {
+            Step::Unlisted(stored) => removals.add(&session, stored)?,
+            Step::Conflict(listed, reason) => {
+                session.report.record(&session.subject(&listed), &Outcome::Omitted(reason.to_owned()));
+            }
+            Step::Compare(listed, stored) => {
+                let subject = session.subject(&listed);
+                jobs.start(subject, async move { attributes::update(&session, &listed, &stored).await }.boxed())
+                    .await?;
+            }
+            Step::Copy(listed, placement) => {
+                if wants_estimate && estimate.is_empty() {
+                    estimate.spawn(estimate_total(Arc::clone(&session), context.seams.clock.clone()));
+                }
+                let turn = placement.position.map_or(next_turn, Turn::at);
+                let (next, receiver) = oneshot::channel();
+                next_turn = Turn::after(receiver);
+                let subject = session.subject(&listed);
+                let reserved = memory.reserve(listed.size.min(WHOLE_BYTES_MAX)).await;
+                let work = async move {
+                    let _reserved = reserved;
+                    let outcome = copy_in_turn(&session, &listed, &turn, next).await?;
+                    if placement.is_hidden {
+                        session.report.record(&session.subject(&listed), &Outcome::Omitted(HIDDEN.to_owned()));
+                    }
+                    Ok(outcome)
+                };
+                jobs.start(subject, work.boxed()).await?;
+            }
+        }
+    }
+    jobs.finish().await?;
+    Ok(removals)
+}
+
+/// Sends the position of the next older version to `next`. If this version fails, that one takes its place.
+async fn copy_in_turn(
+    session: &Arc<Session>,
+    listed: &Listed,
+    turn: &Turn,
+    next: oneshot::Sender<Position>,
+) -> Result<Outcome, Error> {
+    if session.options.dry_run {
+        return Box::pin(copy::rehearse(session, listed)).await;
+    }
+    let copied = Box::pin(copy::copy(session, listed, turn)).await;
+    let position = match &copied {
+        Ok(copied) => Position::OlderThan(copied.version),
+        Err(Error::Fatal(failure)) => return Err(Error::Fatal(failure.clone())),
+        Err(_) => turn.wait().await?,
+    };
+    // There is no receiver after the oldest version.
+    let _ = next.send(position);
+    Ok(copied?.outcome)
+}
+
+/// Lists both sides again, ahead of the copies, to give the progress bar its total.
+async fn estimate_total(session: Arc<Session>, clock: Clock) -> Result<(), Failure> {
+    clock.sleep(ESTIMATE_AFTER).await;
+    let mut total = session.report.counts().bytes;
+    let mut listings = Listings::new(&session);
+    while let Some(step) = listings.next_step().await? {
+        if let Step::Copy(listed, _) = step {
+            total = total.saturating_add(listed.size);
+        }
+    }
+    session.report.set_total(total);
+    Ok(())
+}
