@@ -102,19 +102,22 @@ class System(ABC):
 class Dbfs(System):
     """Three supernodes, three nodes, a gateway and a mount, with default settings."""
 
-    def start(self) -> dict[str, Operation]:
+    def start_servers(self) -> Any:
+        """Returns the plan of the installation."""
         data = self.directory / "installation"
         self.stack.callback(lambda: data.exists() and self.run(self.program, "down", "--data", data))
         self.run(self.program, "up", "--detach", "--clusters", "1", "--data", data)
         running = json.loads((data / "running.json").read_text())
         self.processes += [process["pid"] for process in running["processes"].values()]
-        plan = json.loads((data / "installation.json").read_text())
+        return json.loads((data / "installation.json").read_text())
 
+    def start(self) -> dict[str, Operation]:
+        plan = self.start_servers()
         self.query("kv", "create", "bench", "--replicas", "3")
         leader = wait_for("the store", self.find_shard_leader)
         address = next(node["resp"] for node in plan["clusters"][0]["nodes"] if node["name"] == leader)
         key = self.create_key("--kv", "bench")
-        redis = wait_for("the store's key", lambda: RedisClient(address, data / "ca/ca.pem", key))
+        redis = wait_for("the store's key", lambda: RedisClient(address, self.directory / "installation/ca/ca.pem", key))
         s3 = S3Client(plan["gateways"][0]["s3"].removeprefix("http://").rstrip("/"), self.create_key())
         return kv_operations(redis) | file_operations(self.mount()) | s3_operations(s3, "admin")
 
@@ -186,17 +189,18 @@ class Etcd(System):
 class Minio(System):
     """One process with four directories."""
 
+    KEY = AccessKey("example-key", "example-secret")
+
     def start(self) -> dict[str, Operation]:
-        key = AccessKey("example-key", "example-secret")
-        self.env |= {"MINIO_ROOT_USER": key.id, "MINIO_ROOT_PASSWORD": key.secret}
+        self.env |= {"MINIO_ROOT_USER": self.KEY.id, "MINIO_ROOT_PASSWORD": self.KEY.secret}
         self.env |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off"}
         # Lets the directories share the disk of the root file system.
         self.env["MINIO_CI_CD"] = "on"
-        [address] = find_free_addresses(1)
-        self.spawn("server", "--address", address, self.directory / "data-{1...4}")
+        [self.address] = find_free_addresses(1)
+        self.spawn("server", "--address", self.address, self.directory / "data-{1...4}")
 
         def create_bucket() -> S3Client:
-            client = S3Client(address, key)
+            client = S3Client(self.address, self.KEY)
             client.send("PUT", "/bench")
             return client
 
