@@ -111,6 +111,9 @@ codes! {
         again, stored data and metadata disagree.", "keep the cluster's data directories and report this";
     Csrf, Denied, "A request with a session cookie did not come from the gateway's own pages.",
         "use the console, or authenticate with an access key";
+    CursorExpired, Conflict, "The change feed no longer has all changes after the cursor, or the cursor is from another \
+        bucket, from before the feed was turned off, or from before a restore.", "take a new cursor, list the path \
+        again, and continue from that cursor";
     Damaged, Integrity, "Parts of a file cannot be read from any node. With `--skip-damaged` the readable parts were saved beside the target, with zeros in the missing ranges.", "`dbfs placement PATH` shows the nodes with \
         copies; start those that are down, then run the command again";
     DataDir, Usage, "The data directory is damaged, or belongs to another installation, cluster or role. Nothing was \
@@ -425,7 +428,8 @@ codes! {
         the file again";
     SnapshotName, Usage, "The name of a snapshot has 1 to 63 lower-case letters, digits, '-', '_' or '.'. It begins \
         with a letter or digit, and does not contain '--'.", "";
-    Source, Unavailable, "The local source failed during the upload. Nothing was stored.", "";
+    Source, Unavailable, "The local source of an upload failed, and nothing was stored. Or the S3 source of an \
+        import failed, and the next run continues the import.", "";
     SourceChanged, Conflict, "The local file changed while it was read, so the upload would mix old and new \
         content. Nothing was stored. A file that only grows does not cause this.", "upload a copy or a snapshot \
         that nobody writes to";
@@ -510,10 +514,14 @@ codes! {
         "delete each bucket with `dbfs bucket delete NAME`, or transfer it with `dbfs bucket set NAME --owner \
         USER`";
     Version, Conflict, "The file has changed: its current version is not the one that you specified.", "check it with `dbfs stat` before you run the command again";
-    Versioned, Conflict, "The bucket keeps version history, so the files of a directory must be deleted one by one.",
-        "upgrade the client, which does this automatically";
+    Versioned, Conflict, "The bucket keeps version history or sends notifications, so the files of a directory must be \
+        deleted or moved one by one.",
+        "move the entries separately; to delete them, upgrade the client, which does this automatically";
     VersionUnknown, NotFound, "The cluster does not have this version: the file was replaced or deleted in \
         the meantime.", "run the command again";
+    WebhookExists, Conflict, "A webhook with this name exists, and it has other settings.", "use --replace to change it";
+    WebhookInUse, Conflict, "The notification rules of a bucket name the webhook.", "remove these rules, or use --force";
+    WebhookNotFound, NotFound, "No webhook has this name.", "`dbfs webhook list` shows the webhooks";
     WritesBusy, Unavailable, "The node has too much write data in flight. The client retries.", "";
     WrongCluster, Denied, "The request reached the wrong cluster, because another process now listens on the address.", "check the addresses in the configuration";
 }
