@@ -140,11 +140,18 @@ pub mod machines {
 
 pub mod buckets;
 
+/// Client -> supernode: the change feeds of buckets.
+pub mod changes {
+    generated!(pub, "changes");
+}
+
 pub mod snapshots;
 
 pub mod kv;
 
 pub mod objects;
+
+pub mod webhooks;
 
 pub mod overlay;
 

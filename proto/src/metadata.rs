@@ -58,14 +58,22 @@ pub const DEVICE: &str = "posix.device";
 /// The prefix of the keys that hold the properties which WebDAV clients set.
 pub const WEBDAV_PREFIX: &str = "webdav.";
 
-/// Maximum number of entries per version or directory.
+/// Maximum number of entries per version or directory below feature level 20. From then on, see [`charged_bytes`].
 pub const ENTRIES_MAX: usize = 64;
-/// The longest key, in bytes.
+/// The longest key below feature level 20, in bytes. From then on, only [`BYTES_MAX`] limits a key.
 pub const KEY_BYTES_MAX: usize = 128;
 /// All keys and values of one version or directory together, in bytes.
 pub const BYTES_MAX: usize = 8 << 10;
 
+/// The bytes that the encoding of a short entry adds.
+const FRAMING_BYTES: usize = 6;
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
+
+/// What `count` entries whose keys and values have `bytes` count against [`BYTES_MAX`]. Entries beyond [`ENTRIES_MAX`]
+/// also pay for their framing, so that many entries need no larger messages. S3's 2 KiB fit with any number of keys.
+pub const fn charged_bytes(count: usize, bytes: usize) -> usize {
+    bytes + count.saturating_sub(ENTRIES_MAX) * FRAMING_BYTES
+}
 
 /// Parses a value of [`S3_MODIFIED`] into nanoseconds. Further digits are ignored.
 pub fn parse_seconds(text: &str) -> Option<i64> {

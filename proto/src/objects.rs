@@ -35,11 +35,25 @@ pub const PART_BYTES_MIN: u64 = 5 << 20;
 pub const PAGE_ITEMS_MAX: u32 = 1000;
 /// The version number that selects a key's null version.
 pub const NULL_VERSION: u64 = 0;
+/// A version number that no version has.
+pub const UNKNOWN_VERSION: u64 = u64::MAX;
+/// The longest version id of an imported version, in bytes.
+pub const VERSION_ID_BYTES_MAX: usize = 1024;
+/// The size limit of one version's encoded attributes.
+pub const ATTRIBUTES_BYTES_MAX: usize = 16 << 10;
+/// The longest ETag of an imported version, in bytes.
+pub const ETAG_BYTES_MAX: usize = 128;
 /// The size limit of a request. It has room for the ids of [`PARTS_MAX`] parts.
 pub const REQUEST_BYTES_MAX: usize = 512 << 10;
 
 /// The metadata key under which an upload carries a [`v1::Write`], in Base64. It is not stored.
 pub const WRITE_KEY: &str = "dbfs.write";
+
+/// Precedes a write with an origin. It is not Base64, so servers that would ignore the origin refuse the write.
+const IMPORT_PREFIX: &str = "import:";
+const SOURCE_BYTES_MAX: usize = 32;
+/// The start of the year 2262, in which nanoseconds since 1970 overflow.
+const ORIGIN_MILLIS_MAX: u64 = 9_214_646_400_000;
 
 const ALIAS_STEM_BYTES_MAX: usize = 200;
 const ALIAS_EXTENSION_BYTES_MAX: usize = 16;
@@ -134,11 +148,19 @@ pub fn path_of_key(bucket: &str, key: &str) -> Result<RemotePath, path::Error> {
 impl v1::Write {
     /// The metadata entry that carries this message.
     pub fn to_metadata(&self) -> (String, String) {
-        (WRITE_KEY.to_owned(), BASE64_STANDARD.encode(self.encode_to_vec()))
+        let mut value = self.origin().map_or("", |_| IMPORT_PREFIX).to_owned();
+        BASE64_STANDARD.encode_string(self.encode_to_vec(), &mut value);
+        (WRITE_KEY.to_owned(), value)
+    }
+
+    /// Set if the upload imports a version.
+    pub fn origin(&self) -> Option<&v1::Origin> {
+        self.attributes.as_ref()?.origin.as_deref()
     }
 
     /// Parses the value of the entry [`WRITE_KEY`].
     pub fn from_metadata(value: &str) -> Option<Self> {
+        let value = value.strip_prefix(IMPORT_PREFIX).unwrap_or(value);
         Self::decode(BASE64_STANDARD.decode(value).ok()?.as_slice()).ok()
     }
 
@@ -158,6 +180,91 @@ impl v1::Write {
         let of_mount = self.mount.as_ref().and_then(|mount| mount.target.as_ref()?.seen.as_ref());
         of_mount.or_else(|| self.by_path.as_ref()?.seen.as_ref())
     }
+}
+
+impl v1::Origin {
+    /// Checks the limits of the fields.
+    ///
+    /// # Errors
+    /// A message that names the invalid field.
+    pub fn validate(&self) -> Result<(), String> {
+        let is_in_etag = |byte: u8| byte.is_ascii_graphic() && !b"\",<>&".contains(&byte);
+        if self.source.len() > SOURCE_BYTES_MAX {
+            Err(format!("the fingerprint of a source has at most {SOURCE_BYTES_MAX} bytes"))
+        } else if !self.version_id.is_empty() && !is_version_id(&self.version_id) {
+            Err(format!("a version id has at most {VERSION_ID_BYTES_MAX} visible ASCII characters, and is not `null`"))
+        } else if self.etag.len() > ETAG_BYTES_MAX || !self.etag.bytes().all(is_in_etag) {
+            Err(format!("an ETag has at most {ETAG_BYTES_MAX} visible ASCII characters, and none of `\",<>&`"))
+        } else if self.modified_wall_millis >= ORIGIN_MILLIS_MAX {
+            Err("the time of a version must be before the year 2262".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl v1::Attributes {
+    /// The version id that an imported version had in its source, unless it was a null version.
+    pub fn imported_id(&self) -> Option<&str> {
+        Some(self.origin.as_ref()?.version_id.as_str()).filter(|id| !id.is_empty())
+    }
+}
+
+impl v1::Outcome {
+    /// The version id that S3 shows.
+    pub fn version_id(&self) -> String {
+        match self.imported_id.as_str() {
+            "" if self.versioned => self.version.to_string(),
+            "" => "null".to_owned(),
+            imported => imported.to_owned(),
+        }
+    }
+}
+
+/// Whether an imported version can have the id `text`.
+pub fn is_version_id(text: &str) -> bool {
+    (1..=VERSION_ID_BYTES_MAX).contains(&text.len()) && text != "null" && text.bytes().all(|it| it.is_ascii_graphic())
+}
+
+/// The version id that S3 shows.
+pub fn version_id(version: u64, attributes: Option<&v1::Attributes>) -> String {
+    match attributes.filter(|attributes| attributes.versioned) {
+        Some(attributes) => attributes.imported_id().map_or_else(|| version.to_string(), str::to_owned),
+        None => "null".to_owned(),
+    }
+}
+
+/// The ETag, without quotes, of a version with the content `digest`. A file without an MD5 gets an ETag in multipart
+/// format, so that clients do not compare the ETag with the MD5 of the content.
+pub fn etag(attributes: Option<&v1::Attributes>, digest: &[u8]) -> String {
+    let from_digest = |digest: &[u8]| format!("{:.32}-1", hex::encode(digest));
+    let Some(attributes) = attributes else { return from_digest(digest) };
+    if let Some(origin) = attributes.origin.as_ref().filter(|origin| !origin.etag.is_empty()) {
+        return origin.etag.clone();
+    }
+    match attributes.digests.as_ref().map(|digests| &digests.md5).filter(|md5| !md5.is_empty()) {
+        Some(md5) if attributes.parts == 0 => hex::encode(md5),
+        Some(md5) => format!("{}-{}", hex::encode(md5), attributes.parts),
+        None if attributes.patch_digest.is_empty() => from_digest(digest),
+        // A fold changes the digest of a version, but must not change its ETag.
+        None => from_digest(&attributes.patch_digest),
+    }
+}
+
+/// Identifies a set of tags, whatever their order. It is 0 without tags.
+pub fn tags_digest(tags: &[v1::Pair]) -> u64 {
+    tags.iter().map(|tag| short_digest(&tag.encode_to_vec())).fold(0, u64::wrapping_add)
+}
+
+/// The value of `Origin.key_digest`: the first 8 bytes of the BLAKE3 digest of `key`, big endian.
+pub fn key_digest(key: &str) -> u64 {
+    short_digest(key.as_bytes())
+}
+
+fn short_digest(bytes: &[u8]) -> u64 {
+    let mut digest = [0; 8];
+    blake3::Hasher::new().update(bytes).finalize_xof().fill(&mut digest);
+    u64::from_be_bytes(digest)
 }
 
 impl v1::Pair {
@@ -198,6 +305,15 @@ mod tests {
         let path = path_of_key("b", "x//y.txt").unwrap().to_string();
         assert!(path.starts_with("/b/x/%2Fy~") && path.ends_with(".txt"), "{path}");
         assert_ne!(alias("a", 0), alias("a", 1));
+    }
+
+    #[test]
+    fn write_with_origin_is_malformed_for_earlier_servers() {
+        let attributes = v1::Attributes { origin: Some(Box::default()), ..Default::default() };
+        let write = v1::Write { attributes: Some(attributes), ..Default::default() };
+        let value = write.to_metadata().1;
+        assert!(BASE64_STANDARD.decode(&value).is_err());
+        assert_eq!(v1::Write::from_metadata(&value), Some(write));
     }
 
     #[test]

@@ -15,8 +15,8 @@ use crate::model::levels;
 use crate::status::background::{caller_links, census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
 use crate::{
-    audit, backups, clusters, delegations, folds, losses, mounts, objects, replication, search, snapshots, stores,
-    tiers, trash,
+    audit, backups, changes, clusters, delegations, folds, losses, mounts, objects, replication, search, snapshots,
+    stores, tiers, trash, webhooks,
 };
 
 /// Starts every loop with its name, period, additional trigger and step function.
@@ -48,6 +48,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     let delegation_expiry = every(recall_period * 5, "delegation_expiry");
     loops.start(delegation_expiry, |it| run_as_leader(it, delegations::background::recall_unused));
     loops.start(every(tidy, "store_expiry"), |it| run_as_leader(it, stores::dropped::background::expire));
+    loops.start(every(tidy, "change_trim"), |it| run_as_leader(it, changes::background::trim));
     loops.start(every(tidy, "patch_trim"), |it| run_as_leader(it, folds::background::trim));
     let plan_copies = every(second, "plan_copies").or_on_notify(&context.copies.plan_due);
     loops.start(plan_copies, |it| run_as_leader(it, replication::background::plan));
@@ -55,6 +56,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(loss_check, |it| run_as_leader(it, losses::background::check));
     let loss_watch = every(second, "loss_watch").or_on_notify(&context.losses.watch_due);
     loops.start(loss_watch, |it| since(levels::LOST_CONTENT, it, |it| run_as_leader(it, losses::background::watch)));
+    loops.start_own(webhooks::background::scheduler::run);
     loops.start(every(second, "watch_tiers"), |it| run_as_leader(it, tiers::background::watch));
     loops.start(every(second, "tier_secrets"), |it| run_as_leader(it, tiers::secrets::maintain));
     loops.start(every(second, "backup"), |it| run_as_leader(it, backups::background::write_if_due));

@@ -40,6 +40,7 @@ mod access;
 mod audit;
 mod backups;
 mod buckets;
+mod changes;
 mod clusters;
 mod delegations;
 mod enrollment;
@@ -55,6 +56,7 @@ mod sso;
 mod status;
 mod stores;
 mod tiers;
+mod webhooks;
 
 mod api;
 mod background;

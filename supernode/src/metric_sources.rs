@@ -8,7 +8,7 @@ use server::metrics::{MetricTable, PrometheusError, register_queue};
 use crate::context::Context;
 use crate::metrics::{
     BackupMetrics, CensusMetrics, ClusterMetrics, ErasureMetrics, GatewayMetrics, LossMetrics, ReplicationMetrics,
-    TierMetrics,
+    TierMetrics, WebhookMetrics,
 };
 use crate::model::clusters::backlog::TaskKind;
 use crate::model::totals::UsageStats;
@@ -25,6 +25,7 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
         ("upload_waits", &context.waits),
         ("parked_requests", &context.parked),
         ("delegation_polls", &context.polls),
+        ("change_watchers", &context.watches),
         ("scans", &context.scans),
     ];
     for (name, lane) in lanes {
@@ -45,6 +46,8 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
     LossMetrics::read_with(registry, &[], move |metrics| set_loss_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
     TierMetrics::read_with(registry, &[], move |metrics| set_tier_metrics(metrics, &shared))?;
+    let shared = Arc::clone(context);
+    WebhookMetrics::read_with(registry, &[], move |metrics| set_webhook_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
     ErasureMetrics::read_with(registry, &[], move |metrics| set_erasure_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
@@ -87,6 +90,7 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
     metrics.files.set([], census.total.files as f64);
     metrics.file_bytes.set([], census.total.bytes as f64);
     metrics.inline_bytes.set([], census.inline_bytes as f64);
+    metrics.change_feed_bytes.set([], census.change_feed_bytes as f64);
     metrics.patch_bytes.set([], census.patches.bytes as f64);
     metrics.patched_files.set([], census.patches.files as f64);
     metrics.failing_folds.set([], census.patches.failing_files as f64);
@@ -172,6 +176,16 @@ fn set_tier_metrics(metrics: &TierMetrics, context: &Context) {
         metrics.bytes.set(name, usage.bytes as f64);
         metrics.moved_bytes.set(name, usage.moved_bytes as f64);
         metrics.waiting_bytes.set(name, usage.waiting_bytes as f64);
+    }
+}
+
+fn set_webhook_metrics(metrics: &WebhookMetrics, context: &Context) {
+    for webhook in context.webhooks.lock().iter() {
+        let name = [webhook.name.as_str()];
+        metrics.failing.set(name, f64::from(u8::from(!webhook.problem.is_empty())));
+        metrics.lag.set(name, webhook.lag_millis as f64 / 1000.0);
+        metrics.missed_buckets.set(name, webhook.missed_buckets.len() as f64);
+        metrics.paused.set(name, f64::from(u8::from(webhook.paused)));
     }
 }
 

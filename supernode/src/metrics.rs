@@ -9,6 +9,7 @@ pub fn sections() -> Vec<Section> {
         section::<Metrics>(),
         section::<ClusterMetrics>(),
         section::<TierMetrics>(),
+        section::<WebhookMetrics>(),
         section::<ErasureMetrics>(),
         section::<LossMetrics>(),
         section::<BackupMetrics>(),
@@ -43,6 +44,10 @@ server::metrics! {
         versions_released: IntCounter = "dbfs_versions_released_total",
         /// Versions and delete markers that this process removed as leader, by history limits or lifecycle rules.
         versions_expired: IntCounter = "dbfs_versions_expired_total",
+        /// Events that receivers have accepted from this process as leader, including repetitions.
+        webhook_events: IntCounterVec = "dbfs_webhook_events_total" ["webhook"],
+        /// Requests to receivers that have failed.
+        webhook_failures: IntCounterVec = "dbfs_webhook_failures_total" ["webhook"],
         /// Delegations that this process has `granted`, `refused` or `recalled` as leader, or `revoked` because their
         /// mounts did not return them.
         delegation_events: IntCounterVec = "dbfs_delegation_events_total" ["event"],
@@ -94,6 +99,8 @@ server::metrics! {
         file_bytes: ReadGauge = "dbfs_file_bytes",
         /// Bytes of small files stored inline on the supernodes, including the trash.
         inline_bytes: ReadGauge = "dbfs_inline_bytes",
+        /// Space that the change feeds take on each supernode.
+        change_feed_bytes: ReadGauge = "dbfs_change_feed_bytes",
         /// Space that appends and small writes take on each supernode.
         patch_bytes: ReadGauge = "dbfs_patch_bytes",
         /// Files whose patches wait to be folded into chunks.
@@ -193,6 +200,20 @@ server::metrics! {
         gateways: ReadGauge = "dbfs_gateways" ["state"],
         /// Directions between running servers in which connections fail, by port: `control` or `data`.
         broken_links: ReadGauge = "dbfs_broken_links" ["port"],
+    }
+}
+
+server::metrics! {
+    /// Webhooks, on the leader of the supernodes
+    pub(crate) struct WebhookMetrics {
+        /// 1 while the deliveries of a bucket keep failing, otherwise 0.
+        failing: ReadGauge = "dbfs_webhook_failing" ["webhook"],
+        /// Age of the oldest change that waits for its delivery.
+        lag: ReadGauge = "dbfs_webhook_lag_seconds" ["webhook"],
+        /// Buckets whose feeds have dropped changes before their delivery, until `dbfs webhook resume`.
+        missed_buckets: ReadGauge = "dbfs_webhook_missed_buckets" ["webhook"],
+        /// 1 from a restore or recovery of the supernodes until `dbfs webhook resume`, otherwise 0.
+        paused: ReadGauge = "dbfs_webhook_paused" ["webhook"],
     }
 }
 

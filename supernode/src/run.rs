@@ -12,6 +12,7 @@ use proto::access::v1::access_server::AccessServer;
 use proto::audit::v1::audit_server::AuditServer;
 use proto::backup::v1::backups_server::BackupsServer;
 use proto::buckets::v1::buckets_server::BucketsServer;
+use proto::changes::v1::changes_server::ChangesServer;
 use proto::control::GroupClient;
 use proto::gateway::v1::gateways_server::GatewaysServer;
 use proto::kv::v1::stores_server::StoresServer;
@@ -25,6 +26,7 @@ use proto::replication::v1::replication_server::ReplicationServer;
 use proto::server::v1::server_server::ServerServer;
 use proto::tier::v1::tiers_server::TiersServer;
 use proto::trash::v1::trash_server::TrashServer;
+use proto::webhooks::v1::webhooks_server::WebhooksServer;
 use server::admission::Admission;
 use server::control::Routes;
 use server::dispatch::{Dispatcher, QuorumCheck};
@@ -34,9 +36,9 @@ use service::inspect::InspectService;
 use service::process::{Error, Process, bind, member_record};
 
 use crate::api::{
-    AccessService, AuditService, BackupsService, BucketsService, GatewaysService, LossesService, MachinesService,
-    MountsService, NamesService, ObjectsService, RegistryService, ReplicationService, StoresService, TiersService,
-    TrashService,
+    AccessService, AuditService, BackupsService, BucketsService, ChangesService, GatewaysService, LossesService,
+    MachinesService, MountsService, NamesService, ObjectsService, RegistryService, ReplicationService, StoresService,
+    TiersService, TrashService, WebhooksService,
 };
 use crate::config::Config;
 use crate::context::Context;
@@ -76,6 +78,8 @@ const PORT_CHECKS_MAX: u32 = 2;
 const PARKED_MAX: u32 = 1024;
 /// Concurrent polls for recalls: one for each mount that has a delegation.
 const POLLS_MAX: u32 = 16_384;
+/// Concurrent polls of change feeds.
+const WATCHES_MAX: u32 = 2048;
 /// Concurrent requests that read many rows. The state machine allows one more scan, for a background loop.
 const SCANS_MAX: u32 = 2;
 /// How long a request waits for its turn to read many rows.
@@ -207,6 +211,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         waits: Admission::new(limits.upload_waits_max, 0, wait_max, clock.clone()),
         parked: Admission::halved(PARKED_MAX, 0, wait_max, clock.clone()),
         polls: Admission::halved(POLLS_MAX, 0, wait_max, clock.clone()),
+        watches: Admission::halved(WATCHES_MAX, 0, wait_max, clock.clone()),
         scans: Admission::halved(SCANS_MAX, limits.requests_in_flight_max, SCAN_WAIT_MAX, clock.clone()),
         trash_due: Arc::default(),
         expiry_due: Arc::default(),
@@ -218,6 +223,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         tolerance_search: parking_lot::Mutex::default(),
         census: parking_lot::Mutex::default(),
         tiers: parking_lot::Mutex::default(),
+        webhooks: parking_lot::Mutex::default(),
         names: NamesGroup {
             group,
             recalls: Arc::new(Recalls::new(clock.clone(), config.timings.delegation_trust.get())),
@@ -252,7 +258,9 @@ fn routes(context: &Arc<Context>) -> Routes {
         .with(ObjectsServer::new(ObjectsService(Arc::clone(context))))
         .with(MountsServer::new(MountsService(Arc::clone(context))))
         .with(TiersServer::new(TiersService(Arc::clone(context))))
+        .with(WebhooksServer::new(WebhooksService(Arc::clone(context))))
         .with(BucketsServer::new(BucketsService(Arc::clone(context))))
+        .with(ChangesServer::new(ChangesService(Arc::clone(context))))
         .with(GatewaysServer::new(GatewaysService(Arc::clone(context))))
         .with(MachinesServer::new(MachinesService(Arc::clone(context))))
         .with(ServerServer::new(inspect))

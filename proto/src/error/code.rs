@@ -82,6 +82,7 @@ error_codes! {
     CopiesLost = "E_COPIES_LOST",
     Corrupt = "E_CORRUPT",
     Csrf = "E_CSRF",
+    CursorExpired = "E_CURSOR_EXPIRED",
     Damaged = "E_DAMAGED",
     DataDir = "E_DATA_DIR",
     DataDirInUse = "E_DATA_DIR_IN_USE",
@@ -299,6 +300,9 @@ error_codes! {
     Version = "E_VERSION",
     Versioned = "E_VERSIONED",
     VersionUnknown = "E_VERSION_UNKNOWN",
+    WebhookExists = "E_WEBHOOK_EXISTS",
+    WebhookInUse = "E_WEBHOOK_IN_USE",
+    WebhookNotFound = "E_WEBHOOK_NOT_FOUND",
     WritesBusy = "E_WRITES_BUSY",
     WrongCluster = "E_WRONG_CLUSTER",
 }

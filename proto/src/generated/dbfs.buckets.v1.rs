@@ -82,6 +82,9 @@ pub struct BucketConfig {
     /// without this field resets it. Needs feature level 20; replies omit it below that.
     #[prost(bool, optional, tag = "24")]
     pub accept_lower_tolerance: ::core::option::Option<bool>,
+    /// Whether the bucket has a change feed. Needs `manage` and feature level 20; replies omit it below that.
+    #[prost(bool, optional, tag = "25")]
+    pub changes: ::core::option::Option<bool>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Limit {

@@ -854,6 +854,9 @@ pub struct StatusReply {
     /// The machines that run `dbfs server`, in order of name.
     #[prost(message, repeated, tag = "210")]
     pub machines: ::prost::alloc::vec::Vec<MachineStatus>,
+    /// Only for administrators.
+    #[prost(message, repeated, tag = "225")]
+    pub webhooks: ::prost::alloc::vec::Vec<super::super::webhooks::v1::WebhookStatus>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MachineStatus {

@@ -16,7 +16,7 @@ pub struct Command {
     pub buckets_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 210, 240"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 210, 220, 225, 226, 240"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -150,6 +150,12 @@ pub mod command {
         ChangeDelegations(super::ChangeDelegations),
         #[prost(message, tag = "210")]
         ChangeMachines(super::ChangeMachines),
+        #[prost(message, tag = "220")]
+        TrimChanges(super::TrimChanges),
+        #[prost(message, tag = "225")]
+        ChangeWebhook(super::ChangeWebhook),
+        #[prost(message, tag = "226")]
+        AdvanceWebhook(super::AdvanceWebhook),
         /// Only stores `dedupe.rpc_reply`, unless the key already has one.
         #[prost(message, tag = "240")]
         StoreReply(super::Done),
@@ -173,7 +179,7 @@ pub struct Reply {
     pub rpc_reply: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(
         oneof = "reply::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110, 150, 151, 180"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110, 150, 151, 180, 225"
     )]
     pub body: ::core::option::Option<reply::Body>,
 }
@@ -215,6 +221,8 @@ pub mod reply {
         Delegated(super::super::super::mounts::v1::DelegateReply),
         #[prost(message, tag = "180")]
         SnapshotChanged(super::super::super::buckets::v1::ChangeSnapshotReply),
+        #[prost(message, tag = "225")]
+        WebhookChanged(super::super::super::webhooks::v1::ChangeWebhookReply),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1515,6 +1523,14 @@ pub struct TrimPatches {
     #[prost(bool, tag = "1")]
     pub is_urgent: bool,
 }
+/// Removes the changes up to the sequence number `through` from a bucket's feed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrimChanges {
+    #[prost(uint64, tag = "1")]
+    pub bucket_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub through: u64,
+}
 /// Changes the registry of mounts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMounts {
@@ -1756,4 +1772,41 @@ pub struct MachineLogin {
     pub user_id: u64,
     #[prost(uint64, tag = "2")]
     pub login_id: u64,
+}
+/// The proposer has checked the target.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeWebhook {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(message, optional, tag = "2")]
+    pub change: ::core::option::Option<super::super::webhooks::v1::Change>,
+}
+/// Moves the position of a webhook in a bucket's feed. Does nothing unless the position is `from`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceWebhook {
+    #[prost(string, tag = "1")]
+    pub webhook: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub bucket_id: u64,
+    #[prost(uint64, tag = "3")]
+    pub from: u64,
+    #[prost(uint64, tag = "4")]
+    pub to: u64,
+    /// Some of these changes were gone before their delivery.
+    #[prost(bool, tag = "5")]
+    pub missed: bool,
+}
+/// The stored rules of one bucket for one webhook, oldest first.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RulePeriods {
+    #[prost(message, repeated, tag = "1")]
+    pub periods: ::prost::alloc::vec::Vec<RulePeriod>,
+}
+/// The rules for the changes with a sequence above `after`, up to the next period.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RulePeriod {
+    #[prost(uint64, tag = "1")]
+    pub after: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub rules: ::prost::alloc::vec::Vec<super::super::webhooks::v1::Rule>,
 }

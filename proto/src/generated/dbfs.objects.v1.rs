@@ -43,6 +43,47 @@ pub struct Retention {
     #[prost(uint64, tag = "3")]
     pub until_millis: u64,
 }
+/// What an imported version or delete marker was in the store that it came from. Since feature level 20.
+///
+/// Only an administrator may write it. An import is refused with E_EXISTS if the key already has the version, and with
+/// E_PRECONDITION if its position is outdated, or if it would replace a version that is newer or has another source.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Origin {
+    /// The importer's fingerprint of the source, at most 32 bytes. Empty in replies about a copy or a moved version.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub source: ::prost::bytes::Bytes,
+    /// The id that S3 shows and accepts. Empty in a write: the null version, which replaces the key's null version.
+    #[prost(string, tag = "2")]
+    pub version_id: ::prost::alloc::string::String,
+    /// Becomes the time of the version. 0 in a copy, which keeps only the ETag.
+    #[prost(uint64, tag = "3")]
+    pub modified_wall_millis: u64,
+    /// Without quotes. Empty: derived from the digests.
+    #[prost(string, tag = "4")]
+    pub etag: ::prost::alloc::string::String,
+    /// Identifies the key to which the version was imported. If it is 0 in a write, the supernodes set it.
+    #[prost(fixed64, tag = "7")]
+    pub key_digest: u64,
+    /// The tags, the retention or the legal hold were changed in DBFS.
+    #[prost(bool, tag = "8")]
+    pub edited: bool,
+    /// Only in a write. Absent: the version becomes the latest, under the write's ordinary condition.
+    #[prost(oneof = "origin::Position", tags = "5, 6")]
+    pub position: ::core::option::Option<origin::Position>,
+}
+/// Nested message and enum types in `Origin`.
+pub mod origin {
+    /// Only in a write. Absent: the version becomes the latest, under the write's ordinary condition.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Position {
+        /// It becomes the latest, if the key's latest version or delete marker has this `Entry.version`; 0: if it has none.
+        #[prost(uint64, tag = "5")]
+        NewerThan(u64),
+        /// It enters the history directly below the version or delete marker with this `Entry.version`.
+        #[prost(uint64, tag = "6")]
+        OlderThan(u64),
+    }
+}
 /// What a version has in addition to its entry.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Attributes {
@@ -60,6 +101,9 @@ pub struct Attributes {
     /// The writer or the bucket asked for encryption at rest, and all servers had it turned on.
     #[prost(bool, tag = "6")]
     pub encrypted: bool,
+    /// Accepted in a write by key and in `import_multipart`. The version then gets no default retention.
+    #[prost(message, optional, boxed, tag = "7")]
+    pub origin: ::core::option::Option<::prost::alloc::boxed::Box<Origin>>,
     /// Written while versioning was enabled. A key has at most one version without this flag: its null version.
     #[prost(bool, tag = "10")]
     pub versioned: bool,
@@ -96,6 +140,11 @@ pub struct Write {
     /// says whether versioning is enabled, and the bucket does not require encryption. Since feature level 16.
     #[prost(bool, optional, tag = "7")]
     pub assumes_versioning: ::core::option::Option<bool>,
+    /// For the change feed: the upload serves an S3 POST, or a CopyObject. Since feature level 20.
+    #[prost(bool, tag = "14")]
+    pub from_form: bool,
+    #[prost(bool, tag = "15")]
+    pub from_copy: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ByPath {
@@ -171,6 +220,8 @@ pub struct BucketSettings {
     /// Since feature level 20. As in `BucketConfig`.
     #[prost(bool, tag = "12")]
     pub accept_lower_tolerance: bool,
+    #[prost(bool, tag = "13")]
+    pub records_changes: bool,
 }
 /// How many snapshots of each period are kept; at most 500 in all. With 0, none is taken and the earlier ones stay.
 /// Periods begin in UTC, and weeks on Monday.
@@ -289,6 +340,9 @@ pub struct BucketRules {
     /// The text of the S3 policy from which the grants to everyone were made. Any other change of them clears it.
     #[prost(string, tag = "4")]
     pub policy: ::prost::alloc::string::String,
+    /// Since feature level 20.
+    #[prost(message, repeated, tag = "5")]
+    pub notifications: ::prost::alloc::vec::Vec<super::super::webhooks::v1::Rule>,
 }
 /// Rights that everyone has at and below a path.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -384,6 +438,9 @@ pub struct Object {
     /// The current version, or the newest delete marker of a key that has no current version.
     #[prost(bool, tag = "5")]
     pub latest: bool,
+    /// `proto::objects::tags_digest` of an imported version. Only in listings, and only for administrators.
+    #[prost(fixed64, tag = "6")]
+    pub tags_digest: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetObjectRequest {
@@ -407,6 +464,11 @@ pub struct GetObjectRequest {
     /// As in ResolveRequest.
     #[prost(uint32, tag = "7")]
     pub patch_bytes_max: u32,
+    /// The version id as an S3 client has sent it. If a version of the key was imported with this id, it is selected in
+    /// place of `version`. `version` must be set too, and then selects no version that shows another id. Ignored with
+    /// `path`, and below feature level 20.
+    #[prost(string, tag = "8")]
+    pub version_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetObjectReply {
@@ -458,6 +520,9 @@ pub struct ListObjectsRequest {
     /// If set, lists only the key of the file at this path, and `prefix` is ignored.
     #[prost(string, tag = "8")]
     pub path: ::prost::alloc::string::String,
+    /// Accompanies `after_version`, like `GetObjectRequest.version_id`.
+    #[prost(string, tag = "9")]
+    pub after_version_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListObjectsReply {
@@ -488,6 +553,9 @@ pub struct MultipartUpload {
     pub checksum: ::core::option::Option<Checksum>,
     #[prost(bool, tag = "6")]
     pub encrypted: bool,
+    /// Set if an import has created the upload.
+    #[prost(message, optional, tag = "7")]
+    pub origin: ::core::option::Option<Origin>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListMultipartUploadsRequest {
@@ -588,9 +656,12 @@ pub struct Change {
     /// The precondition on the target. Applies to the copy actions, `complete_multipart`, and `delete` without a version.
     #[prost(message, optional, tag = "5")]
     pub condition: ::core::option::Option<super::super::names::v1::Condition>,
+    /// As in GetObjectRequest.
+    #[prost(string, tag = "6")]
+    pub version_id: ::prost::alloc::string::String,
     #[prost(
         oneof = "change::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 45"
     )]
     pub action: ::core::option::Option<change::Action>,
 }
@@ -621,6 +692,20 @@ pub mod change {
         CompleteMultipart(super::CompleteMultipart),
         #[prost(uint64, tag = "22")]
         AbortMultipart(u64),
+        /// Like `create_multipart`, with an origin, which earlier servers would ignore there. Its position is checked again
+        /// at completion, and its parts have no minimum size. Since feature level 20.
+        #[prost(message, tag = "23")]
+        ImportMultipart(super::Description),
+        /// Adds a delete marker. Since feature level 20.
+        #[prost(message, tag = "24")]
+        ImportMarker(super::Origin),
+        /// Since feature level 20.
+        #[prost(message, tag = "25")]
+        CompleteImport(super::CompleteImport),
+        /// Sets the tags, the retention and the legal hold of a version from the source in `origin`, and bypasses governance.
+        /// Refused with E_PRECONDITION if the version is `edited`. Since feature level 20.
+        #[prost(message, tag = "26")]
+        ImportAttributes(super::Attributes),
         /// Unlike Access.CreateBucket, `create_bucket` and `delete_bucket` also accept an access key for `/` with `manage`
         /// or all other rights.
         #[prost(message, tag = "30")]
@@ -652,6 +737,10 @@ pub mod change {
         SetPublicAcl(bool),
         #[prost(message, tag = "41")]
         SetPublicAccessBlock(super::SetPublicAccessBlock),
+        /// Since feature level 20. Replaces the notification rules for all later changes. Unless the list is empty, it also
+        /// needs the right `list` at the bucket, and turns the change feed on.
+        #[prost(message, tag = "45")]
+        SetNotifications(super::super::super::webhooks::v1::Rules),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -711,6 +800,14 @@ pub struct CompleteMultipart {
     #[prost(message, optional, tag = "3")]
     pub digests: ::core::option::Option<Digests>,
 }
+/// Completes a multipart upload with a new origin, whose position need not have been known at its creation.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteImport {
+    #[prost(message, optional, tag = "1")]
+    pub parts: ::core::option::Option<CompleteMultipart>,
+    #[prost(message, optional, tag = "2")]
+    pub origin: ::core::option::Option<Origin>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateBucket {
     #[prost(bool, tag = "1")]
@@ -738,6 +835,9 @@ pub struct Outcome {
     /// The path of a `copy_file`, if it differs from `to`.
     #[prost(string, tag = "8")]
     pub path: ::prost::alloc::string::String,
+    /// The `Origin.version_id` of a version that was deleted, or whose tags or lock were changed.
+    #[prost(string, tag = "9")]
+    pub imported_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -8,17 +8,23 @@ use common::time::Clock;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
-use hyper::{Method, Request};
+use hyper::{Method, Request, Uri};
 use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use url::{Host, Url};
 
 use crate::connector::{self, Connector};
+use crate::error::root_cause;
 use crate::{Error, location};
 
 const REPLY_BYTES_MAX: usize = 1 << 20;
 /// The limit on a whole exchange.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a [`Poster`] reads the body of a reply, which it does only to reuse the connection.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
+/// Short, because many servers close an idle connection after a few seconds, and some serve only one at a time.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+const AGENT: &str = concat!("dbfs/", env!("CARGO_PKG_VERSION"));
 
 pub struct WebClient {
     client: Client<Connector, Full<Bytes>>,
@@ -27,13 +33,28 @@ pub struct WebClient {
 
 /// Accepts an `https` URL, or an `http` URL on loopback. The URL must not contain credentials.
 pub fn parse_url(text: &str) -> Option<Url> {
-    let url = Url::parse(text).ok().filter(|url| url.username().is_empty() && url.password().is_none())?;
-    let (is_loopback, is_metadata) = match url.host()? {
-        Host::Domain(name) => (name == "localhost" || name.ends_with(".localhost"), false),
-        Host::Ipv4(address) => (address.is_loopback(), location::is_metadata_address(address.into())),
-        Host::Ipv6(address) => (address.is_loopback(), location::is_metadata_address(address.into())),
+    let url = parse_http_url(text).ok()?;
+    let is_loopback = match url.host()? {
+        Host::Domain(name) => name == "localhost" || name.ends_with(".localhost"),
+        Host::Ipv4(address) => address.is_loopback(),
+        Host::Ipv6(address) => address.is_loopback(),
     };
-    (!is_metadata && (url.scheme() == "https" || (url.scheme() == "http" && is_loopback))).then_some(url)
+    (url.scheme() == "https" || is_loopback).then_some(url)
+}
+
+/// Like [`parse_url`], but accepts `http` for any host.
+pub fn parse_http_url(text: &str) -> Result<Url, &'static str> {
+    let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = url.ok_or("the URL must be an HTTP URL such as https://example.com/events")?;
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err("the URL must not contain credentials");
+    }
+    let is_metadata = match url.host() {
+        Some(Host::Ipv4(address)) => location::is_metadata_address(address.into()),
+        Some(Host::Ipv6(address)) => location::is_metadata_address(address.into()),
+        Some(Host::Domain(_)) | None => false,
+    };
+    if is_metadata { Err("the URL has a link-local or cloud metadata address") } else { Ok(url) }
 }
 
 impl WebClient {
@@ -50,9 +71,7 @@ impl WebClient {
         authorization: Option<&str>,
         form: Option<String>,
     ) -> BoxFuture<'_, Result<(u16, Bytes), String>> {
-        let mut request = Request::get(url.as_str())
-            .header(ACCEPT, "application/json")
-            .header(USER_AGENT, concat!("dbfs/", env!("CARGO_PKG_VERSION")));
+        let mut request = Request::get(url.as_str()).header(ACCEPT, "application/json").header(USER_AGENT, AGENT);
         if let Some(value) = authorization {
             request = request.header(AUTHORIZATION, value);
         }
@@ -67,6 +86,50 @@ impl WebClient {
         };
         Box::pin(async move {
             self.clock.timeout(TIMEOUT, exchange).await.unwrap_or_else(|| Err(format!("no reply in {TIMEOUT:?}")))
+        })
+    }
+}
+
+/// Posts documents to one URL, and reuses its connections.
+pub struct Poster {
+    client: Client<Connector, Full<Bytes>>,
+    uri: Uri,
+    timeout: Duration,
+    clock: Clock,
+}
+
+impl Poster {
+    /// `url` comes from [`parse_http_url`], and `ca_pem` is as for [`WebClient::new`].
+    pub fn new(url: &Url, ca_pem: &str, timeout: Duration, clock: Clock) -> Result<Self, Error> {
+        let uri = url.as_str().parse().map_err(|error| Error::Invalid(format!("the URL cannot be used: {error}")))?;
+        let uses_tls = url.scheme() == "https";
+        if !uses_tls && !ca_pem.is_empty() {
+            return Err(Error::Invalid("a CA file needs an https URL".to_owned()));
+        }
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .build(connector::new(connector::tls_config(ca_pem, uses_tls)?, timeout, timeout));
+        Ok(Self { client, uri, timeout, clock })
+    }
+
+    /// Succeeds if the status is 2xx. An error quotes neither the URL nor the reply's body.
+    pub fn post_json(&self, headers: Vec<(&'static str, String)>, body: String) -> BoxFuture<'_, Result<(), String>> {
+        let mut request = Request::post(&self.uri).header(CONTENT_TYPE, "application/json").header(USER_AGENT, AGENT);
+        for (name, value) in headers {
+            request = request.header(name, value);
+        }
+        Box::pin(async move {
+            let request = request.body(Full::from(body)).map_err(|error| root_cause(&error))?;
+            let reply = self.clock.timeout(self.timeout, self.client.request(request)).await;
+            let reply = reply.ok_or_else(|| format!("no reply in {:?}", self.timeout))?;
+            let (head, mut body) = reply.map_err(|error| root_cause(&error))?.into_parts();
+            self.clock.timeout(DRAIN_TIMEOUT, async { while let Some(Ok(_)) = body.frame().await {} }).await;
+            match head.status {
+                status if status.is_success() => Ok(()),
+                status if status.is_redirection() => Err(format!("the reply is {status}; redirects are not followed")),
+                status => Err(format!("the reply is {status}")),
+            }
         })
     }
 }

@@ -80,6 +80,8 @@ pub(super) const OBJECT_BATCHES: Need = Need::new(levels::OBJECT_BATCHES, "batch
 pub(super) const SINGLE_SIGN_ON: Need = Need::new(levels::SINGLE_SIGN_ON, "logins through an identity provider");
 pub(super) const SNAPSHOTS: Need = Need::new(levels::SNAPSHOTS, "snapshots");
 pub(super) const MACHINES: Need = Need::new(levels::SAFEGUARDS, "invitations and a stored CA");
+pub(super) const CHANGE_FEEDS: Need = Need::new(levels::SAFEGUARDS, "change feeds");
+pub(super) const WEBHOOKS: Need = Need::new(levels::SAFEGUARDS, "webhooks");
 pub(super) const PATCHES: Need = Need::new(levels::SAFEGUARDS, "patches");
 pub(super) const DROPPED_STORES: Need = Need::new(levels::SAFEGUARDS, "dropped stores");
 
@@ -112,7 +114,7 @@ pub(super) fn update_bucket(request: &access::UpdateBucketRequest) -> Need {
 pub(super) fn configure_bucket(request: &ConfigureBucketRequest) -> Need {
     match request.config.as_ref().map(level_of_config) {
         None | Some(levels::BUCKET_CONFIG) => Need::new(levels::BUCKET_CONFIG, "atomic changes to buckets"),
-        Some(later) => Need::new(later, "the trash, link, public, snapshot and erasure settings of buckets"),
+        Some(later) => Need::new(later, "the trash, link, public, snapshot, erasure and feed settings of buckets"),
     }
 }
 
@@ -142,7 +144,11 @@ pub(super) fn read_directory(request: &ReadDirectoryRequest) -> Need {
 }
 
 pub(super) fn change_objects(request: &ChangeObjectsRequest) -> Need {
-    if level_of_changes(&request.changes) == levels::OBJECTS { OBJECTS } else { PUBLIC_READ }
+    match level_of_changes(&request.changes) {
+        levels::OBJECTS => OBJECTS,
+        levels::PUBLIC_READ => PUBLIC_READ,
+        later => Need::new(later, "imports and notification rules"),
+    }
 }
 
 pub(super) fn register(request: &RegisterRequest) -> Need {
@@ -179,9 +185,12 @@ pub(super) fn object_path(request: &mut GetObjectRequest, level: FeatureLevel) {
     }
 }
 
-/// Members at lower levels would not store the form of a lifecycle rule.
-pub(super) fn lifecycle_form(request: &mut ChangeObjectsRequest, level: FeatureLevel) {
+/// Members at lower levels would not store the form of a lifecycle rule, and have no imported versions.
+pub(super) fn change_options(request: &mut ChangeObjectsRequest, level: FeatureLevel) {
     for change in &mut request.changes {
+        if level < levels::SAFEGUARDS && !std::mem::take(&mut change.version_id).is_empty() {
+            change.version.get_or_insert(proto::objects::UNKNOWN_VERSION);
+        }
         if let Some(Action::SetLifecycle(new)) = &mut change.action
             && level < levels::PUBLIC_READ
         {

@@ -19,6 +19,8 @@ use proto::backup::v1 as backup;
 use proto::backup::v1::backups_server::Backups;
 use proto::buckets::v1 as bucket;
 use proto::buckets::v1::buckets_server::Buckets;
+use proto::changes::v1 as feed;
+use proto::changes::v1::changes_server::Changes;
 use proto::gateway::v1 as gateway;
 use proto::gateway::v1::gateways_server::Gateways;
 use proto::kv::v1 as kv;
@@ -41,6 +43,8 @@ use proto::tier::v1 as tier;
 use proto::tier::v1::tiers_server::Tiers;
 use proto::trash::v1 as trash;
 use proto::trash::v1::trash_server::Trash;
+use proto::webhooks::v1 as webhook;
+use proto::webhooks::v1::webhooks_server::Webhooks;
 
 use crate::access::api::{
     create_user, get_ticket_rules, list_users, login, logout, set_password, set_quota, set_role, set_user_enabled,
@@ -58,8 +62,8 @@ use crate::status::api::gateways;
 use crate::trash::api::{empty_trash, list_trash, restore_trash};
 use crate::uploads::api::{abort_upload, batch_open_upload, begin_moves, get_upload, open_upload, publish, put_files};
 use crate::{
-    access, audit, backups, buckets, delegations, enrollment, folds, mounts, objects, replication, search, snapshots,
-    sso, status, stores, tiers, uploads,
+    access, audit, backups, buckets, changes, delegations, enrollment, folds, mounts, objects, replication, search,
+    snapshots, sso, status, stores, tiers, uploads, webhooks,
 };
 
 #[derive(Clone, Debug)]
@@ -100,9 +104,17 @@ pub(crate) struct MountsService(pub(crate) Arc<Context>);
 #[derive(Clone, Debug)]
 pub(crate) struct BucketsService(pub(crate) Arc<Context>);
 
+/// Client requests for the change feeds of buckets.
+#[derive(Clone, Debug)]
+pub(crate) struct ChangesService(pub(crate) Arc<Context>);
+
 /// Requests from administrators about S3 tiers.
 #[derive(Clone, Debug)]
 pub(crate) struct TiersService(pub(crate) Arc<Context>);
+
+/// Requests from administrators about webhooks.
+#[derive(Clone, Debug)]
+pub(crate) struct WebhooksService(pub(crate) Arc<Context>);
 
 /// Requests from and about the machines of `dbfs server`.
 #[derive(Clone, Debug)]
@@ -310,7 +322,7 @@ calls! {
             = "ListParts" objects::api::list::parts in clients, needs OBJECTS;
         change_objects(object::ChangeObjectsRequest) -> object::ChangeObjectsReply
             = "ChangeObjects" objects::api::change::handle in changes * weight::change_objects,
-            needs change_objects, fit lifecycle_form;
+            needs change_objects, fit change_options;
     }
 }
 
@@ -399,6 +411,12 @@ calls! {
 }
 
 calls! {
+    Changes for ChangesService {
+        watch(feed::WatchRequest) -> feed::WatchReply = "Watch" changes::api::watch in watches, needs CHANGE_FEEDS;
+    }
+}
+
+calls! {
     Tiers for TiersService {
         change_tiers(tier::ChangeTiersRequest) -> tier::ChangeTiersReply
             = "ChangeTiers" tiers::api::change in clients, needs change_tiers, retry replayed;
@@ -437,6 +455,15 @@ calls! {
         heartbeat(gateway::HeartbeatRequest) -> gateway::HeartbeatReply
             = "GatewayHeartbeat" gateways::heartbeat in lookups;
         locate(gateway::LocateRequest) -> gateway::LocateReply = "LocateGateway" gateways::locate in lookups;
+    }
+}
+
+calls! {
+    Webhooks for WebhooksService {
+        change_webhook(webhook::ChangeWebhookRequest) -> webhook::ChangeWebhookReply
+            = "ChangeWebhook" webhooks::api::change in clients, needs WEBHOOKS, retry replayed;
+        list_webhooks(webhook::ListWebhooksRequest) -> webhook::ListWebhooksReply
+            = "ListWebhooks" webhooks::api::list in clients;
     }
 }
 

@@ -8,6 +8,7 @@ use proto::names::v1 as names;
 use proto::replication::v1 as replication;
 use proto::tier::v1 as tier;
 use proto::trash::v1 as trash;
+use proto::webhooks::v1 as webhooks;
 use zeroize::Zeroize;
 
 use crate::core::fingerprint::encode_in_order;
@@ -82,6 +83,23 @@ keyed! {
 impl Keyed for names::MakeDirectoryRequest {
     fn identity(&self) -> Bytes {
         encode_in_order(self.clone(), |request| &mut request.metadata)
+    }
+}
+
+impl Keyed for webhooks::ChangeWebhookRequest {
+    fn identity(&self) -> Bytes {
+        let mut request = self.clone();
+        if let Some(webhooks::Change { action: Some(webhooks::change::Action::Add(add)), .. }) = &mut request.change
+            && let Some(target) = &mut add.target
+        {
+            mask(&mut target.secret);
+            mask(&mut target.auth_token);
+        }
+        request.encode_request()
+    }
+
+    fn is_dry_run(&self) -> bool {
+        self.dry_run
     }
 }
 

@@ -126,6 +126,8 @@ pub(crate) struct Context {
     pub(crate) parked: Admission,
     /// Limits concurrent polls of mounts that have delegations.
     pub(crate) polls: Admission,
+    /// Limits concurrent polls of change feeds.
+    pub(crate) watches: Admission,
     /// Limits concurrent requests that read many rows.
     pub(crate) scans: Admission,
     pub(crate) metrics: Metrics,
@@ -135,6 +137,8 @@ pub(crate) struct Context {
     pub(crate) tolerance_search: Mutex<ToleranceSearch>,
     /// Guards the status of the tiers that the metrics show.
     pub(crate) tiers: Mutex<Vec<proto::tier::v1::TierStatus>>,
+    /// Guards the status of the webhooks that the metrics show. Empty on a follower.
+    pub(crate) webhooks: Mutex<Vec<proto::webhooks::v1::WebhookStatus>>,
     /// Wakes the trash expiry loop when an item is expired early.
     pub(crate) trash_due: Arc<tokio::sync::Notify>,
     /// Wakes the loop that applies history limits and lifecycle rules.

@@ -210,6 +210,8 @@ fn action(call: &str) -> String {
         "GetReplication" | "ListBacklog" => "replication.status",
         "ChangeTiers" => "tier.change",
         "ListTiers" => "tier.list",
+        "ChangeWebhook" => "webhook.change",
+        "ListWebhooks" => "webhook.list",
         "SetRepair" => "cluster.repair",
         "LocateGateway" => "status",
         "OrderNode" => "node.order",

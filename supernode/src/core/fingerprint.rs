@@ -44,6 +44,7 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             (command.wall_millis, command.trash_keep_millis) = (0, 0);
         }
         Command::ChangeReplication(command) => clear_login(&mut command.caller),
+        Command::ChangeWebhook(command) => clear_login(&mut command.caller),
         Command::ChangeTiers(command) => {
             clear_login(&mut command.caller);
             (command.tier_id, command.secret, command.is_empty) = (0, Bytes::new(), false);

@@ -37,6 +37,7 @@ use crate::machine::describe;
 use crate::model::access::{key_use, review_shares};
 use crate::model::apply_context::{ApplyContext, reply};
 use crate::model::audit::audit_log;
+use crate::model::changes::trim;
 use crate::model::delegations::commands::{OnConflict, watch};
 use crate::model::delegations::terms;
 use crate::model::error::ApplyError;
@@ -48,7 +49,9 @@ use crate::uploads::apply::{
     abandoned_uploads, abort_upload, begin_moves, expire_sessions, forget, open_upload, opening, publish, put_file,
     save_progress,
 };
-use crate::{backups, buckets, delegations, enrollment, folds, losses, mounts, objects, snapshots, sso, stores, tiers};
+use crate::{
+    backups, buckets, delegations, enrollment, folds, losses, mounts, objects, snapshots, sso, stores, tiers, webhooks,
+};
 
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
@@ -134,6 +137,8 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ChangeTiers(command) => Reply::Done(tiers::apply::apply(at, &command)?),
         Command::ForgetTier(command) => Reply::Done(tiers::apply::forget(at, &command)?),
         Command::ChangeMachines(command) => Reply::Worked(enrollment::apply::apply(at, &command)?),
+        Command::ChangeWebhook(command) => Reply::WebhookChanged(webhooks::apply::change(at, command)?),
+        Command::AdvanceWebhook(command) => Reply::Done(webhooks::apply::advance(at, &command)?),
         Command::SsoLogin(command) => Reply::UserMade(sso::apply::apply(at, &command)?),
         Command::RequireEncryption(command) => {
             counter::ENCRYPTION_REQUIRED.set(at.tables, command.required.into())?;
@@ -141,6 +146,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         }
         Command::PlanCopies(command) => Reply::Done(plan_copies::apply(at, &command)?),
         Command::LeaseFolds(command) => Reply::Done(folds::apply::lease(at, &command)?),
+        Command::TrimChanges(command) => Reply::Done(trim::apply(at.tables, command)?),
         Command::TrimPatches(command) => Reply::Worked(folds::apply::trim(at, command)?),
         Command::LeaseCopies(command) => Reply::Done(lease_copies::apply(at, &command)?),
         Command::Publish(command) => Reply::Outcomes(publish::apply(at, &command)?),

@@ -21,6 +21,9 @@ use crate::model::levels;
 pub(crate) fn level_of(command: &Command) -> FeatureLevel {
     match command {
         _ if uploads(command).flat_map(|upload| &upload.write).any(write_needs_safeguards) => levels::SAFEGUARDS,
+        Command::ChangeObjects(it) if it.changes.iter().any(|change| !change.version_id.is_empty()) => {
+            levels::SAFEGUARDS
+        }
         Command::Publish(it) if it.items.iter().any(|item| item.replica.is_some()) => levels::SAFEGUARDS,
         Command::ChangeFiles(it) if it.patch_bytes_max > 0 || it.request.iter().any(changes_need_safeguards) => {
             levels::SAFEGUARDS
@@ -69,9 +72,12 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         Command::ForgetStores(_) => levels::KV_STORES,
         Command::StoreReply(_)
         | Command::ChangeMachines(_)
+        | Command::ChangeWebhook(_)
+        | Command::AdvanceWebhook(_)
         | Command::ExpireStores(_)
         | Command::LeaseFolds(_)
         | Command::TrimPatches(_)
+        | Command::TrimChanges(_)
         | Command::ChangeDelegations(_) => levels::SAFEGUARDS,
         Command::SaveProgress(_) => levels::UPLOAD_PROGRESS,
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => levels::REPLICATION,
@@ -125,7 +131,9 @@ fn level_of_recovery(command: &log::Recovery) -> FeatureLevel {
 
 fn write_needs_safeguards(write: &Write) -> bool {
     write.seen_metadata().is_some()
-        || write.attributes.iter().any(has_patch_digest)
+        || write.from_form
+        || write.from_copy
+        || write.attributes.iter().any(attributes_need_safeguards)
         || write.mount.iter().any(|mount| mount.in_place || mount.target.iter().any(target_needs_safeguards))
 }
 
@@ -150,9 +158,9 @@ fn target_needs_safeguards(target: &mounts::Target) -> bool {
         || target.inode.is_some_and(|inode| inode.generation != 0)
 }
 
-/// The supernodes ignore the field in a request, but it still reaches the log.
-fn has_patch_digest(attributes: &Attributes) -> bool {
-    !attributes.patch_digest.is_empty()
+/// The supernodes ignore the patch digest in a request, but it still reaches the log.
+fn attributes_need_safeguards(attributes: &Attributes) -> bool {
+    !attributes.patch_digest.is_empty() || attributes.origin.is_some()
 }
 
 fn level_of_access(change: &Change) -> FeatureLevel {
@@ -183,15 +191,20 @@ fn level_of_access(change: &Change) -> FeatureLevel {
 pub(crate) fn level_of_changes(changes: &[ObjectChange]) -> FeatureLevel {
     let is_public =
         |it: &Action| matches!(it, Action::SetPolicy(_) | Action::SetPublicAcl(_) | Action::SetPublicAccessBlock(_));
-    let has_digest = |it: &Action| match it {
+    let needs_safeguards = |it: &Action| match it {
         Action::CreateMultipart(description)
         | Action::CopyObject(CopyObject { description: Some(description), .. }) => {
-            description.attributes.iter().any(has_patch_digest)
+            description.attributes.iter().any(attributes_need_safeguards)
         }
+        Action::ImportMultipart(_)
+        | Action::ImportMarker(_)
+        | Action::CompleteImport(_)
+        | Action::ImportAttributes(_)
+        | Action::SetNotifications(_) => true,
         _ => false,
     };
     let mut actions = changes.iter().filter_map(|change| change.action.as_ref());
-    if actions.clone().any(has_digest) {
+    if actions.clone().any(needs_safeguards) {
         levels::SAFEGUARDS
     } else if actions.any(is_public) {
         levels::PUBLIC_READ
@@ -210,7 +223,7 @@ fn level_of_key(key: &log::CreateKey) -> FeatureLevel {
 
 /// The lowest level that knows every setting of `config`.
 pub(crate) const fn level_of_config(config: &BucketConfig) -> FeatureLevel {
-    if config.accept_lower_tolerance.is_some() {
+    if config.accept_lower_tolerance.is_some() || config.changes.is_some() {
         return levels::SAFEGUARDS;
     }
     if config.erasure.is_some() || config.erasure_after_millis.is_some() {

@@ -27,7 +27,7 @@ use crate::model::audit::audit_record::{
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::trash::trash_item;
-use crate::{enrollment, mounts};
+use crate::{enrollment, mounts, webhooks};
 
 /// Builds the record of `command` before it is applied. Returns `None` if the command is not audited.
 pub(crate) fn describe(
@@ -54,6 +54,9 @@ pub(crate) fn describe(
         Command::ChangeAccess(it) => (it.caller, describe_access(at, it)?),
         Command::ChangeReplication(it) => (it.caller, it.change.as_ref().map(describe_replication).unwrap_or_default()),
         Command::ChangeMachines(it) => return enrollment::audit::describe(at, source, it),
+        Command::ChangeWebhook(it) => {
+            (it.caller, it.change.as_ref().map(webhooks::audit::describe).unwrap_or_default())
+        }
         Command::ChangeTiers(it) => (it.caller, describe_tiers(it)),
         Command::OpenUpload(it) => (it.caller, event("upload", &it.path, "", "")),
         Command::PutFile(log::PutFile { upload: Some(it), content, .. }) => {
@@ -94,6 +97,7 @@ pub(crate) fn describe(
         | Command::ExpireStores(_)
         | Command::StoreReply(_)
         | Command::ForgetTier(_)
+        | Command::AdvanceWebhook(_)
         | Command::MaintainSnapshots(_)
         | Command::RequireEncryption(_)
         | Command::CloseUploads(_)
@@ -104,6 +108,7 @@ pub(crate) fn describe(
         | Command::LeaseCopies(_)
         | Command::LeaseFolds(_)
         | Command::TrimPatches(_)
+        | Command::TrimChanges(_)
         | Command::ChangeDelegations(_)
         | Command::ExpireTrash(_)
         | Command::ReleasesRecorded(_)

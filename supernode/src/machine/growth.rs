@@ -54,6 +54,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::Recovery(_)
         | Command::TrimAudit(_)
         | Command::TrimPatches(_)
+        | Command::TrimChanges(_)
         | Command::Delete(_)
         | Command::WriteOff(_)
         | Command::ExpireTrash(_)
@@ -75,6 +76,8 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::ChangeMachines(_)
         | Command::ChangeTiers(_)
         | Command::ForgetTier(_)
+        | Command::ChangeWebhook(_)
+        | Command::AdvanceWebhook(_)
         | Command::SsoLogin(_)
         | Command::StoreReply(_)
         | Command::RequireEncryption(_)
@@ -90,11 +93,12 @@ fn object_space_use(changes: &[ObjectChange]) -> SpaceUse {
         Action::Delete(_) | Action::AbortMultipart(_) | Action::DeleteBucket(_) => true,
         Action::SetPublicAcl(false) | Action::SetPublicAccessBlock(_) => true,
         Action::SetPolicy(policy) => policy.paths.is_empty(),
+        Action::SetNotifications(new) => new.rules.is_empty(),
         _ => false,
     };
     if all(frees) {
         SpaceUse::Frees
-    } else if all(|it| matches!(it, Action::SetDigests(_) | Action::CompleteMultipart(_))) {
+    } else if all(|it| matches!(it, Action::SetDigests(_) | Action::CompleteMultipart(_) | Action::CompleteImport(_))) {
         SpaceUse::Concludes
     } else {
         SpaceUse::Adds

@@ -198,6 +198,8 @@ impl LargestNumber {
             }
             Command::ExpireObjects(command) => self.observe(None, &[command.bucket_id, command.wall_millis]),
             Command::ForgetTier(log::ForgetTier { tier_id, policy_revision: _ }) => self.observe(None, &[*tier_id]),
+            Command::ChangeWebhook(log::ChangeWebhook { caller, change: _ }) => self.observe(*caller, &[]),
+            Command::AdvanceWebhook(command) => self.observe(None, &[command.bucket_id, command.to]),
             Command::ChangeMachines(command) => self.visit_machines(command),
             Command::SsoLogin(it) => self.observe(None, &[it.quota_bytes.unwrap_or(0), it.wall_millis]),
             Command::RequireEncryption(log::RequireEncryption { required: _ }) => self.observe(None, &[]),
@@ -207,6 +209,7 @@ impl LargestNumber {
             Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.observe(*caller, &[]),
             Command::PlanCopies(log::PlanCopies { conditions: _, scan_limit: _ })
             | Command::TrimPatches(log::TrimPatches { is_urgent: _ })
+            | Command::TrimChanges(log::TrimChanges { bucket_id: _, through: _ })
             | Command::LeaseCopies(log::LeaseCopies { cluster_id: _, running: _ })
             | Command::CloseUploads(log::CloseUploads {})
             | Command::AppendAudit(log::AppendAudit { records: _ })

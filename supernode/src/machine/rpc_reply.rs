@@ -74,6 +74,7 @@ fn build(at: ApplyContext<'_>, command: &Command, reply: &Reply, known: Option<B
             _ => Ok(known),
         },
         (Command::ChangeAccess(command), Reply::AccessChanged(changed)) => of_access(at, command, *changed, known),
+        (_, Reply::WebhookChanged(changed)) => Ok(Some(encode(changed))),
         (Command::WriteOff(_), Reply::Worked(worked)) => Ok(Some(encode(&WriteOffReply { written_off: worked.count }))),
         _ => Ok(known),
     }

@@ -7,6 +7,7 @@
 mod admin_key;
 mod affiliation;
 mod buckets;
+mod changes;
 mod delegations;
 mod groups;
 mod hostile;
@@ -18,3 +19,4 @@ mod requests;
 mod retries;
 mod stores;
 mod support;
+mod webhooks;

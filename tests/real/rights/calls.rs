@@ -24,6 +24,8 @@ use proto::bulk::error::Error;
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys, Grant, Operation};
 use proto::bulk::message::{GetRequest, PutBegin};
+use proto::changes::v1::WatchRequest;
+use proto::changes::v1::changes_client::ChangesClient;
 use proto::error::RpcError;
 use proto::files::v1 as files;
 use proto::files::v1::files_client::FilesClient;
@@ -50,6 +52,8 @@ use proto::tier::v1 as tier;
 use proto::tier::v1::tiers_client::TiersClient;
 use proto::trash::v1 as trash;
 use proto::trash::v1::trash_client::TrashClient;
+use proto::webhooks::v1 as webhooks;
+use proto::webhooks::v1::webhooks_client::WebhooksClient;
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -135,6 +139,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
                 return ask!(BucketsClient.diff_snapshots(request));
             }
             "ConfigureBucket for snapshots" => config.snapshots = Some(Default::default()),
+            "ConfigureBucket for the change feed" => config.changes = Some(true),
             "ListBucketConfigs" => return ask!(BucketsClient.list_bucket_configs(Default::default())),
             "ConfigureBucket" | "ConfigureBucket to create a bucket with other settings" => config.copies = Some(2),
             "ConfigureBucket for history settings" => config.keep_versions = Some(None.into()),
@@ -145,6 +150,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         let (name, config, create) = ("owner".to_owned(), Some(config), method.contains("create"));
         let request = buckets::ConfigureBucketRequest { name, config, create, ..Default::default() };
         return ask!(BucketsClient.configure_bucket(request));
+    }
+    if method == "dbfs.changes.v1.Changes/Watch" {
+        return ask!(ChangesClient.watch(WatchRequest { path: "/owner".to_owned(), ..Default::default() }));
     }
     if let Some(method) = method.strip_prefix("dbfs.kv.v1.") {
         return world.stores.call(caller, to, method).await;
@@ -305,6 +313,10 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             ask!(ReplicationClient.list_backlog(replication::ListBacklogRequest::default()))
         }
         // The request specifies no change, so it fails after the permission check.
+        "webhooks.v1.Webhooks/ChangeWebhook" => {
+            ask!(WebhooksClient.change_webhook(webhooks::ChangeWebhookRequest::default()))
+        }
+        "webhooks.v1.Webhooks/ListWebhooks" => ask!(WebhooksClient.list_webhooks(webhooks::ListWebhooksRequest {})),
         "tier.v1.Tiers/ChangeTiers" => ask!(TiersClient.change_tiers(tier::ChangeTiersRequest::default())),
         "tier.v1.Tiers/ListTiers" => ask!(TiersClient.list_tiers(tier::ListTiersRequest {})),
         "trash.v1.Trash/List" => {

@@ -163,6 +163,10 @@ impl Objects {
                 Action::CompleteMultipart(objects::CompleteMultipart { multipart_id, parts: vec![1], digests: None }),
             ),
             "abort a multipart upload" => change("parts", Action::AbortMultipart(multipart_id)),
+            "import a version" => {
+                let attributes = Some(objects::Attributes { origin: Some(Box::default()), ..Default::default() });
+                change("begun", Action::ImportMultipart(objects::Description { attributes, ..Default::default() }))
+            }
             // These two fail with a conflict after the permission check.
             "create a bucket" => change("", Action::CreateBucket(objects::CreateBucket::default())),
             "delete a bucket" => change("", Action::DeleteBucket(objects::Unit {})),
@@ -173,6 +177,7 @@ impl Objects {
             "set lifecycle rules" => change("", Action::SetLifecycle(objects::LifecycleRules::default())),
             "set CORS rules" => change("", Action::SetCors(objects::CorsRules::default())),
             "set a bucket's tags" => change("", Action::SetBucketTags(objects::Tags::default())),
+            "set notification rules" => change("", Action::SetNotifications(Default::default())),
             "set the policy" => change("", Action::SetPolicy(objects::SetPolicy::default())),
             "set the ACL" => change("", Action::SetPublicAcl(false)),
             "set the public access block" => change("", Action::SetPublicAccessBlock(Default::default())),

@@ -18,7 +18,7 @@ use crate::model::{levels, schema};
 
 /// Tables that may be scanned, such as those with one row per cluster, store, signing key or counter. The inverted
 /// index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 15] = [
+const SMALL: [&str; 16] = [
     "authority",
     "invitations",
     "machines",
@@ -26,6 +26,7 @@ const SMALL: [&str; 15] = [
     "clusters",
     "cluster_links",
     "tiers",
+    "webhooks",
     "kv_stores",
     "kv_dropped",
     "backlog_totals",
@@ -37,7 +38,8 @@ const SMALL: [&str; 15] = [
 ];
 /// Statements for status reports, metrics and limits. They read a bounded number of rows per user or group, which is
 /// acceptable because only administrators create users and groups.
-const OF_ALL_USERS: [&str; 14] = [
+const OF_ALL_USERS: [&str; 15] = [
+    "SELECT * FROM change_feeds ORDER BY bucket_id",
     "SELECT count(name) FROM snapshots",
     "SELECT coalesce(sum(snapshot_bytes), 0) FROM bucket_usage",
     "SELECT count(*), count(lease) FROM mounts WHERE expires_millis > ?1",
@@ -64,6 +66,9 @@ fn no_statement_scans_an_unbounded_table() {
     let tables = Connection::open_in_memory().unwrap();
     schema::create_at(&tables, levels::LATEST).unwrap();
     schema::create_machine_tables(&tables).unwrap();
+    schema::create_imported_history(&tables).unwrap();
+    schema::create_webhook_tables(&tables).unwrap();
+    schema::create_change_tables(&tables).unwrap();
     tables.execute_batch(recovery::DIGEST_INDEX).unwrap();
     tables.execute_batch(index::TABLES).unwrap();
     let variants: [(&str, &[&str]); 2] =

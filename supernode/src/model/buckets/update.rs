@@ -31,13 +31,14 @@ use crate::model::clusters::{condition, policy, scan};
 use crate::model::error::ApplyError;
 use crate::model::fields::check_more_entries;
 use crate::model::snapshots::snapshot::View;
+use crate::model::webhooks;
 
 /// The provisional id of a bucket that has no row yet.
 const NEW_BUCKET: BucketId = BucketId::new(0);
 /// The longest delay, period or lifetime: 100 years.
 pub(crate) const SPAN_MILLIS_MAX: u64 = 36_500 * 86_400_000;
 const ERASURE_AFTER_MILLIS_DEFAULT: u64 = 3_600_000;
-/// The size limit of a bucket's lifecycle rules, CORS rules, tags and policy together.
+/// The size limit of a bucket's lifecycle, CORS and notification rules, tags and policy together.
 const RULES_BYTES_MAX: usize = 64 << 10;
 
 /// The validated changes to one bucket. A field that is `None` stays unchanged.
@@ -241,6 +242,11 @@ impl Update {
         new.settings.0 = before;
         edit(&mut new);
         check_settings(&before, &new.settings.0)?;
+        if !new.settings.0.records_changes && !new.rules.0.notifications.is_empty() {
+            let message = "the bucket's notification rules need its change feed";
+            let hint = "first remove the rules, with an empty PutBucketNotificationConfiguration";
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::BucketState, message).hint(hint).into());
+        }
         if new.rules.0.encoded_len() > RULES_BYTES_MAX {
             return Err(invalid(format!("the bucket's rules and tags exceed {RULES_BYTES_MAX} bytes")));
         }
@@ -284,7 +290,10 @@ impl Update {
         if let Some(new) = self.tier {
             tier_table::set_policy(tables, id, new.map(|policy| Policy { bucket: id, ..policy }))?;
         }
-        self.settings.map_or(Ok(()), |new| settings::store(tables, Configuration { bucket: id, ..new }))
+        let Some(new) = self.settings else { return Ok(()) };
+        let notifications = new.rules.0.notifications.clone();
+        settings::store(tables, Configuration { bucket: id, ..new })?;
+        webhooks::rules::subscribe(tables, id, &notifications)
     }
 }
 

@@ -354,6 +354,21 @@ pub(crate) fn create_machine_tables(connection: &Connection) -> rusqlite::Result
     connection.execute_batch(include_str!("machines.sql"))
 }
 
+/// Creates the tables of the change feeds. Needs [`levels::SAFEGUARDS`].
+pub(crate) fn create_change_tables(connection: &Connection) -> rusqlite::Result<()> {
+    connection.execute_batch(include_str!("changes.sql"))
+}
+
+/// Creates the tables of the webhooks. Needs [`levels::SAFEGUARDS`].
+pub(crate) fn create_webhook_tables(connection: &Connection) -> rusqlite::Result<()> {
+    connection.execute_batch(include_str!("webhooks.sql"))
+}
+
+/// Needs [`levels::SAFEGUARDS`].
+pub(crate) fn create_imported_history(connection: &Connection) -> rusqlite::Result<()> {
+    connection.execute_batch(include_str!("imported.sql"))
+}
+
 /// Creates the tables of the first feature level in a new database.
 pub(crate) fn create(connection: &Connection) -> rusqlite::Result<()> {
     connection

@@ -1,11 +1,15 @@
 //! The audit records of changes by S3 key. As in all audit records, the strings are replicated state.
 
+use std::collections::BTreeSet;
+
 use proto::audit::v1::{Record, Source};
 use proto::names_log::v1 as log;
-use proto::objects::path_of_key;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{Change, Outcome, PublicAccessBlock, PublicPath, VersioningState};
+use proto::objects::v1::{Change, Outcome, PublicAccessBlock, PublicPath, Retention, VersioningState};
+use proto::objects::{is_version_id, path_of_key};
 use proto::rights::Rights;
+use proto::webhooks::v1::Rule;
+use proto::webhooks::{RULES_MAX, name_in_arn};
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record::{add_caller, event, limit, store};
@@ -33,12 +37,11 @@ pub(super) fn record_expiry(at: ApplyContext<'_>, slot: &Slot, version: u64, wal
 fn describe(change: &Change) -> Option<Record> {
     let path = |key: &str| path_of_key(&change.bucket, key).map(|path| path.to_string()).unwrap_or_default();
     let of_key = |action, detail: String| {
-        let version = change.version.map(|id| format!(" version={id}")).unwrap_or_default();
+        let version = describe_version(change);
         let bypass = if change.bypass_governance { " bypass_governance" } else { "" };
         event(action, &path(&change.key), "", format!("{detail}{version}{bypass}").trim_start())
     };
     let of_bucket = |action, detail: &str| event(action, &format!("/{}", change.bucket), "", detail);
-    let mode = |compliance| if compliance { "compliance" } else { "governance" };
     let setting = match change.action.as_ref()? {
         Action::SetDigests(_) => return None,
         Action::Delete(_) => return Some(of_key("delete", String::new())),
@@ -46,11 +49,16 @@ fn describe(change: &Change) -> Option<Record> {
         Action::CopyFile(it) => return Some(event("copy", &it.from, &it.to, "")),
         Action::SetTags(_) => return Some(of_key("object.tags", String::new())),
         Action::SetLegalHold(on) => return Some(of_key("object.lock", format!("legal_hold={on}"))),
-        Action::SetRetention(it) => {
-            let until = it.retention.map(|it| format!("{} until_millis={}", mode(it.compliance), it.until_wall_millis));
-            return Some(of_key("object.lock", format!("retention={}", until.as_deref().unwrap_or("none"))));
+        Action::SetRetention(it) => return Some(of_key("object.lock", describe_retention(it.retention))),
+        Action::ImportMarker(_) => return Some(of_key("delete", "imported".to_owned())),
+        Action::CompleteImport(_) => return Some(of_key("upload", "imported".to_owned())),
+        Action::ImportAttributes(it) => {
+            let retention = describe_retention(it.retention);
+            return Some(of_key("object.lock", format!("imported {retention} legal_hold={}", it.legal_hold)));
         }
-        Action::CreateMultipart(_) => return Some(of_key("multipart.create", String::new())),
+        Action::CreateMultipart(_) | Action::ImportMultipart(_) => {
+            return Some(of_key("multipart.create", String::new()));
+        }
         Action::CompleteMultipart(it) => return Some(of_key("upload", format!("parts={}", it.parts.len()))),
         Action::AbortMultipart(_) => return Some(of_key("multipart.abort", String::new())),
         Action::CreateBucket(it) => {
@@ -71,6 +79,7 @@ fn describe(change: &Change) -> Option<Record> {
         Action::SetLifecycle(it) => format!("lifecycle_rules={}", it.rules.len()),
         Action::SetCors(it) => format!("cors_rules={}", it.rules.len()),
         Action::SetBucketTags(it) => format!("tags={}", it.tags.len()),
+        Action::SetNotifications(it) => describe_notifications(&it.rules),
         Action::SetPolicy(it) => describe_policy(&it.paths),
         Action::SetPublicAcl(on) => format!("acl={}", if *on { "public-read" } else { "private" }),
         Action::SetPublicAccessBlock(it) => {
@@ -81,6 +90,28 @@ fn describe(change: &Change) -> Option<Record> {
         }
     };
     Some(of_bucket("bucket.set", &setting))
+}
+
+fn describe_notifications(rules: &[Rule]) -> String {
+    let names: BTreeSet<_> = rules.iter().take(RULES_MAX).filter_map(|rule| name_in_arn(&rule.arn)).collect();
+    format!("notification_rules={} webhooks={}", rules.len(), Vec::from_iter(names).join(","))
+}
+
+fn describe_version(change: &Change) -> String {
+    match change.version {
+        Some(_) if is_version_id(&change.version_id) => format!(" version={}", change.version_id),
+        Some(number) => format!(" version={number}"),
+        None => String::new(),
+    }
+}
+
+const fn mode(compliance: bool) -> &'static str {
+    if compliance { "compliance" } else { "governance" }
+}
+
+fn describe_retention(retention: Option<Retention>) -> String {
+    let until = retention.map(|it| format!("{} until_millis={}", mode(it.compliance), it.until_wall_millis));
+    format!("retention={}", until.as_deref().unwrap_or("none"))
 }
 
 /// Names only the first paths, which bounds the size of the record.

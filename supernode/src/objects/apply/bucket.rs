@@ -6,6 +6,7 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Outcome;
 use proto::rights::Rights;
+use proto::webhooks::v1::Rule;
 
 use super::request::Request;
 use crate::buckets;
@@ -21,6 +22,7 @@ use crate::model::names::{history, subtree_totals};
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::{expire_trash, trash_item};
 use crate::model::versions::multipart;
+use crate::model::webhooks;
 use crate::model::write::author::Address;
 use crate::model::write::editor::Editor;
 
@@ -51,6 +53,20 @@ pub(super) fn configure(request: Request<'_>, edit: impl FnOnce(&mut Configurati
     update.edit_settings(at.tables, edit)?;
     update.write(at)?;
     Ok(Outcome::default())
+}
+
+pub(super) fn set_notifications(request: Request<'_>, rules: &[Rule]) -> Result<Outcome, ApplyError> {
+    let Request { at, caller, change, .. } = request;
+    let bucket = by_key::authorize_manage(at.tables, caller, &change.bucket)?.bucket;
+    if !rules.is_empty() {
+        // Events reveal every key (P9).
+        by_key::authorize(at.tables, caller.with_public(false), &by_key::bucket_path(&change.bucket)?, Rights::LIST)?;
+    }
+    webhooks::rules::check(at.tables, bucket.id, rules)?;
+    configure(request, |it| {
+        it.settings.0.records_changes |= !rules.is_empty();
+        it.rules.0.notifications = rules.to_vec();
+    })
 }
 
 /// Lets `edit` change the bucket's grants to everyone.

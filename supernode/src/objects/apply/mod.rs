@@ -51,8 +51,13 @@ fn run(request: Request<'_>) -> Result<Outcome, ApplyError> {
         Action::SetRetention(new) => attributes::set_retention(request, new.retention),
         Action::SetLegalHold(on) => attributes::set_legal_hold(request, *on),
         Action::SetDigests(digests) => attributes::set_digests(request, digests),
-        Action::CreateMultipart(description) => multipart::create(request, description),
-        Action::CompleteMultipart(complete) => multipart::complete(request, complete),
+        Action::CreateMultipart(new) | Action::ImportMultipart(new) => multipart::create(request, new),
+        Action::CompleteMultipart(complete) => multipart::complete(request, complete, None),
+        Action::CompleteImport(it) => {
+            multipart::complete(request, it.parts.as_ref().ok_or_else(missing)?, it.origin.as_ref())
+        }
+        Action::ImportMarker(origin) => delete::import_marker(request, origin),
+        Action::ImportAttributes(new) => attributes::import(request, new),
         Action::AbortMultipart(id) => multipart::abort(request, *id),
         Action::CreateBucket(new) => bucket::create(request, new.object_lock),
         Action::DeleteBucket(_) => bucket::delete(request),
@@ -63,6 +68,7 @@ fn run(request: Request<'_>) -> Result<Outcome, ApplyError> {
         Action::SetLifecycle(new) => bucket::configure(request, |it| it.rules.0.lifecycle.clone_from(&new.rules)),
         Action::SetCors(new) => bucket::configure(request, |it| it.rules.0.cors.clone_from(&new.rules)),
         Action::SetBucketTags(new) => bucket::configure(request, |it| it.rules.0.tags.clone_from(&new.tags)),
+        Action::SetNotifications(new) => bucket::set_notifications(request, &new.rules),
         Action::SetPolicy(new) => bucket::publish(request, |bucket| public::set_policy(request.at, bucket, new)),
         Action::SetPublicAcl(on) => bucket::publish(request, |bucket| public::set_acl(request.at, bucket, *on)),
         Action::SetPublicAccessBlock(new) => {

@@ -113,6 +113,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         machines: context.read_local(move |tables| Ok(enrollment::tables::status(tables, is_admin)?)).await?,
         answered_by: context.group.status().node_id.get(),
         tiers: facts.tiers.status(context),
+        webhooks: if is_admin { crate::webhooks::status::read(context).await? } else { Vec::new() },
         retired_clusters: facts.clusters.iter().filter(|one| one.retired).map(|one| one.name.clone()).collect(),
         group_conflicts: context.conflicts.current(),
         access: facts.access.map(

@@ -15,6 +15,7 @@ use proto::replication::v1 as replication;
 use proto::rights::Rights;
 use proto::tier::v1 as tier;
 use proto::trash::v1 as trash;
+use proto::webhooks::v1 as webhooks;
 
 use super::table::{Needs, PASSWORD, Table};
 use crate::machines::{invitation, new_key, upload_of};
@@ -99,6 +100,15 @@ async fn change_buckets(table: &mut Table) {
     table.row(message!(buckets::ConfigureBucketRequest { name: "data", config })).await;
     let policy = tier::change::Change::Policy(message!(tier::SetPolicy { bucket: "data", tier: String::new() }));
     table.row(message!(tier::ChangeTiersRequest { change: tier::Change { change: Some(policy) } })).await;
+    // No rule names this webhook, so nothing is sent.
+    let target = message!(webhooks::Target { url: "http://localhost/events", secret: "sixteen bytes or more" });
+    for action in [
+        webhooks::change::Action::Add(message!(webhooks::Add { target })),
+        webhooks::change::Action::Remove(webhooks::Remove::default()),
+    ] {
+        let change = message!(webhooks::Change { name: "hook", action });
+        table.row(message!(webhooks::ChangeWebhookRequest { change })).await;
+    }
     table.row(message!(access::DeleteBucketRequest { name: "data" })).await;
     for action in [
         buckets::change_snapshot_request::Action::Create(buckets::SnapshotLock::default()),
