@@ -142,6 +142,11 @@ impl<'a> Mounts<'a> {
         })
     }
 
+    /// The limit on the number of metadata entries, as of the last [registration](Mounts::register).
+    pub fn metadata_entries_max(self) -> usize {
+        if self.0.0.feature_level() >= levels::SAFEGUARDS { usize::MAX } else { proto::metadata::ENTRIES_MAX }
+    }
+
     /// Whether the supernodes accept `Target.seen`, as of the last [registration](Mounts::register).
     pub fn merges_metadata(self) -> bool {
         self.0.0.feature_level() >= levels::SAFEGUARDS

@@ -29,6 +29,8 @@ use crate::{anonymous_state, routes, s3};
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The size of a connection's read buffer, which also limits the size of a request's line and headers.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
+/// More metadata headers than this do not fit the buffer, so that their number alone never causes a bare 431.
+const S3_HEADERS_MAX: usize = 4096;
 /// How long the gateway reads and discards the rest of a refused request. Closing at once would reset the connection,
 /// and a client that is still sending would never see the status.
 const LINGER_MAX: Duration = Duration::from_secs(20);
@@ -132,8 +134,12 @@ async fn serve_connection(
             response
         })
     });
+    let mut builder = http1::Builder::new();
+    if protocol == Protocol::S3 {
+        builder.max_headers(S3_HEADERS_MAX);
+    }
     let mut connection = Box::pin(
-        http1::Builder::new()
+        builder
             .timer(TokioTimer::new())
             .header_read_timeout(gateway.config.limits.stall_timeout.get())
             .max_buf_size(BUFFER_BYTES_MAX)

@@ -23,6 +23,9 @@ use super::request_queue::{Overlap, REQUEST_BYTES_MAX, RequestQueue, StoredFile}
 use super::{Call, CallSpec, Router, decode};
 use crate::error::Error;
 
+/// The servers also limit the decoded size of a request, so a short metadata entry counts as this much.
+const METADATA_ENTRY_BYTES: usize = 64;
+
 /// The result of a batched request, with one result per item.
 type Outcomes<R> = Result<Vec<Result<R, Error>>, Error>;
 
@@ -30,6 +33,11 @@ type Outcomes<R> = Result<Vec<Result<R, Error>>, Error>;
 trait Item: Message + Sized + 'static {
     type Reply: Send;
     const OVERLAP: Overlap;
+
+    /// The item's share of a request.
+    fn request_bytes(&self) -> usize {
+        self.encoded_len()
+    }
 
     fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply>;
 
@@ -113,7 +121,7 @@ impl Router {
 
     async fn enqueue<I: Item>(self: &Arc<Self>, item: I) -> Result<I::Reply, Error> {
         let (waiter, outcome) = oneshot::channel();
-        if I::queue(self).add(item, waiter, I::OVERLAP) {
+        if I::queue(self).add_sized(item.request_bytes(), item, waiter, I::OVERLAP) {
             tokio::spawn(Arc::clone(self).send_queued::<I>());
         }
         outcome.await.unwrap_or(Err(Error::Interrupted))
@@ -155,6 +163,10 @@ impl Router {
 impl Item for names::FilePut {
     type Reply = StoredFile;
     const OVERLAP: Overlap = Overlap::WhenFull;
+
+    fn request_bytes(&self) -> usize {
+        self.encoded_len().max(self.metadata.len() * METADATA_ENTRY_BYTES)
+    }
 
     fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
         &router.queues.shared.files

@@ -104,9 +104,16 @@ type Waiter<R> = oneshot::Sender<Result<R, Error>>;
 /// A queue of items of type `Q`, each of which gets a reply of type `R`.
 pub(crate) struct RequestQueue<Q, R>(Mutex<QueueState<Q, R>>);
 
+struct Queued<Q, R> {
+    item: Q,
+    waiter: Waiter<R>,
+    /// The item's share of a request.
+    bytes: usize,
+}
+
 struct QueueState<Q, R> {
-    items: VecDeque<(Q, Waiter<R>)>,
-    /// The encoded length of all `items`.
+    items: VecDeque<Queued<Q, R>>,
+    /// The bytes of all `items`.
     bytes: usize,
     /// The number of tasks that send requests. They run until the queue is empty.
     senders: usize,
@@ -131,9 +138,14 @@ impl<Q, R> QueueState<Q, R> {
 impl<Q: Message, R> RequestQueue<Q, R> {
     /// Adds an item. Returns whether the caller must start another task that sends requests.
     pub(crate) fn add(&self, item: Q, waiter: Waiter<R>, overlap: Overlap) -> bool {
+        self.add_sized(item.encoded_len(), item, waiter, overlap)
+    }
+
+    /// Like [`RequestQueue::add`], for an item that takes `bytes` of a request.
+    pub(super) fn add_sized(&self, bytes: usize, item: Q, waiter: Waiter<R>, overlap: Overlap) -> bool {
         let mut waiting = self.0.lock();
-        waiting.bytes += item.encoded_len();
-        waiting.items.push_back((item, waiter));
+        waiting.bytes += bytes;
+        waiting.items.push_back(Queued { item, waiter, bytes });
         let needs_sender = waiting.senders < REQUESTS_MAX && waiting.may_send(waiting.senders, overlap);
         waiting.senders += usize::from(needs_sender);
         needs_sender
@@ -145,20 +157,19 @@ impl<Q: Message, R> RequestQueue<Q, R> {
         let mut waiting = self.0.lock();
         let (mut items, mut bytes) = (Vec::new(), 0);
         let may_send = waiting.may_send(waiting.senders - 1, overlap);
-        while may_send && let Some((item, _)) = waiting.items.front() {
-            let item_bytes = item.encoded_len();
+        while may_send && let Some(item_bytes) = waiting.items.front().map(|queued| queued.bytes) {
             bytes += item_bytes;
             if !items.is_empty() && (bytes > REQUEST_BYTES_MAX || items.len() == ITEMS_PER_REQUEST_MAX) {
                 break;
             }
             waiting.bytes -= item_bytes;
-            items.extend(waiting.items.pop_front().filter(|(_, waiter)| !waiter.is_closed()));
+            items.extend(waiting.items.pop_front().filter(|queued| !queued.waiter.is_closed()));
         }
         if items.is_empty() {
             waiting.senders -= 1;
             return None;
         }
-        Some(items.into_iter().unzip())
+        Some(items.into_iter().map(|queued| (queued.item, queued.waiter)).unzip())
     }
 }
 

@@ -20,6 +20,7 @@ use rusqlite::Connection;
 
 use crate::context::downgrade::downgrade;
 use crate::context::recalls::Recalls;
+use crate::core::metadata::Limits;
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::decode_refusal;
 use crate::model::clusters::cluster::{self, Cluster};
@@ -79,7 +80,9 @@ impl NamesGroup {
     pub(crate) fn admit_write(&self, write: &Write) -> Result<(), RpcError> {
         self.require_leader()?;
         let (level, features) = match write {
+            _ if write.origin().is_some() => (levels::SAFEGUARDS, "imports"),
             _ if write.seen_metadata().is_some() => (levels::SAFEGUARDS, "writes that merge metadata"),
+            _ if write.from_form || write.from_copy => (levels::SAFEGUARDS, "change feeds"),
             Write { mount: Some(mount), .. } if mount.in_place => (levels::SAFEGUARDS, "writes in place"),
             Write { mount: Some(mount), .. } if mount.target.iter().any(|target| target.expected.is_some()) => {
                 (levels::SAFEGUARDS, "delayed writes")
@@ -89,6 +92,10 @@ impl NamesGroup {
             _ => (levels::OBJECTS, "the S3 API, versions and server-side copies"),
         };
         if self.group.level() >= level { Ok(()) } else { Err(self.level_error(level, features)) }
+    }
+
+    pub(crate) fn metadata_limits(&self) -> Limits {
+        levels::metadata_limits(self.group.level())
     }
 
     /// Whether the group has the latest level of this build.

@@ -15,7 +15,7 @@ use proto::mounts::v1::SeenMetadata;
 use proto::names_log::v1 as log;
 use proto::objects::v1::{Attributes, Digests};
 
-use crate::core::metadata::Metadata;
+use crate::core::metadata::{Limits, Metadata};
 use crate::core::refusal::Refusal;
 
 /// The set-user-id and set-group-id bits.
@@ -139,7 +139,7 @@ fn to_map(entries: &[log::Metadata]) -> Entries {
 }
 
 fn to_log(entries: Entries) -> Result<Vec<log::Metadata>, Refusal> {
-    Metadata::new(entries).map(Metadata::into_log)
+    Metadata::new(entries, Limits::Size).map(Metadata::into_log)
 }
 
 #[cfg(test)]

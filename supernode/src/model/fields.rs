@@ -3,10 +3,12 @@
 use common::error::Kind;
 use common::ids::{ClusterId, IdempotencyKey, UserId};
 use common::path::RemotePath;
+use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use service::row::{self, sql};
 
+use crate::core::metadata::Limits;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::user;
@@ -14,6 +16,7 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::{Cluster, by_id};
 use crate::model::error::ApplyError;
+use crate::model::levels;
 use crate::model::names::subtree_totals::PATH_DEPTH_MAX;
 
 /// The user who made a command ([`user::caller`]), in the form that the permission check takes.
@@ -79,4 +82,8 @@ pub(crate) fn exists(path: &str) -> Refusal {
 /// The absolute form of `below`, which is relative to `bucket` and may be empty.
 pub(crate) fn path_in(bucket: &Bucket, below: &str) -> Result<RemotePath, Refusal> {
     parse_path(&if below.is_empty() { format!("/{}", bucket.name) } else { format!("/{}/{below}", bucket.name) })
+}
+
+pub(crate) fn metadata_limits(at: ApplyContext<'_>) -> rusqlite::Result<Limits> {
+    level_of_tables(at.tables).map(levels::metadata_limits)
 }

@@ -12,6 +12,8 @@
 
 use consensus::FeatureLevel;
 
+use crate::core::metadata::Limits;
+
 /// Small files are stored inline.
 pub(crate) const INLINE_FILES: FeatureLevel = FeatureLevel::new(2);
 /// Recent changes to file names are logged for the search index.
@@ -112,3 +114,7 @@ pub(crate) const SAFEGUARDS: FeatureLevel = FeatureLevel::new(20);
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = SAFEGUARDS;
+
+pub(crate) fn metadata_limits(level: FeatureLevel) -> Limits {
+    if level >= SAFEGUARDS { Limits::Size } else { Limits::CountAndSize }
+}

@@ -38,7 +38,7 @@ impl Filesystem {
             match (properties.xattr(name), mode) {
                 (Some(_), XattrMode::Create) => Err(Error::new(Errno::EXIST, "the file already has this attribute")),
                 (None, _) if mode == XattrMode::Replace || value.is_none() => Err(NO_ATTRIBUTE),
-                _ => properties.edit_xattr(name, value),
+                _ => properties.edit_xattr(name, value, self.client.mounts().metadata_entries_max()),
             }
         })
         .await

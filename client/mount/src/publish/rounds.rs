@@ -22,6 +22,8 @@ use crate::filesystem::{ChangeInFlight, Filesystem};
 use crate::state::State;
 use crate::state::node::{Body, NodeId};
 
+/// The supernodes also limit the decoded size of a request, so each metadata entry counts as this much more.
+const METADATA_ENTRY_BYTES: usize = 64;
 /// How long a change waits for others to join it.
 const ROUND_DELAY: Duration = Duration::from_millis(500);
 /// A closed file waits at least this long, because programs often rename it or set its attributes next.
@@ -233,7 +235,7 @@ impl Filesystem {
         changes: Vec<wire::Change>,
         on_refusal: impl Fn(Error) -> Result<(), String>,
     ) -> Result<(), String> {
-        for batch in batches(changes, Message::encoded_len) {
+        for batch in batches(changes, change_bytes) {
             let outcomes =
                 self.send_queued(batch).await.map_err(|error| format!("cannot send queued changes: {error}"))?;
             // A file is absent if its content was refused.
@@ -287,9 +289,18 @@ fn take_attributes(state: &mut State, id: NodeId) -> Option<wire::Change> {
         .then(|| wire::Change { time_nanos: node.properties.changed, action: Some(attribute_action(node, &edit)) })
 }
 
+fn change_bytes(change: &wire::Change) -> usize {
+    let entries = match &change.action {
+        Some(wire::change::Action::SetAttributes(edit)) => edit.set.len() + edit.remove.len(),
+        Some(wire::change::Action::MakeDirectory(new)) => new.metadata.len(),
+        _ => 0,
+    };
+    change.encoded_len() + entries * METADATA_ENTRY_BYTES
+}
+
 /// An upper bound on the size of the change that stores a small file.
 fn put_bytes_max(job: &Job) -> usize {
-    let metadata: usize = job.metadata.iter().map(|pair| pair.encoded_len() + 4).sum();
+    let metadata: usize = job.metadata.iter().map(|pair| pair.encoded_len() + METADATA_ENTRY_BYTES).sum();
     job.content.size as usize + metadata + job.target.encoded_len() + 100
 }
 

@@ -1,5 +1,7 @@
 //! Signature Version 4, in a header or in a presigned URL.
 
+use std::collections::BTreeSet;
+
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use time::format_description::BorrowedFormatItem;
@@ -83,7 +85,8 @@ fn build_signed_request(
     let names: Vec<&str> = fields.signed_headers.split(';').collect();
     let present = request.headers.keys().map(|name| name.as_str());
     let mut required = present.filter(|name| name.starts_with("x-amz-") && *name != PAYLOAD_HASH).chain(["host"]);
-    if let Some(name) = required.find(|name| !names.contains(name)) {
+    let signed: BTreeSet<&str> = names.iter().copied().collect();
+    if let Some(name) = required.find(|name| !signed.contains(name)) {
         return Err(Error::denied(format!("the header {name} is not signed")));
     }
     let mut signature = signature(fields.credential, fields.signature, Vec::new())?;

@@ -21,7 +21,7 @@ pub(crate) async fn handle(call: Call, request: wire::MakeDirectoryRequest) -> R
     let session = LoginSession::authenticate(&call).await?;
     context.require_leader()?;
     let path = convert::parse_path(&request.path)?;
-    let metadata = Metadata::new(request.metadata)?;
+    let metadata = Metadata::new(request.metadata, context.metadata_limits())?;
     let command = log::MakeDirectory {
         caller: Some(session.to_log_caller()),
         path: path.as_str().to_owned(),

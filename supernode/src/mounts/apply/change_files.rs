@@ -72,7 +72,7 @@ fn put(request: Request<'_>, put: &Put) -> Result<Applied, ApplyError> {
     let Request { at, command, time_nanos, .. } = request;
     let size_bytes = put.content.len() as u64;
     let new = NewFile {
-        entries: parse_metadata(&put.metadata)?,
+        entries: parse_metadata(request.at, &put.metadata)?,
         size_bytes,
         digest: put.digest.as_ref().try_into().map_err(|error| Refusal::invalid(ErrorCode::Digest, error))?,
         changed_nanos: time_nanos,

@@ -22,7 +22,7 @@ use crate::uploads::apply::mount_target;
 pub(super) fn make_directory(request: Request<'_>, new: &MakeDirectory) -> Result<Applied, ApplyError> {
     let Request { at, time_nanos, .. } = request;
     let target = request.author().authorize(Address::Place(new.place.as_ref()), Rights::WRITE)?;
-    let entries = parse_metadata(&new.metadata)?;
+    let entries = parse_metadata(request.at, &new.metadata)?;
     let PathLookup::Nothing { above, .. } = target.lookup()? else {
         return Err(exists(target.path.as_str()).into());
     };

@@ -28,7 +28,7 @@ pub(super) fn apply(request: Request<'_>, asked: &wire::Patch) -> Result<Applied
     let target =
         asked.target.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the patch has no target"))?;
     mount_target::validate(target)?;
-    let entries = parse_metadata(&asked.metadata)?;
+    let entries = parse_metadata(request.at, &asked.metadata)?;
     let number = target.inode.unwrap_or_default().number;
     let file = request.author().authorize(Address::File { place: target.place.as_ref(), number }, Rights::WRITE)?;
     let current = find_current(&file, number)?;

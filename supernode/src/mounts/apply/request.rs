@@ -7,9 +7,10 @@ use proto::names_log::v1 as log;
 
 use crate::core::metadata::Metadata;
 use crate::core::permission::Caller;
-use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record;
+use crate::model::error::ApplyError;
+use crate::model::fields::metadata_limits;
 use crate::model::write::author::Author;
 use crate::model::write::writer::Timing;
 
@@ -44,7 +45,10 @@ impl Applied {
     }
 }
 
-pub(super) fn parse_metadata<'a>(pairs: impl IntoIterator<Item = &'a Pair>) -> Result<Vec<log::Metadata>, Refusal> {
+pub(super) fn parse_metadata<'a>(
+    at: ApplyContext<'_>,
+    pairs: impl IntoIterator<Item = &'a Pair>,
+) -> Result<Vec<log::Metadata>, ApplyError> {
     let stored = pairs.into_iter().filter(|pair| pair.key != proto::metadata::LOST);
-    Metadata::new(stored.map(|pair| (pair.key.clone(), pair.value.clone()))).map(Metadata::into_log)
+    Ok(Metadata::new(stored.map(|pair| (pair.key.clone(), pair.value.clone())), metadata_limits(at)?)?.into_log())
 }

@@ -21,7 +21,7 @@ pub(super) fn set_target(Request { at, caller, .. }: Request<'_>, new: &SetTarge
     let write = metadata.write.as_mut().and_then(|write| write.mount.as_mut()).ok_or_else(|| Refusal::no_upload(id))?;
     new.target.iter().try_for_each(mount_target::validate)?;
     write.target.clone_from(&new.target);
-    metadata.entries = parse_metadata(&new.metadata)?;
+    metadata.entries = parse_metadata(at, &new.metadata)?;
     session::set_metadata(at.tables, id, metadata)?;
     Ok(Applied::default())
 }

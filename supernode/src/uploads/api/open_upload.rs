@@ -215,7 +215,7 @@ pub(super) fn build_open_command(
     // A client that preserves the metadata of a lost or patched file sends these keys back.
     request.metadata.remove(proto::metadata::LOST);
     request.metadata.remove(proto::metadata::PATCH_DIGEST);
-    let metadata = Metadata::new(request.metadata)?.into_log();
+    let metadata = Metadata::new(request.metadata, context.metadata_limits())?.into_log();
     let mut upload = log::OpenUpload {
         command_digest: Vec::new().into(),
         caller: Some(session.to_log_caller()),
