@@ -54,6 +54,9 @@ pub struct FileVersion {
     /// Whether the content is lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lost: bool,
+    /// The id that an imported version had in its source. S3 shows and accepts it in place of `version`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub imported_id: Option<String>,
 }
 
 /// The period in which object lock prevents the deletion of a version.
@@ -326,6 +329,7 @@ impl TryFrom<wire::Object> for FileVersion {
                 until: WallTime::from_millis(retention.until_wall_millis),
             }),
             legal_hold: attributes.legal_hold,
+            imported_id: attributes.imported_id().map(str::to_owned),
             lost: entry.metadata.contains_key(proto::metadata::LOST),
         })
     }

@@ -28,6 +28,7 @@ use tokio::sync::Semaphore;
 
 use super::file::{FileContent, FileReader};
 use super::locks::Lock;
+use super::report::Origin;
 use super::tree::Entry;
 
 /// The largest file that is buffered in memory for its upload. Larger files are streamed.
@@ -102,7 +103,7 @@ impl Installation {
         self.wait(self.client.make_directory(path, entry.metadata.clone())).map(drop)
     }
 
-    /// Writes a file with its S3 key, headers, tags and ETag (P13).
+    /// Writes a file with its S3 key, headers, tags and ETag (P13). An imported file also keeps its id and time.
     pub(super) fn write(&self, path: &RemotePath, entry: &Entry, content: &FileContent) -> Result<(), Failure> {
         // Pre-release builds did not reserve any metadata keys. If this build refuses an entry, prefix its key.
         let rename = |(key, value): (&String, &String)| {
@@ -110,9 +111,12 @@ impl Installation {
             (format!("{prefix}{key}"), value.clone())
         };
         let mut metadata: BTreeMap<String, String> = entry.metadata.iter().map(rename).collect();
-        let Attributes { digests, headers, tags, parts, .. } = entry.attributes.clone();
+        let Attributes { digests, headers, tags, parts, origin, .. } = entry.attributes.clone();
         let (bucket, key) = (path.bucket().unwrap_or_default(), key_of(path, entry));
-        let mut attributes = Attributes { headers, tags, ..Attributes::default() };
+        let may_import = entry.origin == Origin::Tree && key.len() <= KEY_BYTES_MAX;
+        let origin = origin.filter(|origin| may_import && !origin.source.is_empty());
+        let by_key = entry.rest.is_some() || origin.is_some();
+        let mut attributes = Attributes { headers, tags, origin, ..Attributes::default() };
         if parts > 0 && !content.has_patches() && key.len() <= KEY_BYTES_MAX {
             let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
             return self.write_parts(
@@ -125,7 +129,7 @@ impl Installation {
         attributes.digests = digests.filter(|_| parts == 0);
         let (is_plain, attributes) = (attributes == Attributes::default(), Some(attributes));
         let mut path = path.clone();
-        if entry.rest.is_some() {
+        if by_key {
             path = path_of_key(bucket, &key)?;
             metadata.extend([Write { key, attributes, ..Write::default() }.to_metadata()]);
         } else if !is_plain {

@@ -3,14 +3,18 @@
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{BucketRules, Change, GetBucketSettingsReply, GetBucketSettingsRequest, Outcome};
-use proto::objects::{NULL_VERSION, PARTS_MAX};
+use proto::objects::v1::{
+    BucketRules, Change, GetBucketSettingsReply, GetBucketSettingsRequest, GetObjectRequest, Outcome,
+};
+use proto::objects::{NULL_VERSION, PARTS_MAX, UNKNOWN_VERSION, is_version_id};
 
 use super::address::Address;
 use super::early_headers::EarlyHeaders;
 use super::error::{Code, Error, Result};
 use crate::auth::Caller;
 
+/// The ids of S3 and MinIO are longer than this.
+const PLAUSIBLE_ID_BYTES_MIN: usize = 16;
 const SSE_S3: &str =
     "SSE-S3 until an administrator turns on encryption at rest on all servers; see docs/operate/encryption.md";
 
@@ -45,6 +49,21 @@ impl Call {
     /// The version that the request names.
     pub(super) fn version(&self) -> Result<Option<u64>> {
         self.address.parameter("versionId").map(parse_version).transpose()
+    }
+
+    fn version_id(&self) -> String {
+        self.address.parameter("versionId").unwrap_or_default().to_owned()
+    }
+
+    /// Builds a lookup of the request's bucket, key and version.
+    pub(super) fn build_lookup(&self) -> Result<GetObjectRequest> {
+        Ok(GetObjectRequest {
+            bucket: self.bucket(),
+            key: self.key(),
+            version: self.version()?,
+            version_id: self.version_id(),
+            ..GetObjectRequest::default()
+        })
     }
 
     /// The multipart upload that the request names.
@@ -83,6 +102,7 @@ impl Call {
             bucket: self.bucket(),
             key: self.key(),
             version: self.version()?,
+            version_id: self.version_id(),
             bypass_governance: self.is_true("x-amz-bypass-governance-retention"),
             condition: None,
             action: Some(action),
@@ -103,15 +123,23 @@ impl Call {
     }
 }
 
+/// The version that `text` names unless it is an imported id, which only the supernodes can tell.
 pub(super) fn parse_version(text: &str) -> Result<u64> {
     match text {
         "null" => Ok(NULL_VERSION),
-        _ => text.parse().ok().filter(|id| *id != NULL_VERSION).ok_or_else(|| Error::argument("invalid version id")),
+        _ if is_version_id(text) => Ok(text.parse().ok().filter(|id| *id != NULL_VERSION).unwrap_or(UNKNOWN_VERSION)),
+        _ => Err(invalid_version_id()),
     }
 }
 
-pub(super) fn version_id(id: u64, versioned: bool) -> String {
-    if versioned { id.to_string() } else { "null".to_owned() }
+/// Checks an id that no version has: S3 tells a malformed id from that of a deleted version.
+pub(super) fn check_missing_id(text: &str) -> Result<()> {
+    let is_short = (1..PLAUSIBLE_ID_BYTES_MIN).contains(&text.len());
+    if is_short && parse_version(text)? == UNKNOWN_VERSION { Err(invalid_version_id()) } else { Ok(()) }
+}
+
+fn invalid_version_id() -> Error {
+    Error::argument("invalid version id")
 }
 
 pub(super) fn parse_part_number(text: &str) -> Result<u32> {

@@ -20,7 +20,7 @@ use proto::objects::v1::{GetObjectRequest, Pair};
 use super::address::{Address, encode, encode_path};
 use super::auth::{ChunkSeed, Signature, SignedRequest};
 use super::body::chunked::Decoder;
-use super::bucket::{self, lifecycle, settings};
+use super::bucket::{self, lifecycle, notification, settings};
 use super::error::Result;
 use super::object::{copy, delete, lock, metadata_text, range, tags};
 use super::operations::Operation;
@@ -234,6 +234,13 @@ const CORS: &str = "<CORSConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-
     <AllowedHeader>x-*</AllowedHeader><AllowedMethod>GET</AllowedMethod><AllowedMethod>PUT</AllowedMethod>\
     <AllowedOrigin>*</AllowedOrigin><ExposeHeader>ETag</ExposeHeader><ID>a</ID><MaxAgeSeconds>60</MaxAgeSeconds>\
     </CORSRule></CORSConfiguration>";
+const NOTIFICATION: &str = "<NotificationConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
+    <TopicConfiguration><Id>a</Id><Topic>arn:aws:sns:::t</Topic><Event>s3:ObjectRemoved:*</Event></TopicConfiguration>\
+    <QueueConfiguration><Id>b</Id><Queue>arn:minio:sqs::_:webhook</Queue><Event>s3:ObjectCreated:Put</Event>\
+    <Event>s3:ObjectCreated:Copy</Event><Filter><S3Key><FilterRule><Name>prefix</Name><Value></Value></FilterRule>\
+    <FilterRule><Name>suffix</Name><Value>&amp;é</Value></FilterRule></S3Key></Filter></QueueConfiguration>\
+    <CloudFunctionConfiguration><Id>c</Id><CloudFunction>arn:aws:lambda:::function:f</CloudFunction>\
+    <Event>s3:ObjectTagging:*</Event></CloudFunctionConfiguration></NotificationConfiguration>";
 const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
     <Days>7</Days><Mode>COMPLIANCE</Mode></DefaultRetention></Rule></ObjectLockConfiguration>";
 const BLOCK: &str = "<PublicAccessBlockConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
@@ -275,6 +282,7 @@ fn xml_documents_are_refused_or_round_trip() {
         document("tagging", TAGGING, read_tags, |it| tags::to_xml(it)),
         document("lifecycle", LIFECYCLE, lifecycle::from_xml, |it| lifecycle::to_xml(it)),
         document("CORS", CORS, cors::from_xml, |it| cors::to_xml(it)),
+        document("notification", NOTIFICATION, notification::from_xml, |it| notification::to_xml(it)),
         document("object lock", LOCK, lock::from_xml, lock::to_xml),
         document("public access block", BLOCK, block::from_xml, |it| block::to_xml(*it)),
         request("deletion", delete::DELETE, deletion),
@@ -318,12 +326,15 @@ fn read_range(bytes: &[u8]) -> Option<()> {
 
 #[test]
 fn headers_are_refused_or_round_trip() {
-    let source = GetObjectRequest { bucket: "b".into(), key: "d/é ?".into(), version: Some(7), ..Default::default() };
+    let source = GetObjectRequest {
+        bucket: "b".into(),
+        key: "d/é ?".into(),
+        version: Some(7),
+        version_id: "7".into(),
+        ..Default::default()
+    };
     let write_source = |it: &GetObjectRequest| {
-        let version = match it.version {
-            Some(proto::objects::NULL_VERSION) => "?versionId=null".to_owned(),
-            other => other.map(|id| format!("?versionId={id}")).unwrap_or_default(),
-        };
+        let version = it.version.map(|_| format!("?versionId={}", encode(&it.version_id))).unwrap_or_default();
         format!("/{}/{}{version}", encode(&it.bucket), encode_path(&it.key)).into_bytes()
     };
     let write_tags = |tags: &Vec<Pair>| {

@@ -4,11 +4,11 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use proto::names::v1::Entry;
-use proto::objects::PAGE_ITEMS_MAX;
 use proto::objects::v1::{self as wire, ListObjectsReply, ListObjectsRequest};
+use proto::objects::{PAGE_ITEMS_MAX, version_id};
 
 use super::address::{Address, encode_path};
-use super::call::{Call, parse_version, version_id};
+use super::call::{Call, parse_version};
 use super::error::{Error, Result};
 use super::object::{STORAGE_CLASS, etag};
 use super::xml::write::Writer;
@@ -39,15 +39,17 @@ impl<'a> Options<'a> {
         })
     }
 
-    async fn page(&self, call: &Call, after_key: &str, versions: Option<Option<u64>>) -> Result<ListObjectsReply> {
+    /// With an `id_marker`, which may be empty, the page has all versions.
+    async fn page(&self, call: &Call, after_key: &str, id_marker: Option<&str>) -> Result<ListObjectsReply> {
         let request = ListObjectsRequest {
             bucket: call.bucket(),
             prefix: self.prefix.to_owned(),
             delimiter: self.delimiter.unwrap_or_default().to_owned(),
             after_key: after_key.to_owned(),
-            after_version: versions.flatten(),
+            after_version: id_marker.filter(|id| !id.is_empty()).map(parse_version).transpose()?,
+            after_version_id: id_marker.unwrap_or_default().to_owned(),
             limit: self.limit,
-            versions: versions.is_some(),
+            versions: id_marker.is_some(),
             path: String::new(),
         };
         Ok(call.caller.objects().list(request).await?)
@@ -99,7 +101,7 @@ impl<'a> Options<'a> {
         if has_content {
             xml.text("Size", entry.size).text("StorageClass", STORAGE_CLASS);
         }
-        xml.optional("VersionId", is_version.then(|| version_id(entry.version, attributes.versioned))).close();
+        xml.optional("VersionId", is_version.then(|| version_id(entry.version, Some(&attributes)))).close();
     }
 }
 
@@ -109,6 +111,7 @@ fn show_as_different(entry: &mut Entry, attributes: &mut wire::Attributes) {
     entry.size += 1;
     entry.modified_wall_millis = 0;
     attributes.parts = 0;
+    attributes.origin = None;
     attributes.digests = Some(wire::Digests { md5: vec![0; 16].into(), checksum: None });
 }
 
@@ -170,8 +173,8 @@ pub(super) async fn versions(call: &Call) -> Result<Response> {
     let options = Options::parse(&call.address, "max-keys")?;
     let marker = call.address.unique_parameter("key-marker")?.unwrap_or_default();
     let id_marker = call.address.unique_parameter("version-id-marker")?.unwrap_or_default();
-    let after = (!id_marker.is_empty()).then(|| parse_version(id_marker)).transpose()?;
-    let page = options.page(call, marker, Some(after)).await?;
+    let page = options.page(call, marker, Some(id_marker)).await?;
+    let next_id = next_id_marker(&page);
     let (delete_markers, versions): (Vec<_>, Vec<_>) = page.objects.into_iter().partition(|it| it.delete_marker);
     let mut xml = Writer::new("ListVersionsResult");
     options.write_prefixes(&mut xml, &page.common_prefixes);
@@ -180,10 +183,17 @@ pub(super) async fn versions(call: &Call) -> Result<Response> {
     xml.text("IsTruncated", page.truncated).text("KeyMarker", options.encode(marker));
     xml.text("MaxKeys", options.max).text("Name", call.bucket());
     xml.optional("NextKeyMarker", page.truncated.then(|| options.encode(&page.next_key)));
-    xml.optional("NextVersionIdMarker", page.next_version.filter(|_| page.truncated));
+    xml.optional("NextVersionIdMarker", next_id);
     xml.text("Prefix", options.encode(options.prefix)).text("VersionIdMarker", id_marker);
     versions.into_iter().for_each(|object| options.write_object(&mut xml, object, Detail::Version));
     Ok(xml.into_response())
+}
+
+/// A null version that was written here is named by its number, which keeps its place if it is replaced or deleted.
+fn next_id_marker(page: &ListObjectsReply) -> Option<String> {
+    let number = page.next_version.filter(|_| page.truncated)?;
+    let imported = page.objects.last().and_then(|last| last.attributes.as_ref()).filter(|it| it.origin.is_some());
+    Some(if imported.is_some() { version_id(number, imported) } else { number.to_string() })
 }
 
 pub(super) async fn multipart_uploads(call: &Call) -> Result<Response> {

@@ -8,13 +8,12 @@ use common::error::Kind;
 use common::time::ClusterTime;
 use prost::Message;
 use proto::error::ErrorCode;
-use proto::objects::v1::{Attributes, BucketSettings, DefaultRetention, Retention, VersioningState};
+use proto::objects::v1::{Attributes, BucketSettings, DefaultRetention, Origin, Retention, VersioningState};
+use proto::objects::{ATTRIBUTES_BYTES_MAX, etag};
 
 use crate::core::refusal::Refusal;
 
 pub(crate) const DAY_MILLIS: u64 = 24 * 3600 * 1000;
-/// The size limit of one version's encoded attributes.
-const ATTRIBUTES_BYTES_MAX: usize = 16 << 10;
 
 /// The time of a command, as replicated time and as wall-clock time.
 #[derive(Clone, Copy, Debug)]
@@ -40,16 +39,26 @@ pub(crate) fn prepare_for_new_version(
     if asked.retention.is_some() || asked.legal_hold {
         require_object_lock(settings)?;
     }
-    let default = settings.object_lock.and_then(|lock| lock.default_retention);
+    let default = settings.object_lock.and_then(|lock| lock.default_retention).filter(|_| asked.origin.is_none());
     let retention = asked.retention.or(default.map(|default| retention_from(default, at.wall_millis)));
     Ok(Attributes {
         retention: retention.map(|retention| in_cluster_time(retention, at)),
-        versioned: settings.versioning() == VersioningState::Enabled,
+        versioned: match &asked.origin {
+            Some(origin) => !origin.version_id.is_empty(),
+            None => settings.versioning() == VersioningState::Enabled,
+        },
         parts: 0,
         extents: 0,
         patch_digest: Default::default(),
         ..asked
     })
+}
+
+/// A copy is a version of its own. Of the origin of `source`, it keeps only an ETag that the digests do not give.
+pub(crate) fn origin_of_copy(source: &Attributes) -> Option<Box<Origin>> {
+    let imported = source.origin.as_ref().map(|origin| &origin.etag).filter(|etag| !etag.is_empty())?;
+    let derived = etag(Some(&Attributes { origin: None, ..source.clone() }), &[]);
+    (*imported != derived).then(|| Box::new(Origin { etag: imported.clone(), ..Origin::default() }))
 }
 
 fn retention_from(DefaultRetention { compliance, days, years }: DefaultRetention, wall_millis: u64) -> Retention {

@@ -60,6 +60,8 @@ pub(crate) const TIER_VERIFY: Counter = Counter("tier_verify");
 pub(crate) const TIER_ADDED: Counter = Counter("tier_added_millis");
 /// Sequence numbers of the rows of the version history.
 pub(crate) const HISTORY: Counter = Counter("history");
+/// 1 once the table of this name exists.
+pub(crate) const IMPORTED_HISTORY: Counter = Counter("imported_history");
 pub(crate) const SNAPSHOT: Counter = Counter("snapshot");
 pub(crate) const DELEGATION: Counter = Counter("delegation");
 

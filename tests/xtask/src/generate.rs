@@ -82,7 +82,12 @@ fn compile(root: &Path) -> Result<BTreeMap<String, String>> {
     let shapes = shapes::generate_request_shapes(&descriptors)?;
     let services = services::take_unary_services(&mut descriptors);
     let out = tempfile::tempdir().context("make a temporary folder")?;
-    tonic_prost_build::configure().bytes(".").out_dir(out.path()).compile_fds(descriptors)?;
+    tonic_prost_build::configure()
+        .bytes(".")
+        // Few versions have an origin, but many values contain attributes.
+        .boxed(".dbfs.objects.v1.Attributes.origin")
+        .out_dir(out.path())
+        .compile_fds(descriptors)?;
     let mut code = read(out.path())?;
     for (package, service) in services {
         code.entry(format!("{package}.rs")).or_default().push_str(&service);

@@ -131,6 +131,7 @@ fn row(console: &Console, version: &FileVersion, now: WallTime) -> Vec<String> {
         (false, false) => ("earlier", version.size.to_string()),
     };
     let (locked, lost) = (if version.is_locked(now) { ",locked" } else { "" }, if version.lost { ",lost" } else { "" });
+    let imported = version.imported_id.as_ref().map(|id| format!(",imported={id}")).unwrap_or_default();
     // A directory marker is shown as its directory.
     let directory = version.path.parent().filter(|_| split_key(&version.key).1.is_empty() && version.size.get() == 0);
     vec![
@@ -138,7 +139,7 @@ fn row(console: &Console, version: &FileVersion, now: WallTime) -> Vec<String> {
         size,
         human::date(version.modified),
         if version.owner.is_empty() { "-".to_owned() } else { console.name_out(&version.owner) },
-        format!("{state}{locked}{lost}"),
+        format!("{state}{locked}{lost}{imported}"),
         console.name_out(&directory.map_or_else(|| version.path.to_string(), |path| format!("{path}/"))),
     ]
 }

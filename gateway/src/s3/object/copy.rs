@@ -11,11 +11,12 @@ use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, CopyObject, Description, GetObjectRequest, Pair, VersioningState};
 use tokio::sync::Semaphore;
 
-use super::{ObjectInfo, StoredObject, conditions, description, get, set_header, store_object};
+use super::{ObjectInfo, StoredObject, WriteMode, conditions, description, get, set_header, store_object};
 use crate::s3::address::{decode, parse_query};
 use crate::s3::body::{ExpectedDigests, Payload, checksum};
 use crate::s3::call::{Call, parse_version};
 use crate::s3::error::{Code, Error, Result};
+use crate::s3::operations::Operation;
 use crate::s3::xml::write::Writer;
 
 const WINDOW_BYTES: u64 = 4 << 20;
@@ -99,15 +100,16 @@ pub(in crate::s3) fn parse_source(text: &str) -> Result<GetObjectRequest> {
     let path = decode(path)?;
     let names = path.strip_prefix('/').unwrap_or(&path).split_once('/').filter(|(_, key)| !key.is_empty());
     let (bucket, key) = names.ok_or_else(|| Error::argument("x-amz-copy-source must be BUCKET/KEY"))?;
-    let version = parse_query(query)?.into_iter().find(|(name, _)| name == "versionId");
-    let version = version.map(|(_, id)| parse_version(&id)).transpose()?;
-    Ok(GetObjectRequest { bucket: bucket.to_owned(), key: key.to_owned(), version, ..Default::default() })
+    let id = parse_query(query)?.into_iter().find(|(name, _)| name == "versionId").map(|(_, id)| id);
+    let version = id.as_deref().map(parse_version).transpose()?;
+    let version_id = id.unwrap_or_default();
+    Ok(GetObjectRequest { bucket: bucket.to_owned(), key: key.to_owned(), version, version_id, ..Default::default() })
 }
 
 pub(in crate::s3) async fn copy(call: &Call, streams: &Semaphore) -> Result<Response> {
     let (description, settings) = description::from_request(call).await?;
     CopySource::with_current(call, |source| {
-        copy_version(call, streams, source, description.clone(), settings.versioning())
+        copy_version(call, streams, source, description.clone(), WriteMode::new(&settings, Operation::CopyObject))
     })
     .await
 }
@@ -117,7 +119,7 @@ async fn copy_version(
     streams: &Semaphore,
     source: CopySource,
     mut description: Description,
-    versioning: VersioningState,
+    mode: WriteMode,
 ) -> Result<Response> {
     inherit(call, &source, &mut description)?;
     let ObjectInfo { entry, attributes, .. } = &source.found;
@@ -138,10 +140,10 @@ async fn copy_version(
         let stored = StoredObject { digests: attributes.digests.clone().unwrap_or_default(), version_id, encrypted };
         (stored, source.found.etag(), attributes.parts, outcome.modified_wall_millis)
     } else {
-        source.announce(call, encrypted, versioning == VersioningState::Enabled);
+        source.announce(call, encrypted, mode.versioning == VersioningState::Enabled);
         let _permit = streams.acquire().await.map_err(Error::internal)?;
         let payload = source.read(call, 0..entry.size).await?;
-        let stored = store_object(call, description, versioning, payload, ExpectedDigests::compute_only(algorithm));
+        let stored = store_object(call, description, mode, payload, ExpectedDigests::compute_only(algorithm));
         let stored = stored.await?;
         let etag = stored.etag();
         (stored, etag, 0, call.caller.exchange.gateway.seams.clock.wall().as_millis())

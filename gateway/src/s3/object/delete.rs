@@ -7,7 +7,7 @@ use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, GetObjectRequest, Outcome, Unit};
 
 use super::{ObjectInfo, conditions, version_header};
-use crate::s3::call::{Call, parse_version, version_id};
+use crate::s3::call::{Call, check_missing_id, parse_version};
 use crate::s3::error::{Code, Error, Result};
 use crate::s3::xml::read::{Element, Kind, Schema};
 use crate::s3::xml::write::Writer;
@@ -52,9 +52,8 @@ pub(in crate::s3) async fn one(call: &Call) -> Result<Response> {
     };
     let change = with_condition(call, call.build_change(Action::Delete(Unit {}))?, &required).await?;
     let by_version = change.version.is_some();
-    let outcome = tolerate_missing(call.caller.objects().change(change).await)?;
-    let version_id = (outcome.delete_marker || by_version && outcome.version != 0)
-        .then(|| version_id(outcome.version, outcome.versioned));
+    let outcome = tolerate_missing(call.caller.objects().change(change).await, call.address.parameter("versionId"))?;
+    let version_id = (outcome.delete_marker || by_version && outcome.version != 0).then(|| outcome.version_id());
     let marker = outcome.delete_marker.then_some([("x-amz-delete-marker", "true")]);
     Ok((StatusCode::NO_CONTENT, marker, version_header(version_id), ()).into_response())
 }
@@ -75,15 +74,14 @@ pub(in crate::s3) async fn many(call: &Call, body: &[u8]) -> Result<Response> {
     let (mut xml, mut errors) = (Writer::new("DeleteResult"), Vec::new());
     for (object, prepared) in objects.into_iter().zip(prepared) {
         let (key, asked_id) = (object.text("Key"), object.text("VersionId"));
-        match prepared
-            .and_then(|()| outcomes.next().map_or_else(|| Err(Error::internal("no outcome")), tolerate_missing))
-        {
+        let outcome = prepared.and_then(|()| outcomes.next().ok_or_else(|| Error::internal("no outcome")));
+        match outcome.and_then(|outcome| tolerate_missing(outcome, asked_id)) {
             Ok(_) if is_quiet => {}
             Ok(outcome) => {
                 xml.open("Deleted");
                 if outcome.delete_marker {
                     xml.text("DeleteMarker", true);
-                    xml.text("DeleteMarkerVersionId", version_id(outcome.version, outcome.versioned));
+                    xml.text("DeleteMarkerVersionId", outcome.version_id());
                 }
                 xml.optional("Key", key).optional("VersionId", asked_id).close();
             }
@@ -103,7 +101,8 @@ async fn prepare(call: &Call, object: &Element) -> Result<Change> {
         return Err(Error::new(Code::KeyTooLongError, "the key is too long"));
     }
     let version = object.text("VersionId").filter(|id| !id.is_empty()).map(parse_version).transpose()?;
-    let change = Change { key: key.to_owned(), version, ..call.build_change(Action::Delete(Unit {}))? };
+    let version_id = object.text("VersionId").unwrap_or_default().to_owned();
+    let change = Change { key: key.to_owned(), version, version_id, ..call.build_change(Action::Delete(Unit {}))? };
     let required = DeleteCondition {
         etag: object.text("ETag").map(str::to_owned),
         size: object.number("Size"),
@@ -121,6 +120,7 @@ async fn with_condition(call: &Call, mut change: Change, required: &DeleteCondit
         bucket: call.bucket(),
         key: change.key.clone(),
         version: change.version,
+        version_id: change.version_id.clone(),
         ..Default::default()
     };
     let found = match ObjectInfo::get(call, request).await {
@@ -142,6 +142,7 @@ async fn with_condition(call: &Call, mut change: Change, required: &DeleteCondit
     if let Some((header, _)) = checks.into_iter().find(|(_, holds)| !holds) {
         return Err(Error::precondition(header));
     }
+    change.version_id.clear();
     match change.version {
         // S3's `null` version may be replaced meanwhile, so use the DBFS id of the checked version.
         Some(_) => change.version = Some(found.entry.version),
@@ -151,9 +152,10 @@ async fn with_condition(call: &Call, mut change: Change, required: &DeleteCondit
 }
 
 /// An object that another request has just deleted counts as deleted.
-fn tolerate_missing(outcome: std::result::Result<Outcome, client::Error>) -> Result<Outcome> {
+fn tolerate_missing(outcome: std::result::Result<Outcome, client::Error>, asked_id: Option<&str>) -> Result<Outcome> {
     match outcome.map_err(Error::from) {
         Err(error) if error.code == Code::NoSuchKey => Ok(Outcome::default()),
+        Ok(outcome) if outcome.version == 0 => check_missing_id(asked_id.unwrap_or_default()).map(|()| outcome),
         outcome => outcome,
     }
 }

@@ -21,12 +21,8 @@ pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response>
     // HTTP says to ignore a Range header that is invalid.
     let asked = call.header("range").and_then(range::parse);
     let first = if let Some(ByteRange::Between(first, _) | ByteRange::From(first)) = asked { first } else { 0 };
-    let (bucket, key, version) = (call.bucket(), call.key(), call.version()?);
-    let found = ObjectInfo::get(
-        call,
-        GetObjectRequest { bucket, key, version, read_offset: with_body.then_some(first), ..Default::default() },
-    );
-    let mut found = found.await?;
+    let request = GetObjectRequest { read_offset: with_body.then_some(first), ..call.build_lookup()? };
+    let mut found = ObjectInfo::get(call, request).await?;
     let mut headers = headers_of(call, &found)?;
     if !conditions::check_read(call, &found)? {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());

@@ -16,12 +16,13 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use client::download::FIRST_WINDOW_BYTES;
 use proto::names::v1::{Entry, ResolveReply};
 use proto::objects::v1::{self as wire, Attributes, BucketSettings, Checksum, VersioningState};
+use proto::objects::version_id;
 
 pub(super) use copy::{CopySource, copy};
 pub(super) use get::get;
-pub(super) use put::{Content, StoredObject, put, store, store_object};
+pub(super) use put::{Content, StoredObject, WriteMode, put, store, store_object};
 
-use super::call::{Call, version_id};
+use super::call::{Call, check_missing_id};
 use super::error::{Code, Error, Result};
 
 /// The only storage class.
@@ -39,9 +40,7 @@ pub(super) struct ObjectInfo {
 impl Call {
     /// The version that the request names, or the current one.
     pub(super) async fn object(&self) -> Result<ObjectInfo> {
-        let (bucket, key) = (self.bucket(), self.key());
-        ObjectInfo::get(self, wire::GetObjectRequest { bucket, key, version: self.version()?, ..Default::default() })
-            .await
+        ObjectInfo::get(self, self.build_lookup()?).await
     }
 }
 
@@ -49,15 +48,19 @@ impl ObjectInfo {
     pub(super) async fn get(call: &Call, request: wire::GetObjectRequest) -> Result<Self> {
         let by_version = request.version.is_some();
         let missing = if by_version { Code::NoSuchVersion } else { Code::NoSuchKey };
+        let malformed = check_missing_id(&request.version_id).err();
         let reply =
             call.caller.objects().get(wire::GetObjectRequest { patch_bytes_max: FIRST_WINDOW_BYTES, ..request }).await;
-        let reply = reply.map_err(|error| Error::from(error).recode(Code::NoSuchKey, missing))?;
+        let reply = reply.map_err(|error| {
+            let error = Error::from(error).recode(Code::NoSuchKey, missing);
+            malformed.filter(|_| error.code == missing).unwrap_or(error)
+        })?;
         let object = reply.object.unwrap_or_default();
         let (entry, attributes) = (object.entry.unwrap_or_default(), object.attributes.unwrap_or_default());
         if object.delete_marker {
             let code = if by_version { Code::MethodNotAllowed } else { Code::NoSuchKey };
             let mut error = Error::new(code, "the version is a delete marker");
-            error.delete_marker = Some(version_id(entry.version, attributes.versioned));
+            error.delete_marker = Some(version_id(entry.version, Some(&attributes)));
             return Err(error);
         }
         Ok(Self { entry, attributes, settings: reply.settings.unwrap_or_default(), content: reply.content })
@@ -74,20 +77,13 @@ impl ObjectInfo {
     /// `None` in a bucket that has never had versioning.
     pub(super) fn version_id(&self) -> Option<String> {
         let has_versions = self.settings.versioning() != VersioningState::Off;
-        has_versions.then(|| version_id(self.entry.version, self.attributes.versioned))
+        has_versions.then(|| version_id(self.entry.version, Some(&self.attributes)))
     }
 }
 
-/// The ETag without quotes. A file without an MD5 gets an ETag in multipart format, so that clients do not compare the
-/// ETag with the MD5 of the content.
+/// The ETag without quotes.
 pub(super) fn etag(entry: &Entry, attributes: &Attributes) -> String {
-    match attributes.digests.as_ref().map(|digests| &digests.md5).filter(|md5| !md5.is_empty()) {
-        Some(md5) if attributes.parts == 0 => hex::encode(md5),
-        Some(md5) => format!("{}-{}", hex::encode(md5), attributes.parts),
-        None if entry.patch_digest.is_empty() => format!("{:.32}-1", hex::encode(&entry.digest)),
-        // A fold changes the digest of a version, but must not change its ETag.
-        None => format!("{:.32}-1", hex::encode(&entry.patch_digest)),
-    }
+    proto::objects::etag(Some(attributes), &entry.digest)
 }
 
 pub(super) fn version_header(id: Option<String>) -> Option<[(&'static str, String); 1]> {

@@ -81,7 +81,7 @@ fn parse_body(body: &[u8], count_max: usize) -> Result<Tags> {
 
 async fn set_for_object(call: &Call, tags: Tags, status: StatusCode) -> Result<Response> {
     let outcome = call.apply_change(Action::SetTags(tags)).await?;
-    Ok((status, version_header(outcome.versioned.then(|| outcome.version.to_string())), ()).into_response())
+    Ok((status, version_header(outcome.versioned.then(|| outcome.version_id())), ()).into_response())
 }
 
 pub(in crate::s3) async fn get_for_object(call: &Call) -> Result<Response> {

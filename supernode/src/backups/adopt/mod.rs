@@ -107,7 +107,7 @@ impl<'a> Adopter<'a> {
             None => self.lost_and_found(found.id, origin, is_whole)?,
         };
         let editor = self.admit(bucket, origin, Leases::Exempt)?;
-        let row = insert(&editor, found, metadata(&editor, decode_metadata(origin)))?;
+        let row = insert(&editor, found, metadata(&editor, decode_metadata(origin))?)?;
         link(&editor, &slot, &row, is_whole && fold::is_outdated(self.at.tables, found)?)
     }
 
@@ -157,8 +157,8 @@ impl<'a> Adopter<'a> {
         for extent in extents::all(tables, id)? {
             chosen.insert(extent.number, version::referenced(tables, extent.blob)?);
         }
-        let row = assemble(&editor, &upload, &chosen, metadata(&editor, upload.metadata.0.clone()))?;
-        let row = Version { modified_wall_millis, ..row };
+        let row = assemble(&editor, &upload, &chosen, metadata(&editor, upload.metadata.0.clone())?)?;
+        let row = with_imported_time(Version { modified_wall_millis, ..row });
         editor.reinstate_row(&row)?;
         link(&editor, &slot, &row, false)
     }
@@ -210,12 +210,17 @@ fn decode_metadata(origin: &Origin) -> log::MetadataList {
 }
 
 /// Fits the original metadata to the bucket's restored settings.
-fn metadata(editor: &Editor<'_>, original: log::MetadataList) -> Encoded<log::MetadataList> {
+fn metadata(editor: &Editor<'_>, original: log::MetadataList) -> rusqlite::Result<Encoded<log::MetadataList>> {
     let mut attributes = original.attributes.unwrap_or_default();
+    if let Some(origin) = attributes.origin.take()
+        && editor.may_reinstate(&origin)?
+    {
+        attributes.origin = Some(origin);
+    }
     if editor.settings.object_lock.is_none() {
         (attributes.retention, attributes.legal_hold) = (None, false);
     }
-    editor.build_metadata(original.entries, Some(attributes)).unwrap_or_default()
+    Ok(editor.build_metadata(original.entries, Some(attributes)).unwrap_or_default())
 }
 
 fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataList>) -> rusqlite::Result<Version> {
@@ -231,9 +236,14 @@ fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataLis
         metadata,
         trash_id: 0,
     };
+    let row = with_imported_time(row);
     editor.reinstate_row(&row)?;
     found.record_locations(editor.at.tables)?;
     Ok(row)
+}
+
+fn with_imported_time(row: Version) -> Version {
+    Version { modified_wall_millis: row.origin().map_or(row.modified_wall_millis, |it| it.modified_wall_millis), ..row }
 }
 
 /// Makes `row` current, unless it is outdated, or the key was written or deleted after the rebuild or has a newer
@@ -245,10 +255,12 @@ fn link(editor: &Editor<'_>, slot: &Slot, row: &Version, is_outdated: bool) -> R
     let in_doubt = counter::UPLOADS_IN_DOUBT.get(tables)?;
     let current =
         slot.current.filter(|id| id.get() >= in_doubt).map(|id| version::referenced(tables, id)).transpose()?;
-    let superseded = is_outdated
+    let mut superseded = is_outdated
         || latest.is_some_and(|latest| latest > rebuild)
         || current.is_some_and(|current| current.modified_wall_millis > row.modified_wall_millis);
-    if superseded {
+    if let Some(origin) = row.origin() {
+        superseded = !editor.reinstate_imported(slot, row, origin)?;
+    } else if superseded {
         editor.reinstate_earlier(slot, row.id, rebuild)?;
     } else {
         editor.reinstate_current(slot, row.id)?;

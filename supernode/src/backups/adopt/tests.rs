@@ -10,6 +10,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::change::Action;
+use proto::objects::v1::origin::Position;
 use proto::rights::Rights;
 
 use super::*;
@@ -17,7 +18,8 @@ use crate::machine::fixture::{ALPHA, TestGroup, id_of};
 use crate::model::backups::{origin, staged};
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::objects::tests::objects::change;
+use crate::objects::tests::imports;
+use crate::objects::tests::objects::{change, versioned};
 
 const BETA: [u8; 16] = [0xb2; 16];
 const TIMELINE: u64 = 1_000_000;
@@ -231,4 +233,22 @@ fn copy_that_a_repair_rewrote_replaces_the_listed_one() {
     step(&mut group, ALPHA, Step::AdoptCopies(log::AdoptCopies { versions: vec![newer, older, other_content] }));
     let places = recovery::version_locations(&group.tables, file).unwrap();
     assert_eq!(places, [(ClusterNumber::new(1), VersionId::new(200))]);
+}
+
+#[test]
+fn imported_versions_return_in_their_original_order() {
+    let mut group = versioned();
+    roll_back(&group);
+    let versions = [(101, "b", 30), (102, "c", 20), (103, "d", 10), (104, "a", 40)].map(|(id, imported_id, millis)| {
+        let attributes = Some(imports::with_origin(imports::origin(imported_id, millis, Position::NewerThan(0))));
+        let metadata = log::MetadataList { attributes, ..Default::default() }.encode_to_vec().into();
+        StoredVersion {
+            modified_wall_millis: id,
+            ..stored(&Origin { metadata, ..origin_at(&group, id, "/ada/k") }, 10)
+        }
+    });
+    stage(&mut group, ALPHA, &versions);
+    adopt(&mut group);
+    assert_eq!(group.version_ids(), "a b c d");
+    assert_eq!(group.count("versions WHERE modified_wall_millis <= 40"), 4);
 }

@@ -70,7 +70,8 @@ fn of_fold(tables: &Connection, position: Position) -> rusqlite::Result<Origin> 
     let end = base::below(tables, position)?.end(tables)?;
     if let Some(nearest) = member::live(tables, chain.id, position.sequence..end, 1)?.pop() {
         let row = version::referenced(tables, nearest.version)?;
-        let attributes = Some(Attributes { extents: 0, patch_digest: Default::default(), ..row.attributes() });
+        let attributes =
+            Some(Attributes { extents: 0, origin: None, patch_digest: Default::default(), ..row.attributes() });
         fold.modified_wall_millis = row.modified_wall_millis;
         origin.user_id = row.user.get();
         origin.metadata = encode_metadata(MetadataList { attributes, ..row.metadata.0 }).into();

@@ -3,17 +3,21 @@
 
 use common::ids::{BucketId, UserId, VersionId};
 use common::time::ClusterTime;
-use proto::objects::NULL_VERSION;
+use proto::objects::v1::{Attributes, Origin};
+use proto::objects::{NULL_VERSION, version_id};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, TableRow, sql};
+use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
 use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
+use crate::model::names::imported::{self, Imported};
 use crate::model::names::slot::Slot;
 use crate::model::versions::version::{self, Version};
 use crate::model::{counter, levels};
 
 const TABLES: AddedAt = AddedAt(levels::OBJECTS);
+/// The number of older rows for which one insertion makes room.
+const SEQUENCE_GAP: u64 = if cfg!(test) { 2 } else { 1 << 24 };
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -46,6 +50,37 @@ impl SelectedVersion {
         match record.marker {
             true => Ok(Self::Marker(record)),
             false => version::referenced(tables, record.version).map(|row| Self::Earlier(record, row)),
+        }
+    }
+
+    pub(crate) const fn id(&self) -> VersionId {
+        match self {
+            Self::Current(row) | Self::Earlier(_, row) => row.id,
+            Self::Marker(record) => record.version,
+        }
+    }
+
+    /// The origin as the key of `slot` shows it.
+    pub(crate) fn origin(&self, tables: &Connection, slot: &Slot) -> rusqlite::Result<Option<Origin>> {
+        match self {
+            Self::Current(row) | Self::Earlier(_, row) => {
+                let Some(mut origin) = row.origin().cloned() else { return Ok(None) };
+                imported::fit_to_key(tables, row.bucket, &slot.key, row.id, &mut origin)?;
+                Ok(Some(origin))
+            }
+            Self::Marker(record) => Ok(marker_attributes(tables, record)?.origin.map(|origin| *origin)),
+        }
+    }
+
+    /// Empty unless S3 shows an imported id.
+    pub(crate) fn imported_id(&self, tables: &Connection, slot: &Slot) -> rusqlite::Result<String> {
+        Ok(self.origin(tables, slot)?.unwrap_or_default().version_id)
+    }
+
+    pub(crate) const fn modified_wall_millis(&self) -> u64 {
+        match self {
+            Self::Current(row) | Self::Earlier(_, row) => row.modified_wall_millis,
+            Self::Marker(record) => record.wall_millis,
         }
     }
 
@@ -115,10 +150,100 @@ pub(crate) fn first_key(tables: &Connection, bucket: BucketId, from: &str) -> ru
     TABLES.first(tables, query, (sql(bucket), from))
 }
 
-/// Adds `record` as the newest row of its key. A marker counts as one entry of the bucket.
-pub(in crate::model) fn push(tables: &Connection, record: Record) -> rusqlite::Result<()> {
+/// The oldest version or delete marker of `slot` that is newer than the row with `sequence`.
+pub(crate) fn successor(
+    tables: &Connection,
+    bucket: BucketId,
+    slot: &Slot,
+    sequence: u64,
+) -> rusqlite::Result<Option<SelectedVersion>> {
+    let query = "SELECT * FROM history WHERE bucket_id = ?1 AND key = ?2 AND sequence > ?3 ORDER BY sequence LIMIT 1";
+    match row::first(tables, query, (sql(bucket), &slot.key, sql(sequence)))? {
+        Some(record) => SelectedVersion::from_record(tables, record).map(Some),
+        None => slot.current.map(|id| version::referenced(tables, id).map(SelectedVersion::Current)).transpose(),
+    }
+}
+
+/// The oldest version or delete marker of `slot` whose time is not before `wall_millis`.
+pub(crate) fn oldest_since(
+    tables: &Connection,
+    bucket: BucketId,
+    slot: &Slot,
+    wall_millis: u64,
+) -> rusqlite::Result<Option<VersionId>> {
+    let mut sequence = 0;
+    while let Some(next) = successor(tables, bucket, slot, sequence)? {
+        match next {
+            _ if next.modified_wall_millis() >= wall_millis => return Ok(Some(next.id())),
+            SelectedVersion::Earlier(record, _) | SelectedVersion::Marker(record) => sequence = record.sequence,
+            SelectedVersion::Current(_) => break,
+        }
+    }
+    Ok(None)
+}
+
+pub(crate) fn marker_attributes(tables: &Connection, marker: &Record) -> rusqlite::Result<Attributes> {
+    let origin = imported::by_version(tables, marker.version)?.map(|row| Box::new(row.origin.0));
+    Ok(Attributes { versioned: marker.versioned, origin, ..Attributes::default() })
+}
+
+/// The version id that S3 shows for a delete marker that is in the history.
+pub(crate) fn marker_id(tables: &Connection, marker: &Record) -> rusqlite::Result<String> {
+    Ok(version_id(marker.version.get(), Some(&marker_attributes(tables, marker)?)))
+}
+
+/// Adds `record` as the newest row of its key. `origin` is that of its version or marker.
+pub(in crate::model) fn push(tables: &Connection, record: Record, origin: Option<&Origin>) -> rusqlite::Result<()> {
+    insert(tables, Record { sequence: counter::HISTORY.next(tables)?, ..record }, origin)
+}
+
+/// Adds `record` directly below `successor`, which is a row or the current version of the same key.
+pub(in crate::model) fn insert_below(
+    tables: &Connection,
+    record: Record,
+    origin: &Origin,
+    successor: VersionId,
+) -> rusqlite::Result<()> {
+    let Some(Record { bucket, key, sequence, .. }) = by_version(tables, successor)? else {
+        return push(tables, record, Some(origin));
+    };
+    if before(tables, bucket, &key, sequence)?.map_or(0, |older| older.sequence) + 1 < sequence {
+        return insert(tables, Record { sequence: sequence - 1, ..record }, Some(origin));
+    }
+    counter::HISTORY.advance(tables, SEQUENCE_GAP)?;
+    let mut above = NUMBER_MAX;
+    while let Some(newer) = before(tables, bucket, &key, above)?.filter(|newer| newer.sequence >= sequence) {
+        above = newer.sequence;
+        set_sequence(tables, newer.version, above + SEQUENCE_GAP)?;
+    }
+    insert(tables, Record { sequence: sequence + SEQUENCE_GAP - 1, ..record }, Some(origin))
+}
+
+/// Makes the row of `id` the newest of its key.
+pub(in crate::model) fn move_to_top(tables: &Connection, id: VersionId) -> rusqlite::Result<()> {
+    set_sequence(tables, id, counter::HISTORY.next(tables)?)
+}
+
+fn set_sequence(tables: &Connection, id: VersionId, sequence: u64) -> rusqlite::Result<()> {
+    row::execute(tables, "UPDATE history SET sequence = ?2 WHERE version_id = ?1", (sql(id), sql(sequence)))?;
+    imported::set_sequence(tables, id, sequence)
+}
+
+/// A marker counts as one entry of the bucket.
+fn insert(tables: &Connection, mut record: Record, origin: Option<&Origin>) -> rusqlite::Result<()> {
     bucket::charge(tables, record.bucket, 0, record.marker.into())?;
-    Record { sequence: counter::HISTORY.next(tables)?, ..record }.insert(tables)
+    if let Some(origin) = origin {
+        let Record { version, bucket, sequence, .. } = record;
+        let key = record.key.clone();
+        let imported_id = origin.version_id.clone();
+        let mut row = Imported { version, bucket, key, imported_id, sequence, origin: Encoded::default() };
+        if record.marker {
+            record.wall_millis = origin.modified_wall_millis;
+            row.origin.0.clone_from(origin);
+        }
+        row.store(tables)?;
+    }
+    record.insert(tables)
 }
 
 pub(in crate::model) fn remove(tables: &Connection, record: &Record) -> rusqlite::Result<()> {

@@ -56,6 +56,7 @@ pub(crate) fn to_version(
     let is_exact = patches.is_empty() && base.digest == member.digest;
     let attributes = Attributes {
         extents: base.extent_count().max(1),
+        origin: None,
         patch_digest: if is_exact { Default::default() } else { member.digest.bytes().to_vec().into() },
         ..successor.map(Version::attributes).unwrap_or_default()
     };

@@ -11,6 +11,7 @@ use common::lifecycle::Version as State;
 use rusqlite::Connection;
 use service::row::{self, TableRow, amount, sql};
 
+use crate::core::attributes::origin_of_copy;
 use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
@@ -87,6 +88,7 @@ pub(crate) fn share(tables: &Connection, source: &Version, mut copy: Version) ->
     shared.into_iter().try_for_each(|extent| Extent { version: copy.id, ..extent }.insert(tables))?;
     let of_source = source.attributes();
     let attributes = copy.metadata.0.attributes.get_or_insert_default();
+    attributes.origin = origin_of_copy(&of_source).filter(|_| attributes.digests == of_source.digests);
     attributes.parts = of_source.parts;
     attributes.patch_digest = of_source.patch_digest;
     attributes.extents = stored.extent_count().max(1);

@@ -5,7 +5,7 @@ use common::ids::{BucketId, Digest, UserId, VersionId};
 use common::lifecycle::{Version as State, VersionEvent};
 use prost::Message;
 use proto::names_log::v1 as log;
-use proto::objects::v1::Attributes;
+use proto::objects::v1::{Attributes, Origin};
 use rusqlite::Connection;
 use service::row::{self, Encoded, amount, sql, unreadable};
 
@@ -41,6 +41,11 @@ pub(crate) fn by_id(connection: &Connection, id: VersionId) -> rusqlite::Result<
 impl Version {
     pub(crate) fn attributes(&self) -> Attributes {
         self.metadata.0.attributes.clone().unwrap_or_default()
+    }
+
+    /// Set if the version was imported, or is a copy that keeps an imported ETag.
+    pub(crate) fn origin(&self) -> Option<&Origin> {
+        self.metadata.0.attributes.as_ref()?.origin.as_deref()
     }
 
     /// False for an S3 null version, which is written while versioning is not enabled.

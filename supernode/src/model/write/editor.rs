@@ -4,7 +4,9 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use common::ids::VersionId;
+use proto::changes::v1::change::Cause;
 use proto::names_log::v1::demand::Reach;
+use proto::objects::v1::{Origin, VersioningState};
 
 use crate::core::attributes;
 use crate::core::refusal::Refusal;
@@ -49,6 +51,10 @@ pub(crate) struct Editor<'a> {
     exemptions: &'static [Exemption],
     expired: Expired,
     pub(super) disposal: Disposal,
+    /// The origin of the version or delete marker that the editor imports.
+    pub(super) origin: Option<Box<Origin>>,
+    /// For the change feed.
+    pub(super) cause: Cause,
 }
 
 impl<'a> Writer<'a> {
@@ -62,7 +68,14 @@ impl<'a> Writer<'a> {
             Leases::Move { from, to } => [from, to].into_iter().try_for_each(|path| demand(path, Reach::Tree))?,
             Leases::Exempt => {}
         }
-        Ok(Editor { writer: self.clone(), exemptions, expired, disposal: Disposal::default() })
+        Ok(Editor {
+            writer: self.clone(),
+            exemptions,
+            expired,
+            disposal: Disposal::default(),
+            origin: None,
+            cause: Cause::Unspecified,
+        })
     }
 }
 
@@ -79,10 +92,21 @@ impl Editor<'_> {
         Self { disposal, ..self }
     }
 
+    pub(crate) fn with_cause(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
     /// An editor whose deletions expire from the trash at once.
     pub(super) fn without_trash(&self) -> Self {
         let mut editor = self.clone();
         editor.writer.trash.keep = Duration::ZERO;
+        editor
+    }
+
+    /// An editor that writes as if the bucket had this versioning.
+    pub(super) fn with_versioning(&self, state: VersioningState) -> Self {
+        let mut editor = self.clone();
+        editor.writer.settings.set_versioning(state);
         editor
     }
 

@@ -4,12 +4,14 @@
 
 use common::ids::Digest;
 use consensus::level_of_tables;
+use proto::error::ErrorCode;
 use proto::metadata::OF_CONTENT;
 use proto::mounts::v1::{SeenMetadata, Target};
 use proto::names_log::v1 as log;
 use proto::objects::v1::{Attributes, Write};
 use service::row::Encoded;
 
+use crate::core::refusal::Refusal;
 use crate::core::update;
 use crate::model::error::ApplyError;
 use crate::model::levels;
@@ -114,7 +116,10 @@ impl Admitted<'_> {
         choose: impl FnOnce(&Version) -> Inheritance<'a>,
     ) -> Result<Encoded<log::MetadataList>, ApplyError> {
         let tables = self.editor.at.tables;
-        if let Some(id) = self.slot().and_then(|slot| slot.current)
+        if attributes.origin.is_some() {
+            let misplaced = || Refusal::invalid(ErrorCode::Invalid, "only an upload by key can have an origin");
+            attributes.origin = Some(Box::new(self.origin().ok_or_else(misplaced)?.clone()));
+        } else if let Some(id) = self.slot().and_then(|slot| slot.current)
             && self.editor.has_stable_keys()?
         {
             let old = version::referenced(tables, id)?;

@@ -7,6 +7,8 @@
 //! 3. Each operation of the editor checks the **restrictions**, **object locks** and **quotas** that concern it. A new
 //!    version gets steps 2 and 3 from `new_version.rs`, which also runs when an upload is opened.
 //!
+//! Each operation also records its changes in the bucket's feed (`record.rs`).
+//!
 //! A write that skips a check says so with an argument:
 //!
 //! | write | exempt from | argument |
@@ -33,6 +35,7 @@ pub(crate) mod assemble;
 mod by_mount;
 pub(crate) mod copy;
 pub(crate) mod growth;
+mod import;
 mod inherit;
 pub(crate) mod new_version;
 pub(crate) mod other_names;
@@ -42,6 +45,8 @@ mod room;
 pub(crate) mod delete;
 mod link;
 mod make_directory;
+mod record;
+mod record_tree;
 mod reinstate;
 pub(crate) mod rename;
 pub(crate) mod restore;

@@ -1,9 +1,13 @@
 //! Finds the place of a new version, and checks that the version may be stored there.
 
+use common::error::Kind;
+use common::ids::VersionId;
 use consensus::level_of_tables;
+use proto::changes::v1::change::Cause;
 use proto::error::ErrorCode;
 use proto::objects::PARTS_MAX;
-use proto::objects::v1::Write;
+use proto::objects::v1::origin::Position;
+use proto::objects::v1::{Origin, Write};
 
 use crate::core::attributes;
 use crate::core::publication::{Condition, Publication, Target, check_blind_condition, check_publication};
@@ -14,16 +18,19 @@ use crate::model::error::ApplyError;
 use crate::model::fields::check_more_entries;
 use crate::model::levels;
 use crate::model::names::slot::Slot;
+use crate::model::names::version_id;
 use crate::model::trash::purge;
 use crate::model::uploads::session::UploadSession;
 use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::{Disposal, Editor};
+use crate::model::write::import::Import;
 use crate::model::write::other_names::{OtherNames, Replacement};
 
 enum Destination {
     File(Slot),
+    Import(Slot, Box<Import>),
     /// A part of a multipart upload, with its number.
     Part(Box<Multipart>, u32),
 }
@@ -105,7 +112,12 @@ impl<'a> Candidate<'a, '_> {
             attributes::check_assumption(&target.settings, versioning)?;
         }
         let Some(id) = write.multipart_id else {
-            return self.admit_at_key(&write.key);
+            let cause = match write {
+                Write { from_form: true, .. } => Cause::Form,
+                Write { from_copy: true, .. } => Cause::Copy,
+                _ => Cause::Unspecified,
+            };
+            return Ok(self.admit_object(&write.key, write.origin())?.with_cause(cause));
         };
         if !(1..=PARTS_MAX).contains(&write.part_number) {
             return Err(Refusal::invalid(ErrorCode::Part, format!("part numbers are 1 to {PARTS_MAX}")).into());
@@ -153,6 +165,25 @@ impl<'a> Candidate<'a, '_> {
         })
     }
 
+    /// Like [`Candidate::admit_at_key`]. With an `origin`, the version is imported.
+    pub(crate) fn admit_object(&self, key: &str, origin: Option<&Origin>) -> Result<Admitted<'a>, ApplyError> {
+        let Some(origin) = origin else { return self.admit_at_key(key) };
+        let slot = by_key::slot_for_write(self.target.at.tables, self.target.caller, &self.target.bucket, key)?;
+        let import = self.target.plan_import(&slot, origin)?;
+        let others = OtherNames::default();
+        let editor = match origin.position {
+            Some(Position::OlderThan(_)) => self.check(Target::Nothing, 1, &others)?,
+            Some(Position::NewerThan(_)) | None => self.check(slot.target(), slot.parents.len() + 1, &others)?,
+        };
+        Ok(Admitted {
+            editor,
+            destination: Destination::Import(slot, Box::new(import)),
+            others,
+            sees_replaced: true,
+            has_quota: self.quota.is_limited(),
+        })
+    }
+
     fn check(&self, replaced: Target, new_entries: usize, others: &OtherNames<'_>) -> Result<Editor<'a>, ApplyError> {
         let NewVersion { size_bytes, condition, credit, disposal, .. } = self.new;
         let path = self.target.path.as_str();
@@ -170,12 +201,36 @@ impl<'a> Candidate<'a, '_> {
 }
 
 impl Admitted<'_> {
+    pub(crate) fn with_cause(self, cause: Cause) -> Self {
+        Self { editor: self.editor.with_cause(cause), ..self }
+    }
+
     /// Returns `None` for a part of a multipart upload.
     pub(super) const fn slot(&self) -> Option<&Slot> {
         match &self.destination {
-            Destination::File(slot) => Some(slot),
+            Destination::File(slot) | Destination::Import(slot, _) => Some(slot),
             Destination::Part(..) => None,
         }
+    }
+
+    /// The origin to store, if the version was admitted as an import.
+    pub(crate) fn origin(&self) -> Option<&Origin> {
+        match &self.destination {
+            Destination::Import(_, import) => Some(&import.origin),
+            Destination::File(_) | Destination::Part(..) => None,
+        }
+    }
+
+    /// Refuses a version whose `id` was assigned before its key imported a version with the same id.
+    pub(crate) fn check_id(&self, id: VersionId) -> Result<(), ApplyError> {
+        if let Destination::File(slot) = &self.destination
+            && self.editor.keeps_history()
+            && version_id::find_imported(self.editor.at.tables, &self.editor.bucket, slot, &id.to_string())?.is_some()
+        {
+            let message = format!("an imported version of {} has the id {id} of this upload", slot.path());
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::UploadAborted, message).hint("upload it again").into());
+        }
+        Ok(())
     }
 
     /// Whether a mount discards the version that this one replaces.
@@ -186,10 +241,16 @@ impl Admitted<'_> {
     /// Stores `row` as the current version of its names, or as a part. Purges trash if it has exceeded a quota.
     pub(crate) fn store(self, row: &Version) -> rusqlite::Result<()> {
         let Self { editor, destination, others, has_quota, .. } = self;
-        editor.insert(row)?;
         match destination {
-            Destination::File(slot) => others.replace_versions(&editor, &slot, row)?,
-            Destination::Part(upload, number) => upload.add_part(editor.at.tables, number, row.id, editor.at.now)?,
+            Destination::File(slot) => {
+                editor.insert(row)?;
+                others.replace_versions(&editor, &slot, row)?;
+            }
+            Destination::Import(slot, import) => editor.import_version(&slot, row, &import)?,
+            Destination::Part(upload, number) => {
+                editor.insert(row)?;
+                upload.add_part(editor.at.tables, number, row.id, editor.at.now)?;
+            }
         }
         if has_quota {
             purge::make_room(editor.at, &editor.bucket, editor.user, editor.wall_millis)?;

@@ -4,6 +4,7 @@
 
 use common::ids::{Digest, VersionId};
 use common::time::ClusterTime;
+use proto::changes::v1::change::Cause;
 use proto::names_log::v1 as log;
 use proto::patches::overlay;
 use rusqlite::Connection;
@@ -144,11 +145,12 @@ impl Admitted<'_> {
         let mut row = extents::share(at.tables, &patch.layers.base, row)?;
         let attributes = row.metadata.0.attributes.get_or_insert_default();
         attributes.parts = 0;
+        attributes.origin = None;
         if !patch.is_exact {
             attributes.patch_digest = patch.digest.bytes().to_vec().into();
         }
         to_member(&row, chain.position()).add(at.tables)?;
-        self.store(&row)?;
+        self.with_cause(Cause::Edit).store(&row)?;
         Ok(row)
     }
 }

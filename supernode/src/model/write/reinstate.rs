@@ -4,12 +4,13 @@
 //! version that they replace stays in the history or the trash.
 
 use common::ids::{DirectoryId, VersionId};
+use proto::changes::v1::change::{Cause, Kind as ChangeKind};
 use proto::names_log::v1 as log;
 use proto::objects::v1::VersioningState;
 use service::row::unreadable;
 
 use crate::model::names::history::{self, Record};
-use crate::model::names::slot::{self, Slot};
+use crate::model::names::slot::Slot;
 use crate::model::names::{inode, tree};
 use crate::model::snapshots::snapshot::View;
 use crate::model::versions::version::Version;
@@ -25,7 +26,7 @@ impl Editor<'_> {
     /// Makes the version `id` the current version of `slot`.
     pub(crate) fn reinstate_current(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
         self.begin_reinstating()?;
-        self.link(slot, id)
+        self.clone().with_cause(Cause::Restore).link(slot, id)
     }
 
     /// Stores the new version `id` as if the later writes to `slot` had replaced it. Those have ids above `written`.
@@ -35,13 +36,14 @@ impl Editor<'_> {
             return self.put_in_trash(slot, id);
         }
         let tables = self.at.tables;
-        let mut records = Vec::new();
-        while let Some(later) = history::newest(tables, self.bucket.id, &slot.key)?.filter(|it| it.version > written) {
-            history::remove(tables, &later)?;
-            records.push(later);
+        let mut later = Vec::new();
+        let mut next = history::newest(tables, self.bucket.id, &slot.key)?;
+        while let Some(record) = next.filter(|it| it.version > written) {
+            later.push(record.version);
+            next = history::before(tables, self.bucket.id, &slot.key, record.sequence)?;
         }
-        records.push(Record { marker: false, ..self.marker_record(slot, id) });
-        records.into_iter().rev().try_for_each(|record| history::push(tables, record))
+        history::push(tables, Record { marker: false, ..self.marker_record(slot, id) }, None)?;
+        later.into_iter().rev().try_for_each(|id| history::move_to_top(tables, id))
     }
 
     /// Creates the nested directories `names` in `above`, with their original time.
@@ -53,6 +55,7 @@ impl Editor<'_> {
     ) -> rusqlite::Result<()> {
         self.begin_reinstating()?;
         self.touch(above)?;
+        self.record_new_directories(above, names)?;
         tree::create_directories(self.at.tables, self.bucket.id, above, names, created_wall_millis).map(drop)
     }
 
@@ -64,6 +67,7 @@ impl Editor<'_> {
     ) -> rusqlite::Result<()> {
         self.begin_reinstating()?;
         inode::touch_metadata(self.at, id, self.wall_millis, Some(modified_nanos))?;
+        self.record_directory(ChangeKind::Attributes, id)?;
         tree::set_metadata(self.at.tables, id, metadata)
     }
 
@@ -81,12 +85,13 @@ impl Editor<'_> {
             return Ok(());
         }
         let (parent, name) = View::LIVE.place_of(tables, id)?.ok_or_else(|| unreadable("a directory has no row"))?;
+        self.record_directory(ChangeKind::Deleted, id)?;
         tree::remove(tables, id)?;
         self.touch(parent)?;
-        slot::restore_name(tables, parent, &name)
+        self.restore_name(parent, &name)
     }
 
-    fn begin_reinstating(&self) -> rusqlite::Result<()> {
+    pub(super) fn begin_reinstating(&self) -> rusqlite::Result<()> {
         assert!(self.is_exempt_from(Exemption::Limits), "only a write that is exempt from limits may reinstate");
         self.end_leases()
     }

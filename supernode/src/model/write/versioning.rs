@@ -11,6 +11,7 @@ use common::ids::{DirectoryId, VersionId};
 use common::lifecycle::VersionEvent;
 use common::path::{PATH_BYTES_MAX, RemotePath};
 use consensus::level_of_tables;
+use proto::changes::v1::change::Kind as ChangeKind;
 use proto::names_log::v1::demand::Reach;
 use proto::objects::NULL_VERSION;
 use proto::objects::v1::VersioningState;
@@ -48,6 +49,25 @@ impl Editor<'_> {
         inode::touch(self.at, directory, self.wall_millis)
     }
 
+    /// Creates the missing parents of `slot`, and returns its directory.
+    pub(super) fn make_parents(&self, slot: &Slot) -> rusqlite::Result<DirectoryId> {
+        let Some(name) = slot.parents.first() else { return Ok(slot.above) };
+        let create = || slot.make_parents(self.at.tables, &self.bucket, self.wall_millis);
+        let directory = self.record_alias(NameIn { directory: slot.above, name }, create)?;
+        self.record_new_directories(slot.above, &slot.parents)?;
+        Ok(directory)
+    }
+
+    /// See [`slot::free_for_directory`].
+    pub(super) fn free_for_directory(&self, directory: DirectoryId, name: &str) -> rusqlite::Result<()> {
+        self.record_alias(NameIn { directory, name }, || slot::free_for_directory(self.at.tables, directory, name))
+    }
+
+    /// See [`slot::restore_name`].
+    pub(super) fn restore_name(&self, directory: DirectoryId, name: &str) -> rusqlite::Result<()> {
+        self.record_alias(NameIn { directory, name }, || slot::restore_name(self.at.tables, directory, name))
+    }
+
     /// Creates the missing parents of `slot` and removes its current version. Returns the slot's directory. Ends the
     /// lease of another mount, so the caller must have checked that it has expired.
     pub(super) fn vacate(&self, slot: &Slot) -> rusqlite::Result<DirectoryId> {
@@ -57,7 +77,10 @@ impl Editor<'_> {
         if !slot.keeps_name() {
             self.touch(slot.above)?;
         }
-        let directory = slot.make_parents(self.at.tables, &self.bucket, self.wall_millis)?;
+        let directory = self.make_parents(slot)?;
+        if let Some(aliased) = slot.current.filter(|_| !slot.keeps_name()) {
+            self.record_move(slot, slot, aliased)?;
+        }
         self.displace_current(slot)?;
         Ok(directory)
     }
@@ -68,17 +91,23 @@ impl Editor<'_> {
         let known = slot.file_name(self.at.tables)?;
         let directory = self.vacate(slot)?;
         slot.link(self.at.tables, directory, id)?;
+        self.record_write(slot, id)?;
         known.map_or(Ok(()), |known| known.continue_alone(self.at, NameIn { directory, name: &slot.name }))
     }
 
     /// Deletes the current version of `slot`, if there is one. Returns the delete marker, if the bucket gets one.
     pub(super) fn delete(&self, slot: &Slot) -> rusqlite::Result<Option<VersionId>> {
         slot.current.map(|_| self.touch(slot.above)).transpose()?;
-        self.displace_current(slot)?;
-        if slot.current.is_some() && slot.current == self.disposal.discarded {
+        let is_discarded = slot.current.is_some() && slot.current == self.disposal.discarded;
+        if is_discarded || !self.keeps_history() {
+            slot.current.map(|id| self.record_deletion(slot, id)).transpose()?;
+            self.displace_current(slot)?;
             return self.mark_deleted(slot).map(|()| None);
         }
-        self.keeps_history().then(|| self.add_marker(slot)).transpose()
+        self.displace_current(slot)?;
+        let marker = self.add_marker(slot)?;
+        self.record_marker(slot, marker)?;
+        Ok(Some(marker))
     }
 
     /// Adds a delete marker if the key of `slot` has a history. Call this after the current version was moved away or
@@ -125,6 +154,7 @@ impl Editor<'_> {
     pub(super) fn remove(&self, slot: &Slot, selected: &SelectedVersion) -> rusqlite::Result<()> {
         let tables = self.at.tables;
         let known = slot.file_name(tables)?;
+        self.record_removal(slot, selected)?;
         let was_latest = match selected {
             SelectedVersion::Current(row) => self.discard_current(slot, row.id).map(|()| true)?,
             SelectedVersion::Earlier(record, _) | SelectedVersion::Marker(record) => {
@@ -138,8 +168,9 @@ impl Editor<'_> {
             let replaced = if let SelectedVersion::Current(row) = selected { Some(row) } else { None };
             inode::revive(self.at, next.version, replaced, self.wall_millis)?;
             self.touch(slot.above)?;
-            let directory = slot.make_parents(tables, &self.bucket, self.wall_millis)?;
+            let directory = self.make_parents(slot)?;
             slot.link(tables, directory, next.version)?;
+            self.record_reveal(slot, next.version)?;
             known.map(|known| known.continue_alone(self.at, NameIn { directory, name: &slot.name })).transpose()?;
         }
         Ok(())
@@ -167,9 +198,10 @@ impl Editor<'_> {
             && caller.map_or(Ok(Rights::ALL), |caller| rules::rights(tables, caller, &path))?.contains(Rights::DELETE)
         {
             let parent = tree::parent_of(tables, directory)?;
+            self.record_directory(ChangeKind::Deleted, directory)?;
             tree::remove(tables, directory)?;
             self.touch(parent)?;
-            slot::restore_name(tables, parent, path.name().unwrap_or_default())?;
+            self.restore_name(parent, path.name().unwrap_or_default())?;
             (directory, path) = (parent, path.parent().unwrap_or_else(RemotePath::root));
         }
         Ok(())
@@ -187,11 +219,12 @@ impl Editor<'_> {
         if !self.keeps_history() || self.disposal.discarded == Some(id) {
             return self.put_in_trash(slot, id);
         }
-        let versioned = version::referenced(tables, id)?.is_versioned();
+        let row = version::referenced(tables, id)?;
+        let versioned = row.is_versioned();
         if self.settings.versioning() == VersioningState::Suspended && !versioned {
             return self.put_in_trash(slot, id);
         }
-        history::push(tables, Record { versioned, marker: false, ..self.marker_record(slot, id) })
+        history::push(tables, Record { versioned, marker: false, ..self.marker_record(slot, id) }, row.origin())
     }
 
     /// Releases a version that has just lost its name. After a restore, that waits for the confirmation (P6).
@@ -216,7 +249,7 @@ impl Editor<'_> {
 
     fn add_marker(&self, slot: &Slot) -> rusqlite::Result<VersionId> {
         let id = counter::next_upload_id(self.at.tables)?.version();
-        history::push(self.at.tables, self.marker_record(slot, id)).map(|()| id)
+        history::push(self.at.tables, self.marker_record(slot, id), self.origin.as_deref()).map(|()| id)
     }
 
     /// The row of a delete marker.

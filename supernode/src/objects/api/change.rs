@@ -28,7 +28,8 @@ pub(crate) async fn handle(
     let allowed =
         if context.config.public_read { Ok(()) } else { refuse_public_access(&call, session, &request.changes).await };
     let has = |wanted: fn(&Action) -> bool| request.changes.iter().filter_map(|it| it.action.as_ref()).any(wanted);
-    let discards_parts = has(|it| matches!(it, Action::AbortMultipart(_) | Action::CompleteMultipart(_)));
+    let discards_parts =
+        has(|it| matches!(it, Action::AbortMultipart(_) | Action::CompleteMultipart(_) | Action::CompleteImport(_)));
     let changes_expiry = has(|it| matches!(it, Action::SetLifecycle(_) | Action::SetHistoryLimits(_)));
     let command = Command::ChangeObjects(log::ChangeObjects {
         caller: Some(session.to_log_caller()),

@@ -21,8 +21,8 @@ use crate::model::buckets::settings;
 use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::error::ApplyError;
 use crate::model::names::history::{self, SelectedVersion};
-use crate::model::names::real_key;
 use crate::model::names::slot::Slot;
+use crate::model::names::{real_key, version_id};
 use crate::model::versions::locate::Reading;
 use crate::model::versions::resolve::{Resolved, find_version, locate};
 use crate::objects::read::Object;
@@ -63,7 +63,7 @@ pub(crate) async fn batch(
 }
 
 fn find(tables: &Connection, caller: Caller, attempt: &Attempt<wire::GetObjectRequest>) -> Result<Found, ApplyError> {
-    let wire::GetObjectRequest { ref bucket, ref key, version, read_offset, ref path, patch_bytes_max, request_id: _ } =
+    let wire::GetObjectRequest { ref bucket, ref key, version, read_offset, ref path, patch_bytes_max, .. } =
         attempt.request;
     let reading = Reading { offset: read_offset, patch_bytes_max, awaited: attempt.awaited };
     let check_current =
@@ -75,7 +75,7 @@ fn find(tables: &Connection, caller: Caller, attempt: &Attempt<wire::GetObjectRe
         let row = find_version(tables, caller, &permit, &path, version)?;
         let key = real_key::of_version(tables, &permit.bucket, &path, &row)?;
         let latest = Slot::of_key(tables, &permit.bucket, &key)?.current == Some(row.id);
-        let object = Object { latest, ..Object::current(tables, permit.bucket.view, key, path.to_string(), row.id)? };
+        let object = Object { latest, ..Object::current(tables, &permit.bucket, key, path.to_string(), row.id)? };
         let content = read_offset
             .map(|_| locate(tables, caller, &permit, &path, &row, Some(&object.entry), reading))
             .transpose()?;
@@ -85,10 +85,11 @@ fn find(tables: &Connection, caller: Caller, attempt: &Attempt<wire::GetObjectRe
     let permit = by_key::authorize(tables, caller, &path, Rights::READ)?;
     check_current(&path)?;
     let (bucket, slot) = (&permit.bucket, Slot::of_key(tables, &permit.bucket, &key)?);
+    let version = version_id::resolve(tables, bucket, &slot, version, &attempt.request.version_id)?;
     let selected =
         by_key::select_version(tables, caller, &permit, &slot, version)?.ok_or_else(|| Refusal::no_path(&path))?;
     let object = match &selected {
-        SelectedVersion::Current(row) => Object::current(tables, bucket.view, key, slot.path(), row.id)?,
+        SelectedVersion::Current(row) => Object::current(tables, bucket, key, slot.path(), row.id)?,
         SelectedVersion::Earlier(row, _) | SelectedVersion::Marker(row) => {
             let newest = history::newest(tables, bucket.id, &key)?.filter(|_| slot.current.is_none());
             Object::from_history(tables, bucket, row.clone(), newest.is_some_and(|it| it.version == row.version))?
@@ -111,6 +112,9 @@ fn with_settings(
     if let Some(resolved) = content.as_ref().filter(|resolved| resolved.version != object.version) {
         object.version = resolved.version;
         object.entry = resolved.entry.clone();
+        let attributes = resolved.entry.file.as_ref().and_then(|file| file.attributes.as_ref());
+        object.attributes.patch_digest = attributes.map(|it| it.patch_digest.clone()).unwrap_or_default();
+        object.attributes.origin = attributes.and_then(|it| it.origin.clone());
     }
     if permit.is_public {
         return Ok((object.without_tags_and_locks(), content, wire::BucketSettings::default()));

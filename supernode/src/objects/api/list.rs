@@ -2,7 +2,7 @@
 
 use common::ids::VersionId;
 use proto::error::RpcError;
-use proto::objects::{PARTS_MAX, v1 as wire};
+use proto::objects::{PARTS_MAX, tags_digest, v1 as wire};
 use proto::rights::Rights;
 use rusqlite::Connection;
 
@@ -20,11 +20,19 @@ use crate::objects::read::list;
 
 pub(crate) async fn objects(call: Call, request: wire::ListObjectsRequest) -> Result<wire::ListObjectsReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    let (objects, pager) = call.scan(move |tables| list::objects(tables, session.caller(tables)?, &request)).await?;
+    let query = move |tables: &Connection| {
+        let caller = session.caller(tables)?;
+        Ok((list::objects(tables, caller, &request)?, caller.admin && caller.key.is_none()))
+    };
+    let ((objects, pager), may_import) = call.scan(query).await?;
     let objects = objects.into_iter().map(|mut object| {
         object.entry.metadata.retain(|entry| entry.key == proto::metadata::LOST);
+        // The right to list does not reveal tags (P9).
+        let shows_tags = may_import && object.attributes.origin.is_some();
+        let tags_digest = if shows_tags { tags_digest(&object.attributes.tags) } else { 0 };
         (object.attributes.headers, object.attributes.tags) = Default::default();
-        to_wire(session, if session.is_anonymous() { object.without_tags_and_locks() } else { object })
+        let object = if session.is_anonymous() { object.without_tags_and_locks() } else { object };
+        wire::Object { tags_digest, ..to_wire(session, object) }
     });
     let (next_key, next_version) = pager.last;
     Ok(wire::ListObjectsReply {
@@ -103,5 +111,6 @@ fn describe(tables: &Connection, upload: Multipart) -> rusqlite::Result<wire::Mu
         created_wall_millis: upload.created_wall_millis,
         checksum: attributes.digests.and_then(|digests| digests.checksum),
         encrypted: attributes.encrypted,
+        origin: attributes.origin.map(|origin| *origin),
     })
 }

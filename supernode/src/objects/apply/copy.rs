@@ -9,7 +9,7 @@ use crate::core::metadata::Metadata;
 use crate::core::refusal::Refusal;
 use crate::model::access::{by_key, rules};
 use crate::model::error::ApplyError;
-use crate::model::fields::parse_path;
+use crate::model::fields::{metadata_limits, parse_path};
 use crate::model::names::history::SelectedVersion;
 use crate::model::names::slot::Slot;
 use crate::model::versions::loss;
@@ -35,7 +35,7 @@ pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome,
     loss::require_content(at.tables, source.id, from.as_str())?;
     let admitted = target.offer(request.new_version(source.size_bytes))?.admit_at_key(&change.key)?;
     let description = copy.description.clone().unwrap_or_default();
-    let entries = Metadata::from_pairs(description.metadata)?.into_log();
+    let entries = Metadata::from_pairs(description.metadata, metadata_limits(at)?)?.into_log();
     Ok(outcome_of(&admitted.store_copy(&source, entries, description.attributes.unwrap_or_default())?))
 }
 

@@ -1,6 +1,7 @@
 //! Removes the versions and multipart uploads that the leader has found to be expired. Each is checked again here.
 
 use common::ids::BucketId;
+use proto::changes::v1::change::Cause;
 use proto::names_log::v1 as log;
 use proto::ticket::Principal;
 
@@ -61,7 +62,7 @@ fn expire(writer: &Writer<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> Re
     }
     let is_due = match &selected {
         SelectedVersion::Current(_) if expired.latest => {
-            writer.admit(Leases::Avoided(&slot.path()), &[])?.delete_key(slot)?;
+            writer.admit(Leases::Avoided(&slot.path()), &[])?.with_cause(Cause::Lifecycle).delete_key(slot)?;
             return Ok(true);
         }
         SelectedVersion::Current(_) => false,
@@ -74,7 +75,11 @@ fn expire(writer: &Writer<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> Re
         }
     };
     if is_due {
-        writer.admit(Leases::Exempt, &[])?.delete_version(slot, &selected, Deletion::Restorable)?;
+        writer.admit(Leases::Exempt, &[])?.with_cause(Cause::Lifecycle).delete_version(
+            slot,
+            &selected,
+            Deletion::Restorable,
+        )?;
     }
     Ok(is_due)
 }

@@ -10,6 +10,9 @@ use crate::core::publication::Condition;
 use crate::model::access::by_key;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
+use crate::model::names::history::{self, SelectedVersion};
+use crate::model::names::slot::Slot;
+use crate::model::names::version_id;
 use crate::model::versions::version::Version;
 use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::new_version::NewVersion;
@@ -35,6 +38,13 @@ impl<'a> Request<'a> {
         let timing =
             Timing { wall_millis: self.command.wall_millis, trash_keep_millis: self.command.trash_keep_millis };
         Author { at: self.at, caller: self.caller, timing }
+    }
+
+    /// The version of `slot` that the change names, or else the latest one.
+    pub(super) fn select(self, target: &Authorized<'_>, slot: &Slot) -> rusqlite::Result<Option<SelectedVersion>> {
+        let Self { at, change, .. } = self;
+        let wanted = version_id::resolve(at.tables, &target.bucket, slot, change.version, &change.version_id)?;
+        history::select(at.tables, target.bucket.id, slot, wanted)
     }
 
     /// Whether the change overrides a retention in governance mode.

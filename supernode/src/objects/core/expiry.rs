@@ -26,6 +26,10 @@ pub(crate) enum VersionRank {
     },
     /// A delete marker whose key has no other versions.
     LoneMarker,
+    /// Like `LoneMarker`, with the age that its source would give it.
+    ImportedLoneMarker {
+        age_millis: u64,
+    },
 }
 
 #[derive(Clone, Debug)]
@@ -63,6 +67,10 @@ impl Policy {
             VersionRank::LoneMarker => {
                 self.limits != HistoryLimits::default()
                     || rules.any(|rule| rule.expire_markers() || rule.expire_days.is_some())
+            }
+            VersionRank::ImportedLoneMarker { age_millis } => {
+                self.limits != HistoryLimits::default()
+                    || rules.any(|rule| rule.expire_markers() || has_passed(rule.expire_days, age_millis))
             }
         }
     }

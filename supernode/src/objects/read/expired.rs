@@ -8,9 +8,10 @@ use service::row::NUMBER_MAX;
 
 use super::Object;
 use super::list::{self, Scope};
-use crate::core::attributes::check_unlocked;
-use crate::model::buckets::bucket;
+use crate::core::attributes::{DAY_MILLIS, check_unlocked};
+use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::names::history;
+use crate::model::names::slot::Slot;
 use crate::model::versions::multipart;
 use crate::objects::core::expiry::{Candidate, Policy, VersionRank};
 use crate::objects::core::key_pager::{KeyPager, KeyRanges};
@@ -64,7 +65,7 @@ impl Scan {
             if object.key != key {
                 (key, self.newer) = (object.key.clone(), 0);
             }
-            if self.is_expired(tables, object, now, wall_millis)? {
+            if self.is_expired(tables, &bucket, object, now, wall_millis)? {
                 let (version, latest) = (object.version.get(), object.latest);
                 expired.versions.push(log::ExpiredVersion { key: key.clone(), version, latest });
             }
@@ -76,21 +77,37 @@ impl Scan {
         Ok((expired, Some(self)))
     }
 
-    fn is_expired(&self, tables: &Connection, object: &Object, now: ClusterTime, wall: u64) -> rusqlite::Result<bool> {
-        let place = match object.since {
+    fn is_expired(
+        &self,
+        tables: &Connection,
+        bucket: &Bucket,
+        object: &Object,
+        now: ClusterTime,
+        wall: u64,
+    ) -> rusqlite::Result<bool> {
+        let is_imported = object.attributes.origin.as_ref().is_some_and(|origin| !origin.source.is_empty());
+        let imported_start = start_of_imported_age(object.entry.modified_wall_millis);
+        let place = match object.since.map(|since| now.as_millis().saturating_sub(since.as_millis())) {
+            None if is_imported => VersionRank::Current { modified_wall_millis: imported_start },
             None => VersionRank::Current { modified_wall_millis: object.entry.modified_wall_millis },
-            Some(_) if object.latest => {
+            Some(age_millis) if object.latest => {
                 let sequence = history::by_version(tables, object.version)?.map_or(NUMBER_MAX, |row| row.sequence);
                 if history::before(tables, self.bucket, &object.key, sequence)?.is_some() {
                     return Ok(false);
                 }
-                VersionRank::LoneMarker
+                match is_imported {
+                    // The import may not have copied the earlier versions yet.
+                    true if age_millis < DAY_MILLIS => return Ok(false),
+                    true => VersionRank::ImportedLoneMarker { age_millis: wall.saturating_sub(imported_start) },
+                    false => VersionRank::LoneMarker,
+                }
             }
             Some(_) if check_unlocked("", &object.attributes, now, false).is_err() => return Ok(false),
-            Some(since) => VersionRank::Earlier {
-                age_millis: now.as_millis().saturating_sub(since.as_millis()),
+            Some(age_millis) if is_imported => VersionRank::Earlier {
+                age_millis: imported_age(tables, bucket, object, age_millis, wall)?,
                 newer: self.newer,
             },
+            Some(age_millis) => VersionRank::Earlier { age_millis, newer: self.newer },
         };
         let size_bytes = object.entry.file.as_ref().map_or(0, |file| file.size_bytes);
         Ok(self.policy.expires(&Candidate { key: &object.key, size_bytes, tags: &object.attributes.tags, place }, wall))
@@ -110,4 +127,28 @@ impl Scan {
         }
         Ok(true)
     }
+}
+
+/// S3 and MinIO count the days of a rule from the next midnight in UTC.
+const fn start_of_imported_age(wall_millis: u64) -> u64 {
+    (wall_millis / DAY_MILLIS + 1) * DAY_MILLIS
+}
+
+/// How long an imported version has been noncurrent: as in S3, since the time of its successor. A successor from
+/// elsewhere may have been moved here long after its time, so `in_history_millis` then limits the age.
+fn imported_age(
+    tables: &Connection,
+    bucket: &Bucket,
+    object: &Object,
+    in_history_millis: u64,
+    wall_millis: u64,
+) -> rusqlite::Result<u64> {
+    let slot = Slot::of_key(tables, bucket, &object.key)?;
+    let sequence = history::by_version(tables, object.version)?.map_or(NUMBER_MAX, |row| row.sequence);
+    let Some(successor) = history::successor(tables, bucket.id, &slot, sequence)? else { return Ok(in_history_millis) };
+    let replaced = successor.modified_wall_millis().max(object.entry.modified_wall_millis);
+    let age_millis = wall_millis.saturating_sub(start_of_imported_age(replaced));
+    let source = object.attributes.origin.as_ref().map(|origin| &origin.source);
+    let has_same_source = successor.origin(tables, &slot)?.is_some_and(|origin| Some(&origin.source) == source);
+    Ok(if has_same_source { age_millis } else { age_millis.min(in_history_millis) })
 }

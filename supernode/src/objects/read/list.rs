@@ -18,7 +18,7 @@ use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::error::ApplyError;
 use crate::model::names::keys::Keys;
 use crate::model::names::slot::Slot;
-use crate::model::names::{history, tree};
+use crate::model::names::{history, imported, tree, version_id};
 use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version;
 use crate::objects::core::key_pager::{KeyPager, KeyRanges};
@@ -44,10 +44,29 @@ pub(crate) fn objects(
         false => (keys_at_path(tables, caller, &request.path)?, ""),
     };
     check_read(tables, caller, &listed_path(request)?, Extent::Tree)?;
-    let resume = request.after_version.filter(|_| request.versions);
+    let resume = if request.versions { resumed_version(tables, &bucket, request)? } else { None };
     let mut pager = KeyPager::new(ranges, prefix, delimiter, PAGE_ITEMS_MAX.min(*limit), after_key, resume.is_some());
     let scope = if request.versions && bucket.view.is_live() { Scope::All } else { Scope::Current };
     Ok((page(tables, &bucket, scope, &mut pager, resume.map(|id| (after_key.as_str(), id)))?, pager))
+}
+
+/// The number of the version at which the previous page ended. That version may have been deleted since.
+fn resumed_version(
+    tables: &Connection,
+    bucket: &Bucket,
+    request: &ListObjectsRequest,
+) -> rusqlite::Result<Option<u64>> {
+    let ListObjectsRequest { after_key, after_version, after_version_id, .. } = request;
+    if after_version_id.is_empty() {
+        return Ok(*after_version);
+    }
+    let slot = Slot::of_key(tables, bucket, after_key)?;
+    let number = version_id::resolve(tables, bucket, &slot, *after_version, after_version_id)?;
+    if !bucket.view.is_live() || history::select(tables, bucket.id, &slot, number)?.is_some() {
+        return Ok(number);
+    }
+    let id = if number == Some(NULL_VERSION) { "" } else { after_version_id };
+    Ok(imported::last_known(tables, bucket.id, after_key, id)?.map(VersionId::get).or(number))
 }
 
 /// A path that contains all keys of the listing.
@@ -108,14 +127,14 @@ pub(crate) fn page(
             && pager.admit(&key, Some(file.version.get()))
         {
             let path = format!("/{}/{}", bucket.name, file.path);
-            objects.push(Object::current(tables, bucket.view, key.clone(), path, file.version)?);
+            objects.push(Object::current(tables, bucket, key.clone(), path, file.version)?);
         }
         while earlier.as_ref() == Some(&key)
             && let Some(row) = history::before(tables, bucket.id, &key, sequence)?
         {
             let is_newest = current.is_none() && sequence == NUMBER_MAX;
             sequence = row.sequence;
-            if row.version.get() > id_max {
+            if row.version.get() > id_max && imported::by_version(tables, row.version)?.is_none() {
                 continue;
             }
             if !pager.admit(&key, Some(row.version.get())) {
@@ -130,7 +149,8 @@ pub(crate) fn page(
 /// The versions of a key that earlier pages have not listed.
 struct Remaining {
     with_current: bool,
-    /// A history row remains to be listed if its sequence number is below `sequence` and its id is at most `id_max`.
+    /// A history row remains to be listed if its sequence number is below `sequence`, and it is imported or its id is
+    /// at most `id_max`.
     sequence: u64,
     id_max: u64,
 }
@@ -150,12 +170,25 @@ impl Remaining {
         {
             return Ok(Self { with_current: false, ..all });
         }
-        Ok(match history::find(tables, bucket.id, key, after)? {
-            Some(row) => Self { with_current: false, sequence: row.sequence, ..all },
-            // The version has been deleted, as happens when a client deletes the versions on each page it lists. Ids
-            // are nearly in the order of publication, so continue with lower ids.
-            None => Self { with_current: current.is_some_and(|id| id.get() < after), id_max: after, ..all },
-        })
+        if let Some(row) = history::find(tables, bucket.id, key, after)? {
+            return Ok(Self { with_current: false, sequence: row.sequence, ..all });
+        }
+        // The version has been deleted, as happens when a client deletes the versions on each page it lists.
+        let last_sequence = |id| -> rusqlite::Result<Option<u64>> {
+            let row = imported::by_version(tables, id)?.filter(|row| row.bucket == bucket.id && row.key == key);
+            Ok(row.map(|row| row.sequence))
+        };
+        let current = current.map(|id| bucket.view.version(tables, id)).transpose()?;
+        let Some(sequence) = last_sequence(VersionId::new(after.min(NUMBER_MAX)))? else {
+            // Except in imports, ids are nearly in the order of publication, so continue with lower ids.
+            let with_current = current.is_some_and(|row| row.id.get() < after || row.origin().is_some());
+            return Ok(Self { with_current, id_max: after, ..all });
+        };
+        let with_current = match current {
+            Some(row) if row.origin().is_some() => last_sequence(row.id)?.is_some_and(|it| it < sequence),
+            other => other.is_some_and(|row| row.id.get() < after),
+        };
+        Ok(Self { with_current, sequence, ..all })
     }
 }
 

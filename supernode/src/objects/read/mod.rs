@@ -13,8 +13,8 @@ use service::row::unreadable;
 use crate::model::access::user;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::names::entry::{self, Entry, Kind};
-use crate::model::names::history::Record;
-use crate::model::snapshots::snapshot::View;
+use crate::model::names::history::{self, Record};
+use crate::model::names::imported;
 
 /// A version of a key, or a delete marker.
 #[derive(Clone, Debug)]
@@ -32,13 +32,17 @@ pub(crate) struct Object {
 impl Object {
     pub(crate) fn current(
         tables: &Connection,
-        view: View,
+        bucket: &Bucket,
         key: String,
         path: String,
         id: VersionId,
     ) -> rusqlite::Result<Self> {
-        let entry = entry::of_version(tables, view, path, id)?.ok_or_else(|| unreadable("a version has no row"))?;
-        let attributes = entry.file.as_ref().and_then(|file| file.attributes.clone()).unwrap_or_default();
+        let entry =
+            entry::of_version(tables, bucket.view, path, id)?.ok_or_else(|| unreadable("a version has no row"))?;
+        let mut attributes = entry.file.as_ref().and_then(|file| file.attributes.clone()).unwrap_or_default();
+        if let Some(origin) = attributes.origin.as_mut().filter(|_| bucket.view.is_live()) {
+            imported::fit_to_key(tables, bucket.id, &key, id, origin)?;
+        }
         Ok(Self { key, version: id, entry, attributes: *attributes, latest: true, since: None })
     }
 
@@ -51,17 +55,21 @@ impl Object {
     ) -> rusqlite::Result<Self> {
         let (path, since) = (path_of_key(&bucket.name, &row.key).map_err(unreadable)?.to_string(), Some(row.since));
         if !row.marker {
-            return Ok(Self { latest: false, since, ..Self::current(tables, View::LIVE, row.key, path, row.version)? });
+            return Ok(Self { latest: false, since, ..Self::current(tables, bucket, row.key, path, row.version)? });
         }
         let owner = user::by_id(tables, row.user)?.map(|user| user.name).unwrap_or_default();
         let modified_wall_millis = row.wall_millis;
         let entry = Entry { kind: Kind::File, path, owner, modified_wall_millis, ..Entry::of_root() };
-        let attributes = Attributes { versioned: row.versioned, ..Attributes::default() };
+        let attributes = history::marker_attributes(tables, &row)?;
         Ok(Self { key: row.key, version: row.version, entry, attributes, latest: is_newest, since })
     }
 
     /// Removes the attributes that a grant to everyone does not reveal.
-    pub(crate) fn without_tags_and_locks(self) -> Self {
+    pub(crate) fn without_tags_and_locks(mut self) -> Self {
+        if let Some(origin) = &mut self.attributes.origin {
+            origin.source.clear();
+            origin.edited = false;
+        }
         Self {
             attributes: Attributes { tags: Vec::new(), retention: None, legal_hold: false, ..self.attributes },
             ..self

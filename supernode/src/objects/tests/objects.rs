@@ -71,7 +71,7 @@ impl TestGroup {
         if let ContentLocation::Names(content) = found.ok()?.content.holder { Some(content) } else { None }
     }
 
-    fn versions(&self, user: &str) -> Vec<Object> {
+    pub(super) fn versions(&self, user: &str) -> Vec<Object> {
         let request =
             wire::ListObjectsRequest { bucket: "ada".into(), limit: 1000, versions: true, ..Default::default() };
         list::objects(&self.tables, self.as_caller(user), &request).unwrap().0
@@ -99,13 +99,13 @@ impl TestGroup {
     }
 }
 
-fn versioned() -> TestGroup {
+pub(crate) fn versioned() -> TestGroup {
     let mut group = TestGroup::new();
     group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
     group
 }
 
-fn copy(from: &str, to: &str) -> Change {
+pub(super) fn copy(from: &str, to: &str) -> Change {
     change("", None, Action::CopyFile(wire::CopyFile { from: from.into(), from_version: None, to: to.into() }))
 }
 

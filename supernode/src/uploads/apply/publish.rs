@@ -206,6 +206,7 @@ fn publish_open(
     }
     let id = session.id.version();
     let mut plan = plan(at, session, item, trash_keep_millis)?;
+    plan.admitted.check_id(id)?;
     plan.metadata.0.replica.clone_from(&item.replica);
     let upload = HeldUpload { id, bucket: plan.bucket().id, size_bytes: item.size, digest: plan.digest };
     if replicate::hold_for_copies(at, session, upload)? {

@@ -42,6 +42,16 @@ fn tags(draw: &Draw) -> Vec<s3::Pair> {
     vec![s3::Pair::new("tag", draw.one_of(["x", "y"])); draw.unless_fault(1, 60)]
 }
 
+fn origin(draw: &Draw) -> Option<s3::Origin> {
+    (draw.member.level >= 20 && draw.chance(25)).then(|| s3::Origin {
+        source: "source".into(),
+        version_id: draw.one_of(["", "a", "b", "7"]).to_owned(),
+        modified_wall_millis: draw.wall_millis(),
+        position: draw.maybe(50, || s3::origin::Position::OlderThan(version(draw).0)),
+        ..Default::default()
+    })
+}
+
 pub fn attributes(draw: &Draw) -> Option<s3::Attributes> {
     draw.maybe(40, || s3::Attributes {
         digests: digests(draw),
@@ -49,6 +59,7 @@ pub fn attributes(draw: &Draw) -> Option<s3::Attributes> {
         tags: draw.maybe(40, || tags(draw)).unwrap_or_default(),
         retention: draw.maybe(15, || retention(draw)),
         legal_hold: draw.chance(10),
+        origin: origin(draw).map(Box::new),
         ..Default::default()
     })
 }
@@ -80,6 +91,7 @@ fn at_key(draw: &Draw, bucket: &str, key: &str, action: Action) -> s3::Change {
         bucket: bucket.to_owned(),
         key: key.to_owned(),
         version: None,
+        version_id: String::new(),
         bypass_governance: draw.chance(30),
         condition: condition.map(|it| Condition {
             if_absent: it.if_absent,
@@ -97,7 +109,7 @@ fn change_version(draw: &Draw) -> s3::Change {
         1 => Action::SetRetention(s3::SetRetention { retention: draw.maybe(80, || retention(draw)) }),
         2 => Action::SetLegalHold(draw.chance(70)),
         3 => Action::SetDigests(s3::SetDigests { upload_id: uploads::open_id(draw), digests: digests(draw) }),
-        _ => Action::Delete(s3::Unit {}),
+        _ => origin(draw).map_or(Action::Delete(s3::Unit {}), Action::ImportMarker),
     };
     s3::Change { version: draw.maybe(50, || id), ..at_key(draw, draw.bucket(), &key, action) }
 }
