@@ -38,7 +38,7 @@ impl Context {
     }
 
     /// Like [`Context::keep_logged_in`], without the warnings, for a command that cannot use an access key.
-    pub fn renew_login(&self, connection: &Connection) -> BoxFuture<'static, ()> {
+    pub fn keep_logged_in_quietly(&self, connection: &Connection) -> BoxFuture<'static, ()> {
         let context = self.clone();
         let connection = connection.clone();
         Box::pin(async move {

@@ -69,7 +69,7 @@ async fn open(
     let access = access.map_err(source_failure)?;
     let connection = context.connection(destination.profile.as_deref()).await?;
     preflight::require_administrator(&connection).await?;
-    renewal.spawn(context.renew_login(&connection));
+    renewal.spawn(context.keep_logged_in_quietly(&connection));
     let client = connection.client;
 
     let source = Source::connect(access, &mapping.source_prefix, &context.seams.clock).await.map_err(source_failure)?;

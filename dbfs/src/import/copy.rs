@@ -1,7 +1,7 @@
 //! Copies one version or delete marker.
 //!
-//! Invariant (P3): a version is published in one commit with all its attributes, and only after its content was compared
-//! with the source's ETag and checksum. The import can therefore be killed at any time.
+//! Invariant (P3): a version is published in one commit with all its attributes, and only after its content was
+//! compared with the source's ETag and checksum. The import can therefore be killed at any time.
 
 use std::sync::Arc;
 

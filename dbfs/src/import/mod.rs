@@ -1,7 +1,7 @@
 //! `dbfs import`: copies a bucket of another S3 store, with its history.
 //!
-//! The command keeps no state. It merges the version listings of both sides, so the first run, a resumed run and a later
-//! run are the same code. Read `command.rs` first, then `plan.rs`, then `copy.rs`.
+//! The command keeps no state. It merges the version listings of both sides, so the first run, a resumed run and a
+//! later run are the same code. Read `command.rs` first, then `plan.rs`, then `copy.rs`.
 
 pub(crate) mod command;
 

@@ -1,3 +1,5 @@
+//! Runs the merge on listings in memory.
+
 use tier::storage_class::StorageClass;
 
 use super::*;
