@@ -57,10 +57,6 @@ impl Plan {
         Ok(Self { source: source.clone(), mapping: mapping.clone(), wanted, merge, creates_bucket, omissions })
     }
 
-    pub(super) const fn creates_bucket(&self) -> bool {
-        self.creates_bucket
-    }
-
     /// Whether the source's versions may have locks.
     pub(super) const fn has_object_lock(&self) -> bool {
         self.wanted.may_have_locks

@@ -1,3 +1,5 @@
+//! Tests the translation of settings, and their merge with those of a DBFS bucket.
+
 use bytes::Bytes;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{LifecycleRule, Pair};
