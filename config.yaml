@@ -119,6 +119,8 @@ supernode:
     multipart_keep: 7d
     # How often lifecycle rules and the retention of versions are applied. Changing a bucket's settings also starts a pass.
     lifecycle_period: 10m
+    # How long a bucket's change feed keeps a change.
+    change_feed_keep: 7d
     # An open upload is aborted after this time without a request from its client.
     session_idle_max: 1d
     # How often the key that signs tickets is replaced.
@@ -193,6 +195,8 @@ supernode:
     # Size of the audit log; at least 64 KiB. Four categories get a quarter each: permission changes; data changes;
     # logins and reads; denials. The oldest records are deleted first.
     audit_bytes_max: 256 MiB
+    # Size of all change feeds together; at least 64 KiB. The largest feed loses its oldest changes first.
+    change_feed_bytes_max: 256 MiB
     # Largest chunk size of new uploads, and the size for streams: a power of two from 64 KiB to 64 MiB. A file has at
     # most 65,536 chunks. Stored files keep their chunk size. Use the same value on all supernodes: an upload fails if
     # the size changes while it is open.
@@ -479,6 +483,8 @@ gateway:
     memory_bytes_max: 256 MiB
     # Authenticated connections.
     connections_max: 1024
+    # Event streams of change feeds. They take at most half of connections_max.
+    change_streams_max: 256
     # How long a client may stall a request or leave a connection idle.
     stall_timeout: 60s
     # Concurrent requests without credentials. Further ones get status 503.

@@ -146,6 +146,8 @@ common::settings! {
         pub multipart_keep: Span = Span::seconds(7 * 24 * 3600),
         /// How often the history limits and lifecycle rules of buckets are applied.
         pub lifecycle_period: Span = Span::seconds(600),
+        /// How long a bucket's change feed keeps a change.
+        pub change_feed_keep: Span = Span::seconds(7 * 24 * 3600),
         /// An open upload is aborted when no client has asked about it for this long.
         pub session_idle_max: Span = Span::seconds(24 * 3600),
         /// How often the leader replaces the key that signs tickets.
@@ -221,6 +223,8 @@ common::settings! {
         pub patch_total_bytes_max: ByteCount = ByteCount::mib(512),
         /// Size of the audit log. The oldest records are deleted first.
         pub audit_bytes_max: ByteCount = ByteCount::mib(256),
+        /// Size of all change feeds together. The largest feed loses its oldest changes first.
+        pub change_feed_bytes_max: ByteCount = ByteCount::mib(256),
         /// Largest chunk size of new uploads. It must be the same on all supernodes: an upload fails if the size
         /// changes while it is open.
         pub chunk_bytes: ByteCount = ByteCount::new(CHUNK_BYTES_MAX),
@@ -304,6 +308,7 @@ impl Config {
             ("timings.session_idle_max", timings.session_idle_max),
             ("timings.multipart_keep", timings.multipart_keep),
             ("timings.lifecycle_period", timings.lifecycle_period),
+            ("timings.change_feed_keep", timings.change_feed_keep),
             ("timings.mount_lease", timings.mount_lease),
             ("timings.tidy_period", timings.tidy_period),
             ("placement.cluster_silence_max", self.placement.cluster_silence_max),
@@ -367,6 +372,8 @@ impl Config {
             "write a number from 1 to 10000",
         )?;
         SECTION.require(limits.audit_bytes_max.get() >= 64 << 10, "limits.audit_bytes_max", "write at least 64KiB")?;
+        let feed_bytes = limits.change_feed_bytes_max.get();
+        SECTION.require(feed_bytes >= 64 << 10, "limits.change_feed_bytes_max", "write at least 64KiB")?;
         let chunk_bytes = limits.chunk_bytes.get();
         SECTION.require(
             chunk_bytes.is_power_of_two() && (BLOCK_BYTES as u64..=CHUNK_BYTES_MAX).contains(&chunk_bytes),

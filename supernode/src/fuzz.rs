@@ -6,6 +6,7 @@ use proto::mounts::v1::Patch;
 use proto::names::v1::{ListOrder, PatchRange};
 use proto::patches::overlay;
 
+use crate::changes::core::cursor::{Cursor, CursorKey};
 use crate::core::edit::{Edit, TRUNCATION_END};
 use crate::core::page;
 use crate::files::read::sorted::Order;
@@ -49,4 +50,15 @@ fn patches_are_refused_or_fit_the_tables_and_append_only_if_they_say_so() {
         Patch { appended: "line".into(), ..Patch::default() },
     ];
     run(&[Target::new("patch", examples, Patch::encode_to_vec, read)]);
+}
+
+#[test]
+fn cursors_are_refused_or_open_to_their_sealed_position() {
+    let read = |bytes: &[u8]| {
+        let cursor = Cursor::parse(std::str::from_utf8(bytes).ok()?)?;
+        assert!(CursorKey::new(&[1; 32]).open(cursor).is_none_or(|position| position == 7));
+        Some(cursor)
+    };
+    let example = CursorKey::new(&[1; 32]).seal(7, [2; 12]);
+    run(&[Target::new("cursor", [example], |cursor| cursor.to_text().into_bytes(), read)]);
 }

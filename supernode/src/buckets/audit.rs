@@ -59,6 +59,7 @@ pub(crate) fn details(config: &BucketConfig) -> Vec<String> {
         vec![choice("links", config.links, "on", "off"), limit("link_max_age_millis", config.link_millis_max)],
         vec![choice("public", config.public, "on", "off")],
         vec![config.snapshots.map(|schedule| format!("snapshots={schedule}"))],
+        vec![choice("changes", config.changes, "on", "off")],
     ];
     let joined = groups.into_iter().map(|words| words.into_iter().flatten().collect::<Vec<_>>().join(" "));
     joined.filter(|detail| !detail.is_empty()).collect()

@@ -100,8 +100,8 @@ impl LoginSession {
                 if call.is_unauthenticated() && context.read_lagging(move |tables| session.user(tables)).await.is_ok() {
                     call.mark_authenticated(session.user_id());
                 }
-                // An idle mount keeps polling.
-                if call.name != "PollDelegations" {
+                // Idle mounts and watchers keep polling.
+                if !matches!(call.name, "PollDelegations" | "Watch") {
                     context.changes.set_contended(context.active_users.record(session.user_id(), context.clock.now()));
                 }
                 Ok(session)

@@ -34,6 +34,7 @@ pub(super) const fn on_conflict(command: &Command) -> OnConflict {
         | Command::AppendAudit(_)
         | Command::TrimAudit(_)
         | Command::TrimPatches(_)
+        | Command::TrimChanges(_)
         | Command::ExpireTrash(_)
         | Command::ExpireSessions(_)
         | Command::Forget(_)

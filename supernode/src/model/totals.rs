@@ -12,6 +12,7 @@ use crate::core::refusal::Refusal;
 use crate::model::access::user::{self, User};
 use crate::model::access::{group, public, rules, share};
 use crate::model::audit::audit_log;
+use crate::model::changes::feed;
 use crate::model::error::ApplyError;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::{below, subtree_totals};
@@ -48,6 +49,7 @@ pub(crate) struct UsageStats {
     pub(crate) total: Total,
     /// Bytes of inline files.
     pub(crate) inline_bytes: u64,
+    pub(crate) change_feed_bytes: u64,
     pub(crate) uploads_open: u64,
     /// Live mounts, and those of them that have a lease.
     pub(crate) mounts: u64,
@@ -100,6 +102,7 @@ pub(crate) fn usage_stats(connection: &Connection) -> rusqlite::Result<UsageStat
     Ok(UsageStats {
         total: installation(connection)?,
         inline_bytes: counter::INLINE_BYTES.get(connection)?,
+        change_feed_bytes: feed::total_bytes(connection)?,
         uploads_open: open_count(connection, UPLOADS_COUNTED_MAX)?,
         users: row::one(connection, "SELECT count(*) FROM users", [])?,
         users_near_quota: row::one(connection, near_quota, [])?,

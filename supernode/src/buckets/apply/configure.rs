@@ -75,6 +75,9 @@ pub(crate) fn validate(
     if sets_trash || sets_sharing || config.snapshots.is_some() {
         update.set_trash_and_sharing(at.tables, config)?;
     }
+    if let Some(on) = config.changes {
+        update.edit_settings(at.tables, |it| it.settings.0.records_changes = on)?;
+    }
     Ok(update)
 }
 
@@ -91,6 +94,7 @@ fn admin_settings(config: &BucketConfig) -> BucketConfig {
         link_millis_max: None,
         public: None,
         snapshots: None,
+        changes: None,
         ..config.clone()
     }
 }

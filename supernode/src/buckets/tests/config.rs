@@ -82,6 +82,7 @@ fn everything() -> BucketConfig {
         erasure: Some(Code { data: 4, parity: 2 }),
         erasure_after_millis: Some(50),
         accept_lower_tolerance: Some(true),
+        changes: Some(true),
     }
 }
 

@@ -11,6 +11,7 @@ use service::row::{self, sql};
 
 use crate::model::backups::origin;
 use crate::model::buckets::kv_store;
+use crate::model::changes::feed;
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::{location, scan};
 use crate::model::counter::{
@@ -60,6 +61,7 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     if level_of_tables(tables)? >= levels::SAFEGUARDS {
         counter::DELEGATION.raise(tables, first)?;
     }
+    feed::start_timeline(tables, first)?;
     lost::close(tables, u64::MAX, at.now)?;
     lost::add(tables, UPLOAD.get(tables)? + 1, first, at.now)?;
     service::recovery::begin(tables, at, &IDS)?;
@@ -80,6 +82,7 @@ pub(crate) fn hold_content(tables: &Connection, at: &DivergenceContext) -> rusql
     let unassigned = UPLOAD.get(tables)? + 1;
     let releases_made = cluster::all(tables)?.into_iter().map(|known| known.releases_made);
     let first = releases_made.fold(at.first_id.max(unassigned), u64::max);
+    feed::start_timeline(tables, first)?;
     lost::close(tables, u64::MAX, at.now)?;
     lost::add(tables, unassigned, first, at.now)?;
     counter::SNAPSHOTS_IN_DOUBT.set(tables, counter::SNAPSHOT.get(tables)?)?;

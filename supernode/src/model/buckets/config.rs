@@ -75,6 +75,7 @@ pub(crate) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
         erasure_after_millis: settings.erasure.map(|policy| policy.after_millis),
         accept_lower_tolerance: (level_of_tables(tables)? >= levels::SAFEGUARDS)
             .then_some(settings.accept_lower_tolerance),
+        changes: (level_of_tables(tables)? >= levels::SAFEGUARDS).then_some(settings.records_changes),
         owner: Some(owner.name),
         quota_bytes: usage.map(|_| details.quota_bytes.into()),
         audit_reads: Some(details.audit_reads),

@@ -9,6 +9,7 @@ use service::row::{self, Encoded, TableRow, sql};
 
 use crate::model::added::AddedAt;
 use crate::model::buckets::bucket::Bucket;
+use crate::model::changes::feed;
 use crate::model::counter::{ERASURE_BUCKETS, TIER_POLICY};
 use crate::model::levels;
 
@@ -71,7 +72,11 @@ pub(crate) fn shown(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Bu
 
 pub(super) fn store(tables: &Connection, changed: Configuration) -> rusqlite::Result<()> {
     record_erasure_policy(tables, changed.bucket, changed.settings.0.erasure)?;
-    if of_bucket(tables, changed.bucket)?.accept_lower_tolerance != changed.settings.0.accept_lower_tolerance {
+    let old = of_bucket(tables, changed.bucket)?;
+    if old.records_changes != changed.settings.0.records_changes {
+        feed::reset(tables, changed.bucket, !old.records_changes, changed.revision)?;
+    }
+    if old.accept_lower_tolerance != changed.settings.0.accept_lower_tolerance {
         TIER_POLICY.next(tables)?;
     }
     row::execute(tables, "DELETE FROM bucket_settings WHERE bucket_id = ?1", [sql(changed.bucket)])?;

@@ -91,10 +91,6 @@ impl FileName {
         }
     }
 
-    pub(crate) fn place(&self) -> NameIn<'_> {
-        NameIn { directory: self.directory, name: &self.name }
-    }
-
     /// Returns `None` in a deleted directory.
     pub(crate) fn path(&self, tables: &Connection) -> rusqlite::Result<Option<RemotePath>> {
         Ok(View::LIVE.path_of(tables, self.directory)?.and_then(|above| format!("{above}/{}", self.name).parse().ok()))

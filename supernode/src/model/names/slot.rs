@@ -114,6 +114,11 @@ impl Slot {
         format!("{}/{}", self.directory_path, self.name)
     }
 
+    /// Differs from [`Slot::path`] if the current version still has an alias.
+    pub(crate) fn current_path(&self) -> String {
+        format!("{}/{}", self.directory_path, self.current_place().name)
+    }
+
     /// The S3 key relative to the file's directory, if the file's name is an alias.
     pub(crate) fn rest(&self) -> Option<&str> {
         self.rest.as_deref()

@@ -1,6 +1,7 @@
 //! Creates a version that shares the content of another version of the same bucket. No bytes move.
 
 use common::path::RemotePath;
+use proto::changes::v1::change::Cause;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Attributes;
 use proto::objects::{is_name, key_of_copy, split_key};
@@ -78,7 +79,7 @@ impl Admitted<'_> {
             ..source.clone()
         };
         let copy = extents::share(tables, source, copy)?;
-        self.store(&copy)?;
+        self.with_cause(Cause::Copy).store(&copy)?;
         Ok(copy)
     }
 }

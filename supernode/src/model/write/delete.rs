@@ -11,6 +11,7 @@ use common::error::Kind;
 use common::ids::{DirectoryId, VersionId};
 use common::path::RemotePath;
 use consensus::level_of_tables;
+use proto::changes::v1::change::Kind as ChangeKind;
 use proto::error::ErrorCode;
 
 use crate::core::node::Content;
@@ -97,6 +98,9 @@ impl Editor<'_> {
         self.end_leases()?;
         self.touch(self.bucket.directory)?;
         let children = trash_part::children(self.at.tables, self.bucket.directory, "", limit)?;
+        if !children.is_empty() {
+            self.record_directory(ChangeKind::Rescan, self.bucket.directory)?;
+        }
         let mut directories = children.iter().filter(|child| matches!(child.content, Content::Directory(_)));
         directories.try_for_each(|directory| self.discard_part(directory, ""))
     }
@@ -141,6 +145,7 @@ impl Editor<'_> {
         let tables = self.at.tables;
         let name = path.name().unwrap_or_default();
         let files = subtree_totals::of(tables, id)?.files;
+        let detail = self.choose_detail(id, &[path])?;
         if files > 0 && self.keeps_history() {
             self.end_histories(path, files, deletion)?;
         }
@@ -153,6 +158,7 @@ impl Editor<'_> {
         self.end_leases()?;
         let parent = tree::parent_of(tables, id)?;
         self.touch(parent)?;
+        self.record_deleted_tree(detail, id, path)?;
         if tree::is_empty(tables, id)? {
             tree::remove(tables, id)?;
         } else {
@@ -160,7 +166,7 @@ impl Editor<'_> {
             trash_item::put_directory(tables, id, &origin, self.trash)?;
         }
         if self.has_stable_keys()? {
-            slot::restore_name(tables, parent, name)?;
+            self.restore_name(parent, name)?;
         }
         Ok(())
     }
@@ -194,6 +200,7 @@ impl Editor<'_> {
         if deletion == Deletion::Restorable {
             return self.delete(slot).map(drop);
         }
+        self.record_deletion(slot, version)?;
         self.discard_current(slot, version)?;
         // A delete marker keeps an earlier version from silently taking the place of this one.
         self.mark_deleted(slot)

@@ -2,6 +2,7 @@
 
 use consensus::level_of_tables;
 use prost::Message;
+use proto::changes::v1::change::Kind as ChangeKind;
 use proto::mounts::v1::Inode;
 use proto::names_log::v1 as log;
 
@@ -33,6 +34,7 @@ impl Editor<'_> {
         self.touch(place.directory)?;
         let id = tree::create_directory(tables, &self.bucket, place, self.wall_millis, &metadata)?;
         inode::insert_directory(tables, id, inode)?;
+        self.record_directory(ChangeKind::Created, id)?;
         Ok(self.end_leases()?)
     }
 
@@ -59,6 +61,7 @@ impl Editor<'_> {
                 if !metadata.entries.is_empty() {
                     let (_, before) = tree::bucket_and_weight(at.tables, id)?;
                     self.check_entries(weight.saturating_sub(before) as usize)?;
+                    self.record_directory(ChangeKind::Attributes, id)?;
                 }
                 (id, 0)
             }
@@ -67,6 +70,7 @@ impl Editor<'_> {
             PathLookup::Nothing { above, missing } => {
                 self.check_entries(missing.len() + weight as usize - 1)?;
                 self.touch(above)?;
+                self.record_new_directories(above, &missing)?;
                 (tree::create_directories(at.tables, self.bucket.id, above, &missing, self.wall_millis)?, missing.len())
             }
         };

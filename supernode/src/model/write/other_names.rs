@@ -120,10 +120,10 @@ impl<'a> Authorized<'a> {
         };
         let rows = others.live.iter().map(|other| &other.current).chain([row]);
         editor.check_entries(rows.map(|row| entry_growth(&row.metadata.0, &change(row))).sum())?;
-        editor.set_file_metadata(Some(place), row, change(row))?;
+        editor.set_file_metadata(&slot, row, change(row))?;
         others.separate_deleted(self.at.tables)?;
-        for OtherName { name, editor, current, .. } in &others.live {
-            editor.set_file_metadata(Some(name.place()), current, change(current))?;
+        for OtherName { slot, editor, current, .. } in &others.live {
+            editor.set_file_metadata(slot, current, change(current))?;
         }
         match self.file_name()? {
             Some(name) if self.number.is_none() => Ok(name.continue_alone(self.at, place)?),
@@ -151,6 +151,7 @@ impl OtherNames<'_> {
     /// Makes the inserted version `row` current at `slot`, and a copy of it at each of these names.
     pub(super) fn replace_versions(self, editor: &Editor<'_>, slot: &Slot, row: &Version) -> rusqlite::Result<()> {
         let tables = editor.at.tables;
+        let cause = editor.cause;
         self.separate_deleted(tables)?;
         for OtherName { editor, slot, current, .. } in &self.live {
             let mut copy = Version { id: counter::next_upload_id(tables)?.version(), ..row.clone() };
@@ -161,6 +162,7 @@ impl OtherNames<'_> {
             let copy = extents::share(tables, row, copy)?;
             editor.insert(&copy)?;
             slot.link(tables, editor.vacate(slot)?, copy.id)?;
+            editor.clone().with_cause(cause).record_write(slot, copy.id)?;
         }
         // The other names have no rows at this point, so this one keeps its number.
         editor.link(slot, row.id)?;

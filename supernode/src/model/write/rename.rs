@@ -17,7 +17,7 @@ use crate::model::fields::exists;
 use crate::model::mounts::lease::Leases;
 use crate::model::mounts::lock;
 use crate::model::names::file_name::FileName;
-use crate::model::names::slot::{self, Slot};
+use crate::model::names::slot::Slot;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::{below, subtree_totals};
 use crate::model::versions::{loss, version};
@@ -103,21 +103,23 @@ impl Move<'_> {
             slots = below::with_history(at.tables, bucket, from)?.ok_or_else(|| too_much_history(from))?;
             editor.check_entries(destination.parents.len() + HISTORY_ENTRIES * slots.len())?;
         }
+        let detail = editor.choose_detail(id, &[from, to])?;
         if let Some(replaced) = replaced {
             editor.delete_empty_directory(replaced, to)?;
-            slot::free_for_directory(at.tables, destination.above, &destination.name)?;
+            editor.free_for_directory(destination.above, &destination.name)?;
         }
         for slot in &slots {
             slot.current.map(|current| editor.close_history(slot, current)).transpose()?;
         }
         at.demand_own_move(from)?;
         let old_parent = tree::parent_of(at.tables, id)?;
-        let parent = destination.make_parents(at.tables, bucket, editor.wall_millis)?;
+        let parent = editor.make_parents(&destination)?;
         tree::move_directory(at.tables, id, parent, &destination.name)?;
+        editor.record_moved_tree(detail, id, from, to)?;
         editor.touch(old_parent)?;
         editor.touch(destination.above)?;
         if editor.has_stable_keys()? {
-            slot::restore_name(at.tables, old_parent, from.name().unwrap_or_default())?;
+            editor.restore_name(old_parent, from.name().unwrap_or_default())?;
         }
         Ok(())
     }
@@ -131,7 +133,7 @@ impl Move<'_> {
     ) -> Result<(), ApplyError> {
         let at = editor.at;
         if destination.current == Some(version) {
-            return Ok(slot::restore_name(at.tables, destination.above, &destination.name)?);
+            return Ok(editor.restore_name(destination.above, &destination.name)?);
         }
         if destination.current.is_some() && self.replace == Replace::Nothing {
             return Err(exists(&destination.path()).hint("set `replace` to overwrite it").into());
@@ -159,6 +161,7 @@ impl Move<'_> {
             destination.current.map(|_| editor.touch(parent)).transpose()?;
         }
         destination.take_from(at.tables, source, parent, moved)?;
+        editor.record_move(source, destination, moved)?;
         Ok(name.insert_at(at.tables, place)?)
     }
 

@@ -38,10 +38,15 @@ impl Editor<'_> {
         let part = trashed.part.as_ref();
         let content = part.map_or_else(|| trashed.item.content(), |part| Ok(part.content))?;
         purge::admit_restore(self.at, &self.bucket, content)?;
-        match content {
-            Content::Directory(id) => subtree_totals::check_move(tables, id, to)??,
-            Content::Version(_) => self.restrictions()?.check_name(to)?,
-        }
+        let before = match content {
+            Content::Directory(id) => {
+                subtree_totals::check_move(tables, id, to)??;
+                let existing =
+                    if let PathLookup::Directory(existing) = target.lookup()? { Some(existing) } else { None };
+                self.tree_before_restore(id, existing, to)?
+            }
+            Content::Version(_) => self.restrictions()?.check_name(to).map(|()| None)?,
+        };
         let slot = match target_key(target, &parse_path(trashed.path)?, content, part)? {
             Some(key) => by_key::authorize_key(tables, target.caller, &self.bucket, &key)?,
             None => free_slot(target, content)?,
@@ -58,7 +63,7 @@ impl Editor<'_> {
         for directory in part.iter().map(|part| part.parent).chain([slot.above]) {
             self.touch(directory)?;
         }
-        let parent = slot.make_parents(tables, &self.bucket, self.wall_millis)?;
+        let parent = self.make_parents(&slot)?;
         let path = match content {
             Content::Version(id) => {
                 match part {
@@ -67,12 +72,16 @@ impl Editor<'_> {
                     None => version::transition(tables, id, VersionEvent::Restore, 0)?,
                 }
                 inode::revive(self.at, id, None, self.wall_millis)?;
-                slot.link(tables, parent, id).map(|()| slot.path())?
+                slot.link(tables, parent, id)?;
+                self.record_write(&slot, id)?;
+                slot.path()
             }
             Content::Directory(id) => {
                 let name = to.name().unwrap_or_default();
-                slot::free_for_directory(tables, parent, name)?;
-                tree::move_directory(tables, id, parent, name).map(|()| to.to_string())?
+                self.free_for_directory(parent, name)?;
+                tree::move_directory(tables, id, parent, name)?;
+                self.record_restored_tree(before, id, to)?;
+                to.to_string()
             }
         };
         match part {

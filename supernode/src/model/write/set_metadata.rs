@@ -2,31 +2,33 @@
 
 use common::ids::DirectoryId;
 use prost::Message;
+use proto::changes::v1::change::Kind as ChangeKind;
 use proto::names_log::v1 as log;
 
 use crate::core::metadata::entry_weight;
-use crate::core::node::NameIn;
 use crate::model::buckets::kv_store;
 use crate::model::error::ApplyError;
+use crate::model::names::slot::Slot;
 use crate::model::names::{inode, tree};
 use crate::model::snapshots::save;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::editor::Editor;
 
 impl Editor<'_> {
-    /// `name` is the name of the version, if the version is current.
+    /// `row` is the current version of `slot`, or an earlier one.
     pub(crate) fn set_file_metadata(
         &self,
-        name: Option<NameIn<'_>>,
+        slot: &Slot,
         row: &Version,
         new: log::MetadataList,
     ) -> Result<(), ApplyError> {
         self.check_entries(entry_growth(&row.metadata.0, &new))?;
         self.end_leases()?;
-        if let Some(NameIn { directory, name }) = name {
-            save::name(self.at.tables, directory, name)?;
+        if slot.current == Some(row.id) {
+            save::name(self.at.tables, slot.above, &slot.name)?;
         }
-        Ok(version::set_metadata(self.at.tables, row, new)?)
+        version::set_metadata(self.at.tables, row, new)?;
+        Ok(self.record_attributes(slot, row.id)?)
     }
 
     /// Also sets the time of modification, if `modified_nanos` has one.
@@ -41,6 +43,7 @@ impl Editor<'_> {
         kv_store::require_file_bucket(tables, &self.bucket)?;
         self.end_leases()?;
         inode::touch_metadata(self.at, id, self.wall_millis, modified_nanos)?;
+        self.record_directory(ChangeKind::Attributes, id)?;
         Ok(tree::set_metadata(tables, id, new)?)
     }
 }

@@ -1,6 +1,7 @@
 //! Restores one item from the trash, or a part of a deleted directory. The target is the original path or another path
 //! in the same bucket. Creates missing parents.
 
+use proto::changes::v1::change::Cause;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
@@ -39,7 +40,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         let message = format!("{} was in another bucket than {to}", item.path);
         return Err(Refusal::invalid(ErrorCode::OtherBucket, message).into());
     }
-    let path = target.admit_tree()?.restore(&Trashed { item: &item, part, path: from }, &target)?;
+    let path =
+        target.admit_tree()?.with_cause(Cause::Restore).restore(&Trashed { item: &item, part, path: from }, &target)?;
     Ok(log::Restored { path })
 }
 

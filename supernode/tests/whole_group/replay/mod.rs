@@ -4,6 +4,7 @@
 //! a refusal and the order of two checks are therefore replicated state. `tests/recordings/` has random logs with the
 //! replies and table digests of each release.
 
+mod feed;
 mod generator;
 mod member;
 mod recording;

@@ -62,7 +62,7 @@ const RUNS: [Run; 15] = [
         "mount::model mount::two_mounts mount::accepted_writes kernel::records",
         &[],
     ),
-    Run::repeated("logs", "--test whole_group", "replay::random_log", &[]),
+    Run::repeated("logs", "--test whole_group", "replay::random_log replay::feed", &[]),
     Run::repeated(
         "kv",
         "--test real",

@@ -8,6 +8,7 @@ use proto::objects::v1::{DefaultRetention, ObjectLock, VersioningState};
 use proto::rights::Rights;
 
 use super::{LOG, Site, range, window_at};
+use crate::changes::tests::Watcher;
 use crate::machine::fixture::TestGroup;
 use crate::model::levels;
 use crate::mounts::tests::digest;
@@ -190,4 +191,19 @@ fn writer_who_may_not_read_can_only_append_to_a_visible_file() {
     site.group.grant("ada", "/ada", "bob", Rights::WRITE.union(Rights::LIST));
     site.send_as("bob", site.appending(LOG, b"a", Growth::Appended)).unwrap();
     assert_eq!(site.send_as("bob", site.patch(LOG, vec![range(0, b"x")])), Err("E_NOT_INLINE".into()));
+}
+
+#[test]
+fn appends_leave_one_change_in_the_feed_and_keep_that_of_the_upload() {
+    let mut site = Site::with_log(TestGroup::new());
+    let mut watcher = Watcher::of_owner(&mut site.group, "ada");
+    site.upload(LOG, b"head");
+    for expected in [&[4, 54][..], &[104]] {
+        for _ in 0..50 {
+            site.append(b"x", Growth::default());
+        }
+        let sizes: Vec<u64> = watcher.changes(&site.group).iter().map(|change| change.size).collect();
+        assert_eq!(sizes, expected);
+    }
+    assert_eq!(site.group.count("changes"), 2);
 }

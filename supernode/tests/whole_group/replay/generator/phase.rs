@@ -1,5 +1,6 @@
 //! Sets several obstacles in the busiest bucket at once, or clears them. Independent commands would rarely do either.
 
+use proto::buckets::v1::BucketConfig;
 use proto::mounts::v1::{MountDescription, RegisterRequest, Step};
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body;
@@ -9,8 +10,8 @@ use super::draw::Draw;
 
 const MOUNT_ID: u64 = 50;
 
-/// Sets each obstacle with a probability of `percent`, and gives another user some rights.
-pub fn commands(draw: &Draw, percent: u64) -> [Body; 4] {
+/// Sets each obstacle with a probability of `percent`, gives another user some rights, and switches the feed.
+pub fn commands(draw: &Draw, percent: u64) -> [Body; 5] {
     let caller = draw.login(1);
     let access = |change| Body::ChangeAccess(log::ChangeAccess { caller, wall_millis: 1, change: Some(change) });
     let limits = log::UpdateBucket {
@@ -28,7 +29,9 @@ pub fn commands(draw: &Draw, percent: u64) -> [Body; 4] {
         remove: 31,
         ..Default::default()
     };
+    let config = Some(BucketConfig { changes: Some(draw.chance(90)), ..Default::default() });
     [
+        Body::ConfigureBucket(log::ConfigureBucket { caller, name: "ada".to_owned(), config, ..Default::default() }),
         access(Change::UpdateBucket(limits)),
         access(Change::Grant(grant)),
         Body::SetQuota(log::SetQuota { caller, user_id: 2, quota_bytes: draw.maybe(percent / 2, || 1) }),
