@@ -1,4 +1,4 @@
-//! Fuzz targets for the saved states of interrupted uploads, byte ranges, windows of patches and join tokens.
+//! Fuzz targets for the saved states of interrupted uploads, byte ranges, windows of patches, join tokens and cursors.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,7 @@ use prost::Message;
 use proto::files::v1::ChunkReceipt;
 use proto::names::v1::{PatchRange, PatchWindow};
 
+use crate::changes::Cursor;
 use crate::download::window::Window;
 use crate::download::{ByteRange, Extent};
 use crate::machines::JoinToken;
@@ -78,4 +79,14 @@ fn join_tokens_are_refused_or_have_one_meaning() {
     let token = JoinToken { ca_pin: [7; 16], secret: [0xc3; 16] };
     let read = |bytes: &[u8]| std::str::from_utf8(bytes).ok()?.parse::<JoinToken>().ok();
     run(&[Target::new("join token", [token], |token| token.to_string().into_bytes(), read)]);
+}
+
+#[test]
+fn cursors_are_refused_or_fit_on_one_line() {
+    let read = |bytes: &[u8]| {
+        let text = std::str::from_utf8(bytes).ok()?.parse::<Cursor>().ok()?.to_string();
+        assert!(!text.is_empty() && !text.contains(['\r', '\n', '\0']));
+        Some(text)
+    };
+    run(&[Target::new("cursor", ["01aZ".to_owned()], |text| text.clone().into_bytes(), read)]);
 }

@@ -35,6 +35,7 @@ pub mod profile;
 pub mod access;
 pub mod backup;
 pub mod buckets;
+pub mod changes;
 pub mod copy;
 pub mod disk_cache;
 pub mod download;
@@ -53,6 +54,7 @@ pub mod snapshots;
 pub mod tier;
 pub mod upload;
 pub mod versions;
+pub mod webhooks;
 
 pub use client::Client;
 #[allow(deprecated, reason = "kept for existing callers")]

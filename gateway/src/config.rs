@@ -75,6 +75,8 @@ common::settings! {
         pub memory_bytes_max: ByteCount = ByteCount::mib(256),
         /// Authenticated connections.
         pub connections_max: u32 = 1024,
+        /// Event streams of change feeds. They take at most half of `connections_max`.
+        pub change_streams_max: u32 = 256,
         /// How long a client may stall a request or leave a connection idle.
         pub stall_timeout: Span = Span::seconds(60),
         /// Concurrent requests without credentials.
@@ -139,6 +141,9 @@ impl Config {
             SECTION.require((1..=16_384).contains(&count), key, "must be between 1 and 16384")?;
         }
         SECTION.require(*connections_max >= 8, "limits.connections_max", "must be at least 8")?;
+        // Each stream takes one of the 4096 concurrent requests on the connection to a supernode.
+        let streams_fit = (1..=2048).contains(&limits.change_streams_max);
+        SECTION.require(streams_fit, "limits.change_streams_max", "must be between 1 and 2048")?;
         let is_usable = (1000..=3_600_000).contains(&stall_timeout.as_millis());
         SECTION.require(is_usable, "limits.stall_timeout", "must be between 1s and 1h")
     }

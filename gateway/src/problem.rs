@@ -113,7 +113,7 @@ fn status_of(code: &ErrorCode, kind: Kind) -> StatusCode {
         (Code::FileTooLarge | Code::TooLarge | Code::TooManyChunks, _) => StatusCode::PAYLOAD_TOO_LARGE,
         (Code::ExtensionNotAllowed, _) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         (Code::ShareEnded | Code::Abandoned | Code::UploadAborted | Code::NotResumable, _) => StatusCode::GONE,
-        (Code::ContentLost, _) => StatusCode::GONE,
+        (Code::ContentLost | Code::CursorExpired, _) => StatusCode::GONE,
         (Code::Untrusted | Code::Protocol | Code::ProtocolVersion, _) => StatusCode::BAD_GATEWAY,
         // The gateway makes the idempotency keys and the chunks, so the HTTP request is not at fault.
         (Code::KeyExpired | Code::KeyFromFuture, _) | (Code::ChunkNotStored, Kind::Invalid) => {

@@ -57,6 +57,7 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         connectivity: Default::default(),
         memory: Budget::new(config.limits.memory_bytes_max.get(), seams.clock.clone(), &metrics),
         thumbnails: Default::default(),
+        change_streams: Default::default(),
         anonymous: Anonymous::new(&config.limits, seams.clock.clone(), &metrics),
         appends: Cache::new(config.limits.connections_max as usize),
         s3_hints: crate::s3::Hints::default(),

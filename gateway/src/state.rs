@@ -16,6 +16,7 @@ use crate::config::Config;
 use crate::connectivity::Connectivity;
 use crate::memory::Budget;
 use crate::metrics::Metrics;
+use crate::stream_slots::StreamSlots;
 
 pub(crate) type Gateway = Arc<Shared>;
 
@@ -37,6 +38,7 @@ pub(crate) struct Shared {
     pub(crate) memory: Budget,
     pub(crate) thumbnails: crate::transfer::thumbnail::shared::Thumbnails,
     pub(crate) anonymous: Anonymous,
+    pub(crate) change_streams: StreamSlots,
     pub(crate) metrics: Metrics,
     /// Caches the token of each access key with its time of issue, keyed by a digest of the key's id and secret.
     pub(crate) key_tokens: Cache<blake3::Hash, (String, Instant)>,

@@ -40,7 +40,7 @@ use client::names;
 use commands::{
     append, apply, audit, bucket, check, cluster, cp, delete, download, du, erasure, explain, grant, group, heal,
     invite, key, kv, leader, lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub,
-    search, share, snapshot, stat, status, sync, tier, top, trash, update, upload, user, versions,
+    search, share, snapshot, stat, status, sync, tier, top, trash, update, upload, user, versions, watch, webhook,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -71,6 +71,7 @@ pub enum Command {
     Trash(trash::Args),
     Versions(versions::Args),
     Snapshot(snapshot::Args),
+    Watch(watch::Args),
     Cp(cp::Args),
     Mv(mv::Args),
     Mkdir(mkdir::Args),
@@ -105,6 +106,7 @@ pub enum Command {
     Node(node::Verb),
     Replication(replication::Args),
     Tier(tier::Args),
+    Webhook(webhook::Args),
     Erasure(erasure::Args),
     Heal(heal::Args),
     Rebalance(rebalance::Args),
@@ -124,6 +126,7 @@ pub const fn grace(command: &Command) -> Duration {
         | Command::Append(_)
         | Command::Cp(_)
         | Command::Mv(_) => TRANSFER_GRACE,
+        Command::Watch(_) => watch::GRACE,
         _ => Duration::ZERO,
     }
 }
@@ -146,10 +149,12 @@ const fn changes_something(command: &Command) -> bool {
         Command::Rebalance(args) => args.changes_something(),
         Command::Replication(args) => args.changes_something(),
         Command::Tier(args) => args.changes_something(),
+        Command::Webhook(args) => args.changes_something(),
         Command::Cluster(verb) => verb.changes_something(),
         Command::Node(verb) => verb.changes_something(),
         Command::List(_)
         | Command::Search(_)
+        | Command::Watch(_)
         | Command::Stat(_)
         | Command::Du(_)
         | Command::Cat(_)
@@ -226,6 +231,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Trash(args) => trash::run(context, args).await,
         Command::Versions(args) => versions::run(context, args).await,
         Command::Snapshot(args) => snapshot::run(context, args).await,
+        Command::Watch(args) => watch::run(context, args).await,
         Command::Cp(args) => cp::run(context, args).await,
         Command::Mv(args) => mv::run(context, args).await,
         Command::Mkdir(args) => mkdir::run(context, args).await,
@@ -255,6 +261,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Node(verb) => node::run(context, verb).await,
         Command::Replication(args) => replication::run(context, args).await,
         Command::Tier(args) => tier::run(context, args).await,
+        Command::Webhook(args) => webhook::run(context, args).await,
         Command::Erasure(args) => erasure::run(context, args).await,
         Command::Heal(args) => heal::run(context, args).await,
         Command::Rebalance(args) => rebalance::run(context, args).await,

@@ -70,6 +70,8 @@ pub struct BucketConfig {
     pub public: Option<bool>,
     /// The schedule of snapshots. Turning a period off keeps its snapshots.
     pub snapshots: Option<SnapshotSchedule>,
+    /// Whether the bucket records a [change feed](crate::changes). Turning it off expires all cursors.
+    pub changes: Option<bool>,
 }
 
 /// Whether a [`BucketConfig`] is meant for a new or an existing bucket.
@@ -131,6 +133,7 @@ impl BucketConfig {
             link_max_age: differing(self.link_max_age, current.link_max_age.as_ref()),
             public: differing(self.public, current.public.as_ref()),
             snapshots: differing(self.snapshots, current.snapshots.as_ref()),
+            changes: differing(self.changes, current.changes.as_ref()),
         }
     }
 }
@@ -168,6 +171,7 @@ impl From<BucketConfig> for wire::BucketConfig {
             link_millis_max: config.link_max_age.map(|limit| limit.map(millis).into()),
             public: config.public,
             snapshots: config.snapshots,
+            changes: config.changes,
         }
     }
 }

@@ -73,6 +73,8 @@ pub struct BucketDetails {
     pub snapshots: Option<SnapshotSchedule>,
     /// The number of snapshots; 0 unless the caller may list the whole bucket.
     pub snapshot_count: u32,
+    /// Whether the bucket records a change feed; `None` if the supernodes do not support it.
+    pub changes: Option<bool>,
     /// The parts of `used`. `None` if the usage is hidden, or if the supernodes do not report them.
     #[serde(rename = "bucket_usage")]
     pub usage: Option<UsageBreakdown>,
@@ -140,6 +142,7 @@ impl BucketDetails {
             link_max_age: self.links.map(|_| self.link_max_age),
             public: self.public,
             snapshots: self.snapshots,
+            changes: self.changes,
             erasure: self.erasure,
             erasure_after: self.erasure_after,
             accept_lower_tolerance: self.accept_lower_tolerance,
@@ -165,6 +168,7 @@ impl From<wire::Bucket> for BucketDetails {
             public: config.and_then(|config| config.public),
             snapshots: config.and_then(|config| config.snapshots),
             snapshot_count: wire.snapshot_count,
+            changes: config.and_then(|config| config.changes),
             erasure: config.and_then(|config| config.erasure).and_then(Erasure::from_wire),
             erasure_after: config.and_then(|config| config.erasure_after_millis).map(Duration::from_millis),
             accept_lower_tolerance: config.and_then(|config| config.accept_lower_tolerance),
@@ -194,6 +198,7 @@ impl From<names::Bucket> for BucketDetails {
             public: None,
             snapshots: None,
             snapshot_count: 0,
+            changes: None,
             erasure: None,
             erasure_after: None,
             accept_lower_tolerance: None,

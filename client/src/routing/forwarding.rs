@@ -9,11 +9,12 @@ use common::tls::Reloadable;
 use parking_lot::{Mutex, RwLock};
 use proto::trace::TraceParent;
 use rustls::ClientConfig;
+use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
-use super::Router;
 use super::login_pools::LoginPools;
 use super::session::Session;
+use super::{LONG_POLLS_MAX, Router};
 use crate::descriptors::DescriptorBudget;
 use crate::settings::Settings;
 use crate::throttle::Throttle;
@@ -54,6 +55,7 @@ impl Router {
             waits: WaitReporter::new(settings.seams.clock.clone()),
             clusters: Mutex::default(),
             reporting: TaskTracker::new(),
+            long_polls: Semaphore::new(LONG_POLLS_MAX),
             moving: AtomicBool::new(false),
             queues,
             settings,

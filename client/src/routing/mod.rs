@@ -62,6 +62,8 @@ use time::NamesClock;
 
 /// The maximum number of cached clusters.
 const CLUSTERS_MAX: usize = 64;
+/// Waiting polls of change feeds take at most half of the 128 concurrent requests on a connection.
+const LONG_POLLS_MAX: usize = 64;
 /// The memory that all readers of a client may fill by reading ahead.
 const READ_AHEAD_BYTES_MAX: usize = 128 << 20;
 /// The memory in which all readers of a client may keep windows of patches.
@@ -99,6 +101,8 @@ pub(crate) struct Router {
     pub(crate) read_ahead_buffers: Arc<Semaphore>,
     /// One permit for each byte of cached windows.
     pub(crate) window_cache_bytes: Arc<Semaphore>,
+    /// One permit for each poll of a change feed that may wait at a supernode.
+    pub(crate) long_polls: Semaphore,
     pub(crate) descriptors: DescriptorBudget,
 }
 
@@ -124,6 +128,7 @@ impl Router {
             throttle,
             waits: WaitReporter::new(settings.seams.clock.clone()),
             shared_cache: shared_cache.map(Arc::new),
+            long_polls: Semaphore::new(LONG_POLLS_MAX),
             moving: AtomicBool::new(false),
             buffers: BufferPool::default(),
             read_ahead_buffers: Arc::new(Semaphore::new(READ_AHEAD_BYTES_MAX / FRAME_BYTES)),

@@ -47,6 +47,15 @@ scenario("a file is renamed, moved, found, previewed, deleted and restored", asy
   assert.equal(`${await stored(page, `${folder}/plans/roadmap.txt`)}`, "Ship on Friday");
 });
 
+scenario("the change feed of a bucket is turned on", async (page) => {
+  await api(page, "POST", "buckets", { name: "watched" });
+  await visit(page, "buckets");
+  await button(page, "Change feed of watched").click();
+  await page.getByLabel("Record changes").check();
+  await submit(page, "Save");
+  assert.match(await (await api(page, "GET", "changes?path=/watched&once=true")).text(), /event: checkpoint/);
+});
+
 scenario("one row of the trash is purged alone, and no restore is promised once the trash is off", async (page) => {
   await api(page, "POST", "buckets", { name: "purged" });
   for (const content of ["1", "22", "333"]) await store(page, "/purged/a.txt", content);

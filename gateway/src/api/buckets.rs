@@ -96,6 +96,9 @@ pub(super) struct Bucket {
     snapshots: Option<String>,
     /// 0 unless the caller may list the whole bucket.
     snapshot_count: u32,
+    /// Whether the bucket records a change feed. Null until all supernodes support it.
+    #[schema(required)]
+    changes: Option<bool>,
 }
 
 #[derive(ToSchema)]
@@ -152,6 +155,7 @@ impl From<BucketDetails> for Bucket {
             public: details.public,
             snapshots: details.snapshots.map(|schedule| schedule.to_string()),
             snapshot_count: details.snapshot_count,
+            changes: details.changes,
         }
     }
 }
@@ -228,6 +232,8 @@ macro_rules! body_with_settings {
             /// How many `hourly`, `daily`, `weekly` and `monthly` snapshots are kept, or `off`.
             #[schema(example = "hourly=24,daily=30")]
             snapshots: Option<String>,
+            /// Whether the bucket records a change feed. False expires all cursors.
+            changes: Option<bool>,
         }
 
         impl $body {
@@ -256,6 +262,7 @@ macro_rules! body_with_settings {
                 config.links = self.links;
                 config.link_max_age = self.link_max_age_millis.map(|limit| limit.map(Duration::from_millis));
                 config.public = self.public;
+                config.changes = self.changes;
                 config.snapshots = self.snapshots.as_deref().map(str::parse).transpose().map_err(Problem::invalid)?;
                 check_limits(self.keep_versions, self.keep_versions_for_millis)?;
                 check(&config).map(|()| config)
@@ -275,8 +282,8 @@ fn check(config: &BucketConfig) -> Result<(), Problem> {
 }
 
 body_with_settings! {
-    /// Any user may set the quota and the settings of the history, the trash, snapshots, links and public access.
-    /// Others need an administrator.
+    /// Any user may set the quota and the settings of the history, the trash, snapshots, the change feed, links and
+    /// public access. Others need an administrator.
     struct NewBucket {
         #[schema(example = "photos")]
         name: String,
@@ -299,8 +306,8 @@ body_with_settings! {
     struct BucketChange {}
 }
 
-/// Changes a bucket. The settings of the history, the trash, snapshots, links and public access need the right
-/// `manage`; the others need an administrator.
+/// Changes a bucket. The settings of the history, the trash, snapshots, the change feed, links and public access need
+/// the right `manage`; the others need an administrator.
 #[utoipa::path(patch, path = "/api/v1/buckets/{name}", tag = "buckets", request_body = BucketChange,
     params(("name" = String, Path, example = "team")),
     responses((status = OK, description = "The changed bucket", body = Bucket)))]

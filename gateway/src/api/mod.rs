@@ -11,6 +11,7 @@ mod rights;
 
 mod audit;
 mod buckets;
+mod changes;
 mod copies;
 mod entries;
 mod grants;
@@ -37,6 +38,7 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(entries::list_directory))
         .routes(routes!(entries::search_files))
         .routes(routes!(entries::stat_entry))
+        .routes(routes!(changes::watch_changes))
         .routes(routes!(copies::copy_entry))
         .routes(routes!(copies::move_entry))
         .routes(routes!(entries::create_directory))

@@ -53,3 +53,5 @@ pub(crate) mod update;
 pub(crate) mod upload;
 pub(crate) mod user;
 pub(crate) mod versions;
+pub(crate) mod watch;
+pub(crate) mod webhook;

@@ -113,7 +113,12 @@ impl<'a> Requests<'a> {
             erasure,
             erasure_after,
             accept_lower_tolerance,
+            changes,
         } = config;
+        if changes.is_some() {
+            let message = "change feeds need feature level 20 of the supernodes";
+            return Err(refuse(Kind::Invalid, ErrorCode::FeatureLevel, message.to_owned()));
+        }
         if erasure.is_some() || erasure_after.is_some() || accept_lower_tolerance.is_some() {
             let message = "erasure coding needs feature level 19 of the supernodes, and level 9 of the clusters";
             return Err(refuse(Kind::Invalid, ErrorCode::FeatureLevel, message.to_owned()));

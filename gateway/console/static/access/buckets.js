@@ -41,6 +41,7 @@ export function bucketsPage({ user, isAdmin, signal }) {
         [`Snapshots of ${bucket.name}`, "camera", () => showSnapshots(bucket.name)],
         [`Trash and links of ${bucket.name}`, "restore", () => editTrashAndLinks(bucket)],
         [`Public access to ${bucket.name}`, "globe", () => editAndMark(bucket)],
+        [`Change feed of ${bucket.name}`, "feed", () => editChangeFeed(bucket)],
       ];
       if (isAdmin) items.push([`Edit ${bucket.name}`, "edit", () => edit(bucket)]);
       if (isAdmin || bucket.owner === user) items.push([`Delete ${bucket.name}`, "trash", () => remove(bucket)]);
@@ -142,6 +143,18 @@ function editPublicAccess(bucket) {
     action: "Save",
     fields: [checkField(allowed, "Allow grants to everyone"), h("p", "muted", help)],
     submit: () => patchChanged(`buckets/${bucket.name}`, { public: !!bucket.public }, { public: allowed.checked }),
+  });
+}
+
+/** @param {Bucket} bucket */
+function editChangeFeed(bucket) {
+  const records = checkbox(bucket.changes ?? false);
+  const help = "Programs and webhooks follow the feed. Turning it off discards the recorded changes.";
+  return ask({
+    title: `Change feed of ${bucket.name}`,
+    action: "Save",
+    fields: [checkField(records, "Record changes"), h("p", "muted", help)],
+    submit: () => patchChanged(`buckets/${bucket.name}`, { changes: !!bucket.changes }, { changes: records.checked }),
   });
 }
 

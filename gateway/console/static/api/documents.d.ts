@@ -39,6 +39,7 @@ export interface components {
             bucket_quota_bytes: number | null;
             bucket_usage: components["schemas"]["BucketUsage"] | null;
             bucket_used_bytes: number;
+            changes: boolean | null;
             cluster_ack: string;
             clusters: number;
             copies: number;
@@ -68,6 +69,7 @@ export interface components {
             allowed_extensions?: string[] | null;
             audit_reads?: boolean | null;
             bucket_quota_bytes?: number | null;
+            changes?: boolean | null;
             cluster_ack?: string | null;
             clusters?: number | null;
             copies?: number | null;
@@ -303,6 +305,7 @@ export interface components {
             allowed_extensions?: string[] | null;
             audit_reads?: boolean | null;
             bucket_quota_bytes?: number | null;
+            changes?: boolean | null;
             cluster_ack?: string | null;
             clusters?: number | null;
             copies?: number | null;
@@ -416,6 +419,7 @@ export interface components {
                 bucket_quota_bytes: number | null;
                 bucket_usage: components["schemas"]["BucketUsage"] | null;
                 bucket_used_bytes: number;
+                changes: boolean | null;
                 cluster_ack: string;
                 clusters: number;
                 copies: number;

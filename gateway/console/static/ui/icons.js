@@ -19,6 +19,7 @@ const PATHS = {
   down: "M6 9l6 6 6-6",
   download: "M12 4v11M7 10l5 5 5-5M4 17v3h16v-3",
   edit: "M4 20l1-5L16 4l4 4L9 19zM13.5 6.5l4 4",
+  feed: `${circle(6, 18, 1)}M5 11a8 8 0 0 1 8 8M5 5a14 14 0 0 1 14 14`,
   file: SHEET,
   folder: "M3 7a2 2 0 0 1 2-2h4l2 3h8a2 2 0 0 1 2 2v8a2 2 0 0 1-2 2H5a2 2 0 0 1-2-2z",
   globe: `${circle(12, 12, 9)}M3 12h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18`,

@@ -41,6 +41,11 @@ const FILES: &[Row] = &[
     ("GET zip/{path}", READ, |_, _| read("zip/team/docs", CONTENT)),
     ("GET list", LIST, |_, _| read("list?path=/team/docs", "report.pdf")),
     ("GET search", "f++ff+++", |_, _| read("search?pattern=report", "report.pdf")),
+    ("GET changes", LIST, |all, name| {
+        all.team.change("PATCH buckets/team", json!({"changes": true}));
+        let cursor = all.team.installation.run(["watch", "/team", "--print-cursor"]).ok().out;
+        read(format!("changes?path=/team/docs&once=true&cursor={}", cursor.trim()), &file(all, name))
+    }),
     ("GET stat", LIST, |_, _| read("stat?path=/team/docs/report.pdf", "digest")),
     ("GET placement", READ, |_, _| read("placement?path=/team/docs/report.pdf", "node_state")),
     ("PUT files/{path}", WRITE, |_, name| change(format!("files{}", path(name))).body(json!(1)).with_file_probe(name)),

@@ -66,6 +66,7 @@ An example file with every key:
       link_max_age: 30d              # or forever
       public: on                     # off: forbids grants to everyone
       snapshots: hourly=24,daily=30  # or off
+      changes: on                    # or off
   groups:
     - name: team
       members: [ada]                 # exactly these users

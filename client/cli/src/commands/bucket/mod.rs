@@ -28,12 +28,12 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Creates a bucket (any user may set its quota, versioning, trash, links, public and snapshots; admins the rest)
+    /// Creates a bucket (users may set quota, versioning, trash, links, public, snapshots and changes; admins the rest)
     Create(ConfigureArgs),
     /// Lists all buckets (admin), or those that you can access
     #[command(visible_alias = "ls")]
     List,
-    /// Changes a bucket (admin; the owner may change its versioning, trash, links, public and snapshots)
+    /// Changes a bucket (admin; the owner may change its versioning, trash, links, public, snapshots and changes)
     Set(ConfigureArgs),
     /// Deletes a bucket and its grants (owner or admin)
     Delete(deletion::Args),

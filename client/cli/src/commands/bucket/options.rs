@@ -104,6 +104,9 @@ pub(crate) struct BucketOptions {
     #[arg(long, value_name = "SCHEDULE")]
     #[serde(default, deserialize_with = "deserialize_text")]
     snapshots: Option<SnapshotSchedule>,
+    /// Record changes for `dbfs watch` (on), or discard them and expire all cursors (off, the initial state)
+    #[arg(long, value_name = "STATE")]
+    changes: Option<Switch>,
 }
 
 /// An option without a value, which is `None` if absent. The alias hides the `Option` from clap, which would fill it.
@@ -136,6 +139,7 @@ impl BucketOptions {
         config.link_max_age = self.link_max_age.map(|limit| limit.0.map(Span::get));
         config.public = self.public.map(|switch| switch.0);
         config.snapshots = self.snapshots;
+        config.changes = self.changes.map(|switch| switch.0);
         config
     }
 }
@@ -316,7 +320,7 @@ mod tests {
                     --tier-after 2d --audit-reads true --max-file-size 9 --allowed-extensions .PDF,txt --versioning on \
                     --keep-versions 0 --keep-versions-for 2m --object-lock --trash off --trash-strict on --links off \
                     --link-max-age 3d --public off --snapshots daily=30,hourly=24 --erasure 4+2 --erasure-after 0s \
-                    --accept-lower-tolerance on";
+                    --accept-lower-tolerance on --changes on";
         let config = from_options(line).unwrap();
         let settings = setting::list(&config);
         let keys: Vec<_> = settings.iter().map(|it| format!("{}: '{}'", it.key, it.text)).collect();

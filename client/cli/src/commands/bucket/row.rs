@@ -80,6 +80,7 @@ pub(super) fn cells(console: &Console, details: &BucketDetails) -> Vec<String> {
     row.extend((details.public == Some(false)).then(|| "no public access".to_owned()));
     row.extend(details.snapshots.filter(|it| it.periods().next().is_some()).map(|it| format!("snapshots {it}")));
     row.extend((details.snapshot_count > 0).then(|| human::count(details.snapshot_count.into(), "snapshot")));
+    row.extend((details.changes == Some(true)).then(|| "changes recorded".to_owned()));
     row.extend(details.usage.and_then(describe_breakdown));
     row
 }

@@ -55,6 +55,7 @@ pub(crate) fn list(config: &BucketConfig) -> Vec<Setting> {
         config.link_max_age.map(|it| age("link_max_age", "link_max_age_millis", it)),
         config.public.map(|it| switch("public", it)),
         config.snapshots.map(|it| plain("snapshots", it, it.to_string())),
+        config.changes.map(|it| switch("changes", it)),
     ];
     settings.into_iter().flatten().collect()
 }
