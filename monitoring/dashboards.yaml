@@ -321,6 +321,35 @@
           unit: Bps
           queries:
             '{{cluster}}': sum by (cluster) (rate(dbfs_fold_written_bytes_total{@namespace}[5m]))
+    - row: Change feeds and webhooks
+      panels:
+        - title: Space for change feeds
+          description: >-
+            Size of the recorded changes of all buckets, on each supernode. At `change_feed_bytes_max`, the
+            largest feeds lose their oldest changes early. Raise it if consumers need a longer history.
+          unit: bytes
+          queries:
+            used: max(dbfs_change_feed_bytes{@namespace})
+        - title: Webhook problems
+          description: Normally 0, and empty without a webhook. `dbfs webhook list` gives the cause and the remedy.
+          unit: short
+          queries:
+            '{{webhook}} failing': max by (webhook) (dbfs_webhook_failing{@namespace})
+            '{{webhook}} paused': max by (webhook) (dbfs_webhook_paused{@namespace})
+            '{{webhook}} buckets with missed events': max by (webhook) (dbfs_webhook_missed_buckets{@namespace})
+        - title: Webhook lag
+          description: >-
+            Age of the oldest change that waits for its delivery, normally a few seconds at most. If it keeps growing,
+            see the runbook of DbfsWebhookLag.
+          unit: s
+          queries:
+            '{{webhook}}': max by (webhook) (dbfs_webhook_lag_seconds{@namespace})
+        - title: Webhook deliveries
+          description: Failed requests should be 0, and are repeated. See the runbook of DbfsWebhookFailing.
+          unit: ops
+          queries:
+            '{{webhook}} events': sum by (webhook) (rate(dbfs_webhook_events_total{@namespace}[5m]))
+            '{{webhook}} failed requests': sum by (webhook) (rate(dbfs_webhook_failures_total{@namespace}[5m]))
     - row: Requests
       panels: &requests
         - title: Requests by call

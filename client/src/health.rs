@@ -12,6 +12,7 @@ mod stores;
 mod tiers;
 mod tolerance;
 mod voters;
+mod webhooks;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -97,7 +97,7 @@ monitoring:
   # The network policy admits Prometheus from this namespace.
   namespace: monitoring
 
-# NetworkPolicy egress rules for supernodes and nodes, to reach an S3 tier or an identity provider.
+# NetworkPolicy egress rules for supernodes and nodes, to reach an S3 tier, a webhook or an identity provider.
 egress: []
 
 # Further settings of the servers. `dbfs config-defaults` lists them. They are stored in a ConfigMap, so put no secret here.

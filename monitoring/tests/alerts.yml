@@ -494,6 +494,58 @@ tests:
           - exp_labels: {cluster: 'alpha', severity: 'warning'}
             exp_annotations: {summary: "Erasure coding in cluster alpha has been on hold for an hour", runbook_url: docs/operate/alerts.md#dbfserasureheld}
       - {eval_time: 80m, alertname: DbfsErasureHeld}
+  - name: DbfsWebhookFailing
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_webhook_failing{cluster="supernodes", node="s1", webhook="jobs"}', values: '0x3 1x20 0x10'}
+      - {series: 'dbfs_webhook_failing{cluster="supernodes", node="s1", webhook="other"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: DbfsWebhookFailing}
+      - eval_time: 10m
+        alertname: DbfsWebhookFailing
+        exp_alerts:
+          - exp_labels: {webhook: 'jobs', severity: 'warning'}
+            exp_annotations: {summary: "Webhook jobs is failing", runbook_url: docs/operate/alerts.md#dbfswebhookfailing}
+      - {eval_time: 30m, alertname: DbfsWebhookFailing}
+  - name: DbfsWebhookLag
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_webhook_lag_seconds{cluster="supernodes", node="s1", webhook="jobs"}', values: '3000x3 4000x20 60x10'}
+      - {series: 'dbfs_webhook_lag_seconds{cluster="supernodes", node="s1", webhook="other"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 18m, alertname: DbfsWebhookLag}
+      - eval_time: 20m
+        alertname: DbfsWebhookLag
+        exp_alerts:
+          - exp_labels: {webhook: 'jobs', severity: 'warning'}
+            exp_annotations: {summary: "Webhook jobs is more than an hour behind", runbook_url: docs/operate/alerts.md#dbfswebhooklag}
+      - {eval_time: 30m, alertname: DbfsWebhookLag}
+  - name: DbfsWebhookMissedEvents
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_webhook_missed_buckets{cluster="supernodes", node="s1", webhook="jobs"}', values: '0x3 2x20 0x10'}
+      - {series: 'dbfs_webhook_missed_buckets{cluster="supernodes", node="s1", webhook="other"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: DbfsWebhookMissedEvents}
+      - eval_time: 5m
+        alertname: DbfsWebhookMissedEvents
+        exp_alerts:
+          - exp_labels: {webhook: 'jobs', severity: 'warning'}
+            exp_annotations: {summary: "Webhook jobs has missed events", runbook_url: docs/operate/alerts.md#dbfswebhookmissedevents}
+      - {eval_time: 30m, alertname: DbfsWebhookMissedEvents}
+  - name: DbfsWebhookPaused
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_webhook_paused{cluster="supernodes", node="s1", webhook="jobs"}', values: '0x3 1x70 0x10'}
+      - {series: 'dbfs_webhook_paused{cluster="supernodes", node="s1", webhook="other"}', values: '0x80'}
+    alert_rule_test:
+      - {eval_time: 60m, alertname: DbfsWebhookPaused}
+      - eval_time: 70m
+        alertname: DbfsWebhookPaused
+        exp_alerts:
+          - exp_labels: {webhook: 'jobs', severity: 'warning'}
+            exp_annotations: {summary: "Webhook jobs has not been resumed since a restore", runbook_url: docs/operate/alerts.md#dbfswebhookpaused}
+      - {eval_time: 80m, alertname: DbfsWebhookPaused}
   - name: DbfsTierFailing
     interval: 1m
     input_series:

@@ -37,6 +37,7 @@ impl Report {
             "stores": self.stores,
             "overlay": self.overlay,
             "tiers": self.tiers,
+            "webhooks": self.webhooks,
             "erasure": self.erasure,
             "machines": self.machines,
         });

@@ -22,6 +22,7 @@ use crate::machines::Machine;
 use crate::overlay::OverlayStatus;
 use crate::replication::ReplicationStatus;
 use crate::tier::TierStatus;
+use crate::webhooks::WebhookStatus;
 
 /// Everything that the servers report about the installation.
 #[derive(Clone, PartialEq, Debug)]
@@ -72,6 +73,8 @@ pub struct Report {
     pub overlay: OverlayStatus,
     /// The S3 tiers, in order of name. Empty if the caller is not an administrator.
     pub tiers: Vec<TierStatus>,
+    /// The webhooks, in order of name. Empty if the caller is not an administrator.
+    pub webhooks: Vec<WebhookStatus>,
     /// The clusters that use erasure coding. Empty if the caller is not an administrator.
     pub erasure: Vec<ErasureStatus>,
     /// The machines that run `dbfs server`, in order of name.
@@ -184,6 +187,7 @@ impl From<Installation> for Report {
             redis_tls_addresses: BTreeSet::new(),
             overlay: OverlayStatus::default(),
             tiers: Vec::new(),
+            webhooks: Vec::new(),
             erasure: Vec::new(),
             machines: Vec::new(),
         }
@@ -227,6 +231,7 @@ impl TryFrom<wire::StatusReply> for Report {
             answering_supernodes: Vec::new(),
             divergences: wire.divergences.drain(..).map(Divergence::from).collect(),
             patches: wire.patches.map(PatchStatus::from),
+            webhooks: wire.webhooks.drain(..).map(WebhookStatus::from).collect(),
             installation: Installation::try_from(wire)?,
             safety,
             backup,

@@ -5,7 +5,7 @@ use axum::response::Response;
 use futures::future::BoxFuture;
 
 use super::body::{ExpectedDigests, Payload};
-use super::bucket::{self, lifecycle, settings};
+use super::bucket::{self, lifecycle, notification, settings};
 use super::call::Call;
 use super::error::{Code, Error, Result};
 use super::object::{delete, lock, tags};
@@ -63,6 +63,8 @@ fn start_handler<'a>(call: &'a Call, operation: Operation, body: &'a [u8]) -> Re
         Operation::GetBucketLifecycleConfiguration => Box::pin(lifecycle::get(call)),
         Operation::PutBucketLifecycleConfiguration => Box::pin(lifecycle::put(call, body)),
         Operation::DeleteBucketLifecycle => Box::pin(lifecycle::delete(call)),
+        Operation::GetBucketNotificationConfiguration => Box::pin(notification::get(call)),
+        Operation::PutBucketNotificationConfiguration => Box::pin(notification::put(call, body)),
         Operation::GetBucketCors => Box::pin(cors::get(call)),
         Operation::PutBucketCors => Box::pin(cors::put(call, body)),
         Operation::DeleteBucketCors => Box::pin(cors::delete(call)),

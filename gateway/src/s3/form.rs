@@ -20,7 +20,7 @@ use super::auth::{Logins, Signature};
 use super::body::{ExpectedDigests, Payload, Pieces};
 use super::call::Call;
 use super::error::{Code, Error, Result};
-use super::object::{self, StoredObject, description, set_header, tags};
+use super::object::{self, StoredObject, WriteMode, description, set_header, tags};
 use super::operations::Operation;
 use super::xml::write::Writer;
 use super::{form_policy, guard};
@@ -61,7 +61,8 @@ pub(super) async fn upload(
     let (expected, (description, settings)) =
         (ExpectedDigests::from_headers(&call, true)?, description::from_request(&call).await?);
     let payload = Payload::plain(None, stream_with_size_check(file, sizes));
-    respond(&call, &fields, &object::store_object(&call, description, settings.versioning(), payload, expected).await?)
+    let mode = WriteMode::new(&settings, Operation::PostObject);
+    respond(&call, &fields, &object::store_object(&call, description, mode, payload, expected).await?)
 }
 
 /// `multer` buffers all pieces that are ready. Yielding before each piece keeps that buffer small (P10). The yield

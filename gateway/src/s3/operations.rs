@@ -17,7 +17,7 @@ enum Level {
 /// Parameters that select an operation even though they have a value.
 const SELECTORS: [&str; 2] = ["list-type", "uploadId"];
 /// Unsupported subresources of a bucket. `events` is MinIO's.
-const UNSUPPORTED_SUBRESOURCES: [&str; 13] = [
+const UNSUPPORTED_SUBRESOURCES: [&str; 12] = [
     "accelerate",
     "analytics",
     "events",
@@ -26,7 +26,6 @@ const UNSUPPORTED_SUBRESOURCES: [&str; 13] = [
     "logging",
     "metadataTable",
     "metrics",
-    "notification",
     "replication",
     "requestPayment",
     "session",
@@ -97,6 +96,8 @@ operations! {
     GetBucketLifecycleConfiguration = GET Bucket "lifecycle", "";
     PutBucketLifecycleConfiguration = PUT Bucket "lifecycle", "Expiry only, no transitions.";
     DeleteBucketLifecycle = DELETE Bucket "lifecycle", "";
+    GetBucketNotificationConfiguration = GET Bucket "notification", "";
+    PutBucketNotificationConfiguration = PUT Bucket "notification", "Every destination is a [webhook](../webhooks.md).";
     GetBucketCors = GET Bucket "cors", "";
     PutBucketCors = PUT Bucket "cors", "";
     DeleteBucketCors = DELETE Bucket "cors", "";

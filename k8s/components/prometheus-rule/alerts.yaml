@@ -331,6 +331,33 @@ spec:
           annotations:
             summary: "Tier {{ $labels.tier }} needs over an hour to upload its backlog of {{ $value | humanize1024 }}B"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfstierbacklog"
+        - alert: DbfsWebhookFailing
+          expr: max by (namespace, webhook) (last_over_time(dbfs_webhook_failing[1m])) > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: "Webhook {{ $labels.webhook }} is failing"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfswebhookfailing"
+        - alert: DbfsWebhookLag
+          expr: max by (namespace, webhook) (last_over_time(dbfs_webhook_lag_seconds[1m])) > 3600
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: "Webhook {{ $labels.webhook }} is more than an hour behind"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfswebhooklag"
+        - alert: DbfsWebhookMissedEvents
+          expr: max by (namespace, webhook) (last_over_time(dbfs_webhook_missed_buckets[1m])) > 0
+          labels: {severity: warning}
+          annotations:
+            summary: "Webhook {{ $labels.webhook }} has missed events"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfswebhookmissedevents"
+        - alert: DbfsWebhookPaused
+          expr: max by (namespace, webhook) (last_over_time(dbfs_webhook_paused[1m])) > 0
+          for: 60m
+          labels: {severity: warning}
+          annotations:
+            summary: "Webhook {{ $labels.webhook }} has not been resumed since a restore"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfswebhookpaused"
         - alert: DbfsErasureHeld
           expr: max by (namespace, cluster) (last_over_time(dbfs_erasure_held[1m])) > 0
           for: 60m

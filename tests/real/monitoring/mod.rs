@@ -22,6 +22,7 @@ use crate::mount::kernel::{Mounted, can_mount};
 use crate::paused_upload::nodes;
 use crate::placement::set_capacity;
 use crate::repair::{damage, holders};
+use crate::webhooks::receiver::{Answer, Receiver};
 
 /// Fragments of expressions that may return no data here, each with the reason.
 const EMPTY: &[(&str, &str)] = &[
@@ -111,6 +112,7 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 1);
     run_typical_commands(&installation, source.to_str().unwrap());
+    let _receiver = fail_and_repair_webhook(&installation, &prometheus);
     let mut s3 = S3Server::start();
     if let Some(s3) = &s3 {
         installation.run(["tier", "add", "cold"].map(str::to_owned).into_iter().chain(s3.flags())).ok();
@@ -187,6 +189,17 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     installation.process(killed).kill();
     fires("DbfsMemberDown", killed);
     overview::check_failures(&mut installation, &prometheus, damaged);
+}
+
+/// Checks that an alert fires for a receiver that refuses an event. Returns the receiver, which works again.
+fn fail_and_repair_webhook(installation: &Installation, prometheus: &Prometheus) -> Receiver {
+    let receiver = Receiver::start();
+    receiver.set_answer(Answer::Refuse);
+    receiver.subscribe(installation, "bob");
+    installation.run(["cp", "/bob/f", "/bob/copy"]).ok();
+    until("DbfsWebhookFailing", || prometheus.firing().iter().any(|(name, _)| name == "DbfsWebhookFailing"));
+    receiver.set_answer(Answer::Accept);
+    receiver
 }
 
 /// Evaluates `label_values(SERIES, LABEL)` for each dashboard variable as Grafana does, substituting a chosen value for

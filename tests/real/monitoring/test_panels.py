@@ -25,6 +25,7 @@ VALUES: dict[str, Value] = {metric.name: 20 for metric in METRICS if metric.name
     "dbfs_repair_copying": 0,
     "dbfs_replication_lag_seconds": 1000,
     "dbfs_tier_waiting_bytes": 1e9,
+    "dbfs_webhook_lag_seconds": 10000,
 }
 # The two instances of a process share its work.
 HALVED = {metric.name: 10 for metric in METRICS if metric.is_counter and metric.name in USED}

@@ -175,6 +175,10 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
         lines.extend([String::new(), console.paint_out(Colour::Bold, "tiers")]);
         lines.extend(super::tier::status_lines(console, &report.tiers, "  "));
     }
+    if !report.webhooks.is_empty() {
+        lines.extend([String::new(), console.paint_out(Colour::Bold, "webhooks")]);
+        lines.extend(super::webhook::status_lines(console, &report.webhooks, "  "));
+    }
     if !report.erasure.is_empty() {
         lines.extend([String::new(), console.paint_out(Colour::Bold, "erasure coding")]);
         lines.extend(report.erasure.iter().map(|status| format!("  {}", super::erasure::summarize(status))));

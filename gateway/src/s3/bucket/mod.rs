@@ -1,6 +1,7 @@
 //! Creates, finds and deletes buckets.
 
 pub(super) mod lifecycle;
+pub(super) mod notification;
 pub(super) mod settings;
 
 use std::net::Ipv4Addr;

@@ -19,6 +19,7 @@ use crate::s3::body::{ExpectedDigests, Payload, Verdict, checksum};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, Error, Result};
 use crate::s3::guard::ENCRYPTION;
+use crate::s3::operations::Operation;
 use crate::transfer::upload::{self, AbortGuard};
 
 /// S3's limit for one request.
@@ -49,6 +50,23 @@ impl StoredObject {
             set_header(&mut headers, ENCRYPTION, "AES256");
         }
         headers
+    }
+}
+
+/// The parts of a write that depend on the bucket's settings.
+#[derive(Clone, Copy)]
+pub(in crate::s3) struct WriteMode {
+    pub(super) versioning: VersioningState,
+    /// `versioning` comes from a hint, so the supernodes must check it.
+    is_assumed: bool,
+    /// The operation, for the change feed. `None` without a feed, because older supernodes do not know it.
+    recorded_as: Option<Operation>,
+}
+
+impl WriteMode {
+    pub(in crate::s3) fn new(settings: &BucketSettings, operation: Operation) -> Self {
+        let recorded_as = settings.records_changes.then_some(operation);
+        Self { versioning: settings.versioning(), is_assumed: false, recorded_as }
     }
 }
 
@@ -91,22 +109,22 @@ pub(in crate::s3) async fn put(call: &Call, payload: Payload) -> Result<Response
             .await
             .inspect_err(|_| drop(known.remove(&bucket)))?,
         None => {
-            let (description, versioning) = describe_and_remember(call).await?;
-            store_object(call, description, versioning, payload, expected).await?
+            let (description, mode) = describe_and_remember(call).await?;
+            store_object(call, description, mode, payload, expected).await?
         }
     };
     Ok(stored.headers().into_response())
 }
 
 /// Describes the new version, and updates the hint about its bucket.
-async fn describe_and_remember(call: &Call) -> Result<(Description, VersioningState)> {
+async fn describe_and_remember(call: &Call) -> Result<(Description, WriteMode)> {
     let (description, settings) = description::from_request(call).await?;
     let (known, bucket) = (&call.caller.exchange.gateway.s3_hints.versioning, (call.caller.user.id, call.bucket()));
     match settings.requires_encryption {
         true => drop(known.remove(&bucket)),
         false => known.insert(bucket, settings.versioning()),
     }
-    Ok((description, settings.versioning()))
+    Ok((description, WriteMode::new(&settings, Operation::PutObject)))
 }
 
 /// Stores `payload` without reading the bucket's settings first. Stores it again if they have changed.
@@ -121,10 +139,11 @@ async fn store_on_assumption(
     let Content::Whole(content) = Content::receive(call, payload, expected).await? else {
         return Err(Error::internal("the content is not in memory"));
     };
-    match publish(call, description, (versioning, true), condition, Content::Whole(content.clone())).await {
+    let assumed = WriteMode { versioning, is_assumed: true, recorded_as: None };
+    match publish(call, description, assumed, condition, Content::Whole(content.clone())).await {
         Err(error) if error.code == Code::InvalidBucketState => {
-            let (description, versioning) = describe_and_remember(call).await?;
-            publish(call, description, (versioning, false), condition, Content::Whole(content)).await
+            let (description, mode) = describe_and_remember(call).await?;
+            publish(call, description, mode, condition, Content::Whole(content)).await
         }
         // The bucket may have been deleted.
         Err(error) if error.code == Code::AccessDenied => call.settings().await.and(Err(error)),
@@ -136,26 +155,32 @@ async fn store_on_assumption(
 pub(in crate::s3) async fn store_object(
     call: &Call,
     description: Description,
-    versioning: VersioningState,
+    mode: WriteMode,
     payload: Payload,
     expected: ExpectedDigests,
 ) -> Result<StoredObject> {
     let condition = conditions::for_write(call).await?;
-    publish(call, description, (versioning, false), condition, Content::receive(call, payload, expected).await?).await
+    publish(call, description, mode, condition, Content::receive(call, payload, expected).await?).await
 }
 
 async fn publish(
     call: &Call,
     Description { metadata, attributes }: Description,
-    (versioning, is_assumed): (VersioningState, bool),
+    WriteMode { versioning, is_assumed, recorded_as }: WriteMode,
     condition: Condition,
     content: Content,
 ) -> Result<StoredObject> {
     let (encrypted, versioned) =
         (attributes.as_ref().is_some_and(|it| it.encrypted), versioning == VersioningState::Enabled);
     let metadata = metadata.into_iter().map(|pair| (pair.name, pair.value)).collect();
-    let write =
-        Write { key: call.key(), attributes, assumes_versioning: is_assumed.then_some(versioned), ..Write::default() };
+    let write = Write {
+        key: call.key(),
+        attributes,
+        assumes_versioning: is_assumed.then_some(versioned),
+        from_form: recorded_as == Some(Operation::PostObject),
+        from_copy: recorded_as == Some(Operation::CopyObject),
+        ..Write::default()
+    };
     let (version, digests) = Box::pin(store(call, write, metadata, condition, content)).await?;
     Ok(StoredObject { digests, version_id: versioned.then(|| version.to_string()), encrypted })
 }

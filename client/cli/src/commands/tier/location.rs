@@ -66,7 +66,7 @@ impl LocationArgs {
             primary: Some(S3Bucket { endpoint, name, region, access_key_id, secret_access_key }),
             replica: None,
             prefix: prefix.trim_matches('/').to_owned(),
-            ca_pem: s3_ca_file.as_deref().map(read).transpose()?.unwrap_or_default(),
+            ca_pem: s3_ca_file.as_deref().map(read_small_file).transpose()?.unwrap_or_default(),
         })
     }
 }
@@ -89,7 +89,7 @@ fn addressed(endpoint: String, virtual_host: bool) -> String {
     if virtual_host { virtual_host_endpoint(&endpoint) } else { endpoint }
 }
 
-fn read(file: &Path) -> Result<String, Failure> {
+pub(crate) fn read_small_file(file: &Path) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(file).and_then(|input| input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
     if bytes.len() as u64 > FILE_BYTES_MAX {
@@ -101,7 +101,7 @@ fn read(file: &Path) -> Result<String, Failure> {
 
 /// Reads an access key id and its secret.
 pub fn credentials(file: &Path) -> Result<(String, String), Failure> {
-    let text = read(file)?;
+    let text = read_small_file(file)?;
     check_private(file)?;
     parse_credentials(&text).map_err(|reason| {
         Failure::usage(format!("{} {reason}", file.display()))
