@@ -26,7 +26,8 @@ pub struct NewWebhook {
     pub name: String,
     /// An `http` or `https` URL without credentials.
     pub url: String,
-    /// The secret that signs the requests. With `None`, a new webhook gets a random one and an existing one keeps its own.
+    /// The secret that signs the requests. With `None`, a new webhook gets a random one and an existing one keeps
+    /// its own.
     pub secret: Option<String>,
     /// Sent as `Authorization: Bearer TOKEN`, or as the header's whole value if it contains a space.
     pub auth_token: Option<String>,
@@ -114,8 +115,8 @@ impl Client {
         Ok(reply.webhooks.into_iter().map(WebhookStatus::from).collect())
     }
 
-    /// Adds a webhook without contacting it. Returns its secret if this call has generated it; no call returns it again.
-    /// With `dry_run`, only checks the request.
+    /// Adds a webhook without contacting it. Returns its secret if this call has generated it; no call returns it
+    /// again. With `dry_run`, only checks the request.
     ///
     /// # Errors
     /// `Denied`, `Invalid`, `Conflict` if the webhook exists with other settings.
@@ -145,8 +146,8 @@ impl Client {
         self.change_webhook(name, Action::Remove(wire::Remove { force }), dry_run).await.map(drop)
     }
 
-    /// Clears [`WebhookStatus::paused`] and [`WebhookStatus::missed_buckets`]. With `discard_backlog`, also discards the
-    /// waiting events.
+    /// Clears [`WebhookStatus::paused`] and [`WebhookStatus::missed_buckets`]. With `discard_backlog`, also discards
+    /// the waiting events.
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
