@@ -24,7 +24,7 @@ use super::{Call, CallSpec, Router, decode};
 use crate::error::Error;
 
 /// The servers also limit the decoded size of a request, so a short metadata entry counts as this much.
-const METADATA_ENTRY_BYTES: usize = 64;
+const METADATA_ENTRY_BYTES: usize = 112;
 
 /// The result of a batched request, with one result per item.
 type Outcomes<R> = Result<Vec<Result<R, Error>>, Error>;
@@ -57,7 +57,7 @@ impl Router {
 
     /// Whether `file` fits into a request.
     pub(crate) fn is_small_enough(file: &names::FilePut) -> bool {
-        file.encoded_len() <= REQUEST_BYTES_MAX
+        file.request_bytes() <= REQUEST_BYTES_MAX
     }
 
     /// Stores `file`. It may be stored even if the future is dropped.

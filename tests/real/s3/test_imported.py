@@ -57,10 +57,12 @@ def test_every_operation_takes_and_shows_the_imported_id(s3: BaseClient) -> None
 def test_metadata_is_limited_only_by_its_size(s3: BaseClient, bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http.client, "_MAXHEADERS", 1000)
     names = ["".join(pair) for pair in product(string.ascii_lowercase + string.digits, repeat=2)]
-    metadata = dict.fromkeys(names[:682], "v")
-    # The gateway combines concurrent writes into one request.
-    with ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda key: s3.put_object(Bucket=bucket, Key=key, Body=b"x", Metadata=metadata), "abcdefgh"))
+    # The gateway combines concurrent writes into one request. 682 keys fill S3's 2 KiB.
+    for count in [250, 682]:
+        metadata = dict.fromkeys(names[:count], "v")
+        with ThreadPoolExecutor(8) as pool:
+            puts = [pool.submit(s3.put_object, Bucket=bucket, Key=key, Metadata=metadata) for key in "abcdefgh"]
+        assert [put.exception() for put in puts] == [None] * 8
     s3.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/a")
     dbfs("cp", f"/{bucket}/copy", "/admin/copy")
     dbfs("append", "-", "/admin/copy", input=b"y")

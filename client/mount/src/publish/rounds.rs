@@ -23,7 +23,7 @@ use crate::state::State;
 use crate::state::node::{Body, NodeId};
 
 /// The supernodes also limit the decoded size of a request, so each metadata entry counts as this much more.
-const METADATA_ENTRY_BYTES: usize = 64;
+const METADATA_ENTRY_BYTES: usize = 112;
 /// How long a change waits for others to join it.
 const ROUND_DELAY: Duration = Duration::from_millis(500);
 /// A closed file waits at least this long, because programs often rename it or set its attributes next.
