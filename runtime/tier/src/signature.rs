@@ -89,7 +89,25 @@ fn mac(key: &[u8], text: &str) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use proto::tier::v1::S3Bucket;
+
     use super::*;
+
+    #[test]
+    fn signed_host_is_in_lower_case_and_has_no_default_port() {
+        let signer =
+            Signer { key_id: String::new(), secret: String::new(), session_token: None, region: String::new() };
+        for (endpoint, host) in [
+            ("HTTPS://S3.Example:443/", "s3.example"),
+            ("http://<bucket>.S3.example:80", "b.s3.example"),
+            ("http://[::1]:443", "[::1]:443"),
+        ] {
+            let bucket = S3Bucket { endpoint: endpoint.to_owned(), name: "b".to_owned(), ..S3Bucket::default() };
+            let mut request = Request::get(crate::location::bucket_url(&bucket).unwrap()).body(()).unwrap();
+            signer.sign(&mut request, WallTime::from_millis(0)).unwrap();
+            assert_eq!(request.headers()[HOST], host);
+        }
+    }
 
     /// The expected signature is that of botocore.
     #[test]

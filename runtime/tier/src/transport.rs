@@ -45,6 +45,7 @@ const PIECE_BYTES: usize = 16 << 10;
 const BUFFERED_MIB_MAX: u32 = 4;
 /// The limit on a reply other than an object.
 const REPLY_BYTES_MAX: usize = 16 << 20;
+pub(crate) const REPLY_TOO_LONG: &str = "the reply is longer than 16 MiB";
 /// S3's 2 KiB of metadata can have about 1,000 keys, each of which is a header.
 const REPLY_HEADERS_MAX: usize = 2048;
 /// Shorter than the 20 s after which AWS closes an idle connection.
@@ -182,7 +183,7 @@ impl Transport {
         while let Some(frame) = self.clock().timeout(timeout, body.frame()).await.ok_or_else(|| stalled(timeout))? {
             bytes.extend_from_slice(&frame.map_err(|error| Failure::of(&error))?.into_data().unwrap_or_default());
             if bytes.len() > REPLY_BYTES_MAX {
-                return Err(Failure::new(Cause::Other, "the reply is longer than 16 MiB"));
+                return Err(Failure::new(Cause::Other, REPLY_TOO_LONG));
             }
         }
         Ok(bytes.into())

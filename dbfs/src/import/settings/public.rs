@@ -42,7 +42,8 @@ pub(super) fn path_of(bucket: &str, directory: &str) -> String {
 
 /// Fails if the policy may restrict access.
 pub(super) fn from_policy(bucket: &str, text: &str, omissions: &mut Vec<Omission>) -> Result<Grants, String> {
-    let policy = parse_policy_json(text)?;
+    let mut policy = parse_policy_json(text)?;
+    sort_texts(&mut policy);
     let statements = elements(&policy, "Statement");
     let allows = |statement: &Value| texts(statement, "Effect").map(str::to_ascii_lowercase).eq(["allow"]);
     if let Some(index) = statements.iter().position(|statement| !allows(statement)) {
@@ -64,6 +65,18 @@ pub(super) fn from_policy(bucket: &str, text: &str, omissions: &mut Vec<Omission
         }
     }
     Ok(from_paths(&paths))
+}
+
+/// MinIO returns lists in random order, which would give one omission different reasons.
+fn sort_texts(value: &mut Value) {
+    match value {
+        Value::Array(items) => {
+            items.sort_by(|left, right| left.as_str().cmp(&right.as_str()));
+            items.iter_mut().for_each(sort_texts);
+        }
+        Value::Object(fields) => fields.values_mut().for_each(sort_texts),
+        _ => {}
+    }
 }
 
 /// Returns statements that `statement` implies, each with one resource and one action that a grant can express.

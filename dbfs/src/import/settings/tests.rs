@@ -94,6 +94,14 @@ fn inexact_statement_is_named_and_never_widened() {
 }
 
 #[test]
+fn order_of_actions_does_not_change_the_omission() {
+    let omissions = |actions: &str| {
+        translate(&[("policy", &POLICY.replace(r#""s3:GetObject""#, actions))], &mapping("", "")).omissions
+    };
+    assert_eq!(omissions(r#"["s3:A","s3:B"]"#), omissions(r#"["s3:B","s3:A"]"#));
+}
+
+#[test]
 fn blocked_access_is_not_granted() {
     for (flag, expected) in [("IgnorePublicAcls", "=read"), ("RestrictPublicBuckets", "=list"), ("Unknown", "")] {
         let block = format!("<PublicAccessBlockConfiguration><{flag}>true</{flag}></PublicAccessBlockConfiguration>");

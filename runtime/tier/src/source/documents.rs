@@ -10,6 +10,7 @@ use super::headers::Lock;
 use super::page::{Listed, sorted_tags};
 use super::xml::Element;
 use crate::failure::{Cause, Failure};
+use crate::transport::REPLY_TOO_LONG;
 
 impl Source {
     /// In order of name.
@@ -41,8 +42,15 @@ impl Source {
     async fn version_document(&self, version: &Listed, name: &str) -> Result<Element, Error> {
         let mut query = self.version_query(version.version_id.as_deref());
         query.push((name, ""));
+        let unsupported = || Error::Unsupported(format!("the source does not implement {name}"));
         match self.fetch(Some(&version.key), &query).await {
-            Ok(document) => Element::parse(&document),
+            // A server may ignore an unknown subresource, and return the content.
+            Ok(document) => match Element::parse(&document) {
+                Ok(root) if root.name.to_ascii_lowercase().contains(&name.replace('-', "")) => Ok(root),
+                _ if document.len() as u64 == version.size => Err(unsupported()),
+                _ => Err(Error::malformed(&format!("it is not the version's {name}"))),
+            },
+            Err(failure) if failure.reason == REPLY_TOO_LONG => Err(unsupported()),
             Err(failure) if is_unset(&failure) && !failure.reply.code.is_empty() && !is_missing(&failure) => {
                 Ok(Element::default())
             }
@@ -53,8 +61,8 @@ impl Source {
 
 fn is_unset(failure: &Failure) -> bool {
     match failure.reply.status {
-        // The version or its bucket has no lock configuration.
-        400 => failure.cause == Cause::Locked,
+        // Some servers report a missing lock or encryption configuration with this status.
+        400 => failure.cause == Cause::Locked || failure.reply.code.ends_with("NotFoundError"),
         404 => failure.reply.code != "NoSuchBucket",
         status => status == 501,
     }

@@ -37,7 +37,7 @@ pub enum Error {
 impl Error {
     /// `request` follows "cannot" in the message.
     pub(super) fn of(request: &str, failure: &Failure) -> Self {
-        let reason = format!("cannot {request} at the source: {}", failure.reason);
+        let reason = format!("cannot {request} at the source: {}", failure.reason.trim_end_matches('.'));
         match (failure.cause, failure.reply.code.as_str()) {
             (_, "NoSuchBucket") => Self::NoBucket(reason),
             (Cause::Setting(CHECK_CREDENTIALS), _) | (_, "ExpiredToken" | "InvalidToken" | "InvalidTokenId") => {

@@ -195,3 +195,11 @@ async fn denied_lock_is_not_an_absent_lock() {
     assert_eq!(source.lock(&null_version()).await, Ok(super::Lock::default()));
     assert!(matches!(source.lock(&null_version()).await, Err(Error::Denied(_))));
 }
+
+#[tokio::test]
+async fn content_is_not_mistaken_for_tags() {
+    let source = open(["text", "<a/>", "<html/>"].map(|body| ("tagging=", reply(200, "", body))).into()).await;
+    assert!(matches!(source.tags(&null_version()).await, Err(Error::Unsupported(_))));
+    assert!(matches!(source.tags(&null_version()).await, Err(Error::Unsupported(_))));
+    assert!(matches!(source.tags(&null_version()).await, Err(Error::Refused(_))));
+}
