@@ -195,6 +195,7 @@ fn older_commands_write_the_same_rows_and_audit_records() {
         erasure: None,
         erasure_after_millis: None,
         accept_lower_tolerance: None,
+        changes: None,
         ..everything()
     };
     assert_eq!(create(&mut new, "root", "lab", older), "ok");
