@@ -11,10 +11,11 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use hyper::{Method, Request, Uri};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use rustls::CertificateError;
 use url::{Host, Url};
 
 use crate::connector::{self, Connector};
-use crate::error::root_cause;
+use crate::error::{causes, root_cause};
 use crate::{Error, location};
 
 const REPLY_BYTES_MAX: usize = 1 << 20;
@@ -123,7 +124,7 @@ impl Poster {
             let request = request.body(Full::from(body)).map_err(|error| root_cause(&error))?;
             let reply = self.clock.timeout(self.timeout, self.client.request(request)).await;
             let reply = reply.ok_or_else(|| format!("no reply in {:?}", self.timeout))?;
-            let (head, mut body) = reply.map_err(|error| root_cause(&error))?.into_parts();
+            let (head, mut body) = reply.map_err(|error| describe_failure(&error))?.into_parts();
             self.clock.timeout(DRAIN_TIMEOUT, async { while let Some(Ok(_)) = body.frame().await {} }).await;
             match head.status {
                 status if status.is_success() => Ok(()),
@@ -134,9 +135,26 @@ impl Poster {
     }
 }
 
+fn describe_failure(error: &(dyn std::error::Error + 'static)) -> String {
+    match causes(error).find_map(|cause| cause.downcast_ref::<rustls::Error>()) {
+        // A self-signed certificate usually causes `Other`.
+        Some(tls @ rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::Other(_))) => {
+            format!("the certificate is not trusted, and may need --receiver-ca-file: {tls}")
+        }
+        Some(tls) => format!("TLS failed: {tls}"),
+        None => root_cause(error),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn untrusted_certificate_names_the_option() {
+        let error = std::io::Error::other(rustls::Error::from(CertificateError::UnknownIssuer));
+        assert!(describe_failure(&error).contains("--receiver-ca-file"));
+    }
 
     #[test]
     fn plain_http_is_accepted_only_on_loopback() {

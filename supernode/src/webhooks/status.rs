@@ -17,7 +17,8 @@ pub(crate) async fn read(context: &Context) -> Result<Vec<WebhookStatus>, RpcErr
     let now = context.now();
     let mut all = context.read_local(move |tables| Ok(of_tables(tables, now)?)).await?;
     let published = context.webhooks.lock();
-    for status in &mut all {
+    // A delivery notices a discarded backlog only at its next attempt.
+    for status in all.iter_mut().filter(|status| status.lag_millis > 0) {
         if let Some(known) = published.iter().find(|known| known.name == status.name && known.url == status.url) {
             status.problem.clone_from(&known.problem);
         }
@@ -47,7 +48,7 @@ fn describe(tables: &Connection, webhook: &Webhook, now: ClusterTime) -> rusqlit
         if subscription.position < feed.head
             && let Some(oldest) = feed::read_after(tables, &feed, subscription.position.max(feed.floor), 1)?.first()
         {
-            status.lag_millis = status.lag_millis.max(now.as_millis().saturating_sub(oldest.at.as_millis()));
+            status.lag_millis = status.lag_millis.max(now.as_millis().saturating_sub(oldest.at.as_millis())).max(1);
         }
         // Unless the webhook is paused, a running delivery may have read the dropped changes in time.
         if subscription.missed || (status.paused && subscription.position < feed.floor) {

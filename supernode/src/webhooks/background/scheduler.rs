@@ -77,7 +77,7 @@ impl Scheduler {
 
     async fn publish_status(&self, context: &Context) -> Result<(), RpcError> {
         let mut all = if self.workers.is_empty() { Vec::new() } else { status::read(context).await? };
-        for status in &mut all {
+        for status in all.iter_mut().filter(|status| status.lag_millis > 0) {
             let worker = self.workers.iter().find(|worker| worker.webhook.name == status.name);
             status.problem = worker.and_then(Worker::problem).unwrap_or_default();
         }
