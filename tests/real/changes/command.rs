@@ -1,9 +1,9 @@
 //! `dbfs watch` in scripts.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;
 
-use dbfs_tests::{Foreground, until};
+use dbfs_tests::{Foreground, signal, until};
 
 use super::readers::Follower;
 use super::{read_changes, summary, take_cursor, text};
@@ -55,4 +55,20 @@ fn idle_command_exits_when_its_reader_does() {
     let line = BufReader::new(child.0.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     assert_eq!(Vec::from_iter(line.split_whitespace().skip(2)), ["piped-feed", "created", "/piped-feed/a/"]);
     assert!(until("the command to exit", || child.0.try_wait().unwrap()).success());
+}
+
+#[test]
+fn signal_stops_a_command_whose_reader_is_stuck() {
+    let tenant = Tenant::new("stuck-feed");
+    tenant.run(["bucket", "set", "stuck-feed", "--changes", "on"]).ok();
+    let cursor = take_cursor(&tenant.caller(), "/stuck-feed");
+    // The changes of these directories do not fit into a pipe.
+    let deep = (0..8).map(|top| format!("/stuck-feed/{top}{}", "/a-directory-with-a-long-name".repeat(30)));
+    tenant.run(["mkdir".to_owned()].into_iter().chain(deep)).ok();
+    let mut command = tenant.command();
+    command.args(["watch", "/stuck-feed", "--json", "--cursor", &cursor]).env("TOKIO_WORKER_THREADS", "1");
+    let mut child = Foreground(command.spawn().unwrap());
+    child.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    signal(child.0.id(), "TERM");
+    assert_eq!(until("the command to exit", || child.0.try_wait().unwrap()).code(), Some(130));
 }

@@ -101,7 +101,8 @@ impl Session<'_> {
     async fn print_from(&mut self, mut batch: Batch) -> Result<(), Failure> {
         let console = &self.context.console;
         loop {
-            print(console, &batch, self.args.checkpoints)?;
+            // A slow reader must not block the runtime thread that handles signals and connections.
+            tokio::task::block_in_place(|| print(console, &batch, self.args.checkpoints))?;
             if self.args.once && !batch.more {
                 return Ok(());
             }
