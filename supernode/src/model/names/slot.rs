@@ -179,8 +179,9 @@ impl Slot {
         directory: DirectoryId,
         id: VersionId,
     ) -> rusqlite::Result<()> {
-        tree::move_file(tables, source.current_place(), NameIn { directory, name: &self.name }, id)?;
-        record_alias(tables, directory, &self.name, self.rest.as_ref().unwrap_or(&self.name))
+        let place = NameIn { directory, name: &self.name };
+        let rest = self.rest.as_ref().unwrap_or(&self.name);
+        insert_with_key(tables, place, rest, || tree::move_file(tables, source.current_place(), place, id))
     }
 
     /// Removes the current version from its directory.
@@ -231,15 +232,29 @@ pub(in crate::model) fn restore_name(tables: &Connection, parent: DirectoryId, n
 }
 
 fn link(tables: &Connection, directory: DirectoryId, name: &str, rest: &str, id: VersionId) -> rusqlite::Result<()> {
-    tree::link(tables, directory, name, id)?;
-    record_alias(tables, directory, name, rest)
+    insert_with_key(tables, NameIn { directory, name }, rest, || tree::link(tables, directory, name, id))
 }
 
-fn record_alias(tables: &Connection, directory: DirectoryId, name: &str, rest: &str) -> rusqlite::Result<()> {
+/// Runs `insert`, which creates the file `place`, and gives that file the key `rest`.
+fn insert_with_key(
+    tables: &Connection,
+    NameIn { directory, name }: NameIn<'_>,
+    rest: &str,
+    insert: impl FnOnce() -> rusqlite::Result<()>,
+) -> rusqlite::Result<()> {
     if name == rest {
-        return Ok(());
+        return insert();
     }
+    // Another file may have this alias as its key, which the trigger `alias_superseded` removes.
+    let other = View::LIVE.find_alias(tables, directory, name)?;
+    insert()?;
     let statement = "INSERT INTO aliases (directory_id, rest, name) VALUES (?1, ?2, ?3)";
+    if let Some((other_name, _)) = other
+        && level_of_tables(tables)? >= levels::SAFEGUARDS
+        && tree::file(tables, directory, &other_name)?.is_some()
+    {
+        row::execute(tables, statement, (sql(directory), name, other_name))?;
+    }
     row::execute(tables, statement, (sql(directory), rest, name))
 }
 

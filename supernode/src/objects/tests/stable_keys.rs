@@ -248,3 +248,14 @@ fn update_keeps_attributes_and_drops_what_describes_the_old_content() {
         assert_eq!(entry.file.unwrap().attributes, expected);
     }
 }
+
+#[test]
+fn key_that_equals_an_alias_survives_a_write_to_the_aliased_key() {
+    let mut group = TestGroup::new();
+    let lookalike = proto::objects::alias("a", 0);
+    for key in ["a/b", "a", &lookalike, "a"] {
+        group.put_key("ada", key, b"x").unwrap();
+    }
+    assert_eq!(group.count(&format!("aliases WHERE rest = '{lookalike}'")), 1);
+    group.check_accounts();
+}
