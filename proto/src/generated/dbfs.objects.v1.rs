@@ -702,7 +702,7 @@ pub mod change {
         /// Since feature level 20.
         #[prost(message, tag = "25")]
         CompleteImport(super::CompleteImport),
-        /// Sets the tags, the retention and the legal hold of a version from the source in `origin`, and bypasses governance.
+        /// Sets the tags, retention and legal hold of a version from the source in `origin`, and bypasses governance.
         /// Refused with E_PRECONDITION if the version is `edited`. Since feature level 20.
         #[prost(message, tag = "26")]
         ImportAttributes(super::Attributes),
