@@ -45,7 +45,7 @@ impl Described {
 
     fn new(session: &Session, listed: &Listed, head: &Head, tags: Vec<Pair>) -> Result<Self, Error> {
         let ForeignObject { metadata, headers, dropped } = ForeignObject::from_headers(&head.headers);
-        let mut losses = Vec::from_iter(dropped.iter().map(|name| format!("its header {name}")));
+        let mut losses = describe_dropped(&dropped);
         let limits = &session.limits;
         let lock = if limits.has_object_lock { head.lock } else { Lock::default() };
         if lock != head.lock {
@@ -67,10 +67,7 @@ impl Described {
     }
 
     pub(super) fn report_losses(&self, session: &Session, listed: &Listed) {
-        if !self.losses.is_empty() {
-            let reason = format!("the copy lacks {}", self.losses.join(", and "));
-            session.report.record(&session.subject(listed), &Outcome::Omitted(reason));
-        }
+        report_losses(session, listed, &self.losses);
     }
 
     /// Replaces the tags and the lock that an earlier run has given to the upload of `version`.
@@ -87,6 +84,10 @@ pub(super) async fn update(session: &Session, listed: &Listed, stored: &Stored) 
     if session.options.quick || listed.is_delete_marker {
         return Ok(Outcome::Unchanged);
     }
+    if let Some(details) = &listed.details {
+        report_losses(session, listed, &describe_dropped(&ForeignObject::from_headers(&details.headers).dropped));
+    }
+    let _slot = session.budgets.slots.reserve(1).await;
     let tags = read_tags(session, listed).await?;
     let lock = match &listed.details {
         _ if !session.readable.locks => stored.lock,
@@ -123,6 +124,17 @@ pub(super) async fn update(session: &Session, listed: &Listed, stored: &Stored) 
 pub(super) async fn unlock(session: &Session, source_key: &str, version: u64) -> Result<(), Error> {
     let tags = read_stored_tags(session, source_key, version).await?;
     Ok(store(session, source_key, version, changeable(tags, Lock::default())).await?)
+}
+
+fn describe_dropped(headers: &[String]) -> Vec<String> {
+    headers.iter().map(|name| format!("its header {name}")).collect()
+}
+
+fn report_losses(session: &Session, listed: &Listed, losses: &[String]) {
+    if !losses.is_empty() {
+        let reason = format!("the copy lacks {}", losses.join(", and "));
+        session.report.record(&session.subject(listed), &Outcome::Omitted(reason));
+    }
 }
 
 fn changeable(tags: Vec<Pair>, lock: Lock) -> Attributes {

@@ -8,6 +8,7 @@ use cli::output::failure::Failure;
 use tier::source::{Access, Source};
 use tokio::task::JoinSet;
 
+use super::budget::Budgets;
 use super::error::source_failure;
 use super::limits::Limits;
 use super::mapping::Mapping;
@@ -96,7 +97,7 @@ async fn open(
         limits,
         began: context.seams.clock.wall(),
         report: Arc::clone(report),
-        streams: Default::default(),
+        budgets: Budgets::new(args.options.jobs),
         open_uploads: Default::default(),
     };
     Ok((Arc::new(session), settings))

@@ -6,39 +6,20 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, Shared, ready};
 use proto::objects::v1::change::Action;
-use proto::objects::v1::origin::Position;
 use proto::objects::v1::{CompleteImport, CompleteMultipart, GetObjectRequest};
 use proto::objects::{NULL_VERSION, UNKNOWN_VERSION};
 use tier::source::{self, Head, Listed, Portion};
-use tokio::sync::oneshot;
 
 use super::attributes::Described;
 use super::content::{self, Staged, Target, WHOLE_BYTES_MAX};
 use super::error::Error;
 use super::multipart::{self, Layout};
 use super::report::Outcome;
+use super::sequence::Turn;
 use super::session::Session;
 use super::stored::Stored;
 use super::verify::Evidence;
-
-/// The position of a version, which is known once the next newer version is published.
-pub(super) struct Turn(Shared<BoxFuture<'static, Option<Position>>>);
-
-impl Turn {
-    pub(super) fn at(position: Position) -> Self {
-        Self(ready(Some(position)).boxed().shared())
-    }
-
-    pub(super) fn after(newer: oneshot::Receiver<Position>) -> Self {
-        Self(newer.map(Result::ok).boxed().shared())
-    }
-
-    pub(super) async fn wait(&self) -> Result<Position, Error> {
-        self.0.clone().await.ok_or_else(|| Error::Omitted("the import stopped at a newer version".to_owned()))
-    }
-}
 
 pub(super) struct Copied {
     pub(super) version: u64,
@@ -80,22 +61,22 @@ fn check(session: &Session, listed: &Listed) -> Result<(), Error> {
 }
 
 async fn copy_marker(session: &Session, listed: &Listed, turn: &Turn) -> Result<Copied, Error> {
-    let origin = session.origin(listed, Some(turn.wait().await?));
+    let origin = session.origin(listed, Some(turn.position().await?));
     let version = session.change(&listed.key, Action::ImportMarker(origin)).await?;
     Ok(Copied { version, outcome: Outcome::Copied })
 }
 
 async fn copy_content(session: &Session, listed: &Listed, turn: &Turn) -> Result<Copied, Error> {
     let _memory = if listed.size > WHOLE_BYTES_MAX {
-        turn.wait().await?;
-        Some(session.streams.reserve(content::memory_bytes(listed.size)).await)
+        turn.position().await?;
+        Some(session.budgets.streams.reserve(content::memory_bytes(listed.size)).await)
     } else {
         None
     };
     let (head, download) = session.source.get(listed, Portion::Whole).await?;
     let described = Described::of_get(session, listed, &head).await?;
     let target = async {
-        let origin = session.origin(listed, Some(turn.wait().await?));
+        let origin = session.origin(listed, Some(turn.position().await?));
         Target::of_version(session, listed, described.with_origin(origin))
     };
     let algorithm = head.checksum.as_ref().filter(|it| !it.composite).map(|it| it.algorithm());
@@ -123,7 +104,7 @@ async fn copy_parts(session: &Arc<Session>, listed: &Listed, layout: Layout, tur
     let parts = upload.parts.iter().map(|part| part.version).collect();
     let complete = CompleteImport {
         parts: Some(CompleteMultipart { multipart_id: upload.id, parts, digests: Some(digests) }),
-        origin: Some(session.origin(listed, Some(turn.wait().await?))),
+        origin: Some(session.origin(listed, Some(turn.position().await?))),
     };
     let version = session.change(&listed.key, Action::CompleteImport(complete)).await?;
     if upload.is_resumed {

@@ -15,6 +15,8 @@ pub(super) enum Error {
     SourceUnavailable(String),
     /// Other versions would fail too.
     Fatal(Failure),
+    /// The task of a newer version has ended the run.
+    Cancelled,
 }
 
 impl From<source::Error> for Error {

@@ -11,6 +11,9 @@ use super::error::{Error, source_failure, task_failure};
 use super::report::{Outcome, Subject};
 use super::session::Session;
 
+/// Most of these tasks wait for a slot, or for a newer version of their key.
+const TASKS_MAX: usize = 2048;
+
 /// Dropping it cancels the tasks.
 pub(super) struct Jobs {
     session: Arc<Session>,
@@ -22,7 +25,7 @@ impl Jobs {
         Self { session: Arc::clone(session), tasks: JoinSet::new() }
     }
 
-    /// Waits for a free slot. Fails if an earlier task has ended the run.
+    /// `work` reserves its slot itself. Fails if an earlier task has ended the run.
     pub(super) async fn start(
         &mut self,
         subject: Subject,
@@ -31,7 +34,7 @@ impl Jobs {
         while let Some(ended) = self.tasks.try_join_next() {
             ended.map_err(task_failure)??;
         }
-        self.wait_for_at_most(usize::from(self.session.options.jobs) - 1).await?;
+        self.wait_for_at_most(TASKS_MAX - 1).await?;
         let session = Arc::clone(&self.session);
         self.tasks.spawn(async move {
             let outcome = match work.await {
@@ -43,6 +46,7 @@ impl Jobs {
                     session.source.list(&subject.key).try_next().await.map_err(source_failure)?;
                     Outcome::Omitted(reason)
                 }
+                Err(Error::Cancelled) => return Ok(()),
                 Err(Error::Fatal(failure)) => return Err(failure),
             };
             session.report.record(&subject, &outcome);

@@ -14,6 +14,7 @@ mod jobs;
 mod listings;
 mod plan;
 mod schedule;
+mod sequence;
 mod stored;
 
 mod attributes;

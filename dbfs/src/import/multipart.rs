@@ -116,7 +116,7 @@ async fn copy_part(
     part: Part,
     algorithm: Option<ChecksumAlgorithm>,
 ) -> Result<Part, Error> {
-    let _memory = session.streams.reserve(memory_bytes(part.size)).await;
+    let _memory = session.budgets.streams.reserve(memory_bytes(part.size)).await;
     let target = Target::of_part(&session, &listed, upload, part.number)?;
     let staged = if part.size == 0 {
         Staged::empty(algorithm, target).await?

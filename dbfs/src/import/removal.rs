@@ -111,6 +111,7 @@ async fn confirm(context: &Context, session: &Session, candidates: u64) -> Resul
 }
 
 async fn remove(session: Arc<Session>, candidate: Candidate) -> Result<Outcome, Error> {
+    let _slot = session.budgets.slots.reserve(1).await;
     let Subject { key, version_id, .. } = &candidate.subject;
     if session.source.exists(key, version_id.as_deref()).await? {
         return Ok(Outcome::Unchanged);

@@ -1,7 +1,6 @@
 //! Executes the steps of the merge in parallel.
 //!
-//! The versions of one key are published in sequence, because each names the previous one as its position. Slots and
-//! memory are assigned in that order too, so a task waits only for tasks that already have theirs.
+//! `sequence.rs` orders the copies of a key, and `budget.rs` limits the work in progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,19 +12,18 @@ use common::time::Clock;
 use futures::FutureExt;
 use proto::objects::v1::origin::Position;
 use tier::source::Listed;
-use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::attributes;
-use super::budget::Budget;
 use super::content::WHOLE_BYTES_MAX;
-use super::copy::{self, Turn};
+use super::copy;
 use super::error::Error;
 use super::jobs::Jobs;
 use super::listings::Listings;
 use super::plan::Step;
 use super::removal::Removals;
 use super::report::Outcome;
+use super::sequence::{Successor, Turn};
 use super::session::Session;
 
 /// A shorter run is not worth a second listing for its progress bar.
@@ -40,8 +38,7 @@ pub(super) async fn copy_all(context: &Context, session: &Arc<Session>) -> Resul
     let mut listings = Listings::new(session);
     let mut jobs = Jobs::new(session);
     let mut removals = Removals::default();
-    let memory = Budget::default();
-    let mut next_turn = Turn::at(Position::NewerThan(0));
+    let mut next_turn = Turn::first(Position::NewerThan(0));
     while let Some(step) = listings.next_step().await? {
         let session = Arc::clone(session);
         match step {
@@ -58,13 +55,11 @@ pub(super) async fn copy_all(context: &Context, session: &Arc<Session>) -> Resul
                 if wants_estimate && estimate.is_empty() {
                     estimate.spawn(estimate_total(Arc::clone(&session), context.seams.clock.clone()));
                 }
-                let turn = placement.position.map_or(next_turn, Turn::at);
-                let (next, receiver) = oneshot::channel();
-                next_turn = Turn::after(receiver);
+                let turn = placement.position.map_or(next_turn, Turn::first);
+                let (next, following) = turn.add_successor();
+                next_turn = following;
                 let subject = session.subject(&listed);
-                let reserved = memory.reserve(listed.size.min(WHOLE_BYTES_MAX)).await;
                 let work = async move {
-                    let _reserved = reserved;
                     let outcome = copy_in_turn(&session, &listed, &turn, next).await?;
                     if placement.is_hidden {
                         session.report.record(&session.subject(&listed), &Outcome::Omitted(HIDDEN.to_owned()));
@@ -80,23 +75,22 @@ pub(super) async fn copy_all(context: &Context, session: &Arc<Session>) -> Resul
 }
 
 /// Sends the position of the next older version to `next`. If this version fails, that one takes its place.
-async fn copy_in_turn(
-    session: &Arc<Session>,
-    listed: &Listed,
-    turn: &Turn,
-    next: oneshot::Sender<Position>,
-) -> Result<Outcome, Error> {
+async fn copy_in_turn(session: &Arc<Session>, listed: &Listed, turn: &Turn, next: Successor) -> Result<Outcome, Error> {
     if session.options.dry_run {
+        let _slot = session.budgets.slots.reserve(1).await;
         return Box::pin(copy::rehearse(session, listed)).await;
     }
+    let _slot_of_key = turn.start().await?;
+    let _slot = session.budgets.slots.reserve(1).await;
+    let _memory = session.budgets.small.reserve(listed.size.min(WHOLE_BYTES_MAX)).await;
+    let _ = next.may_start.send(());
     let copied = Box::pin(copy::copy(session, listed, turn)).await;
     let position = match &copied {
         Ok(copied) => Position::OlderThan(copied.version),
         Err(Error::Fatal(failure)) => return Err(Error::Fatal(failure.clone())),
-        Err(_) => turn.wait().await?,
+        Err(_) => turn.position().await?,
     };
-    // There is no receiver after the oldest version.
-    let _ = next.send(position);
+    let _ = next.position.send(position);
     Ok(copied?.outcome)
 }
 

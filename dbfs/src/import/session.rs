@@ -13,7 +13,7 @@ use proto::objects::v1::origin::Position;
 use proto::objects::v1::{Change, Origin};
 use tier::source::{Listed, Source};
 
-use super::budget::Budget;
+use super::budget::Budgets;
 use super::limits::Limits;
 use super::mapping::{Mapping, fingerprint};
 use super::preflight::Readable;
@@ -51,8 +51,7 @@ pub(super) struct Session {
     pub(super) limits: Limits,
     pub(super) began: WallTime,
     pub(super) report: Arc<Report>,
-    /// The memory of parts and of large versions. A holder never waits for another version.
-    pub(super) streams: Budget,
+    pub(super) budgets: Budgets,
     /// The uploads to abort if their tasks are cancelled.
     pub(super) open_uploads: Mutex<BTreeSet<UploadId>>,
 }

@@ -141,17 +141,18 @@ def test_second_run_carries_tags_locks_and_deletions(locked: str) -> None:
 
 
 def test_null_versions_follow_the_source(bucket: str) -> None:
-    for key in "abc":
+    for key in "abcd":
         put(bucket, key)
     move(bucket)
     put(bucket, "a", Metadata={"same": "content"})
     minio.delete_object(Bucket=bucket, Key="b")
-    assert move(bucket) == {"versions": 1, "removed": 1, "unchanged": 1}
+    assert move(bucket) == {"versions": 1, "removed": 1, "unchanged": 2}
     assert f"/{bucket}/b".encode() in dbfs("trash", "list", f"/{bucket}").stdout
-    for status in ("Enabled", "Suspended"):
-        minio.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})
+    for status, deleted in [("Enabled", "c"), ("Suspended", "d")]:
+        for store in (minio, s3):
+            store.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})
         put(bucket, "a", status.encode())
-        minio.delete_object(Bucket=bucket, Key="c")
+        minio.delete_object(Bucket=bucket, Key=deleted)
         move(bucket)
         assert_equal(bucket)
 
@@ -189,6 +190,17 @@ def test_concurrent_imports_copy_each_version_once(locked: str) -> None:
     assert list_versions(s3, locked) == list_versions(minio, locked)
 
 
+def test_long_history_does_not_delay_the_next_key(locked: str, proxy: Proxy) -> None:
+    for key in "a" * 12 + "b":
+        put(locked, key)
+    proxy.holds = lambda request: request.reads("a")
+    with ThreadPoolExecutor() as pool:
+        result = pool.submit(move, locked, "--jobs=10", url=proxy.url)
+        until("the next key", lambda: proxy.holding.is_set() and keys(s3, locked) == ["b"])
+        proxy.resume.set()
+        assert result.result() == {"versions": 13}
+
+
 def test_prefixes_share_a_directory(bucket: str) -> None:
     for key in ["x/", "x/1", "xx", "y/2"]:
         put(bucket, key, b"")
@@ -198,7 +210,7 @@ def test_prefixes_share_a_directory(bucket: str) -> None:
     assert keys(s3, bucket) == ["1", "2", "into/x/", "into/x/1"]
 
 
-def test_source_without_minio_extensions_moves() -> None:
+def test_source_without_minio_extensions_moves(tmp_path: Path) -> None:
     source = {"to": "/second", "url": ENDPOINT, "env": environment(admin_key())}
     s3.create_bucket(Bucket="first", ObjectLockEnabledForBucket=True)
     for key in ["a", "a", "a/b", "a//b", "../c", "/"]:

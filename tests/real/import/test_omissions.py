@@ -61,6 +61,7 @@ def test_dry_run_names_the_omissions_of_the_real_run(bucket: str, proxy: Proxy) 
     assert keys(s3, bucket) == []
     assert not any(request.reads("fine.txt") for request in proxy.requests)
     assert move(bucket, **options) == planned
+    assert move(bucket, **options)["reasons"] == planned["reasons"]
 
 
 def test_quota_is_predicted_and_ends_the_run(bucket: str) -> None:
