@@ -178,7 +178,7 @@ fn reader_cannot_change_anything() {
 #[test]
 fn mode_that_exceeds_the_metadata_limit_is_refused_alone() {
     User::in_each_mode("metadata", |user, mode| {
-        let metadata = (0..64).map(|key| (format!("k{key}"), "v".to_owned())).collect();
+        let metadata = [("k".to_owned(), "v".repeat(proto::metadata::BYTES_MAX - 1))].into();
         let options = UploadOptions { metadata, ..UploadOptions::default() };
         block_on(user.client.upload(Source::bytes(b"old".to_vec()), &user.path("full"), options)).unwrap();
         let mount = user.mount(mode);
