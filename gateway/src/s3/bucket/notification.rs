@@ -79,10 +79,14 @@ pub(in crate::s3) fn from_xml(body: &[u8]) -> Result<Vec<Rule>> {
     let mut rules = Vec::new();
     for destination in [TOPIC, QUEUE, LAMBDA] {
         for element in document.all(destination.rule) {
+            let rule = read_rule(element, &destination)?;
+            if rules.iter().any(|earlier| is_repetition(&rule, earlier)) {
+                continue;
+            }
             if rules.len() == RULES_MAX {
                 return Err(Error::argument(format!("a bucket has at most {RULES_MAX} notification rules")));
             }
-            rules.push(read_rule(element, &destination)?);
+            rules.push(rule);
         }
     }
     assign_ids(&mut rules);
@@ -109,6 +113,17 @@ fn read_rule(element: &Element, destination: &Destination) -> Result<Rule> {
         }
     }
     Ok(rule)
+}
+
+/// Each run of `mc event add` appends its rule without an id, so a setup script would pile up copies.
+fn is_repetition(rule: &Rule, earlier: &Rule) -> bool {
+    let Rule { id, arn, events, prefix, suffix, form } = rule;
+    id.is_empty()
+        && *form == earlier.form
+        && *arn == earlier.arn
+        && *events == earlier.events
+        && *prefix == earlier.prefix
+        && *suffix == earlier.suffix
 }
 
 /// Names the rules without an id. Clients add a rule to those that they have read, so some numbers may be taken.
@@ -166,8 +181,15 @@ mod tests {
 
     #[test]
     fn generated_ids_avoid_the_ids_of_other_rules() {
-        let rules = parse(&["<Id>rule-2</Id>", "<Id/>", ""].map(queue).concat()).unwrap();
+        let rules =
+            parse(&["<Id>rule-2</Id>", "<Id/><Event>a</Event>", "<Event>b</Event>"].map(queue).concat()).unwrap();
         assert_eq!(Vec::from_iter(rules.iter().map(|rule| &rule.id)), ["rule-2", "rule-1", "rule-3"]);
+    }
+
+    #[test]
+    fn repeated_rule_is_dropped_unless_it_has_an_id() {
+        let rules = parse(&["<Id>a</Id>", "", "<Id>b</Id>"].map(queue).concat()).unwrap();
+        assert_eq!(Vec::from_iter(rules.iter().map(|rule| &rule.id)), ["a", "b"]);
     }
 
     #[test]
@@ -186,10 +208,10 @@ mod tests {
             ("<EventBridgeConfiguration/>".to_owned(), Code::NotImplemented),
             (filtered(&["regex"]), Code::InvalidArgument),
             (filtered(&["prefix", "Prefix"]), Code::InvalidArgument),
-            (queue("").repeat(RULES_MAX + 1), Code::InvalidArgument),
+            (queue("<Id>a</Id>").repeat(RULES_MAX + 1), Code::InvalidArgument),
         ] {
             assert_eq!(parse(&content).unwrap_err().code, code, "{content}");
         }
-        assert_eq!(parse(&queue("").repeat(RULES_MAX)).unwrap().len(), RULES_MAX);
+        assert_eq!(parse(&queue("<Id>a</Id>").repeat(RULES_MAX)).unwrap().len(), RULES_MAX);
     }
 }
