@@ -5,6 +5,7 @@ import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 from harness import (
     ENDPOINT,
@@ -215,10 +216,16 @@ def test_source_without_minio_extensions_moves(tmp_path: Path) -> None:
     s3.create_bucket(Bucket="first", ObjectLockEnabledForBucket=True)
     for key in ["a", "a", "a/b", "a//b", "../c", "/"]:
         s3.put_object(Bucket="first", Key=key, Body=key.encode(), Tagging="t=1", **GOVERNED)
-    dbfs("upload", "-", "/first/native", input=b"no MD5")
+    native = tmp_path / "native"
+    native.write_bytes(b"no MD5")
+    native.chmod(0o750)
+    dbfs("upload", "--preserve", native, "/first/")
     assert list(move("first", **source)["reasons"]) == ["native"]
     s3.put_object_tagging(Bucket="first", Key="a", Tagging=tagging(t="2"))
     s3.put_object_legal_hold(Bucket="first", Key="a//b", LegalHold={"Status": "ON"})
     assert move("first", **source) == {"updated": 2, "unchanged": 5}
     assert_equal("first", s3, "second")
     assert read(s3, "second", "native") == b"no MD5"
+    dbfs("download", "--preserve", "/second/native", tmp_path / "copy")
+    copy = (tmp_path / "copy").stat()
+    assert (copy.st_mode, copy.st_mtime_ns) == (native.stat().st_mode, native.stat().st_mtime_ns)
