@@ -44,7 +44,7 @@ fn stream_resumes_at_another_gateway_until_its_cursor_expires() {
 
 /// An ordinary connection to a supernode carries 128 requests at once.
 #[test]
-fn waiting_readers_leave_room_for_other_requests() {
+fn many_readers_of_one_gateway_or_client_all_get_the_change() {
     const READERS: usize = 140;
     let tenant = Tenant::new("crowded-feed");
     tenant.run(["bucket", "set", "crowded-feed", "--changes", "on"]).ok();
