@@ -8,7 +8,7 @@ use common::units::ByteCount;
 use tonic::Status;
 
 /// The options of `dbfs bucket create` that a StorageClass may set.
-const SETTINGS: [&str; 15] = [
+const SETTINGS: [&str; 16] = [
     "copies",
     "clusters",
     "cluster_ack",
@@ -24,6 +24,7 @@ const SETTINGS: [&str; 15] = [
     "trash_strict",
     "snapshots",
     "audit_reads",
+    "changes",
 ];
 /// Parameters with this prefix are meant for Kubernetes.
 const RESERVED_PREFIX: &str = "csi.storage.k8s.io/";
