@@ -110,6 +110,10 @@ async fn import(context: &Context, session: &Arc<Session>, settings: settings::P
         if let Err(reason) = session.limits.check_quota(session.report.counts().bytes) {
             session.report.omit_setting("quota", &reason);
         }
+        context.console.note(
+            "not checked, and never copied: the ACLs, owners and storage classes of objects, and keys that the source \
+             does not list, such as a/b beside an object a in MinIO",
+        );
         return Ok(());
     }
     multipart::abort_leftovers(session).await?;
