@@ -1,5 +1,7 @@
 //! The records that each kind of write leaves.
 
+use proto::names_log::v1::PutFile;
+use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{Tags, Unit, VersioningState};
 
@@ -76,4 +78,15 @@ fn removed_marker_or_version_reveals_the_one_before() {
         "Attributes TagsDeleted /ada/k",
     ];
     assert_eq!(watcher.lines(&group), expected);
+}
+
+#[test]
+fn sequence_numbers_are_nanoseconds_and_increase_while_the_clock_goes_back() {
+    let mut group = TestGroup::new();
+    Watcher::of_owner(&mut group, "ada");
+    for (modified_wall_millis, sequence) in [(5000, 5_000_000_000_u64), (4000, 5_000_000_001)] {
+        let command = PutFile { modified_wall_millis, ..group.put_command("ada", "/ada/f", b"x") };
+        group.run(Command::PutFile(command)).unwrap();
+        assert_eq!(group.count(&format!("changes WHERE sequence = {sequence}")), 1);
+    }
 }

@@ -16,10 +16,11 @@ use crate::model::schema;
 /// The space that a row takes in addition to its record.
 pub(super) const ROW_BYTES: u64 = 32;
 pub(crate) const PAGE_BYTES_MAX: usize = 1 << 20;
-/// Sequence numbers follow the wall clock where they can, so that they keep increasing after a rebuild.
-const SEQUENCES_PER_MILLISECOND: u64 = 1 << 12;
+/// Sequence numbers follow the wall clock where they can, so that they keep increasing after a rebuild. They are
+/// nanoseconds like MinIO's, because a receiver may compare them with those from before a move.
+const SEQUENCES_PER_MILLISECOND: u64 = 1_000_000;
 /// Keeps a wrong clock from exhausting the sequence numbers.
-const WALL_MILLIS_MAX: u64 = 1 << 48;
+const WALL_MILLIS_MAX: u64 = 1 << 42;
 
 service::row! {
     #[derive(Clone, Debug)]
