@@ -186,7 +186,8 @@ fn was_at_path(
     let trash_id = version::by_id(connection, wanted)?.map_or(0, |row| row.trash_id);
     match trash_item::by_id(connection, trash_id)? {
         // Check the original path too: the directory may have moved here from a path that the caller cannot read.
-        Some(item) if item.directory == directory && path.name() == Some(&item.name) => {
+        // An item that was purged and awaits its release has no path.
+        Some(item) if !item.path.is_empty() && item.directory == directory && path.name() == Some(&item.name) => {
             Ok(rules::rights(connection, caller, &item.original_path()?)?.contains(Rights::READ))
         }
         Some(_) | None => Ok(false),

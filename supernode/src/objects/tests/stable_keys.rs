@@ -259,3 +259,15 @@ fn key_that_equals_an_alias_survives_a_write_to_the_aliased_key() {
     assert_eq!(group.count(&format!("aliases WHERE rest = '{lookalike}'")), 1);
     group.check_accounts();
 }
+
+#[test]
+fn copy_of_a_purged_version_that_awaits_its_release_is_refused() {
+    let mut group = TestGroup::new();
+    let [purged, _] = [b"1", b"2"].map(|content| group.put_key("ada", "k", content).unwrap());
+    group.tables.execute_batch("UPDATE trash SET path = ''").unwrap();
+    let by_key = wire::CopyObject { source_key: "k".into(), source_version: purged, description: None };
+    let by_path = wire::CopyFile { from: "/ada/k".into(), from_version: Some(purged), to: "/ada/copy".into() };
+    for action in [Action::CopyObject(by_key), Action::CopyFile(by_path)] {
+        assert!(group.change_object("ada", change("copy", None, action)).is_err());
+    }
+}
