@@ -391,8 +391,12 @@ async fn an_old_copy_does_not_take_the_place_of_its_original() {
     let at = leader(&nodes).await;
     let original = (at + 1) % 3;
     let mut copy = clone_of(&nodes[original], &installation, "copy").await;
+    // Without the third member, the commit proves that the leader has the original's acknowledgement.
+    let third = (at + 2) % 3;
+    nodes[third].stop().await;
     nodes[at].group().propose(set("k")).await.unwrap();
-    assert_eq!(times(nodes[original].group(), "k").await, 1);
+    nodes[third].start().await;
+    assert_eq!(times(nodes[third].group(), "k").await, 1);
     nodes[original].stop().await;
     let error = copy.try_start().await.unwrap_err();
     assert!(matches!(&error, Error::Refused { reason } if reason.contains("old copy")), "{error}");
