@@ -13,6 +13,7 @@ use service::row::{self, Encoded, FromRow, TableRow};
 use super::core::admission::numbered_name;
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
+use crate::model::schema;
 
 const MACHINES_MAX: u64 = 256;
 
@@ -58,7 +59,7 @@ impl Machine {
 }
 
 pub(super) fn exist(tables: &Connection) -> rusqlite::Result<bool> {
-    row::one(tables, "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'authority')", [])
+    schema::has_table(tables, "authority")
 }
 
 fn select<R: FromRow>(tables: &Connection, query: &str, parameters: impl Params) -> rusqlite::Result<Vec<R>> {

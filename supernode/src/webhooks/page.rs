@@ -39,7 +39,7 @@ impl Page {
         let Some(bucket) = bucket::by_id(tables, id)? else { return Ok(None) };
         let owner = user::by_id(tables, bucket.owner)?.map(|owner| owner.name).unwrap_or_default();
         let limit = PAGE_CHANGES.max(webhook.target.0.batch_records);
-        let changes = feed::read_after(tables, &feed, position.max(feed.floor), limit)?;
+        let changes = feed::read_after(tables, &feed, position, limit)?;
         let end = changes.last().map_or(feed.head, |last| last.sequence);
         Ok(Some(Self {
             bucket: BucketNames { name: bucket.name, owner },

@@ -46,7 +46,7 @@ fn describe(tables: &Connection, webhook: &Webhook, now: ClusterTime) -> rusqlit
         let Some(bucket) = bucket::by_id(tables, subscription.bucket)? else { continue };
         let Some(feed) = feed::of_bucket(tables, bucket.id)? else { continue };
         if subscription.position < feed.head
-            && let Some(oldest) = feed::read_after(tables, &feed, subscription.position.max(feed.floor), 1)?.first()
+            && let Some(oldest) = feed::read_after(tables, &feed, subscription.position, 1)?.first()
         {
             status.lag_millis = status.lag_millis.max(now.as_millis().saturating_sub(oldest.at.as_millis())).max(1);
         }

@@ -44,7 +44,7 @@ pub(crate) struct Recorded {
 }
 
 pub(in crate::model) fn tables_exist(tables: &Connection) -> rusqlite::Result<bool> {
-    row::one(tables, "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'change_feeds')", [])
+    schema::has_table(tables, "change_feeds")
 }
 
 fn select(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Option<Feed>> {
@@ -77,7 +77,7 @@ pub(crate) fn total_bytes(tables: &Connection) -> rusqlite::Result<u64> {
     Ok(all(tables)?.iter().map(|feed| feed.bytes).sum())
 }
 
-/// Up to `limit` changes after the position `after`. The page ends early at [`PAGE_BYTES_MAX`].
+/// Up to `limit` changes above both `after` and the floor. The page ends early at [`PAGE_BYTES_MAX`].
 pub(crate) fn read_after(tables: &Connection, feed: &Feed, after: u64, limit: u32) -> rusqlite::Result<Vec<Recorded>> {
     let mut statement = tables.prepare_cached(
         "SELECT sequence, recorded_millis, record FROM changes WHERE bucket_id = ?1 AND sequence > ?2

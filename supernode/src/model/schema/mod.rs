@@ -7,7 +7,7 @@
 
 use consensus::FeatureLevel;
 use rusqlite::Connection;
-use service::row::{sql, unreadable};
+use service::row::{self, sql, unreadable};
 
 use crate::model::levels;
 use crate::model::trash::trashed_keys;
@@ -347,6 +347,11 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         }
         _ => Ok(()),
     }
+}
+
+/// For the tables that are created on first use.
+pub(crate) fn has_table(connection: &Connection, name: &str) -> rusqlite::Result<bool> {
+    row::one(connection, "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = ?1)", [name])
 }
 
 /// Creates the tables of the CA and the machines. Needs [`levels::SAFEGUARDS`].

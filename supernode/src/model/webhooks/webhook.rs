@@ -9,6 +9,7 @@ use service::row::{self, Encoded, TableRow};
 
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
+use crate::model::schema;
 
 service::row! {
     #[derive(Clone, PartialEq)]
@@ -37,7 +38,7 @@ impl Webhook {
 }
 
 pub(crate) fn tables_exist(tables: &Connection) -> rusqlite::Result<bool> {
-    row::one(tables, "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'webhooks')", [])
+    schema::has_table(tables, "webhooks")
 }
 
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<Webhook>> {
