@@ -46,19 +46,19 @@ fn stream_resumes_at_another_gateway_until_its_cursor_expires() {
 #[test]
 fn many_readers_of_one_gateway_or_client_all_get_the_change() {
     const READERS: usize = 140;
-    let tenant = Tenant::new("crowded-feed");
-    tenant.run(["bucket", "set", "crowded-feed", "--changes", "on"]).ok();
+    let tenant = Tenant::new("many-readers");
+    tenant.run(["bucket", "set", "many-readers", "--changes", "on"]).ok();
     let key = tenant.run(["key", "create", "--json"]).ok().json();
     let web = Web::new(&tenant.installation().gateway_url(0)).with_key(&key);
-    let streams: Vec<_> = (0..READERS).map(|_| EventStream::open(&web, "path=/crowded-feed").unwrap()).collect();
-    S3::new(&tenant.installation().s3_url(0), "crowded-feed", &key).send("PUT", "a", &[], b"").expect(200);
+    let streams: Vec<_> = (0..READERS).map(|_| EventStream::open(&web, "path=/many-readers").unwrap()).collect();
+    S3::new(&tenant.installation().s3_url(0), "many-readers", &key).send("PUT", "a", &[], b"").expect(200);
     for mut stream in streams {
         assert_eq!(stream.next_event()["key"], "a");
     }
 
     block_on(async {
         let client = connect_with_profile(tenant.scratch()).await;
-        let path = "/crowded-feed/b".parse().unwrap();
+        let path = "/many-readers/b".parse().unwrap();
         let cursor = client.change_cursor(&path).await.unwrap();
         let watchers = (0..READERS).map(|_| async {
             let mut watcher = client.watch(&path, cursor.clone());
