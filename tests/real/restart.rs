@@ -205,14 +205,14 @@ fn check_up_restarts_dead_processes(installation: &mut Installation) {
     let data = installation.data();
     let up = ["up", "--detach", "--data", data.to_str().unwrap()];
     installation.process("supernode-3").kill();
+    // A broken link can degrade the health before the member counts as silent.
     let status = until("status to report the dead supernode", || {
         let status = installation.status()?;
-        (status["health"] == "degraded").then_some(status)
+        let members = status["names"]["members"].as_array()?;
+        let dead = members.iter().find(|member| member["name"] == "supernode-3")?;
+        (dead["replication"] == "silent" && status["health"] == "degraded").then_some(status)
     });
     assert!(status["problems"].to_string().contains("supernode-3"), "{status}");
-    let members = status["names"]["members"].as_array().unwrap();
-    let dead = members.iter().find(|member| member["name"] == "supernode-3");
-    assert_eq!(dead.unwrap()["replication"], "silent", "{status}");
 
     let config = data.join("alpha-2/config.yaml");
     let whole = std::fs::read_to_string(&config).unwrap();
