@@ -18,7 +18,7 @@ const SECONDS_DEFAULT: u64 = 600;
 /// The distance between the seeds of two rounds. It is large because each round of fuzzing uses many consecutive seeds.
 const SEED_STEP: u64 = 1 << 32;
 /// The commit of the release that the run `upgrade` starts from.
-const PREVIOUS_RELEASE: &str = "057bb6b9";
+const PREVIOUS_RELEASE: &str = "a5cde812";
 /// The environment variable that holds the path of that release's binary.
 const PREVIOUS: &str = "DBFS_PREVIOUS";
 
