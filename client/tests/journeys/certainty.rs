@@ -77,6 +77,7 @@ async fn abort_that_leaves_the_upload_open_is_outcome_unknown() {
 #[tokio::test]
 async fn timeout_with_caller_key_is_outcome_unknown() {
     let fake = Fake::start(1, 3).await;
+    fake.allow_unused_faults();
     let mut settings = fake.settings();
     settings.limits.give_up_after = Duration::from_millis(300);
     let client = fake.client_with(settings.clone()).await;

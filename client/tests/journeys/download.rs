@@ -10,6 +10,7 @@ use client::download::{ByteRange, DownloadOptions, Sink};
 use client::upload::Source;
 use client::{Client, Error};
 use common::error::Kind;
+use common::task;
 use common::time::Clock;
 use dbfs_tests::eventually;
 
@@ -121,8 +122,7 @@ async fn a_corrupt_copy_is_reported_and_another_serves() {
         assert_eq!(std::fs::read(&target).unwrap(), bytes);
         assert!(report.digest_verified);
         assert!(report.bad.iter().all(|bad| bad.node.get() == 1 && bad.kind == Kind::Corrupt));
-        let asked = fake.nodes[0].gets.load(Ordering::SeqCst);
-        assert_eq!(report.bad.is_empty(), asked == 0, "{report:?}");
+        assert!(!report.bad.is_empty(), "{report:?}");
     }
 }
 
@@ -193,16 +193,19 @@ async fn a_copy_that_breaks_in_the_middle_is_continued_elsewhere() {
     let report = client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
     assert_eq!(digest(&memory.take()), digest(&bytes));
     assert!(report.bad.iter().all(|bad| bad.node.get() == 1 && bad.kind == Kind::Retry));
+    assert!(fake.nodes[0].gets.load(Ordering::SeqCst) > 0);
 }
 
 #[tokio::test]
 async fn a_node_that_is_gone_is_asked_last() {
-    let (fake, client, bytes) = with_file(3, 12 * CHUNK).await;
+    let (fake, _, bytes) = with_file(3, 12 * CHUNK).await;
     fake.nodes[2].down.store(true, Ordering::SeqCst);
+    // The node would still answer once on each open connection of the old client.
+    let client = fake.client().await;
     let memory = MemoryWriter::default();
     let report = client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
     assert!(memory.take() == bytes);
-    assert!(report.bad.iter().all(|bad| bad.node.get() == 3));
+    assert!(!report.bad.is_empty() && report.bad.iter().all(|bad| bad.node.get() == 3));
 }
 
 /// A hung node neither closes nor refuses connections. The client reads the other copies long before the timeout.
@@ -224,6 +227,7 @@ async fn hung_node_does_not_block_reads() {
     };
     // This first read opens connections to every node.
     read().await;
+    assert!(fake.nodes[0].gets.load(Ordering::SeqCst) > 0);
     fake.nodes[0].hangs.store(true, Ordering::SeqCst);
     assert!(read().await.bad.is_empty(), "a copy on a hung node was reported as bad");
     // All transfers of the client share its knowledge of slow nodes.
@@ -261,7 +265,7 @@ async fn cluster_is_found_after_its_addresses_change() {
 async fn expired_grants_are_renewed() {
     let (fake, client, bytes) = with_file(3, 4 * CHUNK).await;
     let world = Arc::clone(&fake.world);
-    let expire = tokio::spawn(async move {
+    let expire = task::spawn(async move {
         while world.count("get manifest") < 2 {
             tokio::task::yield_now().await;
         }
@@ -271,6 +275,7 @@ async fn expired_grants_are_renewed() {
     let memory = MemoryWriter::default();
     let report = client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
     expire.await.unwrap();
+    assert!(fake.world.count("get manifest") > 2);
     assert!(memory.take() == bytes);
     assert!(report.bad.is_empty(), "{:?}", report.bad);
 }
@@ -436,7 +441,7 @@ async fn prefetch_for_a_slow_reader_stays_within_the_window() {
     client.upload(source, &path("/me/f"), Default::default()).await.unwrap();
     let options = DownloadOptions::default();
     let (progress, stop) = (options.progress.clone(), options.shutdown.clone());
-    let task = tokio::spawn(async move { client.download(&path("/me/f"), Sink::writer(StuckWriter), options).await });
+    let task = task::spawn(async move { client.download(&path("/me/f"), Sink::writer(StuckWriter), options).await });
     eventually("the download to begin", async || progress.now().bytes_moved > 0).await;
     Clock::real().sleep(Duration::from_millis(300)).await;
     let fetched = progress.now().bytes_moved;

@@ -99,7 +99,7 @@ async fn hung_node_is_not_asked_for_every_row() {
     for _ in 0..3 {
         coded.download().await.unwrap();
     }
-    assert!(node.connections.load(SeqCst) < 6 && !coded.decoded_by_node());
+    assert!((1..6).contains(&node.connections.load(SeqCst)) && !coded.decoded_by_node());
 }
 
 #[tokio::test]

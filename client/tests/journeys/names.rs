@@ -6,6 +6,7 @@ use client::names::{DeleteOptions, ListOptions, NewUser, NodeOrder, Role, Search
 use client::{Client, Error, Settings};
 use common::error::Kind;
 use common::ids::NodeId;
+use common::task;
 use common::time::{Clock, ManualTime};
 use common::units::ByteCount;
 use dbfs_tests::eventually;
@@ -119,6 +120,7 @@ async fn calls_to_a_group_without_a_quorum_share_one_deadline() {
     ];
     for fault in faults {
         let fake = Fake::start(1, 3).await;
+        fake.allow_unused_faults();
         let mut settings = fake.settings();
         settings.limits.give_up_after = Duration::from_millis(1_000);
         // The silent supernodes still accept connections.
@@ -210,7 +212,7 @@ async fn retried_delete_spares_a_newer_version() {
     fake.world.inject("delete", Fault::Silence(Duration::from_secs(60)));
     let other = client.clone();
     let world = std::sync::Arc::clone(&fake.world);
-    let writer = tokio::spawn(async move {
+    let writer = task::spawn(async move {
         while world.count("delete") < 2 {
             tokio::task::yield_now().await;
         }

@@ -8,6 +8,7 @@ use client::Client;
 use client::download::{ByteRange, DownloadOptions, DownloadReport, MissingRange, Reader, Sink};
 use client::upload::{AppendOptions, DraftOptions, DraftOutcome, Source};
 use common::error::Kind;
+use common::task;
 use common::units::{BLOCK_BYTES, ByteCount};
 use proto::names::v1::PatchRange;
 
@@ -141,7 +142,7 @@ async fn stream_finishes_while_appends_and_folds_release_its_version() {
         let client = setup.client.clone();
         let (sender, mut frames) = tokio::sync::mpsc::channel(1);
         let sink = Sink::channel(sender, ByteCount::new(CHUNK as u64));
-        let download = tokio::spawn(async move { client.download(&path(PATH), sink, Default::default()).await });
+        let download = task::spawn(async move { client.download(&path(PATH), sink, Default::default()).await });
         let mut received = Vec::new();
         while let Some(frame) = frames.recv().await {
             received.extend_from_slice(&frame);

@@ -67,7 +67,7 @@ impl Clusters {
         report
     }
 
-    /// Streams the file, and calls `fault` after its first byte.
+    /// Streams the file, and calls `fault` after its first byte. The second cluster must take over.
     async fn verify_with(&self, fault: impl FnOnce()) {
         let (writer, mut reader) = tokio::io::duplex(BLOCK_BYTES);
         let read = async {
@@ -78,6 +78,7 @@ impl Clusters {
         };
         let (report, bytes) = tokio::join!(self.download(Sink::writer(writer), DownloadOptions::default()), read);
         assert!(report.unwrap().digest_verified && bytes == self.bytes);
+        assert!(self.second.nodes.iter().any(|node| node.gets.load(Ordering::SeqCst) > 0));
     }
 }
 
@@ -89,12 +90,14 @@ fn kill(fake: &Fake) {
 }
 
 fn hang(fake: &Fake) {
+    fake.allow_unused_faults();
     fake.nodes.iter().for_each(|node| node.hangs.store(true, Ordering::SeqCst));
     (0..100).for_each(|_| fake.world.inject("get manifest", Fault::Silence(NEVER)));
 }
 
 /// Removes the file from the cluster, as a drain does.
 fn release(fake: &Fake) {
+    fake.allow_unused_faults();
     fake.nodes.iter().for_each(|node| node.wipe());
     let unknown = RpcError::new(Kind::NotFound, ErrorCode::VersionUnknown, "released");
     (0..100).for_each(|_| fake.world.inject("get manifest", Fault::Refuse(unknown.clone())));
@@ -133,7 +136,7 @@ async fn later_downloads_avoid_a_hung_cluster() {
         clusters.verify().await;
     }
     // On a busy machine, a few requests to the second cluster may be hedged.
-    assert!(clusters.first.world.count("get manifest") < 10);
+    assert!((1..10).contains(&clusters.first.world.count("get manifest")));
 }
 
 #[tokio::test]
@@ -166,7 +169,7 @@ async fn only_a_block_that_is_damaged_in_both_clusters_is_missing() {
 async fn wrong_content_does_not_discredit_nodes_with_the_same_ids_in_another_cluster() {
     let clusters = Clusters::start(1).await;
     clusters.first.nodes.iter().for_each(|node| *node.get_fault.lock() = Some(GetFault::OtherContent));
-    clusters.verify().await;
+    assert!(!clusters.verify().await.bad.is_empty());
 }
 
 #[tokio::test]

@@ -81,6 +81,7 @@ async fn outcome_after_a_timeout_is_resolved_by_the_key() {
         [(Fault::LoseAnswer, true), (Fault::Refuse(RpcError::new(Kind::Retry, "E_RETRY", "not now")), false)]
     {
         let fake = Fake::start(1, 3).await;
+        fake.allow_unused_faults();
         fake.world.state().inline_file_bytes_max = MAX;
         let mut settings = fake.settings();
         settings.limits.give_up_after = Duration::from_millis(300);

@@ -8,6 +8,7 @@ use client::upload::{Source, UploadOptions, UploadReceipt};
 use client::{Client, Error};
 use common::error::Kind;
 use common::shutdown::Shutdown;
+use common::task;
 use dbfs_tests::eventually_within;
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinHandle;
@@ -39,7 +40,7 @@ async fn stream_upload_survives_a_node_failure() {
     let (mut pipe, input) = tokio::io::duplex(CHUNK);
     let options = UploadOptions::default();
     let progress = options.progress.clone();
-    let upload = tokio::spawn(async move {
+    let upload = task::spawn(async move {
         let source = Source::stream(input);
         client.upload(source, &path("/me/f"), options).await
     });
@@ -73,6 +74,7 @@ async fn stream_upload_survives_a_node_failure() {
 async fn stream_upload_of_any_length_survives_successive_node_losses() {
     for length in [1, 300_000, CHUNK, 2 * CHUNK + 100, 5 * CHUNK + (1 << 20)] {
         let fake = Fake::start(1, 3).await;
+        fake.allow_unused_faults();
         let client = fake.client().await;
         fake.world.state().wipe_before_seal = [0, 1, 2, 0].map(|node| vec![node]).into();
         let bytes = content(length, length as u64);
@@ -89,6 +91,7 @@ async fn stream_upload_of_any_length_survives_successive_node_losses() {
 async fn chunks_are_read_back_no_faster_than_they_are_stored() {
     const CHUNKS: usize = 9;
     let fake = Fake::start(1, 3).await;
+    fake.allow_unused_faults();
     let mut settings = fake.settings();
     settings.limits.data_stall_timeout = Duration::from_secs(600);
     let held_max = settings.limits.stream_chunks_held_max;
@@ -97,7 +100,7 @@ async fn chunks_are_read_back_no_faster_than_they_are_stored() {
     let (mut pipe, input) = tokio::io::duplex(CHUNK);
     let uploader = client.clone();
     let upload =
-        tokio::spawn(async move { uploader.upload(Source::stream(input), &path("/me/f"), Default::default()).await });
+        task::spawn(async move { uploader.upload(Source::stream(input), &path("/me/f"), Default::default()).await });
     pipe.write_all(&bytes).await.unwrap();
     while fake.nodes.iter().map(|node| node.puts.load(Ordering::SeqCst)).sum::<usize>() < CHUNKS {
         tokio::task::yield_now().await;
@@ -138,7 +141,7 @@ async fn corrupt_copy_is_never_resent() {
         }
         let bytes = content(CHUNK + 5, 3);
         let sent = bytes.clone();
-        let upload = tokio::spawn(async move { send(&client, &sent).await });
+        let upload = task::spawn(async move { send(&client, &sent).await });
         wait_for_second_seal(&fake, &upload).await;
         assert!(fake.world.state().files.is_empty());
         for node in &fake.nodes {
@@ -156,7 +159,7 @@ async fn stream_waits_for_lost_copies_to_return() {
     let bytes = content(3 * CHUNK, 9);
     fake.world.state().wipe_before_seal.push_back(vec![0, 1, 2]);
     let sent = bytes.clone();
-    let upload = tokio::spawn(async move { send(&client, &sent).await });
+    let upload = task::spawn(async move { send(&client, &sent).await });
     wait_for_second_seal(&fake, &upload).await;
     fake.nodes.iter().for_each(|node| node.unwipe());
     assert_eq!(upload.await.unwrap().unwrap().digest, digest(&bytes));
@@ -182,7 +185,7 @@ async fn an_idle_stream_sends_keep_alives_within_the_lifetime_of_a_grant() {
     let client = fake.client().await;
     let (pipe, input) = tokio::io::duplex(CHUNK);
     let upload =
-        tokio::spawn(async move { client.upload(Source::stream(input), &path("/me/f"), Default::default()).await });
+        task::spawn(async move { client.upload(Source::stream(input), &path("/me/f"), Default::default()).await });
     let keep_alives = || fake.world.state().plan_requests.iter().filter(|request| request.chunks.is_empty()).count();
     // If the client used the keep-alive interval for long-lived grants, four keep-alives would take 40 s.
     eventually_within(Duration::from_secs(25), "four keep-alives", async || keep_alives() >= 4).await;

@@ -8,6 +8,7 @@ use client::upload::{Condition, OnInterrupt, ResumeState, Source, UploadOptions}
 use client::{Client, Error};
 use common::error::Kind;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use common::units::ByteCount;
 use dbfs_tests::eventually;
@@ -29,6 +30,12 @@ pub(crate) fn stored_content(fake: &Fake, name: &str) -> Option<Vec<u8>> {
         bytes.extend(node.content(receipt.statement.attempt).unwrap());
     }
     Some(bytes)
+}
+
+/// For each chunk plan that the client requested, the nodes that it asked to avoid.
+fn avoided_per_plan(fake: &Fake) -> Vec<Vec<u64>> {
+    let requests = fake.world.state().plan_requests.clone();
+    requests.into_iter().flat_map(|request| request.chunks).map(|chunk| chunk.avoid_nodes).collect()
 }
 
 async fn put(client: &Client, bytes: &[u8], options: UploadOptions) -> Result<client::upload::UploadReceipt, Error> {
@@ -85,9 +92,7 @@ async fn a_primary_that_dies_within_a_chunk_is_avoided() {
     let receipt = put(&client, &bytes, options).await.unwrap();
     assert_eq!(receipt.digest, digest(&bytes));
     assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
-    let avoided =
-        |request: &proto::files::v1::PlanChunksRequest| request.chunks.iter().any(|chunk| chunk.avoid_nodes == [1]);
-    assert!(fake.world.state().plan_requests.iter().any(avoided));
+    assert!(avoided_per_plan(&fake).contains(&vec![1]));
     assert_eq!(progress.now().bytes_done, bytes.len() as u64);
     assert!(progress.now().retries >= 1 && progress.now().bytes_moved > bytes.len() as u64);
 }
@@ -97,6 +102,7 @@ async fn a_primary_that_dies_within_a_chunk_is_avoided() {
 #[tokio::test]
 async fn nodes_that_are_busy_are_waited_for() {
     let fake = Fake::start(1, 3).await;
+    fake.allow_unused_faults();
     let client = fake.client().await;
     let busy_times = 12;
     assert!(busy_times > client::Limits::default().chunk_tries_max as usize);
@@ -113,6 +119,7 @@ async fn nodes_that_are_busy_are_waited_for() {
 #[tokio::test]
 async fn upload_fails_if_nodes_stay_busy_beyond_the_limit() {
     let fake = Fake::start(1, 3).await;
+    fake.allow_unused_faults();
     let mut settings = fake.settings();
     settings.limits.busy_wait_max = Duration::from_millis(200);
     let client = fake.client_with(settings).await;
@@ -155,7 +162,7 @@ async fn small_files_share_a_connection_and_survive_its_loss() {
     fake.nodes[0].put_faults.lock().push_back(PutFault::BreakAfter(1));
     let uploads = (0..40_u64).map(|number| {
         let (client, bytes) = (client.clone(), content(1000 + number as usize, number));
-        tokio::spawn(async move {
+        task::spawn(async move {
             let name = path(&format!("/me/{number}"));
             let receipt = client.upload(Source::bytes(bytes.clone()), &name, Default::default()).await;
             assert_eq!(receipt.unwrap().digest, digest(&bytes));
@@ -188,8 +195,7 @@ async fn a_delegate_that_fails_is_avoided_by_name() {
     let client = fake.client().await;
     fake.nodes[0].put_faults.lock().push_back(PutFault::DelegateFails(2));
     put(&client, &content(CHUNK, 3), UploadOptions::default()).await.unwrap();
-    let requests = fake.world.state().plan_requests.clone();
-    assert!(requests.iter().any(|request| request.chunks.iter().any(|chunk| chunk.avoid_nodes == [2])));
+    assert!(avoided_per_plan(&fake).contains(&vec![2]));
 }
 
 #[tokio::test]
@@ -204,6 +210,7 @@ async fn a_node_out_of_reach_does_not_stop_an_upload() {
         .unwrap();
     assert_eq!(receipt.digest, digest(&bytes));
     assert_eq!(fake.nodes[1].puts.load(Ordering::SeqCst), 0);
+    assert!(avoided_per_plan(&fake).iter().any(|nodes| nodes.contains(&2)));
 }
 
 #[tokio::test]
@@ -218,18 +225,26 @@ async fn upload_continues_after_a_node_stalls() {
     assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
 }
 
+/// Both refusals lead to a new plan, but only a full node is avoided.
 #[tokio::test]
 async fn expired_grants_are_replaced() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
-    fake.nodes[0].put_faults.lock().push_back(PutFault::Refuse(Kind::Stale));
-    fake.nodes[1].put_faults.lock().push_back(PutFault::Refuse(Kind::Full));
-    put(&client, &content(3 * CHUNK, 5), UploadOptions::default()).await.unwrap();
+    for (kind, avoided) in [(Kind::Stale, vec![]), (Kind::Full, vec![1_u64])] {
+        let fake = Fake::start(1, 3).await;
+        let client = fake.client().await;
+        // The first node is the primary of the only chunk.
+        fake.nodes[0].put_faults.lock().push_back(PutFault::Refuse(kind));
+        let bytes = content(CHUNK, 5);
+        put(&client, &bytes, UploadOptions::default()).await.unwrap();
+        assert!(fake.nodes[0].put_faults.lock().is_empty(), "{kind:?}");
+        assert_eq!(avoided_per_plan(&fake), [vec![], avoided], "{kind:?}");
+        assert!(stored_content(&fake, "/me/f").unwrap() == bytes, "{kind:?}");
+    }
 }
 
 #[tokio::test]
 async fn when_no_node_takes_a_chunk_the_upload_fails_and_is_aborted() {
     let fake = Fake::start(1, 3).await;
+    fake.allow_unused_faults();
     let client = fake.client().await;
     for node in &fake.nodes {
         let full = std::iter::repeat_with(|| PutFault::Refuse(Kind::Full));
@@ -246,8 +261,9 @@ async fn when_no_node_takes_a_chunk_the_upload_fails_and_is_aborted() {
 async fn every_lost_answer_leads_to_one_version() {
     for call in ["hello", "open upload", "plan chunks", "seal"] {
         let fake = Fake::start(3, 3).await;
-        let client = fake.client().await;
+        // The client says hello when it connects.
         fake.world.inject(call, Fault::LoseAnswer);
+        let client = fake.client().await;
         let bytes = content(2 * CHUNK + 5, 6);
         let receipt = put(&client, &bytes, UploadOptions::default()).await.unwrap();
         let state = fake.world.state();
@@ -276,7 +292,7 @@ async fn a_new_cluster_leader_gets_the_seal() {
     fake.world.state().cluster_leader = 1;
     let client = fake.client().await;
     let world = std::sync::Arc::clone(&fake.world);
-    let moved = tokio::spawn(async move {
+    let moved = task::spawn(async move {
         while world.count("plan chunks") < 1 {
             tokio::task::yield_now().await;
         }
@@ -448,7 +464,7 @@ async fn file_modified_during_upload_is_refused() {
     }
     let world = std::sync::Arc::clone(&fake.world);
     let changed = file.clone();
-    let vandal = tokio::spawn(async move {
+    let vandal = task::spawn(async move {
         while world.count("plan chunks") < 1 {
             tokio::task::yield_now().await;
         }
@@ -524,6 +540,7 @@ impl tokio::io::AsyncRead for EndlessReader {
 #[tokio::test]
 async fn a_stream_is_read_no_further_than_its_window() {
     let fake = Fake::start(1, 3).await;
+    fake.allow_unused_faults();
     let client = fake.client().await;
     for node in &fake.nodes {
         // The nodes never acknowledge a chunk.
@@ -533,7 +550,7 @@ async fn a_stream_is_read_no_further_than_its_window() {
     let source = Source::stream(EndlessReader(std::sync::Arc::clone(&read)));
     let stop = Shutdown::new();
     let options = UploadOptions { shutdown: stop.clone(), ..UploadOptions::default() };
-    let upload = tokio::spawn(async move { client.upload(source, &path("/me/f"), options).await });
+    let upload = task::spawn(async move { client.upload(source, &path("/me/f"), options).await });
     eventually("two chunks to be read", async || read.load(Ordering::SeqCst) >= 2 * CHUNK).await;
     common::time::Clock::real().sleep(Duration::from_millis(300)).await;
     assert_eq!(read.load(Ordering::SeqCst), 2 * CHUNK);
@@ -553,7 +570,7 @@ async fn interrupted_upload_resumes_with_the_missing_chunks() {
     for node in &fake.nodes {
         *node.slowness.lock() = Duration::from_millis(30);
     }
-    let task = tokio::spawn({
+    let task = task::spawn({
         let (client, bytes) = (client.clone(), bytes.clone());
         async move { put(&client, &bytes, options).await }
     });
@@ -584,7 +601,7 @@ async fn resumed_upload_sends_only_changed_chunks() {
     let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
     // All chunks arrive, but the seal gets no answer.
     fake.world.inject("seal", Fault::Silence(Duration::from_secs(60)));
-    let task = tokio::spawn({
+    let task = task::spawn({
         let (client, bytes) = (client.clone(), bytes.clone());
         async move { put(&client, &bytes, options).await }
     });

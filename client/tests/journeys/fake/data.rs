@@ -11,6 +11,7 @@ use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, DiskId, KeyId, NodeId, VersionId};
 use common::net::Network;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use common::tls::Reloadable;
 use common::units::BLOCK_BYTES;
@@ -135,14 +136,14 @@ impl Node {
             forgetful: AtomicBool::new(false),
         });
         let serving = Arc::clone(&node);
-        tokio::spawn(async move {
+        task::spawn(async move {
             while let Some(Ok((stream, _))) = stop.guard(listener.accept()).await {
                 if serving.down.load(Ordering::SeqCst) {
                     continue;
                 }
                 serving.connections.fetch_add(1, Ordering::SeqCst);
                 let (node, tls, stop) = (Arc::clone(&serving), tls.current(), stop.clone());
-                tokio::spawn(async move {
+                task::spawn(async move {
                     node.block_if_hung().await;
                     let Ok(stream) = TlsAcceptor::from(tls).accept(stream).await else {
                         return;

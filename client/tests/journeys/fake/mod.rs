@@ -20,6 +20,7 @@ use client::{Client, Settings};
 use common::ids::ClusterId;
 use common::net::Network;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use common::tls::{ALPN_BULK, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use proto::access::v1::access_server::AccessServer;
@@ -34,7 +35,7 @@ use world::World;
 
 pub(crate) const CLUSTER_NAME: &str = "alpha";
 
-/// A running fake installation, which stops on drop.
+/// A running fake installation, which stops on drop. It then fails the test if a queued fault was never hit.
 pub(crate) struct Fake {
     pub(crate) world: Arc<World>,
     pub(crate) nodes: Vec<Arc<Node>>,
@@ -48,6 +49,10 @@ pub(crate) struct Fake {
 impl Drop for Fake {
     fn drop(&mut self) {
         self.all.trigger();
+        let unused = self.world.unused_faults();
+        if !std::thread::panicking() && !self.world.state().allows_unused_faults {
+            assert!(unused.is_empty(), "faults were never hit: {unused:?}");
+        }
     }
 }
 
@@ -133,6 +138,11 @@ impl Fake {
         client
     }
 
+    /// Lets the test queue more faults than the client hits. Its own assertions must then fail if none is hit.
+    pub(crate) fn allow_unused_faults(&self) {
+        self.world.state().allows_unused_faults = true;
+    }
+
     /// Stops one supernode: closes its connections and its port.
     pub(crate) fn stop_supernode(&self, number: usize) {
         self.supernode_stops[number].trigger();
@@ -150,6 +160,6 @@ async fn start_control_server(identity: &Identity, routes: Routes, all: &Shutdow
     let address = listener.address();
     let stop = all.child();
     let limits = Limits { shutdown_grace: Duration::from_millis(1), ..Limits::default() };
-    tokio::spawn(serve(listener, tls, routes, tokio::runtime::Handle::current(), stop.clone(), Clock::real(), limits));
+    task::spawn(serve(listener, tls, routes, tokio::runtime::Handle::current(), stop.clone(), Clock::real(), limits));
     (address, stop)
 }

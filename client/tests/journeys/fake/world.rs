@@ -99,6 +99,7 @@ pub(crate) struct State {
     /// The encoded replies to mutating calls, by idempotency key.
     pub(crate) answered: BTreeMap<String, Vec<u8>>,
     script: BTreeMap<&'static str, VecDeque<Fault>>,
+    pub(super) allows_unused_faults: bool,
     pub(crate) calls: Vec<&'static str>,
     /// The `plan chunks` requests in the order of arrival.
     pub(crate) plan_requests: Vec<proto::files::v1::PlanChunksRequest>,
@@ -150,6 +151,7 @@ impl Default for State {
             renames: Vec::new(),
             answered: BTreeMap::new(),
             script: BTreeMap::new(),
+            allows_unused_faults: false,
             calls: Vec::new(),
             plan_requests: Vec::new(),
         }
@@ -198,6 +200,16 @@ impl World {
     /// Adds a fault for the next call of this name. Several faults form a queue.
     pub(crate) fn inject(&self, call: &'static str, fault: Fault) {
         self.state().script.entry(call).or_default().push_back(fault);
+    }
+
+    /// The names of the queues that still hold a fault.
+    pub(super) fn unused_faults(&self) -> Vec<String> {
+        let nodes = self.nodes.get().unwrap().iter().filter(|node| !node.put_faults.lock().is_empty());
+        let mut unused: Vec<String> = nodes.map(|node| format!("put at node {}", node.number)).collect();
+        let state = self.state();
+        unused.extend(state.script.iter().filter(|(_, queue)| !queue.is_empty()).map(|(call, _)| (*call).to_owned()));
+        unused.extend(state.wipe_before_seal.iter().map(|nodes| format!("wipe of {nodes:?} before a seal")));
+        unused
     }
 
     /// How often `call` arrived.
