@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::File;
-use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,7 +9,7 @@ use std::str::FromStr;
 
 use common::time::Clock;
 use common::units::ByteCount;
-use dbfs_tests::{Installation, Ran, digest_of};
+use dbfs_tests::{Installation, Ran, digest_of, write_generated};
 use tempfile::TempDir;
 
 /// Files of equal size, written as COUNTxSIZE.
@@ -61,7 +59,7 @@ impl Files {
         let directory = TempDir::with_prefix_in("files", parent).unwrap();
         let write = |number: u64| {
             let name = PathBuf::from(number.to_string());
-            let digest = write_random(&directory.path().join(&name), size.get(), number);
+            let digest = write_generated(&directory.path().join(&name), size.get(), number);
             (name, digest)
         };
         Self { title: format!("{count} x {size}"), digests: (0..count).map(write).collect(), directory }
@@ -134,14 +132,6 @@ pub(crate) struct Timing {
     pub(crate) exited: f64,
     /// Until the `sync` that follows the command finished.
     pub(crate) synced: f64,
-}
-
-/// Writes random bytes and returns their digest. `write_generated` repeats one block, which makes most parity blocks
-/// zero. Nodes store those as holes, so erasure coding would seem cheaper than it is.
-fn write_random(path: &Path, bytes: u64, seed: u64) -> String {
-    let stream = blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof();
-    std::io::copy(&mut stream.take(bytes), &mut File::create(path).unwrap()).unwrap();
-    digest_of(path)
 }
 
 /// Runs `command`, which must succeed. Earlier writes are flushed first, so that they do not count.
