@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use common::encryption::{Cipher, key_file, room};
 use common::shutdown::Shutdown;
+use common::task;
 use common::tls::{Identity, Role};
 use consensus::{Group, Settings};
 use futures::future::BoxFuture;
@@ -62,7 +63,7 @@ async fn run_on_own_threads(mut config: Config, disks: Disks, seams: Seams) -> R
     let mut start = |name, count: u32| threads.start(name, count as usize).map_err(Error::part("thread startup"));
     let data = start("dbfs-data", config.limits.data_threads)?;
     let control = start("dbfs-control", config.limits.control_threads)?;
-    let outcome = control.spawn(run_on_control(Arc::new(config), disks, seams, data)).await;
+    let outcome = control.spawn(task::boxed(run_on_control(Arc::new(config), disks, seams, data))).await;
     threads.end().await.map_err(Error::part("thread shutdown"))?;
     outcome.map_err(Error::part("the process"))?
 }
@@ -74,8 +75,10 @@ async fn run_on_control(config: Arc<Config>, disks: Disks, seams: Seams, data: H
     let mut listener = bind(&seams.network, &config.listen.control).await?;
     // A socket belongs to the runtime that created it.
     let (network, address) = (seams.network.clone(), config.listen.data.clone());
-    let data_listener =
-        data.spawn(async move { bind(&network, &address).await }).await.map_err(Error::part("the data plane"))??;
+    let data_listener = data
+        .spawn(task::boxed(async move { bind(&network, &address).await }))
+        .await
+        .map_err(Error::part("the data plane"))??;
 
     let bound = (listener.address(), data_listener.address());
     let settings = settings(&config, &seams, identity, bound)?;

@@ -6,6 +6,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use common::task;
 use common::time::Clock;
 use futures::{Stream, StreamExt};
 use tokio::task::JoinSet;
@@ -71,10 +72,10 @@ where
             item = items.next(), if more && in_flight.len() < pace.limit() => match item {
                 Some(item) => {
                     let (work, clock) = (work(item?), clock.clone());
-                    in_flight.spawn(async move {
+                    in_flight.spawn(task::boxed(async move {
                         let begun = clock.now();
                         (work.await, clock.now().since(begun))
-                    });
+                    }));
                 }
                 None => more = false,
             },

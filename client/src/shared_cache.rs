@@ -19,6 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::{Digest, VersionId};
 use common::net::Network;
+use common::task;
 use common::time::{Clock, Instant};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -246,7 +247,7 @@ impl SharedCache {
     fn start_attempt(&self, now: Instant) -> ConnectAttempt {
         let opening = Link::open(self.url.clone(), self.network.clone(), self.clock.clone()).boxed();
         let (clock, limit) = (self.clock.clone(), CONNECT_TIMEOUT.max(self.connect_wait()));
-        let task = AbortOnDropHandle::new(tokio::spawn(async move { clock.timeout(limit, opening).await }));
+        let task = AbortOnDropHandle::new(task::spawn(async move { clock.timeout(limit, opening).await }));
         let outcome = task.map(move |ended| match ended {
             Ok(Some(opened)) => opened.map(Arc::new),
             Ok(None) => Err(format!("Redis did not connect within {limit:.0?}")),

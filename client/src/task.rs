@@ -49,6 +49,8 @@ impl TaskHandle {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
+    // Boxed, so that callers with the same output share Tokio's task code.
+    let work: Box<dyn FnOnce() -> Result<T, Error> + Send> = Box::new(work);
     tokio::task::spawn_blocking(work).await.map_err(Error::of_task)?
 }
 
@@ -59,7 +61,7 @@ mod tests {
 
     #[tokio::test]
     async fn panic_message_reaches_every_waiter() {
-        let watched = TaskHandle::new(tokio::spawn(async { panic!("the wheel came {}", "off") }));
+        let watched = TaskHandle::new(common::task::spawn(async { panic!("the wheel came {}", "off") }));
         for waiting in [watched.clone(), watched.clone()] {
             let error = waiting.exit_reason().await;
             assert_eq!((error.code(), error.kind()), ("E_PANIC", Kind::Fatal));
@@ -70,7 +72,7 @@ mod tests {
 
     #[tokio::test]
     async fn aborted_task_is_reported_as_interrupted() {
-        let task = tokio::spawn(std::future::pending());
+        let task = common::task::spawn(std::future::pending());
         task.abort();
         assert!(matches!(TaskHandle::new(task).exit_reason().await, Error::Interrupted));
     }
@@ -78,7 +80,7 @@ mod tests {
     #[tokio::test]
     async fn a_task_ends_with_its_last_handle() {
         let (kept, ended) = tokio::sync::oneshot::channel::<()>();
-        let handle = TaskHandle::new(tokio::spawn(async move {
+        let handle = TaskHandle::new(common::task::spawn(async move {
             std::future::pending::<()>().await;
             drop(kept);
         }));

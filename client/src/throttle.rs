@@ -63,6 +63,7 @@ impl Throttle {
 
 #[cfg(test)]
 mod tests {
+    use common::task;
     use common::time::ManualTime;
 
     use super::*;
@@ -72,7 +73,7 @@ mod tests {
         let time = ManualTime::default();
         let throttle = std::sync::Arc::new(Throttle::new(time.clock(), Some(ByteCount::mib(1))));
         throttle.acquire(1 << 20).await;
-        let mut next = tokio::spawn({
+        let mut next = task::spawn({
             let throttle = std::sync::Arc::clone(&throttle);
             async move { throttle.acquire(1 << 20).await }
         });

@@ -41,6 +41,7 @@ pub mod fail;
 pub mod reload;
 pub mod retry;
 pub mod shutdown;
+pub mod task;
 pub mod telemetry;
 
 #[cfg(test)]

@@ -40,10 +40,11 @@ impl Random {
                 aws_lc_rs::rand::SystemRandom::new().fill(out).expect("the operating system gives random bytes")
             }
             Source::Seeded { seed, next } => {
-                for part in out.chunks_mut(8) {
-                    let bytes = splitmix(*seed, next.fetch_add(1, Ordering::Relaxed)).to_le_bytes();
-                    part.copy_from_slice(bytes.get(..part.len()).unwrap_or_default());
-                }
+                let first = next.fetch_add(out.len().div_ceil(8) as u64, Ordering::Relaxed);
+                let mut numbers = (first..).map(|index| splitmix(*seed, index).to_le_bytes());
+                let (words, rest) = out.as_chunks_mut::<8>();
+                words.iter_mut().zip(&mut numbers).for_each(|(word, bytes)| *word = bytes);
+                rest.iter_mut().zip(numbers.flatten()).for_each(|(target, byte)| *target = byte);
             }
         }
     }

@@ -101,6 +101,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use super::*;
+    use crate::task;
     use crate::time::ManualTime;
     use crate::tls::{ALPN_CONTROL, Authority, Reloadable, Role};
 
@@ -113,7 +114,7 @@ mod tests {
         let first = Identity::load(&own).unwrap();
         let (in_use, tls) = (first.clone(), Reloadable::new(first.server_config(ALPN_CONTROL).unwrap()));
         let (reload, time, failures) = (Reload::default(), ManualTime::default(), Arc::new(AtomicU64::new(0)));
-        let following = tokio::spawn({
+        let following = task::spawn({
             let (own, reload, clock, tls) = (own.clone(), reload.clone(), time.clock(), tls.clone());
             let failures = Arc::clone(&failures);
             async move {

@@ -232,6 +232,7 @@ impl TimeProvider for ManualTime {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::task;
 
     #[test]
     fn loops_wake_together_and_never_late() {
@@ -246,7 +247,7 @@ mod tests {
     async fn advancing_manual_time_fires_due_timers() {
         let time = ManualTime::default();
         let clock = time.clock();
-        let sleeper = tokio::spawn({
+        let sleeper = task::spawn({
             let clock = clock.clone();
             async move { clock.timeout(Duration::from_secs(5), std::future::pending::<()>()).await }
         });

@@ -54,6 +54,7 @@ use cli::run_interruptible;
 use command_line::{Command, CommandLine};
 use common::net::TASKS_PER_EVENT_CHECK;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use local::launch::RUNTIME_THREADS;
 use mount::fstab::Call;
@@ -91,7 +92,7 @@ fn main() -> ExitCode {
     let grace_exceeded = grace_exceeded(line.command.shutdown_timeout(), shutdown.clone(), context.seams.clock.clone());
     // Run the command on the runtime's threads, which also drive its connections. On the main thread, every reply would
     // need a cross-thread wake-up.
-    let work = runtime.spawn({
+    let work = runtime.spawn(task::boxed({
         let context = Arc::clone(&context);
         async move {
             let hangup = if line.command.reloads_on_hangup() {
@@ -113,7 +114,7 @@ fn main() -> ExitCode {
                 Err(failure) => fail(&context, &k8s::hints::adapt(&context, failure)),
             }
         }
-    });
+    }));
     let exit = runtime.block_on(async {
         tokio::select! {
             ended = work => ended.unwrap_or_else(|error| {

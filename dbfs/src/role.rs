@@ -18,6 +18,7 @@ use common::encryption::{self, MasterKeys};
 use common::error::{Kind, chain};
 use common::private::{check_private, check_private_files};
 use common::shutdown::Shutdown;
+use common::task;
 use common::tls::Identity;
 use prometheus::Registry;
 use proto::error::ErrorCode;
@@ -231,7 +232,7 @@ fn prepare(
         );
     }
     if let Some(log) = args.log.clone() {
-        tokio::spawn(logs::rotate_periodically(log, context.seams.clock.clone()));
+        task::spawn(logs::rotate_periodically(log, context.seams.clock.clone()));
     }
     if args.lifeline {
         signals::exit_with_parent(&context.shutdown, &context.seams.clock);

@@ -16,6 +16,7 @@ use std::time::Duration;
 use cli::output::failure::Exit;
 use common::reload::Reload;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -64,7 +65,7 @@ pub(crate) fn listen(
     };
     let (shutdown, interrupted) = (shutdown.clone(), Interrupted::default());
     let first = interrupted.clone();
-    tokio::spawn(async move {
+    task::spawn(async move {
         // `shutdown` cannot tell whether a signal is the second one, because other events trigger it too.
         let mut is_second = false;
         loop {
@@ -122,7 +123,7 @@ pub(crate) fn exit_with_parent(shutdown: &Shutdown, clock: &Clock) {
         }
     });
     let (shutdown, clock) = (shutdown.clone(), clock.clone());
-    tokio::spawn(async move {
+    task::spawn(async move {
         if parent_gone.await.is_ok() {
             tracing::info!("the parent process has died: shutting down");
             shutdown.trigger();

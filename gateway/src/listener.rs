@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::{HeaderValue, header};
 use common::net::{Connection, Listen};
+use common::task;
 use common::tls::Reloadable;
 use futures::TryFutureExt;
 use hyper::body::Incoming;
@@ -96,13 +97,13 @@ pub(crate) async fn serve(gateway: &Gateway, Port { protocol, mut socket, counts
         // Each request in progress holds a reference to the slot, so more than one reference means that the connection
         // is busy.
         slot.busy_while(move || weak.strong_count() > 1);
-        tasks.spawn(async move {
+        tasks.spawn(task::boxed(async move {
             if let Some(tls) = tls {
                 let handshake = slot.handshake(HANDSHAKE_TIME_MAX, slot.accept_tls(tls.current(), stream));
                 stream = gateway.closing.guard(handshake).await??;
             }
             slot.end().guard(serve_connection(&gateway, protocol, router, stream, &slot)).await
-        });
+        }));
     }
     drop(socket);
     tasks.close();

@@ -9,6 +9,7 @@ use common::ids::{AttemptId, ClusterId, ClusterUploadSeq, Digest, DiskId, Epoch,
 use common::time::ClusterTime;
 use dbfs_tests::allocated;
 use dbfs_tests::fuzz::{Target, run};
+use dbfs_tests::is_first_tier;
 use futures::FutureExt;
 use prost::Message;
 use prost::bytes::Bytes;
@@ -196,7 +197,8 @@ pub(crate) fn request<T: Message + PartialEq + Default + Debug + 'static>(path: 
 
 #[test]
 fn decoded_requests_stay_within_their_predicted_size() {
-    run(&fuzz_targets());
+    let targets = fuzz_targets().into_iter().map(|target| if is_first_tier() { target.slow() } else { target });
+    run(&targets.collect::<Vec<_>>());
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use common::net::Greeting;
 use common::shutdown::Shutdown;
+use common::task;
 use consensus::rebuild::StoppedMember;
 use consensus::{Error, Group, Hosting, Limits, MemberRecord, Settings, Timings};
 use parking_lot::{Mutex, RwLock};
@@ -37,7 +38,7 @@ impl Replica {
             stop: Shutdown::new(),
             stopped: Shutdown::new(),
         });
-        tokio::spawn(Arc::clone(&replica).run(Arc::clone(node), hosting));
+        task::spawn(Arc::clone(&replica).run(Arc::clone(node), hosting));
         replica
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
+use common::task;
 use prost::Message;
 use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1::operation::Change;
@@ -58,7 +59,7 @@ impl Node {
         let lane = Lane { store: store.definition.id, shard, user: *user, rights: *rights, is_write };
         let (count, (reply, replied)) = (batches.len(), oneshot::channel());
         if self.lanes.push(lane, Sequence { target: caller.target.clone(), batches, size, reply }) {
-            tokio::spawn(Arc::clone(self).serve_lane(lane));
+            task::spawn(Arc::clone(self).serve_lane(lane));
         }
         let done = match replied.await.unwrap_or_else(|_| Err(RpcError::outcome_unknown(Kind::Conflict))) {
             Ok(replies) => {

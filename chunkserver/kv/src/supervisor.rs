@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::shutdown::Shutdown;
+use common::task;
 use consensus::Member;
 use futures::future::{BoxFuture, join_all};
 use proto::error::{ErrorCode, RpcError};
@@ -61,7 +62,7 @@ pub fn start(
             let steps = async {
                 loop {
                     if serving.is_none() && !node.stores.read().is_empty() {
-                        serving = Some(resp_runtime.spawn(resp::run(Arc::clone(&node), closing.clone())));
+                        serving = Some(resp_runtime.spawn(task::boxed(resp::run(Arc::clone(&node), closing.clone()))));
                     }
                     pace.pause(outcome, std::future::pending()).await;
                     outcome = supervisor.update_replicas().await.and(supervisor.delete_removed().await);

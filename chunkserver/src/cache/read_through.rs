@@ -11,6 +11,7 @@ use std::sync::Arc;
 use chunkstore::reader::Part;
 use common::error::Kind;
 use common::ids::AttemptId;
+use common::task;
 use common::units::BLOCK_BYTES;
 use prometheus::IntCounterVec;
 use proto::bulk::blocks;
@@ -118,7 +119,7 @@ impl CacheAccess {
             Some((entry, Some(writer))) => {
                 let reader = origin.reader(found, 0..chunk.length);
                 // The fill continues even if this get ends, because other gets may be reading the same entry.
-                tokio::spawn(async move {
+                task::spawn(async move {
                     if let Err(error) = fill(reader, writer).await {
                         tracing::warn!(%key, %error, "cannot cache a chunk");
                     }

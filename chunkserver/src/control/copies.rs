@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{ClusterUploadSeq, Digest, DiskId, NodeId, ReplicaId, VersionId};
+use common::task;
 use proto::error::RpcError;
 use proto::nodes::v1 as wire;
 use server::background::Step;
@@ -84,7 +85,7 @@ pub(crate) async fn run(worker: CopyWorker) {
                     Arc::clone(&computations),
                     planned,
                 );
-                tasks.spawn_on(copying, &worker.data);
+                tasks.spawn_on(task::boxed(copying), &worker.data);
             }
             // If there is no work, restart the loop, which waits until a heartbeat reply announces work.
             if work.is_empty() { Step::More } else { Step::Idle }
@@ -167,12 +168,12 @@ async fn execute_copy(
     let _permits = permits.acquire_many(u32::try_from(needed).unwrap_or(1)).await;
     // Run in a child task, which is aborted with this one, so that a panic counts as an ordinary failed copy.
     let mut task = JoinSet::new();
-    task.spawn(async move {
+    task.spawn(task::boxed(async move {
         match planned.has_stripe {
             true => compute::copy(&cluster, &plane, planned).await,
             false => copy(&plane, &planned, None).await,
         }
-    });
+    }));
     match task.join_next().await {
         Some(Ok(Ok(_))) => (replica, true),
         Some(Ok(Err(failure))) => {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use common::error::Kind;
 use common::ids::{DiskId, Epoch, ReplicaId};
+use common::task;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -76,7 +77,7 @@ impl OrderExecutor {
         if epoch > self.0.store.epoch()
             && let Some(permit) = self.0.try_acquire(Work::PersistEpoch)
         {
-            tokio::spawn(persist(permit, epoch));
+            task::spawn(persist(permit, epoch));
         }
     }
 
@@ -89,7 +90,7 @@ impl OrderExecutor {
         }
         for (disk, replicas) in drops.by_disk {
             if let Some(permit) = self.0.try_acquire(Work::DropOn(disk)) {
-                tokio::spawn(execute_drops(permit, disk, epoch, replicas));
+                task::spawn(execute_drops(permit, disk, epoch, replicas));
             }
         }
     }
@@ -102,7 +103,7 @@ impl OrderExecutor {
         let parts = by_disk.into_iter().map(|(disk, replicas)| (Some(disk), replicas));
         for (disk, replicas) in parts.chain([(None, others)]).filter(|(_, replicas)| !replicas.is_empty()) {
             if let Some(permit) = self.0.try_acquire(Work::VerifyOn(disk)) {
-                tokio::spawn(verify(permit, replicas));
+                task::spawn(verify(permit, replicas));
             }
         }
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use common::disk::write_durably;
 use common::error::Kind;
 use common::ids::{DiskId, ReplicaId};
+use common::task;
 use common::time::{ClusterTime, Instant};
 use parking_lot::Mutex;
 use server::background::Step;
@@ -150,7 +151,7 @@ pub(crate) async fn run(scrubber: Scrubber) {
             let is_paused = scrubber.progress.0.lock().is_paused;
             for disk in disks.into_iter().filter(|disk| !disk.is_failing && !is_paused) {
                 if by_disk.get(&disk.disk).is_none_or(AbortHandle::is_finished) {
-                    by_disk.insert(disk.disk, steps.spawn(step(Arc::clone(&scrubber), disk, period)));
+                    by_disk.insert(disk.disk, steps.spawn(task::boxed(step(Arc::clone(&scrubber), disk, period))));
                 }
             }
             while steps.try_join_next().is_some() {}

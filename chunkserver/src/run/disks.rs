@@ -10,6 +10,7 @@ use chunkstore::disk_identity::Identity as DiskOwner;
 use chunkstore::recovery::Recovered;
 use common::disk::Disk;
 use common::net::Listen;
+use common::task;
 use common::time::Clock;
 use server::metrics::{MetricTable, register_connections};
 use server::seams::Seams;
@@ -142,7 +143,7 @@ impl Node {
         config.mounts_dir = Some(own.mounts_dir());
         let (clock, random) = (self.seams.clock.clone(), self.seams.random.clone());
         let disks = self.disks.clone();
-        let opening = self.data.spawn(async move {
+        let opening = self.data.spawn(task::boxed(async move {
             match disks {
                 Disks::Configured(_) => Store::open(&config, owner, clock, random).await,
                 Disks::Opened(disks) => {
@@ -150,7 +151,7 @@ impl Node {
                     Ok(Store::open_on(&config, owner, clock, random, disks).await)
                 }
             }
-        });
+        }));
         let Some(opened) = self.seams.shutdown.guard(opening).await else {
             return Ok(None);
         };

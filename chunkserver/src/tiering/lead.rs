@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{AttemptId, Epoch};
+use common::task;
 use proto::error::RpcError;
 use server::background::Step;
 use tokio::runtime::Handle;
@@ -47,7 +48,7 @@ impl Leader {
         for tier in &overview.tiering.tiers {
             self.workers.entry((leadership.epoch, tier.id)).or_insert_with(|| {
                 let work = worker::run(Arc::clone(&self.tiering), Arc::clone(&leadership), tier.id);
-                AbortOnDropHandle::new(self.data.spawn(work))
+                AbortOnDropHandle::new(self.data.spawn(task::boxed(work)))
             });
         }
         policies::recall(&cluster, &leadership, &overview).await?;

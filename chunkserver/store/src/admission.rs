@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use common::error::Kind;
 use common::ids::{DiskId, ReplicaId};
+use common::task;
 use futures::stream::{self, Stream, StreamExt};
 
 use super::BEING_DRAINED;
@@ -50,7 +51,7 @@ impl StoreState {
         }
         // Run in a separate task, so that the segment is released even if the caller is cancelled.
         let runtime = self.runtime.clone();
-        runtime.spawn(self.begin_streamed(meta, length_max, disk)).await.map_err(|_| Error::Closed)?
+        runtime.spawn(task::boxed(self.begin_streamed(meta, length_max, disk))).await.map_err(|_| Error::Closed)?
     }
 
     async fn begin_small(

@@ -15,6 +15,7 @@ use common::disk::buffer::AlignedBuf;
 use common::disk::health::DiskState;
 use common::disk::{Disk, DiskFile, OpenMode, PAGE_BYTES};
 use common::random::Random;
+use common::task;
 use common::time::Instant;
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
@@ -416,7 +417,7 @@ impl StoreDisk {
     fn start_measuring(self: &Arc<Self>) -> watch::Receiver<()> {
         let (running, ended) = watch::channel(());
         let this = Arc::clone(self);
-        tokio::spawn(async move {
+        task::spawn(async move {
             match this.disk.space().await {
                 Ok(space) => {
                     this.space.record_measurement(space);

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use common::fail;
 use common::ids::{DiskId, Epoch, ReplicaId};
+use common::task;
 use futures::future::join_all;
 use tokio::task::JoinSet;
 
@@ -58,7 +59,7 @@ impl StoreState {
         for handle in self.disks() {
             let journal = handle.journal.clone();
             let append = async move { journal.append(vec![JournalEntry::Epoch(epoch)]).await };
-            raising.spawn_on(append, &self.runtime);
+            raising.spawn_on(task::boxed(append), &self.runtime);
         }
         let first = self.clock.timeout(ANSWER_MAX, first_success(&mut raising)).await;
         first.unwrap_or_else(|| Err(Error::Unwritable { reason: "its disks are not responding".to_owned() }))?;

@@ -29,6 +29,7 @@ use common::disk::buffer::AlignedBuf;
 use common::disk::{DiskFile, OpenMode, PAGE_BYTES};
 use common::ids::{DiskId, Epoch, ReplicaId};
 use common::shutdown::Shutdown;
+use common::task;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
@@ -67,7 +68,7 @@ impl Journal {
     pub(super) fn start(disk: Arc<StoreDisk>, stop: Shutdown) -> (Self, JoinHandle<()>) {
         let (requests, inbox) = mpsc::channel(REQUESTS_WAITING_MAX);
         let task = Task { disk, current: None };
-        (Self { requests }, tokio::spawn(task.run(inbox, stop)))
+        (Self { requests }, task::spawn(task.run(inbox, stop)))
     }
 
     /// Persists `notes` and applies them to the index. If the disk is full or poisoned by a failed fsync, the entries

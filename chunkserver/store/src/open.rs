@@ -12,6 +12,7 @@ use common::disk::buffer::BufferPool;
 use common::disk::directory::Settings;
 use common::random::Random;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use common::units::ByteCount;
 use parking_lot::Mutex;
@@ -139,7 +140,7 @@ where
     let (result, mut results) = mpsc::channel(1);
     for work in works {
         let (result, late) = (result.clone(), late.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Err(unclaimed) = result.send(work.await).await {
                 late(unclaimed.0).await;
             }

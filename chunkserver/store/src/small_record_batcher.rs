@@ -16,6 +16,7 @@ use common::disk::buffer::{BufferPool, BufferSize};
 use common::fail;
 use common::ids::Digest;
 use common::shutdown::Shutdown;
+use common::task;
 use common::units::ByteCount;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -92,7 +93,7 @@ impl SmallRecordBatcher {
         let buffers = BufferPool::new(ByteCount::new(2 * BufferSize::Bulk.bytes() as u64));
         let task = Task { disk, buffers, segment: None };
         let (seals, to_seal) = mpsc::channel(SEALS_WAITING_MAX);
-        (Self { requests, seals }, tokio::spawn(task.run(inbox, to_seal, stop)))
+        (Self { requests, seals }, task::spawn(task.run(inbox, to_seal, stop)))
     }
 
     /// Asks the task to seal the segment `id` if that is the task's current segment. The request is dropped if the

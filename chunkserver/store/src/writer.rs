@@ -20,6 +20,7 @@ use common::checksum::block_checksum;
 use common::disk::Pending;
 use common::fail;
 use common::ids::Digest;
+use common::task;
 use common::units::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 
 use super::bulk_parts;
@@ -139,7 +140,7 @@ impl Writer {
             return open.submit_to_batcher(digest)?.await;
         }
         let runtime = open.inner.runtime.clone();
-        runtime.spawn(open.finish(digest)).await.map_err(|_| Error::Closed)?
+        runtime.spawn(task::boxed(open.finish(digest))).await.map_err(|_| Error::Closed)?
     }
 }
 
@@ -148,7 +149,7 @@ impl Drop for Writer {
         let Some(open) = self.open.take() else { return };
         if open.segment.is_some() {
             let runtime = open.inner.runtime.clone();
-            runtime.spawn(open.abandon());
+            runtime.spawn(task::boxed(open.abandon()));
         } else {
             open.disk.index.write(|content| content.writing.remove(&open.meta.replica));
         }

@@ -13,6 +13,7 @@ use common::ids::{AttemptId, ClusterId, ClusterUploadSeq, Digest, Epoch, KeyId, 
 use common::net::Network;
 use common::random::Random;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::{Clock, ClusterTime};
 use common::tls::{self, ALPN_BULK, Authority, Identity, Reloadable, Role};
 use common::units::CHUNK_BYTES_MAX;
@@ -140,7 +141,7 @@ impl Cluster {
             let address = listener.address();
             let shutdown = Shutdown::new();
             let tls = Reloadable::new(identity.server_config(ALPN_BULK).unwrap());
-            let serving = tokio::spawn(serve(listener, tls, plane.clone(), shutdown.clone()));
+            let serving = task::spawn(serve(listener, tls, plane.clone(), shutdown.clone()));
             nodes.push(Node { id, address, context, names, store, plane, shutdown, serving });
         }
         let ca_pem = authority.certificate_pem().to_owned();

@@ -7,6 +7,7 @@ use chunkstore::record::RecordMeta;
 use chunkstore::writer::Begun;
 use common::error::Kind;
 use common::ids::{ReplicaId, UserId};
+use common::task;
 use common::units::{ByteCount, Span};
 use dbfs_chunkserver::data_plane::server::settings::DataPlaneSettings;
 use dbfs_tests::eventually;
@@ -43,7 +44,7 @@ async fn many_clients_share_few_slots_and_all_succeed() {
     let held = exhaust_client_memory(&cluster).await;
     let clients = (100..116).map(|attempt| {
         let cluster = Arc::clone(&cluster);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let target = cluster.nodes[0].target();
             let dialer = cluster.dialer().with_deadlines(quick);
             let mut connection = dialer.connect(&target).await.unwrap();
@@ -115,7 +116,7 @@ async fn user_at_the_memory_limit_does_not_delay_forwarded_puts_of_others() {
     let received = || delegate.counters().received_bytes.get();
     eventually("the delegate receives the frame", async || received() >= DATA_BYTES_MAX as u64).await;
 
-    let same_user = tokio::spawn({
+    let same_user = task::spawn({
         let cluster = Arc::clone(&cluster);
         async move {
             let begin = cluster.put_request_at(0, Some(1), 2, Some(1000));

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use common::net::Connection as Stream;
+use common::task;
 use common::time::Clock;
 use common::units::Span;
 use dbfs_chunkserver::data_plane::server::settings::DataPlaneSettings;
@@ -53,13 +54,13 @@ impl NarrowLink {
         };
         let target = cluster.nodes[node].address.clone();
         let (up, down) = (link.up.clone(), link.down.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
                 let far: Stream = network.connect(&target).await.unwrap();
                 let (near_read, near_write) = tokio::io::split(near);
                 let (far_read, far_write) = tokio::io::split(far);
-                tokio::spawn(carry(near_read, far_write, up.clone()));
-                tokio::spawn(carry(far_read, near_write, down.clone()));
+                task::spawn(carry(near_read, far_write, up.clone()));
+                task::spawn(carry(far_read, near_write, down.clone()));
             }
         });
         link

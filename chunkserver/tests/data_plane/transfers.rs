@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::ids::NodeId;
+use common::task;
 use common::units::BLOCK_BYTES;
 use proto::bulk::blocks;
 use proto::bulk::grant::DataPlaneKeys;
@@ -116,7 +117,7 @@ async fn many_small_puts_share_a_connection() {
     for number in 1..=PUTS {
         let pipeline = pool.pipeline(&target).await.unwrap();
         let cluster = Arc::clone(&cluster);
-        tasks.spawn(async move {
+        tasks.spawn(task::boxed(async move {
             let data = content(1 + (number as usize * 37) % 3000, number);
             let put = SmallPut {
                 begin: cluster.put_request(number, None),
@@ -127,7 +128,7 @@ async fn many_small_puts_share_a_connection() {
             let receipt = pipeline.put(put).await.unwrap();
             assert_eq!(receipt.statement.attempt, attempt_id(number));
             assert_eq!(receipt.copies.len(), 2);
-        });
+        }));
     }
     while let Some(done) = tasks.join_next().await {
         done.unwrap();
@@ -157,7 +158,7 @@ async fn several_puts_and_gets_at_once() {
     let contents = Vec::from_iter((1..=12).map(|number| (number, content(6 * MIB, number))));
     for (number, sent) in contents {
         let (cluster, pool) = (Arc::clone(&cluster), pool.clone());
-        tasks.spawn(async move {
+        tasks.spawn(task::boxed(async move {
             // The two nodes alternate as primary and delegate.
             let (primary, delegate) = ((number % 2) as usize, ((number + 1) % 2) as usize);
             let target = cluster.nodes[primary].target();
@@ -166,7 +167,7 @@ async fn several_puts_and_gets_at_once() {
             put(&mut connection, &begin, &sent).await.unwrap();
             let request = cluster.get_request(primary, number, 0, sent.len() as u64);
             assert!(get(&mut connection, &request).await.unwrap() == sent);
-        });
+        }));
     }
     while let Some(done) = tasks.join_next().await {
         done.unwrap();

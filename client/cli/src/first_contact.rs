@@ -126,13 +126,14 @@ impl ServerCertVerifier for AcceptAnyCertificate {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::task;
     use common::tls::{Authority, Identity, fingerprint};
 
     async fn serve(directory: &std::path::Path, seams: &Seams) -> String {
         let config = Identity::load(directory).unwrap().server_config(ALPN_CONTROL).unwrap();
         let mut listener = seams.network.bind("127.0.0.1:0").await.unwrap();
         let address = listener.address();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
             while let Ok((stream, _)) = listener.accept().await {
                 // The client disconnects after the handshake.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{UnixListener, UnixStream};
@@ -148,7 +149,7 @@ pub(crate) fn serve(
     let (sender, mut receiver) = mpsc::channel(1);
     let incoming = futures::stream::poll_fn(move |task| receiver.poll_recv(task).map(|it| it.map(io::Result::Ok)));
     // The server drains when the stream of connections ends.
-    let server = tokio::spawn(Server::builder().serve_with_incoming_shutdown(routes, incoming, std::future::pending()));
+    let server = task::spawn(Server::builder().serve_with_incoming_shutdown(routes, incoming, std::future::pending()));
     Box::pin(async move {
         let clock = Clock::real();
         let accepted = shutdown.guard(listener.accept(sender, &clock)).await;

@@ -13,6 +13,7 @@ use client::disk_cache::DiskCache;
 use common::random::Random;
 use common::retry::Schedule;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::{Clock, Instant};
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
@@ -282,7 +283,7 @@ impl Filesystem {
         let filesystem = self.clone();
         let work = Box::pin(work(self.clone()));
         self.tasks.send_modify(|count| *count += 1);
-        let task = tokio::spawn(async move {
+        let task = task::spawn(async move {
             let outcome = filesystem.shutdown.guard(work).await;
             filesystem.tasks.send_modify(|count| *count -= 1);
             outcome.unwrap_or(Err(Error::STOPPED))
@@ -376,6 +377,8 @@ impl Drop for UnknownEntries<'_> {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T> {
+    // Boxed, so that callers with the same output share Tokio's task code.
+    let work: Box<dyn FnOnce() -> std::io::Result<T> + Send> = Box::new(work);
     let outcome = tokio::task::spawn_blocking(work).await.map_err(|_| Error::STOPPED)?;
     outcome.map_err(|error| {
         let errno = match error.kind() {

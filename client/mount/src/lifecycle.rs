@@ -10,6 +10,7 @@ use std::time::Duration;
 use client::Client;
 use client::disk_cache::{DiskCache, DiskCacheStatistics};
 use common::random::Random;
+use common::task;
 use common::time::Clock;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -97,7 +98,7 @@ impl Filesystem {
                 shutdown: Default::default(),
             }));
             filesystem.refresh_space().await;
-            tokio::spawn(filesystem.clone().run(Duration::from_millis(reply.lease_millis) / RENEWALS_PER_LEASE));
+            task::spawn(filesystem.clone().run(Duration::from_millis(reply.lease_millis) / RENEWALS_PER_LEASE));
             Ok(filesystem)
         })
     }

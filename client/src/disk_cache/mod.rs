@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::disk::is_full;
 use common::ids::AttemptId;
+use common::task;
 use common::time::{Clock, Instant};
 use common::units::ByteCount;
 use futures::future::BoxFuture;
@@ -242,7 +243,7 @@ impl DiskCache {
         let mut first_round = Some(first_round);
         let shared = Arc::downgrade(&self.0);
         let clock = self.0.clock.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             while let Some(cache) = shared.upgrade().map(Self).filter(|cache| !cache.0.state.lock().is_closed) {
                 tokio::task::spawn_blocking(move || cache.report(cache.maintain())).await.ok();
                 drop(first_round.take());

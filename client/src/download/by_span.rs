@@ -48,7 +48,7 @@ impl SpanDownload {
         let at_once = usize::try_from(ahead_max.get() / span_bytes).unwrap_or(1).max(1);
         let fetch = |span: Result<Span, Error>| {
             let download = Arc::clone(&self);
-            AbortOnDropHandle::new(tokio::spawn(async move { download.reader.read_span(span?).await }))
+            AbortOnDropHandle::new(common::task::spawn(async move { download.reader.read_span(span?).await }))
         };
         let mut fetching = self.reader.spans(self.extent, span_bytes).map(fetch).buffered(at_once).boxed();
         while let Some(frames) = fetching.try_next().await.map_err(Error::of_task)? {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::task;
 use parking_lot::Mutex;
 
 use super::manifest::Version;
@@ -48,7 +49,7 @@ impl CacheCollector {
     pub(super) fn store(self, version: &Version) {
         if let Some(cache) = version.router.shared_cache.clone() {
             let (key, content) = (key(version), std::mem::take(&mut *self.0.lock()));
-            version.router.reporting.spawn(async move { cache.store(key, content).await });
+            version.router.reporting.spawn(task::boxed(async move { cache.store(key, content).await }));
         }
     }
 }

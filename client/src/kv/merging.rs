@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use common::task;
 use prost::Message;
 use proto::error::ErrorCode;
 use proto::kv::v1::operation::Change;
@@ -41,7 +42,7 @@ impl OpenStore {
         }
         let (is_write, (waiter, outcome)) = (operation.change.is_some(), oneshot::channel());
         if self.queue(shard, is_write).add(operation.clone(), waiter, Overlap::WhenFull) {
-            tokio::spawn(Arc::clone(self).send_queued(shard, is_write));
+            task::spawn(Arc::clone(self).send_queued(shard, is_write));
         }
         outcome.await.unwrap_or(Err(Error::Interrupted))
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Kind;
+use common::task;
 use common::time::{Clock, Instant};
 use common::tls::Role;
 use futures::future::BoxFuture;
@@ -138,7 +139,7 @@ impl OpenStore {
         let is_due = self.clock().now().since(ticket.asked_at) >= RENEWAL_INTERVAL_MIN;
         if is_due && !ticket.has_renewer.swap(true, Ordering::Relaxed) {
             let (store, ticket) = (Arc::clone(self), Arc::clone(ticket));
-            tokio::spawn(async move {
+            task::spawn(async move {
                 if let Err(error) = store.renew(&ticket).await {
                     tracing::debug!(store = store.name, %error, "cannot renew the ticket");
                 }

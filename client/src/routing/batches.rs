@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use common::task;
 use futures::future::BoxFuture;
 use prost::Message;
 use proto::error::RpcError;
@@ -122,7 +123,7 @@ impl Router {
     async fn enqueue<I: Item>(self: &Arc<Self>, item: I) -> Result<I::Reply, Error> {
         let (waiter, outcome) = oneshot::channel();
         if I::queue(self).add_sized(item.request_bytes(), item, waiter, I::OVERLAP) {
-            tokio::spawn(Arc::clone(self).send_queued::<I>());
+            task::spawn(Arc::clone(self).send_queued::<I>());
         }
         outcome.await.unwrap_or(Err(Error::Interrupted))
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::task;
 use proto::names::v1 as wire;
 
 use super::{CallSpec, Router};
@@ -19,13 +20,13 @@ impl Router {
         let [hits, misses, wrong, unavailable] = [counts.hits, counts.misses, counts.wrong, counts.unavailable]
             .map(|count| u32::try_from(count).unwrap_or(u32::MAX));
         let (router, message) = (Arc::clone(self), wire::ReportCacheUseRequest { hits, misses, wrong, unavailable });
-        self.reporting.spawn(async move {
+        self.reporting.spawn(task::boxed(async move {
             let spec = CallSpec::any("report cache use", router.supernodes());
             let spec = CallSpec { give_up_after: Some(GIVE_UP_AFTER), ..spec };
             let reply: Result<wire::ReportCacheUseReply, Error> = router.ask(spec, message).await;
             if let Err(error) = reply {
                 tracing::debug!(%error, "cannot report shared cache lookups to a supernode");
             }
-        });
+        }));
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::task;
 use futures::future::BoxFuture;
 use proto::files::v1 as files;
 
@@ -22,7 +23,7 @@ impl Router {
     pub(crate) fn report_copy(self: &Arc<Self>, cluster: &Arc<Cluster>, read_grant: &Bytes) {
         if cluster.copy_reports.add(read_grant) {
             let (router, cluster) = (Arc::clone(self), Arc::clone(cluster));
-            self.reporting.spawn(async move { router.send_reports(&cluster).await });
+            self.reporting.spawn(task::boxed(async move { router.send_reports(&cluster).await }));
         }
     }
 

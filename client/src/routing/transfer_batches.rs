@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::task;
 use futures::future::BoxFuture;
 use prost::Message;
 use proto::files::v1 as files;
@@ -55,7 +56,7 @@ impl Router {
             }
             let (waiter, reply) = oneshot::channel();
             if Q::queue(owner).items.add(item, waiter, Overlap::WhenFull) {
-                tokio::spawn(Arc::clone(self).send_batches::<Q>(Arc::clone(owner)));
+                task::spawn(Arc::clone(self).send_batches::<Q>(Arc::clone(owner)));
             }
             reply.await.ok()?.ok()
         })

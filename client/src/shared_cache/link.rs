@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::net::{Connection, Network};
+use common::task;
 use common::time::Clock;
 use futures::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
@@ -60,7 +61,7 @@ impl Link {
         let config = AsyncConnectionConfig::default().set_response_timeout(None);
         let (connection, driver) =
             MultiplexedConnection::new_with_config(&login, stream, config).await.map_err(|error| describe(&error))?;
-        let driver = AbortOnDropHandle::new(tokio::spawn(driver));
+        let driver = AbortOnDropHandle::new(task::spawn(driver));
         let mut link = Self { connection, driver, round_trip: Duration::ZERO };
         // Probes with `GETRANGE`, because an ACL that allows only the commands of the cache would refuse `PING`.
         let mut probe = redis::cmd("GETRANGE");

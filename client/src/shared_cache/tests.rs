@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use common::net::{Connection, Listen, Pending, Transport};
+use common::task;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
 
 use super::*;
@@ -31,7 +32,7 @@ impl Transport for FakeRedis {
         Box::pin(async move {
             self.delay().await;
             let (near, far) = tokio::io::duplex(1 << 16);
-            tokio::spawn(self.clone().serve(BufReader::new(far)));
+            task::spawn(self.clone().serve(BufReader::new(far)));
             Ok(Box::new(near) as Connection)
         })
     }

@@ -86,7 +86,7 @@ pub(super) fn start(session: &Arc<OpenedUpload>, mut cache: PlanCache) -> Planne
         may_plan_ahead: true,
         keep_alive_interval: KEEP_ALIVE_INTERVAL_MAX,
     };
-    PlannerHandle { messages, planner: TaskHandle::new(tokio::spawn(planner.run())) }
+    PlannerHandle { messages, planner: TaskHandle::new(common::task::spawn(planner.run())) }
 }
 
 struct Planner {

@@ -285,6 +285,7 @@ impl FreeLists {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::task;
 
     #[test]
     fn content_grows_within_the_capacity() {
@@ -326,7 +327,7 @@ mod tests {
     async fn waiter_resumes_when_buffer_is_released() {
         let pool = BufferPool::new(ByteCount::new(0));
         let held = pool.take(BufferSize::Bulk).await;
-        let waiter = tokio::spawn({
+        let waiter = task::spawn({
             let pool = pool.clone();
             async move { pool.take(BufferSize::Block).await.capacity() }
         });

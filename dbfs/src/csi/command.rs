@@ -7,6 +7,7 @@ use ::csi::socket::{self, Listener};
 use clap::builder::NonEmptyStringValueParser;
 use cli::context::Context;
 use cli::output::failure::Failure;
+use common::task;
 
 use super::node::service::NodeService;
 use super::state::StateDirectory;
@@ -116,7 +117,7 @@ async fn run_node(context: &Context, args: NodeArgs) -> Result<(), Failure> {
     let seams = metrics.serve(context, &format!("{}:csi-node", host.node_name)).await?;
     let listener = listen(&plugin.socket)?;
     let service = Arc::new(NodeService::new(host.node_name, state, seams.clock.clone()));
-    tokio::spawn(Arc::clone(&service).repair_periodically());
+    task::spawn(Arc::clone(&service).repair_periodically());
     let serving = async {
         socket::serve_node(listener, &plugin.driver_name, service, context.shutdown.clone())
             .await

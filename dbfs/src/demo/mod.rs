@@ -21,6 +21,8 @@ use crate::local::layout::Size;
 use environment::DemoEnvironment;
 
 const SIZE: Size = Size { supernodes: 3, clusters: 2, nodes: 3 };
+const UNOPTIMIZED: &str = "This build is not optimized, so its times say nothing about the speed of DBFS. \
+    For a fast build, run `cargo install --locked --path dbfs` or `cargo run --release -- demo`.";
 
 /// Stores files and keys, kills a node, a leader and a whole cluster, and verifies every byte.
 #[derive(Clone, Debug, clap::Args)]
@@ -52,5 +54,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let text = format!("All checks passed in {elapsed}; nothing was left behind.");
     context.console.line("")?;
     context.console.line(&context.console.paint_out(Colour::Green, &text))?;
+    if cfg!(unoptimized) {
+        context.console.line(UNOPTIMIZED)?;
+    }
     context.console.line("Run `dbfs up` to start a persistent installation.")
 }

@@ -14,6 +14,7 @@ use client::names::{Installation, ListOptions, NodeState, SearchQuery};
 use client::upload::{Checkpoint, Source, UploadOptions, UploadReceipt};
 use common::ids::{Digest, NodeId};
 use common::path::RemotePath;
+use common::task;
 use common::units::ByteCount;
 use proto::error::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -141,7 +142,7 @@ async fn kill_node(
     let checkpoint = Checkpoint::new();
     let options = UploadOptions { checkpoint: checkpoint.clone(), ..UploadOptions::default() };
     let progress = options.progress.clone();
-    let upload = tokio::spawn({
+    let upload = task::spawn({
         let (client, to) = (client.clone(), path(SECOND)?);
         async move { client.upload(source, &to, options).await }
     });

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use cli::output::failure::Failure;
 use client::Client;
+use common::task;
 use common::units::ByteCount;
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
@@ -51,7 +52,7 @@ async fn send(demo: &DemoEnvironment, request: Builder, body: Bytes) -> Result<B
         let shown = format!("{} {}{}", request.method(), gateway.web, request.uri());
         let stream = demo.context.seams.network.connect(gateway.address()).await?;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
+        task::spawn(connection);
         let response = sender.send_request(request).await?;
         Ok::<_, Cause>((shown, response.status(), response.collect().await?.to_bytes()))
     };

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use client::upload::{ChunkedOptions, ChunkedUpload, UploadOptions};
 use common::ids::UploadId;
 use common::path::RemotePath;
+use common::task;
 use common::units::CHUNK_BYTES_MAX;
 use futures::future::{BoxFuture, join_all};
 use gateway::Digester;
@@ -182,7 +183,7 @@ async fn send_chunks(reader: &mut Reader<'_>, upload: &mut ChunkedUpload) -> Res
             let Some(next) = reader.read().await? else { break };
             piece = next;
         }
-        sending.spawn(async move { (index, chunk.store().await) });
+        sending.spawn(task::boxed(async move { (index, chunk.store().await) }));
         while (sending.len() >= CHUNKS_IN_MEMORY_MAX || index + 1 == count)
             && let Some(ended) = sending.join_next().await
         {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cli::output::failure::Failure;
+use common::task;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
@@ -36,7 +37,7 @@ impl Jobs {
         }
         self.wait_for_at_most(TASKS_MAX - 1).await?;
         let session = Arc::clone(&self.session);
-        self.tasks.spawn(async move {
+        self.tasks.spawn(task::boxed(async move {
             let outcome = match work.await {
                 Ok(outcome) => outcome,
                 Err(Error::Vanished) => Outcome::Vanished,
@@ -51,7 +52,7 @@ impl Jobs {
             };
             session.report.record(&subject, &outcome);
             Ok(())
-        });
+        }));
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use common::task;
 use futures::future::ready;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use proto::error::ErrorCode;
@@ -94,7 +95,7 @@ pub(super) async fn upload(
             continue;
         }
         let part = Part { number, size, offset: range.start, ..Part::default() };
-        tasks.spawn(Box::pin(copy_part(Arc::clone(session), listed.clone(), id, part, algorithm)));
+        tasks.spawn(task::boxed(copy_part(Arc::clone(session), listed.clone(), id, part, algorithm)));
         if tasks.len() >= parts_in_flight(session)
             && let Some(ended) = tasks.join_next().await
         {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use cli::context::Context;
 use cli::output::console::Shown;
 use cli::output::failure::Failure;
+use common::task;
 use common::time::Clock;
 use futures::FutureExt;
 use proto::objects::v1::origin::Position;
@@ -53,7 +54,7 @@ pub(super) async fn copy_all(context: &Context, session: &Arc<Session>) -> Resul
             }
             Step::Copy(listed, placement) => {
                 if wants_estimate && estimate.is_empty() {
-                    estimate.spawn(estimate_total(Arc::clone(&session), context.seams.clock.clone()));
+                    estimate.spawn(task::boxed(estimate_total(Arc::clone(&session), context.seams.clock.clone())));
                 }
                 let turn = placement.position.map_or(next_turn, Turn::first);
                 let (next, following) = turn.add_successor();

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cli::context::Context;
 use cli::output::failure::{Exit, Failure};
+use common::task;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::{Method, Request, StatusCode};
@@ -164,7 +165,7 @@ impl<'a> Api<'a> {
         let stream = self.context.seams.network.connect(&self.address).await?;
         let stream = self.tls.connect(self.host.clone(), stream).await?;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
+        task::spawn(connection);
         let response = sender.send_request(request).await?;
         let status = response.status();
         let bytes = Limited::new(response.into_body(), REPLY_BYTES_MAX).collect().await?.to_bytes();

@@ -295,6 +295,8 @@ fn tail(path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
+    use common::task;
+
     use super::*;
 
     #[test]
@@ -318,7 +320,7 @@ mod tests {
         let processes = BTreeMap::from([("deaf".to_owned(), Identity::from_pid(deaf.id()).unwrap())]);
         let time = common::time::ManualTime::default();
         let clock = time.clock();
-        let stopping = tokio::spawn(async move { stop_all(&processes, &clock).await });
+        let stopping = task::spawn(async move { stop_all(&processes, &clock).await });
         while !stopping.is_finished() {
             time.advance(Duration::from_secs(1));
             tokio::task::yield_now().await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use cli::context::Context;
 use client::machines::{CheckIn, ProcessInfo, ServerRole};
 use client::names::{NodeState, Report};
+use common::task;
 use common::time::Instant;
 use proto::error::ErrorCode;
 use tokio::task::JoinHandle;
@@ -232,7 +233,7 @@ impl Supervisor<'_> {
         let context = self.context.clone();
         let mut session = std::mem::take(&mut self.session);
         self.exchanged_at = self.now();
-        self.exchange = Some(tokio::spawn(async move {
+        self.exchange = Some(task::spawn(async move {
             let outcome = session.exchange(&context, &machine, &report).await;
             Exchange { session, report, names, outcome }
         }));

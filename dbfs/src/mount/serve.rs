@@ -13,6 +13,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::{Remote, run_interruptible};
 use common::shutdown::Shutdown;
+use common::task;
 use proto::mounts::v1::{RegisterRequest, Step};
 use serde_json::json;
 
@@ -128,7 +129,7 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
         tracing::warn!(%error, "cannot notify the service manager");
     }
     if let Some(streams) = streams {
-        tokio::spawn(logs::rotate_periodically(log, context.seams.clock.clone()));
+        task::spawn(logs::rotate_periodically(log, context.seams.clock.clone()));
         if let Err(error) = streams.leave_caller() {
             tracing::error!(%error, "cannot detach: unmounting");
             context.shutdown.trigger();

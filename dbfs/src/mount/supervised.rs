@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ::mount::Filesystem;
 use cli::context::Context;
+use common::task;
 use prometheus::Registry;
 use prometheus::proto::{MetricFamily, MetricType};
 use serde::{Deserialize, Serialize};
@@ -32,7 +33,7 @@ pub(crate) struct Heartbeat {
 pub(super) fn start(context: &Context, filesystem: Filesystem, device: String, registry: Registry) {
     let mut flushes = flush_on_request(filesystem.clone(), count_requests(context));
     let clock = context.seams.clock.clone();
-    tokio::spawn(async move {
+    task::spawn(async move {
         loop {
             let statistics = filesystem.statistics();
             let heartbeat = Heartbeat {
@@ -65,7 +66,7 @@ fn count_requests(context: &Context) -> watch::Receiver<u64> {
 
 fn flush_on_request(filesystem: Filesystem, mut requests: watch::Receiver<u64>) -> watch::Receiver<u64> {
     let (sender, flushes) = watch::channel(0);
-    tokio::spawn(async move {
+    task::spawn(async move {
         while requests.changed().await.is_ok() {
             let count = *requests.borrow_and_update();
             // A change that the servers refuse is logged, and goes to the recovery directory.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ::mount::Report;
 use cli::context::Context;
 use cli::output::failure::Failure;
+use common::task;
 use common::time::Clock;
 use rustix::process::Signal;
 use serde_json::json;
@@ -46,7 +47,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         entry.ok_or_else(|| refuse("it is not a DBFS mount").hint("`findmnt -t fuse.dbfs` lists the mounts"))?;
     std::env::set_current_dir("/").ok();
     let waiting = context.clone();
-    tokio::spawn(async move {
+    task::spawn(async move {
         waiting.seams.clock.sleep(SILENT_WAIT).await;
         waiting.console.note("waiting for the mount to store its changes");
     });

@@ -17,6 +17,7 @@ use client::upload::Condition;
 use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
+use common::task;
 use common::units::ByteCount;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -56,7 +57,7 @@ pub(crate) async fn copy(
     replace: bool,
 ) -> Result<Summary, Problem> {
     let job = Box::pin(Job::plan(caller, caller.stat(from).await?, to, replace)).await?;
-    tokio::spawn(Box::pin(job.run(false))).await.map_err(Problem::internal)?
+    task::spawn(job.run(false)).await.map_err(Problem::internal)?
 }
 
 /// Renames `from` to `to`. Between buckets, copies it as [`copy`] does, and then deletes it.
@@ -75,7 +76,7 @@ pub(crate) async fn move_to(
     let mut moved = caller.stat(from).await?;
     require(caller, from, Rights::DELETE, "delete").await?;
     let job = Box::pin(Job::plan(caller, moved.clone(), to, replace)).await?;
-    let summary = tokio::spawn(Box::pin(job.run(true))).await.map_err(Problem::internal)??;
+    let summary = task::spawn(job.run(true)).await.map_err(Problem::internal)??;
     moved.path = to.clone();
     if let (Some(copy), EntryKind::File { version, clusters, .. }) = (summary.file, &mut moved.kind) {
         (moved.path, *version, *clusters) = (copy.path, copy.version, Vec::new());

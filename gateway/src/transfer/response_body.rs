@@ -11,6 +11,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use client::download::Sink;
+use common::task;
 use common::units::ByteCount;
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::sync::mpsc;
@@ -59,7 +60,7 @@ where
 {
     let ((pipe, pieces), (sender, receiver)) = (pipe(), mpsc::channel(2));
     let (producing, exchange) = (Box::pin(produce(pipe)), exchange.clone());
-    let task = AbortOnDropHandle::new(tokio::spawn(async move {
+    let task = AbortOnDropHandle::new(task::spawn(async move {
         let _memory = memory;
         tokio::try_join!(producing, relay(&exchange, pieces, sender)).map(|((), last)| last).inspect_err(|problem| {
             tracing::info!(id = exchange.id(), detail = problem.detail, "download failed");

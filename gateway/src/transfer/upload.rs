@@ -12,6 +12,7 @@ use client::upload::{
 };
 use common::ids::UploadId;
 use common::path::RemotePath;
+use common::task;
 use common::units::CHUNK_BYTES_MAX;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use headers::HeaderMapExt;
@@ -155,7 +156,7 @@ impl Drop for AbortGuard {
     fn drop(&mut self) {
         if let Some((caller, upload)) = self.0.take() {
             // If the abort fails, the upload expires later anyway.
-            tokio::spawn(async move { caller.abort_upload(upload).await.ok() });
+            task::spawn(async move { caller.abort_upload(upload).await.ok() });
         }
     }
 }
@@ -202,7 +203,7 @@ impl Splitter {
         let memory = caller.reserve(self.writer.chunk_bytes()).await?;
         let mut chunk = self.writer.next_chunk().await?;
         self.body.read(chunk.room(), |bytes| chunk.extend(bytes)).await.or_else(|problem| self.defer_error(problem))?;
-        Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
+        Ok(Some(AbortOnDropHandle::new(task::spawn(async move {
             let _memory = memory;
             chunk.store().await
         }))))

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use common::ids::NodeId;
 use common::net::Pending;
+use common::task;
 use common::time::{Clock, Instant};
 use parking_lot::Mutex;
 
@@ -110,7 +111,7 @@ impl Link {
     pub(super) fn start_probing(self: &Arc<Self>) {
         let was_probing = std::mem::replace(&mut self.state.lock().is_probing, true);
         if !was_probing {
-            tokio::spawn(probe_until_reachable(Arc::downgrade(self)));
+            task::spawn(probe_until_reachable(Arc::downgrade(self)));
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{AttemptId, Digest, NodeId};
+use common::task;
 use tokio::sync::{mpsc, oneshot};
 
 use super::activity::{Activity, InactivityCounter, check_interval, while_moving};
@@ -86,7 +87,7 @@ impl Pipeline {
             pending: BTreeMap::new(),
             request: RequestNumber::CONNECTION,
         };
-        tokio::spawn(task.run());
+        task::spawn(task.run());
         let _alive = Arc::new(());
         Self { node, jobs, activity, link, _alive }
     }

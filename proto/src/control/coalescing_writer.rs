@@ -134,6 +134,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<S> {
 mod tests {
     use std::future::poll_fn;
 
+    use common::task;
     use parking_lot::Mutex;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -147,7 +148,7 @@ mod tests {
             let stream = Arc::clone(&stream);
             poll_fn(move |context| Pin::new(&mut *stream.lock()).poll_write(context, word.as_bytes()))
         };
-        let tasks = ["one ", "two ", "three"].map(|word| tokio::spawn(write(word)));
+        let tasks = ["one ", "two ", "three"].map(|word| task::spawn(write(word)));
         write("zero ").await.unwrap();
         poll_fn(|context| Pin::new(&mut *stream.lock()).poll_flush(context)).await.unwrap();
         let mut space = [0; 100];
@@ -162,7 +163,7 @@ mod tests {
     async fn writes_of_any_length_arrive_in_order_before_shutdown() {
         let (near, mut far) = tokio::io::duplex(1000);
         let mut writer = CoalescingWriter::new(near);
-        let reading = tokio::spawn(async move {
+        let reading = task::spawn(async move {
             let mut all = Vec::new();
             far.read_to_end(&mut all).await.map(|_| all)
         });

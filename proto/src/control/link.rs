@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::task;
 use common::time::{Clock, Instant};
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
@@ -66,7 +67,7 @@ impl Dial {
     fn start(now: Instant, connecting: BoxFuture<'static, Result<Channel, Status>>) -> Self {
         let dialing = async move { connecting.await.map(|channel| Arc::new(Path { channel, ping: Mutex::default() })) };
         let outcome = dialing.boxed().shared();
-        tokio::spawn(outcome.clone());
+        task::spawn(outcome.clone());
         Self { begun: now, outcome }
     }
 

@@ -5,6 +5,7 @@
 
 use std::io;
 
+use common::task;
 use futures::FutureExt;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -19,8 +20,10 @@ pub(crate) async fn blocking<T: Send + 'static>(
 }
 
 pub(crate) fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    // Boxed, so that callers with the same output share Tokio's task code.
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     if simulation::is_active() {
-        return tokio::spawn(simulation::wait_for_disk(Worker::Pool).map(|()| work()));
+        return task::spawn(simulation::wait_for_disk(Worker::Pool).map(|()| work()));
     }
     tokio::task::spawn_blocking(work)
 }

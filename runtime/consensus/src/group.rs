@@ -14,6 +14,7 @@ use std::time::Duration;
 use common::encryption::{Cipher, MasterKeys};
 use common::ids::{Digest, Epoch, LogIndex, NodeId};
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::ClusterTime;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable};
 use futures::future::BoxFuture;
@@ -193,7 +194,7 @@ impl<M: Machine> Group<M> {
     /// Shuts the member down when the process shuts down or the member has failed.
     fn shut_down_on_signal(&self) {
         let group = self.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let failed = group.inner.proposer.member_view.health.clone();
             tokio::select! {
                 () = group.inner.settings.shutdown.triggered() => group.shutdown().await,
@@ -515,7 +516,7 @@ impl<M: Machine> Group<M> {
         if !self.inner.ending.swap(true, Ordering::SeqCst) {
             let group = self.clone();
             // Runs in its own task, so that a caller that drops the future does not leave the shutdown half done.
-            self.inner.runtime.spawn(async move {
+            self.inner.runtime.spawn(task::boxed(async move {
                 let inner = &group.inner;
                 // The shutdown may overtake the task that watches for a failure.
                 group.record_failure();
@@ -524,7 +525,7 @@ impl<M: Machine> Group<M> {
                 close(&inner.proposer, &inner.log, &inner.state).await;
                 drop(inner.directory.lock().take());
                 group.inner.ended.trigger();
-            });
+            }));
         }
         self.inner.ended.triggered().await;
     }

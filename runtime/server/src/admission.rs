@@ -111,13 +111,15 @@ pub fn busy(message: &str) -> RpcError {
 
 #[cfg(test)]
 mod tests {
+    use common::task;
+
     use super::*;
 
     #[tokio::test]
     async fn requests_beyond_the_queue_are_refused_as_busy() {
         let admission = Admission::new(1, 1, Duration::from_secs(60), Clock::real());
         let first = admission.admit().await.unwrap();
-        let waiter = tokio::spawn({
+        let waiter = task::spawn({
             let admission = admission.clone();
             async move { admission.admit().await }
         });

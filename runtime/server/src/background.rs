@@ -14,6 +14,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::random::Random;
 use common::retry::{Backoff, Schedule};
+use common::task;
 use common::time::Clock;
 use proto::error::RpcError;
 use tokio::sync::Notify;
@@ -182,7 +183,7 @@ impl<T: Clone + Send + 'static> Loops<T> {
         F: Future<Output = Result<Step, RpcError>> + Send + 'static,
     {
         let context = self.context.clone();
-        self.tasks.spawn(pace.run(move || step(context.clone())));
+        self.tasks.spawn(task::boxed(pace.run(move || step(context.clone()))));
     }
 
     /// Starts a loop that has its own control flow.
@@ -190,7 +191,7 @@ impl<T: Clone + Send + 'static> Loops<T> {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.tasks.spawn(run(self.context.clone()));
+        self.tasks.spawn(task::boxed(run(self.context.clone())));
     }
 
     /// Returns when one of the loops has panicked.
@@ -253,7 +254,7 @@ mod tests {
         let (ran, steps) = mpsc::channel(outcomes.len());
         let (clock, mut outcomes) = (time.clock(), outcomes.into_iter());
         let pace = test_loop(registry, time.clock()).or_on_notify(trigger);
-        tokio::spawn(pace.run(move || {
+        task::spawn(pace.run(move || {
             ran.try_send(clock.now()).unwrap();
             std::future::ready(outcomes.next().unwrap_or(Ok(Step::Done)))
         }));

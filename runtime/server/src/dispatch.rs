@@ -18,6 +18,7 @@ use crate::control::Peer;
 use crate::slots::{HeldBytes, Holder};
 use common::error::Kind;
 use common::random::Random;
+use common::task;
 use common::time::Clock;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
@@ -217,7 +218,7 @@ impl Dispatcher {
             drop(permit);
             outcome
         };
-        let running = tokio::spawn(task.in_current_span());
+        let running = task::spawn(task.in_current_span());
         let ended = match self.request_time_max {
             Some(limit) => self.clock.timeout(limit, running).await,
             None => Some(running.await),
@@ -342,7 +343,7 @@ mod tests {
         let (ended, mut order) = tokio::sync::mpsc::channel(EARLIER + 1);
         let serve = move |user| {
             let (dispatcher, lane, ended) = (dispatcher.clone(), lane.clone(), ended.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let handler = async move {
                     ended.try_send(user).unwrap();
                     Ok(())
@@ -351,9 +352,9 @@ mod tests {
             })
         };
         // Spawn the requests from the worker thread that serves them. That thread runs the newest task first.
-        let arriving = tokio::spawn(async move {
+        let arriving = task::spawn(async move {
             let flood: Vec<_> = (0..EARLIER).map(|_| serve(1)).collect();
-            (flood, serve(2), tokio::spawn(async {}))
+            (flood, serve(2), task::spawn(async {}))
         });
         arriving.await.unwrap().1.await.unwrap().unwrap();
         let mut before = 0;

@@ -265,6 +265,7 @@ impl<H: Ord + Clone> std::fmt::Debug for CapacityGuard<H> {
 #[cfg(test)]
 mod tests {
     use common::ids::UserId;
+    use common::task;
     use futures::FutureExt;
 
     use super::*;
@@ -299,7 +300,7 @@ mod tests {
         let (tell, mut served) = tokio::sync::mpsc::channel(8);
         for (principal, name) in [(ANNA, "a1"), (ANNA, "a2"), (ANNA, "a3"), (BERT, "b1"), (BERT, "b2")] {
             let (turns, tell) = (turns.clone(), tell.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let _turn = turns.take(principal, 1).await.unwrap();
                 tell.send(name).await.unwrap();
                 tokio::task::yield_now().await;
@@ -343,7 +344,7 @@ mod tests {
     async fn large_request_is_not_overtaken_until_it_is_cancelled() {
         let turns = FairQueue::new(4, 100, WAITING_MAX);
         let held = take_now(&turns, ANNA, 2).unwrap();
-        let large = tokio::spawn({
+        let large = task::spawn({
             let turns = turns.clone();
             async move { turns.take(BERT, 4).await.is_some() }
         });

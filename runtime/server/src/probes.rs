@@ -22,6 +22,7 @@ use crate::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlot, Connectio
 use bytes::Bytes;
 use common::net::{Connection, Listen};
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -95,7 +96,7 @@ pub async fn serve(config: &Config, owner: &Owner, seams: &Seams) -> Result<(), 
     register_process_usage(registry)?;
     let labels = vec![label("cluster", &owner.cluster), label("node", &owner.node)];
     let sources = Sources { registry: registry.clone(), readiness: readiness.clone(), token, labels };
-    tokio::spawn(accept(listener, sources, seams.clock.clone(), shutdown.clone()));
+    task::spawn(accept(listener, sources, seams.clock.clone(), shutdown.clone()));
     Ok(())
 }
 
@@ -114,7 +115,7 @@ async fn accept(mut listener: Box<dyn Listen>, sources: Sources, clock: Clock, s
     let slots = ConnectionSlots::new("metrics", LIMITS, ConnectionCounts::default(), clock.clone());
     while let Some((connection, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
         let (clock, sources) = (clock.clone(), sources.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             // A connection that is slow or sends no valid HTTP is dropped.
             let answering = clock.timeout(CONNECTION_TIMEOUT, answer_one(connection, sources, &slot));
             let _ = slot.end().guard(answering).await;
@@ -234,7 +235,7 @@ mod tests {
             token: None,
             labels: vec![label("node", "a")],
         };
-        tokio::spawn(accept(listener, sources, seams.clock.clone(), Shutdown::new()));
+        task::spawn(accept(listener, sources, seams.clock.clone(), Shutdown::new()));
         let mut silent = Vec::new();
         for _ in 0..2 * LIMITS.unauthenticated_max {
             silent.push(seams.network.connect(&address).await.unwrap());

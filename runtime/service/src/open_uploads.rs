@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::UploadId;
+use common::task;
 use common::time::Instant;
 use proto::error::RpcError;
 use tokio::sync::{Mutex, MutexGuard};
@@ -52,7 +53,7 @@ impl ReservedNumbers {
     {
         let mut numbers = self.lock().await;
         if (1..=NUMBERS_LOW).contains(&numbers.free.len()) && !numbers.reserving {
-            tokio::spawn(self.clone().reserve_ahead(reserve(&numbers)));
+            task::spawn(self.clone().reserve_ahead(reserve(&numbers)));
             numbers.reserving = true;
         }
         loop {

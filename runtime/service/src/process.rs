@@ -22,6 +22,7 @@ use common::ids::Digest;
 use common::net::{Listen, Network, reject_connections_until};
 use common::reload::follow_identity;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use common::tls::{self, Identity, Reloadable};
 use consensus::{Group, GroupStatus, HostedGroups, Machine, MemberRecord, Settings};
@@ -179,7 +180,7 @@ impl<M: Machine> Process<M> {
         let clients = clients.map_err(Error::part("starting threads"))?;
         let serving = serve(listener, tls, routes, clients, self.ending.clone(), clock, limits);
         let part = "the control server";
-        self.parts.spawn(async move { serving.await.map(|()| part).map_err(Error::part(part)) });
+        self.parts.spawn(task::boxed(async move { serving.await.map(|()| part).map_err(Error::part(part)) }));
         Ok(())
     }
 
@@ -203,7 +204,7 @@ impl<M: Machine> Process<M> {
             work.await;
             Ok(part)
         };
-        self.parts.spawn_on(named, runtime);
+        self.parts.spawn_on(task::boxed(named), runtime);
     }
 
     /// Runs a part until `ending` is triggered.

@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use common::net::Connection;
+use common::task;
 use common::time::{Clock, ManualTime};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -68,7 +69,7 @@ impl FakeS3 {
         let listener = socket.listen(16).unwrap();
         let server = Self { port: listener.local_addr().unwrap().port(), state: Arc::default() };
         let state = Arc::clone(&server.state);
-        tokio::spawn(async move {
+        task::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let stream: Connection = match &tls {
                     None => Box::new(stream),
@@ -79,7 +80,7 @@ impl FakeS3 {
                 };
                 let state = Arc::clone(&state);
                 let service = hyper::service::service_fn(move |request| serve(Arc::clone(&state), request));
-                tokio::spawn(
+                task::spawn(
                     http1::Builder::new().max_buf_size(64 << 10).serve_connection(TokioIo::new(stream), service),
                 );
             }

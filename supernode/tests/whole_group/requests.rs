@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::support::{Client, Cluster, ROOT_PASSWORD, hello, small};
 use common::error::Kind;
+use common::task;
 use common::time::Clock;
 use dbfs_tests::eventually;
 use prost::Message;
@@ -58,7 +59,7 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
     for guesser in 0..GUESSERS {
         let (anonymous, checked) = (Client::new(&installation, &supernode.address), checked.clone());
         let user = if guesser % 2 == 0 { "root".to_owned() } else { format!("user-{guesser}") };
-        guessers.spawn(async move {
+        guessers.spawn(task::boxed(async move {
             for guess in 0..10 {
                 let asked = std::time::Instant::now();
                 let refused = anonymous.try_login(&user, &format!("guess {guess}")).await.err().unwrap();
@@ -68,7 +69,7 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
                     checked.fetch_add(1, Ordering::Relaxed);
                 }
             }
-        });
+        }));
     }
     let clock = Clock::real();
     let begun = clock.now();
@@ -161,7 +162,7 @@ async fn an_upload_goes_from_open_to_published() {
     // Reusing the idempotency key returns the same session, with a new ticket.
     assert_eq!(ada.open_upload(opening.clone()).await.unwrap().upload_id, session.upload_id);
     let asking = names::GetUploadRequest { upload_id: session.upload_id, wait_millis: 20_000 };
-    let waiting = tokio::spawn({
+    let waiting = task::spawn({
         let ada = ada.clone();
         async move { ada.get_upload(asking).await }
     });

@@ -30,6 +30,7 @@ use std::time::Duration;
 use common::address;
 use common::net::Listen;
 use common::shutdown::Shutdown;
+use common::task;
 use parking_lot::Mutex;
 use server::admission::Admission;
 use server::certificate::PublicCertificate;
@@ -70,14 +71,14 @@ pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
     let tls = certificate.as_ref().map(PublicCertificate::config);
     if let Some(certificate) = certificate {
         let (clock, shutdown) = (clock.clone(), shutdown.clone());
-        tokio::spawn(async move { shutdown.guard(certificate.follow(&clock, || ())).await });
+        task::spawn(async move { shutdown.guard(certificate.follow(&clock, || ())).await });
     }
     let (closing, mut connections, mut id) = (Mutex::new(shutdown.child()), JoinSet::new(), 0);
     let accepting = async {
         while let Some((stream, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
             id += 1;
             let session = session::Session::new(Arc::clone(&node), Arc::new(slot), logins.clone(), id);
-            connections.spawn(connection::serve(stream, tls.clone(), session, closing.lock().clone()));
+            connections.spawn(task::boxed(connection::serve(stream, tls.clone(), session, closing.lock().clone())));
             while connections.try_join_next().is_some() {}
         }
     };

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use common::error::Kind;
 use common::ids::{AttemptId, DiskId, NodeId, ReplicaId};
+use common::task;
 use common::units::{ByteCount, Span};
 use dbfs_tests::eventually;
 use proto::bulk::grant::Grant;
@@ -162,7 +163,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
         let (mut files, request) = (member.files.clone(), requests[at].clone());
         async move { files.seal(request).await }
     };
-    let first = tokio::spawn(seal(0));
+    let first = task::spawn(seal(0));
     eventually("the first seal waits for its outcome", async || cluster.waiting.free() == 0).await;
     assert_eq!(code(seal(1).await.unwrap_err()), busy());
     // Each of these requests waits either for a lock that the test holds or in the admission queue.
@@ -170,7 +171,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
     let numbers = leadership.uploads.reserved_numbers().lock().await;
     let plans = (4..8).map(|upload| {
         let (mut files, request) = (member.files.clone(), member.plan_request(upload, 1));
-        tokio::spawn(async move { files.plan_chunks(request).await })
+        task::spawn(async move { files.plan_chunks(request).await })
     });
     let plans: Vec<_> = plans.collect();
     eventually("the admission queue is full", async || cluster.lookups.usage().used == 2).await;

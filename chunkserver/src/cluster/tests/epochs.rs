@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use common::error::Kind;
 use common::ids::{Digest, Epoch, UploadId, VersionId};
+use common::task;
 use common::time::WallTime;
 use common::units::Span;
 use dbfs_tests::eventually;
@@ -40,7 +41,7 @@ async fn an_outcome_is_not_acknowledged_before_it_is_recorded() {
     let (keys, terms) = (DataPlaneKeys::default(), QuotaLimits::default());
     let deposed = Leadership::new(Epoch::new(1), now, keys, UploadId::default(), terms);
     let deposed = Arc::new(deposed);
-    let publishing = tokio::spawn(publish::run(Arc::clone(&member.cluster), Arc::clone(&deposed)));
+    let publishing = task::spawn(publish::run(Arc::clone(&member.cluster), Arc::clone(&deposed)));
     eventually("the deposed leader has requested publication repeatedly", async || {
         // `unpublished` accepts the version again only after the previous answer has been processed.
         deposed.unpublished.add(SealedVersion {

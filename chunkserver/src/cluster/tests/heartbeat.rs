@@ -9,6 +9,7 @@ use common::ids::{AttemptId, ClusterUploadSeq, Digest, Epoch, ReplicaId, Version
 use common::lifecycle::Replica;
 use common::net::Network;
 use common::random::Random;
+use common::task;
 use common::time::{Clock, ManualTime};
 use common::units::{ByteCount, Span};
 use dbfs_tests::eventually;
@@ -106,7 +107,7 @@ async fn a_node_whose_disk_hangs_stays_live() {
     let time = ManualTime::default();
     let (store, disk) = open(&member, &time).await;
     publish(&member, &store, 3).await;
-    let beating = tokio::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
+    let beating = task::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
     eventually("the epoch is durable", async || store.epoch() == cluster.require_leadership().unwrap().epoch).await;
 
     disk.set_faults(Faults { delay_max: Duration::from_secs(3600), ..Faults::default() });
@@ -141,7 +142,7 @@ async fn new_epoch_is_adopted_even_if_no_disk_can_store_it() {
     let cluster = Arc::clone(&member.cluster);
     let time = ManualTime::default();
     let (store, disk) = open(&member, &time).await;
-    let beating = tokio::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
+    let beating = task::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
     let before = cluster.require_leadership().unwrap().epoch;
     eventually("the epoch is durable", async || store.epoch() == before).await;
     disk.set_faults(Faults { calls_failing: vec![(0..u64::MAX, libc::EROFS)], ..Faults::default() });
@@ -150,7 +151,7 @@ async fn new_epoch_is_adopted_even_if_no_disk_can_store_it() {
     assert_eq!(store.epoch(), before);
     disk.set_faults(Faults::default());
     let kept = store.clone();
-    let maintaining = tokio::spawn(async move { kept.maintain(common::shutdown::Shutdown::new()).await });
+    let maintaining = task::spawn(async move { kept.maintain(common::shutdown::Shutdown::new()).await });
     eventually("the new epoch is durable", async || store.epoch() > before).await;
     beating.abort();
     maintaining.abort();
@@ -200,7 +201,7 @@ async fn copy_reported_by_a_reader_is_verified_by_its_node() {
         let leadership = member.cluster.require_leadership().unwrap();
         let node = member.cluster.node_id();
         assert_eq!(leadership.repairs.due_reader_reports(node), [attempt]);
-        let beating = tokio::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
+        let beating = task::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
         eventually("the node has verified the copy", async || leadership.repairs.due_reader_reports(node).is_empty())
             .await;
         if is_damaged || !is_stored {
@@ -222,7 +223,7 @@ async fn a_damaged_copy_is_reported_to_the_leader() {
     let mut reader = store.open_read(attempt, 0..10).await.unwrap();
     assert_eq!(reader.next().await.unwrap_err().kind(), Kind::Corrupt);
 
-    let beating = tokio::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
+    let beating = task::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
     wait_until_suspect(&member, attempt).await;
     beating.abort();
 }
@@ -251,7 +252,7 @@ async fn inventory_drops_only_dead_attempts() {
         store: store.clone(),
         wanted: Arc::default(),
     };
-    let reporting = tokio::spawn(inventory::run(reporter));
+    let reporting = task::spawn(inventory::run(reporter));
     let stored = || {
         let items = store.inventory(None, None, 9);
         items.iter().map(|item| item.replica.attempt()).collect::<Vec<_>>()

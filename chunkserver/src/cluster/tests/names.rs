@@ -6,6 +6,7 @@ use std::sync::Arc;
 use common::ids::{ClusterId, KeyId};
 use common::net::Network;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable};
 use parking_lot::Mutex;
@@ -62,7 +63,7 @@ impl FakeNames {
         let address = listener.address();
         let config = Reloadable::new(tls.server_config(ALPN_CONTROL).unwrap());
         let routes = Routes::new().with(RegistryServer::new(names.clone()));
-        tokio::spawn(serve(listener, config, routes, Handle::current(), shutdown, Clock::real(), Limits::default()));
+        task::spawn(serve(listener, config, routes, Handle::current(), shutdown, Clock::real(), Limits::default()));
         (names, address)
     }
 

@@ -8,6 +8,7 @@ use common::ids::{ClusterId, ClusterUploadSeq, DiskId, KeyId, NodeId, ReplicaId,
 use common::net::Network;
 use common::random::Random;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::{Clock, ClusterTime};
 use common::tls::{self, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use common::units::Span;
@@ -139,18 +140,10 @@ impl Member {
             .with(FilesServer::new(FilesService(Arc::clone(&cluster))))
             .with(NodesServer::new(NodesService(Arc::clone(&cluster))));
         let server_tls = Reloadable::new(identity.server_config(ALPN_CONTROL).unwrap());
-        tokio::spawn(serve(
-            listener,
-            server_tls,
-            routes,
-            Handle::current(),
-            shutdown.clone(),
-            clock,
-            Limits::default(),
-        ));
-        tokio::spawn(lead::run(Arc::clone(&cluster), shutdown.clone()));
+        task::spawn(serve(listener, server_tls, routes, Handle::current(), shutdown.clone(), clock, Limits::default()));
+        task::spawn(lead::run(Arc::clone(&cluster), shutdown.clone()));
         let (rules, ending) = (ticket_rules::run(Arc::clone(&cluster)), shutdown.clone());
-        tokio::spawn(async move { Box::pin(ending.guard(rules)).await });
+        task::spawn(async move { Box::pin(ending.guard(rules)).await });
         let channel = proto::control::connect(&network, &address, &role, Arc::clone(&client_tls)).unwrap();
         let member = Self {
             cluster,

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use common::checksum::block_checksum;
 use common::ids::{AttemptId, ClusterId, ClusterUploadSeq, Digest, NodeId, VersionId};
 use common::random::Random;
+use common::task;
 use common::time::{Clock, ManualTime};
 use common::units::ByteCount;
 use dbfs_tests::eventually;
@@ -154,7 +155,7 @@ async fn panicking_task_releases_its_permit() {
     for work in [Work::PersistEpoch, Work::DropOn(lab.store.usage()[0].disk)] {
         let permit = orders.0.try_acquire(work).unwrap();
         assert!(orders.0.try_acquire(work).is_none(), "one task at a time");
-        let task: tokio::task::JoinHandle<()> = tokio::spawn(async move {
+        let task: tokio::task::JoinHandle<()> = task::spawn(async move {
             let _permit = permit;
             panic!("a test")
         });

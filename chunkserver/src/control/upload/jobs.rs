@@ -1,6 +1,7 @@
 //! The tasks that fill the uploads which the supernodes list in their replies to a poll.
 use std::collections::BTreeMap;
 
+use common::task;
 use futures::FutureExt;
 use proto::error::RpcError;
 use tokio::sync::watch;
@@ -37,7 +38,7 @@ impl<O> Jobs<O> {
                 job.order.send_replace(latest);
             } else {
                 let (order, receiver) = watch::channel(latest);
-                self.0.insert(id, Job { order, task: tokio::spawn(start(receiver)) });
+                self.0.insert(id, Job { order, task: task::spawn(start(receiver)) });
             }
         }
     }

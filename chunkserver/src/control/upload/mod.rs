@@ -19,6 +19,7 @@ use common::digest;
 use common::error::Kind;
 use common::ids::{Digest, UploadId, VersionId};
 use common::retry::Schedule;
+use common::task;
 use futures::stream::{self, StreamExt};
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as files;
@@ -183,7 +184,7 @@ impl Upload<'_> {
         let plan = self.plan(vec![request]).await?.pop().unwrap_or_default();
         let put = ChunkPut { offset, length, plan, path_hint: self.path_hint.to_owned() };
         let frames = content.open(index, offset..offset + length);
-        let task = self.links.data.spawn(Box::pin(put.run(own, frames)));
+        let task = self.links.data.spawn(task::boxed(put.run(own, frames)));
         AbortOnDropHandle::new(task).await.map_err(transfer_error)?
     }
 

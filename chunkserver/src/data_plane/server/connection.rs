@@ -12,6 +12,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::UserId;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Instant;
 use proto::bulk::activity::{Activity, while_moving};
 use proto::bulk::frame::{DATA_BYTES_MAX, DataHead, FrameType, Malformed, RequestNumber};
@@ -363,7 +364,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
                     get.run(&plane, request, &responses).await;
                     drop(slot);
                 };
-                let task = tokio::spawn(sending.instrument(span));
+                let task = task::spawn(sending.instrument(span));
                 self.gets.insert(request, task.abort_handle());
             }
             Err(failure) => self.fail(request, failure).await,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chunkstore::reader::Part;
 use common::ids::UserId;
 use common::shutdown::Shutdown;
+use common::task;
 use proto::bulk::activity::{Activity, while_moving};
 use proto::bulk::frame::RequestNumber;
 use proto::bulk::message::{Failure, GetEnd, Goodbye};
@@ -101,7 +102,7 @@ pub(super) fn start<W: AsyncWrite + Unpin + Send + 'static>(
     let (responses, waiting) = mpsc::channel(RESPONSES_WAITING_MAX);
     let motion = RequestProgress::default();
     let mut task = Writer { writer, waiting, activity, motion: motion.clone(), plane, gone: gone.clone() };
-    tokio::spawn(async move {
+    task::spawn(async move {
         if let Some(Err(error)) = gone.guard(task.run()).await {
             tracing::debug!(%error, "failed to write to a data connection; closing it");
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use common::net::{Connection as Stream, Duplex, Listen};
 use common::shutdown::Shutdown;
+use common::task;
 use common::tls::Reloadable;
 use proto::bulk::activity::Activity;
 use proto::bulk::frame::RequestNumber;
@@ -35,7 +36,7 @@ pub async fn serve(mut listener: Box<dyn Listen>, tls: Reloadable, plane: DataPl
     let tracker = TaskTracker::new();
     while let Some((stream, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
         let acceptor = Arc::clone(&acceptor);
-        tracker.spawn(async move { acceptor.serve_connection(stream, slot).await });
+        tracker.spawn(task::boxed(async move { acceptor.serve_connection(stream, slot).await }));
     }
     tracker.close();
     // The runtime drops the tasks that remain after the grace period; none of them has acknowledged anything.

@@ -3,6 +3,7 @@
 //!
 //! Invariant: dropping a [`PutReceiver`] cancels the put. A task that waits for blocks then finds its inbox closed.
 
+use common::task;
 use common::time::Instant;
 use proto::bulk::frame::RequestNumber;
 use proto::bulk::message::{Failure, PutEnd};
@@ -56,7 +57,7 @@ impl AdmittedPut {
             });
             report(&plane, &responses, request, outcome).await;
         };
-        tokio::spawn(receiving.instrument(span));
+        task::spawn(receiving.instrument(span));
         PutReceiver::Streamed { window, inbox }
     }
 }
@@ -131,7 +132,7 @@ impl PutReceiver {
                     let outcome = unless_disk_stalls(&plane, &admitted, Box::pin(running)).await;
                     report(&plane, &responses, request, outcome.map_err(PutError::Failed)).await;
                 };
-                tokio::spawn(storing.instrument(span));
+                task::spawn(storing.instrument(span));
                 Ok(())
             }
         }

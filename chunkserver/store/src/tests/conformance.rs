@@ -3,6 +3,7 @@
 
 use common::error::Kind;
 use common::ids::{ClusterId, DiskId, Epoch, NodeId};
+use common::task;
 use common::units::{BLOCK_BYTES, ByteCount};
 use dbfs_tests::simulated_disk::Faults;
 
@@ -444,7 +445,7 @@ async fn concurrent_writes_are_all_stored() {
         let lengths = [700, 70_000, 20, 1_200_000];
         let writes = (0..64).map(|sequence| {
             let store = store.clone();
-            tokio::spawn(async move {
+            task::spawn(async move {
                 loop {
                     match write(&store, sequence, lengths[sequence as usize % 4]).await {
                         Err(error) if error.kind() == Kind::Busy => tokio::task::yield_now().await,

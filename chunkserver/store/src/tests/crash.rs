@@ -13,6 +13,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::{Epoch, ReplicaId};
+use common::task;
+use dbfs_tests::by_tier;
 use dbfs_tests::simulated_disk::{Faults, SimulatedDisk};
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop_oneof, proptest};
 use proptest::test_runner::TestCaseError;
@@ -82,7 +84,7 @@ impl Model {
     async fn write(&mut self, store: &Store, replicas: Vec<(ReplicaId, usize)>) {
         let write = |(replica, length)| {
             let store = store.clone();
-            (replica, length, tokio::spawn(async move { write_copy(&store, replica, length).await.is_ok() }))
+            (replica, length, task::spawn(async move { write_copy(&store, replica, length).await.is_ok() }))
         };
         for (replica, length, task) in replicas.into_iter().map(write).collect::<Vec<_>>() {
             self.written.insert(replica, (length, task.await.unwrap()));
@@ -269,7 +271,7 @@ fn scripts() -> impl Strategy<Value = Script> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: by_tier(50, 400), failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     fn invariants_hold_after_random_crashes(script in scripts()) {
         in_runtime(run(&script));

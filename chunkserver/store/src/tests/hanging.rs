@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::Epoch;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use common::units::Span;
 use dbfs_tests::eventually_within;
@@ -27,7 +28,7 @@ fn hang(disk: &SimulatedDisk, from: u64) {
 fn maintain(store: &Store) -> (Shutdown, JoinHandle<()>) {
     let (store, shutdown) = (store.clone(), Shutdown::new());
     let until = shutdown.clone();
-    (shutdown, tokio::spawn(async move { store.maintain(until).await }))
+    (shutdown, task::spawn(async move { store.maintain(until).await }))
 }
 
 fn all_disks_work(store: &Store) -> bool {

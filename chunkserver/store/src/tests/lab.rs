@@ -177,14 +177,13 @@ pub(super) fn payload(sequence: u64, length: usize) -> Bytes {
     if sequence >= ZEROS {
         return AlignedBuf::copied_from(&vec![0; length]).freeze();
     }
-    let mut buffer = AlignedBuf::unpooled(length);
+    let mut words = vec![[0; 8]; length.div_ceil(8)];
     let mut number = sequence.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    while buffer.len() < length {
+    for word in &mut words {
         number = number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let bytes = number.to_be_bytes();
-        let count = bytes.len().min(length - buffer.len());
-        assert!(buffer.extend(&bytes[..count]));
+        *word = number.to_be_bytes();
     }
+    let mut buffer = AlignedBuf::copied_from(&words.as_flattened()[..length]);
     for (block, number) in buffer.as_mut_slice().chunks_mut(BLOCK_BYTES).zip(sequence..) {
         if sequence >= SPARSE && !number.is_multiple_of(3) {
             block.fill(0);

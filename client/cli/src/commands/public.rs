@@ -9,6 +9,7 @@ use client::Client;
 use client::access::{Grant, Rights};
 use client::names::Entry;
 use common::path::RemotePath;
+use common::task;
 use serde::Serialize;
 use tokio::task::JoinHandle;
 
@@ -42,7 +43,7 @@ impl PublicPaths {
     /// Starts a lookup that covers all of `paths`, which may be patterns.
     pub(crate) fn look_up<'a>(client: &Client, paths: impl IntoIterator<Item = &'a RemotePath>) -> Self {
         let pages = client.list_public_grants(&common_ancestor(paths));
-        Self { lookup: Some(tokio::spawn(pages.all())), grants: BTreeMap::new() }
+        Self { lookup: Some(task::spawn(pages.all())), grants: BTreeMap::new() }
     }
 
     /// Looks up `path` and waits for the result.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use common::task;
 use common::time::Clock;
 use common::units::ByteCount;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -35,11 +36,11 @@ impl ProgressDisplay {
             Shown::Nothing => Self { task: None, bar: None },
             Shown::Bar => {
                 let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
-                let task = tokio::spawn(draw(bar.clone(), clock.clone(), read));
+                let task = task::spawn(draw(bar.clone(), clock.clone(), read));
                 Self { task: Some(task), bar: Some(bar) }
             }
             Shown::Lines => {
-                let task = tokio::spawn(print(console.clone(), clock.clone(), read));
+                let task = task::spawn(print(console.clone(), clock.clone(), read));
                 Self { task: Some(task), bar: None }
             }
         }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::path::RemotePath;
+use common::task;
 use common::time::Clock;
 use common::units::ByteCount;
 use parking_lot::Mutex;
@@ -139,7 +140,7 @@ impl ResumeFile {
     pub(crate) fn save_periodically(&self, checkpoint: &Checkpoint) -> impl Drop + use<> {
         let (path, clock, checkpoint) = (self.path.clone(), self.place.clock.clone(), checkpoint.clone());
         let ended = Arc::new(Mutex::new(false));
-        let writer = tokio::spawn({
+        let writer = task::spawn({
             let ended = Arc::clone(&ended);
             async move {
                 // Saves the first state at once. If the process is killed before that, no later run can find the

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use common::ids::VersionId;
 use common::path::RemotePath;
+use common::task;
 
 use crate::attributes::Kind;
 use crate::data::base::Base;
@@ -42,7 +43,7 @@ impl Filesystem {
                 if !directory.is_complete && directory.probe.misses == 0 {
                     directory.probe.misses = 1;
                     let filesystem = self.clone();
-                    tokio::spawn(async move { filesystem.shutdown.guard(Box::pin(filesystem.probe(id))).await });
+                    task::spawn(async move { filesystem.shutdown.guard(Box::pin(filesystem.probe(id))).await });
                 }
             }
         }
@@ -78,7 +79,7 @@ impl Filesystem {
             state.tree.file(id).into_iter().filter(|file| file.users == 0).for_each(|file| file.content().base.close());
         }
         let filesystem = self.clone();
-        tokio::spawn(async move { filesystem.shutdown.guard(futures::future::join_all(fetches)).await });
+        task::spawn(async move { filesystem.shutdown.guard(futures::future::join_all(fetches)).await });
         Ok(())
     }
 

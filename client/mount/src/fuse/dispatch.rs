@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use common::task;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rustix::process::Signal;
@@ -110,7 +111,7 @@ impl Dispatcher {
         let filesystem = self.filesystem.clone();
         let waiting = Arc::clone(&self.waiting);
         let begun = self.filesystem.now();
-        self.runtime.spawn(async move {
+        self.runtime.spawn(task::boxed(async move {
             let limited = async {
                 let timeout = filesystem.options.outage_timeout;
                 match patience {
@@ -137,7 +138,7 @@ impl Dispatcher {
             };
             waiting.lock().remove(&id);
             call.finish(outcome, reply);
-        });
+        }));
     }
 
     pub(super) fn interrupt_call(&self, id: fuser::RequestId) {

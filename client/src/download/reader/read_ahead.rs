@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::task;
 use common::time::{Clock, Instant};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -111,7 +112,7 @@ impl ReadAhead {
             run.start_pieces(ranges);
         }
         if !run.pieces.is_empty() && !std::mem::replace(&mut state.is_watched, true) {
-            tokio::spawn(drop_idle_runs(Arc::downgrade(&self.0), clock.clone()));
+            task::spawn(drop_idle_runs(Arc::downgrade(&self.0), clock.clone()));
         }
         if !run.pieces.is_empty() || run.span.end < size {
             state.put_run(run);
@@ -194,7 +195,7 @@ impl Piece {
         let buffers = u32::try_from(extent.length().div_ceil(FRAME_BYTES as u64)).ok()?;
         let permit = Arc::clone(&ranges.version().router.read_ahead_buffers).try_acquire_many_owned(buffers).ok()?;
         let ranges = Arc::clone(ranges);
-        let task = tokio::spawn(async move {
+        let task = task::spawn(async move {
             let frames = ranges.read(extent).await.inspect_err(|error| tracing::debug!(%error, "cannot read ahead"));
             Some(Arc::new(Fetched { frames: frames.ok()?, _permit: permit }))
         });

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::ids::UploadId;
 use common::path::RemotePath;
+use common::task;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use proto::error::{ErrorCode, RpcError};
@@ -224,7 +225,7 @@ impl Drop for Upload {
                     tracing::debug!(%upload, %error, "cannot abort an unused upload; it will expire");
                 }
             };
-            self.session.router.reporting.spawn_on(abort, &self.runtime);
+            self.session.router.reporting.spawn_on(task::boxed(abort), &self.runtime);
         }
     }
 }

@@ -32,7 +32,7 @@ impl ChunkQueue {
         announce: impl FnOnce(mpsc::Sender<Result<ChunkJob, Error>>) -> F,
     ) -> Self {
         let (sender, announced) = mpsc::channel(1);
-        ChunkQueue::Announced(announced, TaskHandle::new(tokio::spawn(announce(sender))))
+        ChunkQueue::Announced(announced, TaskHandle::new(common::task::spawn(announce(sender))))
     }
 
     /// Returns the next chunk; `None` after the last. Cancel-safe.

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use common::task;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tonic::Status;
@@ -35,7 +36,7 @@ impl Operations {
         work: BoxFuture<'static, Result<T, Status>>,
     ) -> Result<T, Status> {
         let reservation = self.reserve(id)?;
-        let task = tokio::spawn(async move {
+        let task = task::spawn(async move {
             let result = work.await;
             let volume = reservation.id.as_str();
             match &result {

@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use client::access::KeyCredentials;
 use client::changes::{Batch, Watcher};
+use common::task;
 use futures::stream;
 use proto::error::ErrorCode;
 use serde_json::json;
@@ -42,7 +43,7 @@ impl Subscription {
     pub(super) fn into_body(self, first: Batch) -> Body {
         let (sender, mut receiver) = mpsc::channel(QUEUED_EVENTS_MAX);
         let output = Output { exchange: self.caller.exchange.clone(), sender };
-        let task = AbortOnDropHandle::new(tokio::spawn(self.run(output, first)));
+        let task = AbortOnDropHandle::new(task::spawn(self.run(output, first)));
         Body::from_stream(stream::poll_fn(move |context| {
             let _task = &task;
             receiver.poll_recv(context).map(|event| event.map(Ok::<_, Infallible>))

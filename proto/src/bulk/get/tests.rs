@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::{ClusterUploadSeq, Digest, DiskId, Epoch, KeyId, NodeId, VersionId};
+use common::task;
 use tokio::io::{ReadHalf, WriteHalf};
 
 use super::*;
@@ -259,7 +260,7 @@ async fn pipeline_limits_unanswered_puts() {
         let puts: Vec<_> = (0..2 * most)
             .map(|_| {
                 let pipeline = pipeline.clone();
-                tokio::spawn(async move { pipeline.put(small_put(length)).await })
+                task::spawn(async move { pipeline.put(small_put(length)).await })
             })
             .collect();
         let mut sent = 0;

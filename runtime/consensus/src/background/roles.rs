@@ -3,6 +3,7 @@
 //! Raft's server metrics also hold the time of the leader's last message, so on a follower they change with every
 //! append. This loop filters them once, for all other loops and for the watchers of the status.
 
+use common::task;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 
@@ -12,7 +13,7 @@ use crate::raft::Raft;
 pub(crate) fn watch_changes(raft: &Raft) -> watch::Receiver<()> {
     let (changes, watcher) = watch::channel(());
     let mut metrics = raft.server_metrics();
-    tokio::spawn(async move {
+    task::spawn(async move {
         let mut last = None;
         loop {
             let mut current = metrics.borrow_watched().clone();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::shutdown::Shutdown;
+use common::task;
 use tokio::sync::watch;
 
 use crate::background::comparison::Comparison;
@@ -68,11 +69,11 @@ pub(super) fn spawn_loops(
     spawn(loops, divergences::run(proposer.clone(), Arc::clone(&started.gate.history), settings.random.clone()));
     spawn(loops, comparison.run());
     // `publish` outlives the other loops. It runs until Raft has stopped, so that it can report the final status.
-    tokio::spawn(publish);
+    task::spawn(publish);
     watched
 }
 
 pub(super) fn spawn(loops: &Shutdown, work: impl Future<Output = ()> + Send + 'static) {
     let loops = loops.clone();
-    tokio::spawn(async move { loops.guard(work).await });
+    task::spawn(async move { loops.guard(work).await });
 }

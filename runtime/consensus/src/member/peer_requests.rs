@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::ids::{Digest, JoinNonce};
+use common::task;
 use openraft::async_runtime::watch::WatchReceiver;
 use prost::bytes::Bytes;
 use tokio::sync::Mutex;
@@ -81,7 +82,7 @@ impl PeerRequestHandler for MemberRequests {
         };
         // A separate task commits the join, so that the commit continues if the joiner disconnects.
         let proposer = self.proposer.clone();
-        let committed = tokio::spawn(async move {
+        let committed = task::spawn(async move {
             let _turn = turn;
             if let Some(node) = returning {
                 voters::remove(&proposer, node).await?;
@@ -117,10 +118,7 @@ impl PeerRequestHandler for MemberRequests {
             public_key: public_key.bytes().to_vec().into(),
         });
         let proposer = self.proposer.clone();
-        match tokio::spawn(async move { proposer.commit(announce).await })
-            .await
-            .map_err(|_| Error::OutcomeUnknown)??
-        {
+        match task::spawn(async move { proposer.commit(announce).await }).await.map_err(|_| Error::OutcomeUnknown)?? {
             ApplyResult::Announced(announced) => Ok(announced),
             ApplyResult::Applied | ApplyResult::AppliedAt(_) | ApplyResult::Commands(_) | ApplyResult::Joined(_) => {
                 Err(Error::OutcomeUnknown)

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use common::ids::Epoch;
+use common::task;
 use prost::bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore, mpsc, oneshot};
 
@@ -93,7 +94,7 @@ async fn submit<R: Send + 'static>(batch: Vec<Proposal<R>>, slot: OwnedSemaphore
     match append_commands(proposer, commands).await {
         Ok(pending) => {
             let proposer = proposer.clone();
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let outcome = proposer.outcome(pending).await;
                 drop(slot);
                 send_replies(replies, outcome);

@@ -7,6 +7,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::task;
 use common::time::Clock;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{LinearizerOption, ReadPolicy};
@@ -38,7 +39,7 @@ impl ReadIndexBatcher {
         Fut: Future<Output = Result<u64, Error>> + Send,
     {
         let (asks, mut waiting) = mpsc::channel::<IndexWaiter>(waiting_max.max(1));
-        tokio::spawn(async move {
+        task::spawn(async move {
             while let Some(first) = waiting.recv().await {
                 let mut round = vec![first];
                 while let Ok(next) = waiting.try_recv() {
@@ -203,7 +204,7 @@ mod tests {
         });
         let asked = |gate: &ReadIndexBatcher| {
             let gate = gate.clone();
-            tokio::spawn(async move { gate.index().await.unwrap() })
+            task::spawn(async move { gate.index().await.unwrap() })
         };
         let first = asked(&gate);
         while rounds.load(Ordering::SeqCst) == 0 {

@@ -41,6 +41,7 @@ use std::time::Duration;
 
 use common::encryption::Cipher;
 use common::ids::{ClusterId, Digest};
+use common::task;
 use common::time::Clock;
 use futures::{Stream, StreamExt};
 use openraft::entry::RaftEntry;
@@ -144,7 +145,7 @@ impl StateMachine {
             reserve_bytes: settings.limits.disk_reserve_bytes,
         });
         applier.spawn(waiting, Arc::clone(&shared))?;
-        tokio::spawn(run_commit_timer(shared.opened.subscribe(), jobs.downgrade(), settings.clock.clone()));
+        task::spawn(run_commit_timer(shared.opened.subscribe(), jobs.downgrade(), settings.clock.clone()));
         Ok(Self { jobs, shared })
     }
 

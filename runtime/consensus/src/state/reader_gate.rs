@@ -161,6 +161,7 @@ impl Drop for RunningQuery {
 
 #[cfg(test)]
 mod tests {
+    use common::task;
     use common::time::ManualTime;
 
     use super::*;
@@ -184,7 +185,7 @@ mod tests {
         let (one, other) = (gate.enter().await, gate.enter().await);
         assert!(gate.hold());
         assert!(!gate.is_drained());
-        let waiting = tokio::spawn({
+        let waiting = task::spawn({
             let gate = Arc::clone(&gate);
             async move { gate.enter().await }
         });
@@ -204,7 +205,7 @@ mod tests {
         let (time, gate, _asked) = gate();
         let endless = gate.enter().await;
         assert!(gate.hold());
-        let waiting = tokio::spawn({
+        let waiting = task::spawn({
             let gate = Arc::clone(&gate);
             async move { gate.enter().await }
         });

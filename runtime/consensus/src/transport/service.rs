@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use common::ids::{Digest, JoinNonce};
+use common::task;
 use common::tls::Role;
 use futures::stream::{self, BoxStream, StreamExt};
 use openraft::Snapshot;
@@ -234,7 +235,7 @@ impl RaftRpc for RaftService {
         let snapshot = Snapshot { meta, snapshot: SnapshotFile::Received(received) };
         // Runs in its own task: a caller that disconnects must not cancel an installation that has begun.
         let raft = self.gate.raft.clone();
-        let installed = tokio::spawn(async move { raft.install_full_snapshot(vote, snapshot).await })
+        let installed = task::spawn(async move { raft.install_full_snapshot(vote, snapshot).await })
             .await
             .map_err(fatal)?
             .map_err(fatal)?;

@@ -12,7 +12,7 @@ use dbfs_tests::eventually;
 use dbfs_tests::partition::Cuts;
 use prost::Message;
 use proto::backup::v1::{Divergence, DivergenceCause};
-use proto::raft::v1::LogId;
+use proto::raft::v1::{Envelope, InspectRequest, LogId};
 use proto::raft_log::v1::{Command, Commands, Entry, entry::Kind};
 use tokio::time::{sleep, timeout};
 
@@ -232,4 +232,28 @@ async fn follower_or_leader_with_other_tables_stops() {
         propose_somewhere(&running(&nodes), set("kept")).await;
         expect_stop(&mut nodes, odd, DivergenceCause::Tables).await;
     }
+}
+
+/// The server outlives the member here, as that of a hosted member does.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_member_no_longer_answers_with_its_history() {
+    let (_installation, nodes) = cluster(1, |_| {}).await;
+    let group = nodes[0].group();
+    let status = group.status();
+    let envelope = Envelope {
+        protocol_version: proto::PROTOCOL_VERSION,
+        group: "names".to_owned(),
+        cluster_id: status.cluster_id.bytes().to_vec().into(),
+        from_node: status.node_id.get(),
+        ..Envelope::default()
+    };
+    let request = InspectRequest { envelope: Some(envelope), digest_index: 0 };
+    let mut caller = nodes[0].caller(&group.identity());
+    let reply = eventually("the member to answer", async || caller.inspect(request.clone()).await).await;
+    assert!(reply.into_inner().applied.is_some());
+
+    group.propose(set("break")).await.unwrap_err();
+    eventually("the member to fail", async || group.status().fatal).await;
+    let refusal = caller.inspect(request).await.unwrap_err();
+    assert!(refusal.message().contains("this member failed"), "{refusal:?}");
 }

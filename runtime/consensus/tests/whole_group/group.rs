@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::support::{Counters, Installation, Node, cluster, epoch, leader, propose_somewhere, running, set, times};
 use common::ids::{Epoch, NodeId};
 use common::net::{Greeting, Listen, Network, reject_connections_until};
+use common::task;
 use dbfs_consensus::{Error, Group, Role};
 use dbfs_tests::eventually;
 
@@ -18,7 +19,7 @@ async fn many_proposers_and_readers_agree() {
     let mut tasks = Vec::new();
     for task in 0..32 {
         let group = nodes[at].group().clone();
-        tasks.push(tokio::spawn(async move {
+        tasks.push(task::spawn(async move {
             let mut last = 0;
             for round in 1..=20 {
                 let done = group.propose(set(format!("key-{task}"))).await.unwrap();
@@ -202,7 +203,7 @@ async fn founder_joins_an_existing_group_instead_of_founding() {
 
 /// A process that is starting and does not serve yet: it answers connections with `greeting`.
 fn spawn_starting_process(mut listener: Box<dyn Listen>, greeting: Greeting) -> tokio::task::JoinHandle<()> {
-    tokio::spawn(async move { reject_connections_until(listener.as_mut(), greeting, std::future::pending()).await })
+    task::spawn(async move { reject_connections_until(listener.as_mut(), greeting, std::future::pending()).await })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use common::task;
 use dbfs_tests::eventually;
 
 use crate::support::{Set, cluster, count, leader};
@@ -21,7 +22,7 @@ async fn scans_do_not_block_short_queries() {
     // Enough scans to fill the slots for short queries, if scans could use them.
     for _ in 0..6 {
         let (group, waiting, running) = (group.clone(), Arc::clone(&waiting), Arc::clone(&running));
-        scans.push(tokio::spawn(async move {
+        scans.push(task::spawn(async move {
             let scan = group.scan_local(move |_| {
                 running.fetch_add(1, Ordering::SeqCst);
                 // Blocks until `release` is dropped.
@@ -59,7 +60,7 @@ async fn readers_that_overlap_do_not_let_the_write_ahead_log_grow() {
     // At any time, one of these readers has a snapshot open. One slot stays free for the scan of this test.
     for _ in 0..3 {
         let (group, over) = (group.clone(), Arc::clone(&over));
-        readers.push(tokio::spawn(async move {
+        readers.push(task::spawn(async move {
             while !over.load(Ordering::SeqCst) {
                 let looked = group.scan_local(|tables| {
                     let found = count(tables, "x");
@@ -97,7 +98,7 @@ async fn wal_is_reset_when_the_last_query_finishes() {
     let group = nodes[0].group().clone();
     let (release, waiting) = std::sync::mpsc::channel::<()>();
     let begun = Arc::new(AtomicBool::new(false));
-    let reader = tokio::spawn({
+    let reader = task::spawn({
         let (group, begun) = (group.clone(), Arc::clone(&begun));
         async move {
             let query = group.scan_local(move |tables| {

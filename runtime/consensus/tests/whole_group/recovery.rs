@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::support::{
     Installation, Node, Set, cluster, copy_directory, leader, propose_somewhere, running, set, times,
 };
+use common::task;
 use common::tls::{ALPN_CONTROL, Authority, Identity, Role};
 use dbfs_consensus::{Error, Settings};
 use dbfs_tests::eventually;
@@ -89,7 +90,7 @@ async fn interrupted_snapshot_transfer_resumes() {
     }
     let over = Arc::new(AtomicBool::new(false));
     let (proposing, ending) = (group.clone(), Arc::clone(&over));
-    let proposing = tokio::spawn(async move {
+    let proposing = task::spawn(async move {
         while !ending.load(Ordering::SeqCst) {
             proposing.propose(set("k")).await.unwrap();
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -152,7 +153,7 @@ async fn acknowledged_commands_survive_a_group_power_cut_after_a_purge() {
     let mut tasks = Vec::new();
     for (task, count) in acknowledged.iter().enumerate() {
         let (group, count) = (nodes[at].group().clone(), Arc::clone(count));
-        tasks.push(tokio::spawn(async move {
+        tasks.push(task::spawn(async move {
             while group.propose(set(format!("key-{task}"))).await.is_ok() {
                 count.fetch_add(1, Ordering::SeqCst);
             }
@@ -164,7 +165,7 @@ async fn acknowledged_commands_survive_a_group_power_cut_after_a_purge() {
         .iter()
         .map(|node| {
             let copying = copy_at_each_purge(node.directory(), image(node), Arc::clone(&stop));
-            tokio::spawn(copying)
+            task::spawn(copying)
         })
         .collect();
     eventually("each log was purged twice", async || nodes.iter().all(|node| first_entry(&node.directory()) > 150))

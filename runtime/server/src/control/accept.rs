@@ -14,6 +14,7 @@ use std::time::Duration;
 use crate::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlot, ConnectionSlots, Refused};
 use common::net::{Connection, Listen, move_to_runtime};
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::{Clock, Instant};
 use common::tls::{self, Reloadable};
 use futures::stream::{self, StreamExt};
@@ -92,7 +93,7 @@ pub async fn serve(
         let calls_per_connection_max = limits.calls_per_connection_max.saturating_mul(calls_factor);
         let limits = Limits { calls_per_connection_max, ..limits.clone() };
         let (ready, accepted) = mpsc::channel(ACCEPTED_WAITING_MAX);
-        servers.spawn_on(serve_accepted(accepted, routes.clone(), shutdown.clone(), limits), runtime);
+        servers.spawn_on(task::boxed(serve_accepted(accepted, routes.clone(), shutdown.clone(), limits)), runtime);
         ready
     };
     let acceptor = Acceptor {
@@ -107,7 +108,7 @@ pub async fn serve(
         untrusted_logged: Mutex::default(),
     };
     let slots = ConnectionSlots::new("control", limits.connections, limits.counts, clock.clone());
-    let accepting = clients.spawn(accept_until(listener, slots.clone(), acceptor, shutdown.clone()));
+    let accepting = clients.spawn(task::boxed(accept_until(listener, slots.clone(), acceptor, shutdown.clone())));
     let serving = async {
         while let Some(ended) = servers.join_next().await {
             match ended.map_err(JoinError::try_into_panic) {
@@ -170,7 +171,7 @@ async fn accept_until(mut listener: Box<dyn Listen>, slots: ConnectionSlots, acc
     let acceptor = Arc::new(acceptor);
     while let Some((stream, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
         let (acceptor, shutdown) = (Arc::clone(&acceptor), shutdown.clone());
-        tokio::spawn(async move { shutdown.guard(acceptor.admit(stream, slot)).await });
+        task::spawn(async move { shutdown.guard(acceptor.admit(stream, slot)).await });
     }
 }
 

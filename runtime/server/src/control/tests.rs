@@ -11,6 +11,7 @@ use common::error::Kind;
 use common::ids::UserId;
 use common::net::Network;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use common::tls::{self, ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use dbfs_tests::eventually;
@@ -116,7 +117,7 @@ impl Fixture {
             Clock::real(),
             limits,
         );
-        let server = tokio::spawn(async move { serving.await.unwrap() });
+        let server = task::spawn(async move { serving.await.unwrap() });
         Self { directory, address, shutdown, server }
     }
 
@@ -157,9 +158,9 @@ async fn members_are_served_while_the_threads_of_clients_are_busy() {
 
     let (release, released) = std::sync::mpsc::sync_channel::<()>(0);
     let (blocks, is_blocked) = tokio::sync::oneshot::channel();
-    clients.spawn(async move { (blocks.send(()), released.recv()) });
+    clients.spawn(task::boxed(async move { (blocks.send(()), released.recv()) }));
     is_blocked.await.unwrap();
-    let waiting = tokio::spawn(async move { call(&client, "/test.WhoAmI/Ask").await });
+    let waiting = task::spawn(async move { call(&client, "/test.WhoAmI/Ask").await });
     let answer_to_member = Clock::real().timeout(Duration::from_secs(20), call(&member, "/test.WhoAmI/Ask")).await;
     let client_waited = !waiting.is_finished();
     drop(release);
@@ -277,7 +278,7 @@ async fn unfinished_requests_and_unread_replies_use_bounded_memory() {
     let unfinished = fixture.channel(false, &Role::Supernode);
     let sending = (0..40).map(|_| {
         let channel = unfinished.clone();
-        tokio::spawn(async move { send(&channel, SEAL, request_of_size(1 << 20), false).await.map(drop) })
+        task::spawn(async move { send(&channel, SEAL, request_of_size(1 << 20), false).await.map(drop) })
     });
     let sending: Vec<_> = sending.collect();
     let refused = || counts.refused().into_iter().any(|(why, count)| why == "memory" && count >= 30);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
+use common::task;
 use common::time::Clock;
 use consensus::{ExportedState, Group, Machine};
 use parking_lot::Mutex;
@@ -86,7 +87,7 @@ impl Exports {
         let export = Export { outcome, used: Arc::default(), is_finished: false };
         exports.insert(id, export.clone());
         let (all, group, clock, used) = (self.clone(), group.clone(), clock.clone(), Arc::clone(&export.used));
-        tokio::spawn(async move {
+        task::spawn(async move {
             sender.send_replace(Some(group.export().await.map(Arc::new).map_err(|error| match error {
                 consensus::Error::Directory { .. } => export_error(error),
                 error => group_error(&error),

@@ -247,7 +247,9 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, Error> {
     let own = path.to_owned();
-    let done = tokio::task::spawn_blocking(move || work(&own)).await;
+    // Boxed, so that callers with the same output share Tokio's task code.
+    let work: Box<dyn FnOnce() -> io::Result<T> + Send> = Box::new(move || work(&own));
+    let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(Error::at(path))
 }
 

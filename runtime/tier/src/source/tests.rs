@@ -1,5 +1,6 @@
 //! Tests a source against a server that gives scripted replies.
 
+use common::task;
 use common::time::Clock;
 use futures::TryStreamExt;
 use proto::objects::v1::Pair;
@@ -15,7 +16,7 @@ type Script = Vec<(&'static str, String)>;
 async fn serve(script: Script) -> Access {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move {
+    task::spawn(async move {
         for (expected, reply) in script {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
             let mut request = String::new();

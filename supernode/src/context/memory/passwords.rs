@@ -146,6 +146,8 @@ fn hash(password: &[u8], salt: Salt, params: Params, memory: &mut Vec<Block>) ->
 
 #[cfg(test)]
 mod tests {
+    use common::task;
+
     use super::*;
 
     fn passwords() -> Passwords {
@@ -181,7 +183,7 @@ mod tests {
         let mut flood = tokio::task::JoinSet::new();
         for at in [2, 3] {
             let passwords = passwords.clone();
-            flood.spawn(async move { passwords.check(secret("guess"), None, anonymous(at)).await });
+            flood.spawn(task::boxed(async move { passwords.check(secret("guess"), None, anonymous(at)).await }));
             tokio::task::yield_now().await;
         }
         let refused = passwords.check(secret("guess"), None, anonymous(4)).await;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{BucketId, Epoch};
+use common::task;
 use common::time::Instant;
 use proto::error::RpcError;
 use rusqlite::Connection;
@@ -109,7 +110,9 @@ impl Worker {
         for bucket in buckets {
             self.running.entry(bucket).or_insert_with(|| {
                 let webhook = Arc::clone(&self.webhook);
-                self.tasks.spawn(Delivery::new(Arc::clone(context), epoch, webhook, Arc::clone(endpoint), bucket).run())
+                self.tasks.spawn(task::boxed(
+                    Delivery::new(Arc::clone(context), epoch, webhook, Arc::clone(endpoint), bucket).run(),
+                ))
             });
         }
     }

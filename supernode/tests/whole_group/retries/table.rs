@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::random::Random;
+use common::task;
 use dbfs_tests::eventually;
 use futures::future::LocalBoxFuture;
 use prost::bytes::Bytes;
@@ -214,7 +215,7 @@ impl Table {
         let mut report = HeartbeatRequest { feature_level: 10, ..links[0].report() };
         report.status.as_mut().unwrap().nodes.iter_mut().for_each(|node| node.set_state(names::NodeState::Live));
         let (registered, mut is_registered) = tokio::sync::watch::channel(false);
-        self.clusters.spawn(async move {
+        self.clusters.spawn(task::boxed(async move {
             let mut plans = BTreeMap::new();
             for link in links.iter().cycle() {
                 while let Ok(reply) = link.send(report.clone()).await {
@@ -228,7 +229,7 @@ impl Table {
                 }
                 tokio::time::sleep(HEARTBEAT_PERIOD).await;
             }
-        });
+        }));
         eventually("the cluster to register", async || *is_registered.borrow_and_update()).await;
     }
 }

@@ -9,6 +9,7 @@ use common::ids::Epoch;
 use common::net::{Listen, Network};
 use common::random::Random;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use common::tls::{ALPN_CONTROL, Authority, Identity, Reloadable, Role};
 use dbfs_consensus::{
@@ -225,7 +226,7 @@ impl Node {
             self.settings.clock.clone(),
             limits,
         );
-        let server = tokio::spawn(async move { serving.await.unwrap() });
+        let server = task::spawn(async move { serving.await.unwrap() });
         Ok((group, shutdown, server))
     }
 

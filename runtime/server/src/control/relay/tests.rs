@@ -10,6 +10,7 @@ use common::error::Kind;
 use common::net::{Listen, Pending, Transport};
 use common::random::Random;
 use common::shutdown::Shutdown;
+use common::task;
 use common::tls::{ALPN_CONTROL, Authority, Identity};
 use dbfs_tests::eventually;
 use parking_lot::Mutex;
@@ -59,7 +60,7 @@ impl Transport for CallerNetwork {
             socket.bind("127.0.0.2:0".parse().unwrap())?;
             let mut stream = socket.connect(address.parse().unwrap()).await?;
             let (near, mut far) = duplex(1 << 16);
-            tokio::spawn(async move {
+            task::spawn(async move {
                 tokio::select! {
                     biased;
                     _ = cuts.wait_for(|cuts| cuts.contains_key(&address)) => {}
@@ -162,7 +163,7 @@ impl Fixture {
             }
             let tls = Reloadable::new(identity.server_config(ALPN_CONTROL).unwrap());
             let limits = Limits { handshake_timeout: NEVER, ..Limits::default() };
-            tokio::spawn(serve(listener, tls, routes, Handle::current(), Shutdown::new(), Clock::real(), limits));
+            task::spawn(serve(listener, tls, routes, Handle::current(), Shutdown::new(), Clock::real(), limits));
         }
         let ca = std::fs::read_to_string(directory.path().join("ca.pem")).unwrap();
         let anonymous = tls::client_config(&ca, ALPN_CONTROL).unwrap();

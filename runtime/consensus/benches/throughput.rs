@@ -1,5 +1,5 @@
 //! Measures the commit rate of a three-member group. All members run in this process, use TLS on loopback, and write
-//! real files. Usage: `cargo run --release -p dbfs-consensus --example throughput [seconds] [runtime threads]`.
+//! real files. Usage: `cargo bench -p dbfs-consensus --bench throughput -- [seconds] [runtime threads]`.
 //!
 //! Each proposer waits for its reply before it proposes again. Each command updates one row of one table.
 #![allow(
@@ -171,7 +171,8 @@ async fn run(seconds: u64) {
 }
 
 fn main() {
-    let mut arguments = std::env::args().skip(1).map(|text| text.parse::<u64>().unwrap());
+    let mut arguments =
+        std::env::args().skip(1).filter(|text| text != "--bench").map(|text| text.parse::<u64>().unwrap());
     let seconds = arguments.next().unwrap_or(5);
     let threads = arguments.next().unwrap_or(2);
     tokio::runtime::Builder::new_multi_thread()
