@@ -71,6 +71,8 @@ mod stripes;
 
 use std::collections::BTreeSet;
 
+// Links the harness, which selects the tests of a tier.
+use dbfs_tests as _;
 use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::protocol::{Protocol, UploadKind};

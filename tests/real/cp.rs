@@ -34,8 +34,11 @@ fn copies_share_chunks_and_cross_buckets() {
 /// Waits until the nodes store `mib` MiB of chunks, with a tolerance for their journals.
 fn wait_for_usage(installation: &Installation, baseline: u64, mib: u64) {
     let expected = baseline + mib * MIB;
+    let is_expected = |used: u64| used.abs_diff(expected) < 2 * MIB;
     until(&format!("{mib} MiB of chunks"), || {
-        used_bytes(installation).is_some_and(|used| used.abs_diff(expected) < 2 * MIB)
+        // The metric is checked first, because it is much cheaper to poll than the status.
+        is_expected(installation.metric("alpha-1", "dbfs_disk_used_bytes") as u64)
+            && used_bytes(installation).is_some_and(is_expected)
     });
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use common::random::Random;
 use common::time::Clock;
-use dbfs_tests::{Installation, Role, Shape, digest_of, is_ready, until, write_generated};
+use dbfs_tests::{Installation, Ran, Role, Shape, digest_of, is_ready, until, write_generated};
 use serde_json::Value;
 
 use crate::repair::holders;
@@ -34,14 +34,16 @@ impl DamageFixture {
     }
 
     fn with_installation(installation: Installation, files: u64) -> Self {
-        let source = installation.scratch().join("source");
-        let upload = |number: u64| {
-            let digest = write_generated(&source, 1 + ((number * 7_919) << (number % 6)), number);
-            let path = format!("/admin/{number}");
-            installation.run(["upload", source.to_str().unwrap(), &path]).ok();
-            (path, digest)
+        let directory = tempfile::tempdir_in(installation.scratch()).unwrap();
+        let source = |number: u64| directory.path().join(number.to_string());
+        let generate = |number: u64| {
+            let digest = write_generated(&source(number), 1 + ((number * 7_919) << (number % 6)), number);
+            (format!("/admin/{number}"), digest)
         };
-        let files = (0..files).map(upload).collect();
+        let mut upload = installation.command();
+        upload.args(["upload", "--jobs", "1"]).args((0..files).map(source)).arg("/admin/");
+        let files = (0..files).map(generate).collect();
+        Ran::from(upload.output().unwrap()).ok();
         let leader = installation.leader_of("alpha");
         let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
         Self { installation, victim, files }
@@ -100,11 +102,10 @@ impl DamageFixture {
     }
 
     fn check_files(&self) {
-        let back = self.installation.scratch().join("back");
+        let back = tempfile::tempdir_in(self.installation.scratch()).unwrap();
+        self.installation.run(["download", "-r", "/admin", &format!("{}/", back.path().display())]).ok();
         for (path, digest) in &self.files {
-            self.installation.run(["download", path, back.to_str().unwrap()]).ok();
-            assert_eq!(&digest_of(&back), digest, "{path}");
-            std::fs::remove_file(&back).unwrap();
+            assert_eq!(&digest_of(&back.path().join(path.trim_start_matches('/'))), digest, "{path}");
         }
     }
 

@@ -7,11 +7,14 @@ use std::time::Duration;
 use dbfs_tests::{Installation, Role, Shape, digest_of, signal, until, write_generated};
 use serde_json::Value;
 
+use crate::chain::Chain;
 use crate::paused_upload::{PausedUpload, SOURCE_BYTES, nodes};
 use crate::settings::{DEAD_SOON, SMALL_CHUNKS};
 
 /// Longer than any timeout between members of a group.
 const STANDSTILL: Duration = Duration::from_secs(4);
+
+static CHAIN: Chain = Chain::new(|| Installation::with_one_supernode(Shape::ONE_CLUSTER, SMALL_CHUNKS));
 
 /// Waits until the copies on `name` no longer count as available, so that a streaming upload has to read its chunks
 /// back from the other copies.
@@ -31,40 +34,42 @@ fn check_download(installation: &Installation, path: &str, digest: &str) {
 
 #[test]
 fn upload_survives_the_death_of_a_receiving_node() {
-    let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, SMALL_CHUNKS);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, SOURCE_BYTES, 1);
-    let leader = installation.leader_of("alpha");
-    let victim = installation
-        .processes
-        .iter()
-        .find(|process| process.role == Role::Chunkserver && process.name != leader)
-        .map(|process| process.name.clone())
-        .unwrap();
-    let upload = PausedUpload::begin(&installation, source.to_str().unwrap(), "/admin/f");
-    installation.process(&victim).kill();
-    wait_until_suspect(&installation, &victim);
-    let receipt = upload.finish().ok().json();
-    assert_eq!(receipt["durability"]["copies"], 2, "with one of three down, writes continue with two copies");
-    check_download(&installation, "/admin/f", &digest);
-    // The file is still complete once the killed node is back.
-    installation.restart(&victim, &[]);
-    installation.wait_until_healthy();
-    check_download(&installation, "/admin/f", &digest);
+    CHAIN.run(|installation| {
+        let source = installation.scratch().join("source");
+        let digest = write_generated(&source, SOURCE_BYTES, 1);
+        let leader = installation.leader_of("alpha");
+        let victim = installation
+            .processes
+            .iter()
+            .find(|process| process.role == Role::Chunkserver && process.name != leader)
+            .map(|process| process.name.clone())
+            .unwrap();
+        let upload = PausedUpload::begin(installation, source.to_str().unwrap(), "/admin/receiver");
+        installation.process(&victim).kill();
+        wait_until_suspect(installation, &victim);
+        let receipt = upload.finish().ok().json();
+        assert_eq!(receipt["durability"]["copies"], 2, "with one of three down, writes continue with two copies");
+        check_download(installation, "/admin/receiver", &digest);
+        // The file is still complete once the killed node is back.
+        installation.restart(&victim, &[]);
+        installation.wait_until_healthy();
+        check_download(installation, "/admin/receiver", &digest);
+    });
 }
 
 #[test]
 fn upload_survives_the_death_of_the_cluster_leader() {
-    let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, SMALL_CHUNKS);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, SOURCE_BYTES, 2);
-    let leader = installation.leader_of("alpha");
-    let upload = PausedUpload::begin(&installation, source.to_str().unwrap(), "/admin/f");
-    installation.process(&leader).kill();
-    wait_until_suspect(&installation, &leader);
-    upload.finish().ok();
-    check_download(&installation, "/admin/f", &digest);
-    assert_ne!(installation.leader_of("alpha"), leader);
+    CHAIN.run(|installation| {
+        let source = installation.scratch().join("source");
+        let digest = write_generated(&source, SOURCE_BYTES, 2);
+        let leader = installation.leader_of("alpha");
+        let upload = PausedUpload::begin(installation, source.to_str().unwrap(), "/admin/leader");
+        installation.process(&leader).kill();
+        wait_until_suspect(installation, &leader);
+        upload.finish().ok();
+        check_download(installation, "/admin/leader", &digest);
+        assert_ne!(installation.leader_of("alpha"), leader);
+    });
 }
 
 #[test]

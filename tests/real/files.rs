@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Stdio;
 
+use common::random::Random;
 use dbfs_tests::{Installation, Ran, Shape, digest_of, write_generated};
 
 use crate::settings::CHUNK;
@@ -203,10 +204,13 @@ fn check_unusual_names(user: &Tenant) {
 fn tree_of_a_thousand_files_round_trips() {
     let user = Tenant::new("trees");
     let tree = user.scratch().join("tree");
-    for at in 0..1000_u64 {
+    let random = Random::seeded(1);
+    for at in 0..1000_usize {
         let folder = tree.join(format!("folder {}", at % 20));
         fs::create_dir_all(&folder).unwrap();
-        write_generated(&folder.join(format!("file {at}")), at * 7 % 5000, at);
+        let mut content = vec![0; at * 7 % 5000];
+        random.fill(&mut content);
+        fs::write(folder.join(format!("file {at}")), content).unwrap();
     }
     let tree_path = tree.to_str().unwrap();
     user.run(["upload", "-q", "-r", tree_path, "/trees/"]).ok();
@@ -215,7 +219,7 @@ fn tree_of_a_thousand_files_round_trips() {
     user.run(["download", "-q", "-r", "/trees/tree", &format!("{}/", back.display())]).ok();
     for at in 0..1000_u64 {
         let below = format!("tree/folder {}/file {at}", at % 20);
-        assert_eq!(digest_of(&back.join(&below)), digest_of(&user.scratch().join(&below)), "{below}");
+        assert!(fs::read(back.join(&below)).unwrap() == fs::read(user.scratch().join(&below)).unwrap(), "{below}");
     }
     let found = user.run(["search", "/trees/tree", "file 99*"]).ok();
     assert_eq!(found.out.lines().count(), 11, "{}", found.out);

@@ -35,9 +35,12 @@ const CURRENT: [File; 6] = [
 const EARLIER: [File; 2] = [("report", &[("draft", 70_000)]), ("old/deleted", &[("deleted", 40)])];
 
 fn content(parts: &[(&str, u64)]) -> Vec<u8> {
-    let repeat =
-        |(word, length): &(&str, u64)| format!("{word}\n").into_bytes().into_iter().cycle().take(*length as usize);
-    parts.iter().flat_map(repeat).collect()
+    let repeat = |(word, length): &(&str, u64)| {
+        let mut bytes = format!("{word}\n").repeat(*length as usize / (word.len() + 1) + 1).into_bytes();
+        bytes.truncate(*length as usize);
+        bytes
+    };
+    parts.iter().map(repeat).collect::<Vec<_>>().concat()
 }
 
 /// The path and the BLAKE3 digest.

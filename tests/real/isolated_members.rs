@@ -1,6 +1,7 @@
 //! The reports blame the member that is cut off, even if that member is asked (P16).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use dbfs_tests::{Effect, Installation, Relay, Rule, Shape, until};
 use serde_json::Value;
@@ -77,17 +78,20 @@ fn broken_link_from_a_cluster_to_a_supernode_is_reported_until_it_is_repaired() 
 }
 
 #[test]
+#[allow(clippy::disallowed_methods, reason = "time that passes is the fault here")]
 fn client_of_a_supernode_that_is_isolated_for_longer_than_the_dedupe_window_can_write() {
+    const SILENCE_MILLIS: u64 = 15_000;
     let short_window = [("DBFS__SUPERNODE__TIMINGS__DEDUPE_WINDOW", "10s")];
     let mut installation = Installation::start_with(Shape { supernodes: 3, clusters: 1, nodes: 1 }, &short_window);
     let relay = Relay::between(&mut installation);
     installation.leader_of("names");
     let links = [[1, 3], [2, 3], [3, 1], [3, 2]].map(|ends| ends.map(|number| Some(format!("supernode-{number}"))));
     relay.set(&installation, links.map(|[from, to]| Rule { from, to, effect: Effect::Cut }).into());
+    std::thread::sleep(Duration::from_millis(SILENCE_MILLIS));
     until("the window to pass", || {
         let status = installation.status()?;
         let isolated = status["names"]["members"].as_array()?.iter().find(|member| member["name"] == "supernode-3")?;
-        isolated["silent_millis"].as_u64().filter(|millis| *millis > 15_000)
+        isolated["silent_millis"].as_u64().filter(|millis| *millis > SILENCE_MILLIS)
     });
     let address = installation.process("supernode-3").control.clone();
     until("a write", || installation.try_run(["mkdir", "/admin/late", "--endpoints", &address]));

@@ -1,8 +1,10 @@
 //! Whole installations of real processes, with real files and real faults.
 //!
-//! A test that injects a fault, or needs its own settings or totals, starts its own installation. The harness limits
-//! how many run at once. The other tests share one (`tenant.rs`). `cargo xtask soak` runs the tests that are marked
-//! `#[ignore = "soak"]`.
+//! Tests without faults share an installation (`tenant.rs`), and tests with faults can use one in turn (`chain.rs`). A
+//! test that needs its own settings or totals starts its own. The harness limits how many run at once.
+//!
+//! `tests/tiers.txt` lists the tests that `cargo test` runs, and CI runs the others too. `cargo xtask soak` runs the
+//! tests that are marked `#[ignore = "soak"]`.
 
 // Tests may panic: an unexpected value has to fail the test.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
@@ -10,6 +12,7 @@
 mod access;
 mod append;
 mod certificates;
+mod chain;
 mod changes;
 mod clients;
 mod contract;

@@ -14,27 +14,27 @@ use crate::settings::SMALL_CHUNKS;
 fn acknowledged_files_survive_a_crash_of_all_processes() {
     let mut installation = Installation::start_with(Shape::FULL, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
+    let big = installation.scratch().join("big");
+    write_generated(&big, SOURCE_BYTES, 99);
     let mut digests = Vec::new();
     for round in 0..4_u64 {
         for file in 0..5_u64 {
-            let path = format!("/admin/round {round}/file {file}");
+            let name = format!("round {round}/file {file}");
             let digest = write_generated(&source, (file * 3_000_001) >> (2 * file), round * 10 + file);
-            installation.run(["upload", source.to_str().unwrap(), &path]).ok();
-            digests.push((path, digest));
+            installation.run(["upload", source.to_str().unwrap(), &format!("/admin/kept/{name}")]).ok();
+            digests.push((name, digest));
         }
         // An upload that was in flight must not reappear as half a file.
-        let big = installation.scratch().join("big");
-        write_generated(&big, SOURCE_BYTES, 99);
         let unfinished = format!("/admin/unfinished {round}");
         let mut upload = PausedUpload::begin(&installation, big.to_str().unwrap(), &unfinished);
         installation.kill_all();
         upload.child.kill().unwrap();
         upload.child.wait().unwrap();
         start_in_order(&mut installation, round);
-        for (path, digest) in &digests {
-            let copy = installation.scratch().join("copy");
-            installation.run(["download", path, copy.to_str().unwrap()]).ok();
-            assert_eq!(&digest_of(&copy), digest, "{path} after round {round}");
+        let copy = installation.scratch().join(format!("copy-{round}"));
+        installation.run(["download", "-r", "/admin/kept", copy.to_str().unwrap()]).ok();
+        for (name, digest) in &digests {
+            assert_eq!(&digest_of(&copy.join(name)), digest, "{name} after round {round}");
         }
         assert_eq!(installation.run(["stat", &unfinished]).code, 3);
     }

@@ -25,6 +25,8 @@ use crate::rights::calls::{PASSWORD, hello, login, open};
 /// A file size that takes about half a minute to transfer at [`RATE`].
 const LARGE: u64 = 64 << 20;
 const RATE: &str = "2MiB";
+/// A file size that is too large to be stored inline.
+const CHUNKED: u64 = 1 << 20;
 
 /// The token, tickets and grants of one login.
 struct LoginCredentials {
@@ -193,9 +195,11 @@ fn add_users(installation: &Installation, source: &str, users: &[&str]) {
 async fn a_login_that_has_ended_is_refused_everywhere() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
     let source = installation.scratch().join("source");
-    write_generated(&source, LARGE, 1);
     let source = source.to_str().unwrap().to_owned();
-    add_users(&installation, &source, &["disabled", "changed", "left"]);
+    write_generated(source.as_ref(), CHUNKED, 1);
+    add_users(&installation, &source, &["changed", "left"]);
+    write_generated(source.as_ref(), LARGE, 1);
+    add_users(&installation, &source, &["disabled"]);
 
     let disabled = LoginCredentials::acquire(&installation, "disabled").await;
     let good = disabled.try_all(&installation).await;

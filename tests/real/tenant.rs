@@ -23,7 +23,7 @@ static SHARED_WITH_SHORT_TRUST: Mutex<Weak<Installation>> = Mutex::new(Weak::new
 fn shared_installation(shared: &Mutex<Weak<Installation>>, overrides: Overrides) -> Arc<Installation> {
     let mut shared = shared.lock();
     shared.upgrade().unwrap_or_else(|| {
-        let started = Arc::new(Installation::start_with_gateways(
+        let started = Arc::new(Installation::start_shared(
             Shape::ONE_CLUSTER,
             GATEWAYS,
             &[SMALL_CHUNKS, SMALL_ALLOWANCE, overrides].concat(),

@@ -297,6 +297,15 @@ fn check_coded(installation: &mut Installation) {
     until("the node to be ready", || dbfs_tests::is_ready(&installation.process(node).metrics));
 }
 
+fn check_small_files(installation: &Installation, archive: &Path) {
+    let [source, copy] = ["source", "small"].map(|name| installation.scratch().join(name));
+    installation.run(["download", "-r", "/admin/small", copy.to_str().unwrap()]).ok();
+    for number in 0..SMALL_FILES {
+        let digest = write_generated(&source, SMALL_BYTES, number);
+        assert_eq!(digest_of(&copy.join(number.to_string())), digest, "small file {number} of {}", archive.display());
+    }
+}
+
 fn check_protected_link(installation: &Installation, target: &str) {
     let web = Web::new(&installation.gateway_url(0));
     until("the link to ask for its password", || (web.get(target).status == 401).then_some(()));
@@ -447,9 +456,7 @@ fn read_fixture(archive: &Path) {
     check_updated(&installation);
     check_snapshots(&installation);
     if !archive.ends_with(MINIMAL) {
-        for number in 0..SMALL_FILES {
-            check(&format!("/admin/small/{number}"), SMALL_BYTES, number);
-        }
+        check_small_files(&installation, archive);
         let admin = Actor::admin(&installation);
         let ann = admin.log_in(&installation, "ann", PASSWORD);
         until("the supernodes to support sharing", || installation.try_run(["group", "list"]));

@@ -30,12 +30,14 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use consensus::simulation::Bug;
+use dbfs_tests::by_tier;
 
 use runner::Run;
 
 const FIXED_SEEDS: Range<u64> = 1..6;
 
-/// The fixed seeds must cause each of these, or they would pass without testing anything.
+/// The fixed seeds must cause each of these, or they would pass without testing anything. The one seed of
+/// the first tier must cause half of them.
 const EXPECTED_EVENTS: [&str; 18] = [
     "connections reset",
     "crashes",
@@ -59,10 +61,9 @@ const EXPECTED_EVENTS: [&str; 18] = [
 
 #[test]
 fn fixed_seeds_keep_all_invariants() {
-    let report = runner::run_seeds("random", FIXED_SEEDS);
-    for event in EXPECTED_EVENTS {
-        assert!(report.events.contains_key(event), "no {event}");
-    }
+    let report = runner::run_seeds("random", FIXED_SEEDS.take(by_tier(1, usize::MAX)));
+    let missing: Vec<_> = EXPECTED_EVENTS.iter().filter(|event| !report.events.contains_key(**event)).collect();
+    assert!(missing.len() <= by_tier(EXPECTED_EVENTS.len() / 2, 0), "no {missing:?}");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use common::net::reject_connections_until;
 use common::shutdown::Shutdown;
+use common::task;
 use common::time::Clock;
 use common::tls::{ALPN_CONTROL, Reloadable};
 use consensus::simulation::with_host;
@@ -85,7 +86,7 @@ async fn run_member(settings: Settings, opened: Rc<OnceCell<Result<Group, Error>
     let tls = Reloadable::new(group.identity().server_config(ALPN_CONTROL).unwrap());
     let routes = group.routes(Routes::new());
     let ending = Shutdown::new();
-    tokio::spawn(serve(listener, tls, routes, Handle::current(), ending.clone(), settings.clock, Limits::default()));
+    task::spawn(serve(listener, tls, routes, Handle::current(), ending.clone(), settings.clock, Limits::default()));
     settings.shutdown.triggered().await;
     group.shutdown().await;
     ending.trigger();

@@ -17,6 +17,7 @@ use crate::budget::{Reservation, reserve};
 use crate::cleanup::Cleanup;
 use crate::ports::own_ports;
 use crate::process::{Process, Role};
+use crate::tier::count_installation;
 use crate::wait::{transient, until};
 
 /// The number of final lines of each log that a failed test prints.
@@ -162,6 +163,16 @@ impl Installation {
     /// # Panics
     /// The installation does not start.
     pub fn start_with_gateways(shape: Shape, count: u32, environment: &[(&str, &str)]) -> Self {
+        count_installation();
+        Self::start_shared(shape, count, environment)
+    }
+
+    /// Like [`Installation::start_with_gateways`], for an installation that many tests use at once. How often it starts
+    /// depends on their timing, so it does not count toward the limit of the first tier.
+    ///
+    /// # Panics
+    /// The installation does not start.
+    pub fn start_shared(shape: Shape, count: u32, environment: &[(&str, &str)]) -> Self {
         let mut installation = Self::prepare(shape.processes() + count, environment);
         let mut up = installation.command();
         up.args(installation.up_arguments(shape)).envs(environment.iter().copied());
@@ -205,6 +216,7 @@ impl Installation {
     /// # Panics
     /// The installation does not start.
     pub fn start_limited(shape: Shape, descriptors: u32) -> Self {
+        count_installation();
         let mut installation = Self::prepare(shape.processes(), &[]);
         let mut up = installation.command_of(Path::new("sh"));
         // `ulimit` sets the soft and the hard limit; `exec` then replaces the shell by the command.
@@ -220,6 +232,7 @@ impl Installation {
     /// # Panics
     /// The temporary directory cannot be created.
     pub fn nothing_yet(environment: &[(&str, &str)]) -> Self {
+        count_installation();
         Self::prepare(Shape::ONE_CLUSTER.processes(), environment)
     }
 

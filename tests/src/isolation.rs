@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use crate::budget::reserve;
+use crate::tier::is_first_tier;
 
 /// Set in the isolated process.
 const ISOLATED: &str = "DBFS_TEST_IS_ISOLATED";
@@ -23,8 +24,9 @@ pub enum Isolation {
 /// number of servers that the isolated test starts, and counts against the caller's process limit.
 ///
 /// # Panics
-/// The isolated test fails, or the caller is not on a test's thread.
+/// The isolated test fails or is in the first tier, or the caller is not on a test's thread.
 pub fn isolate(programs: &str, processes: u32) -> Isolation {
+    assert!(!is_first_tier(), "a test that needs root belongs in the second tier of tests/tiers.txt");
     if std::env::var_os(ISOLATED).is_some() {
         return Isolation::Inside;
     }

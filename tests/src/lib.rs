@@ -35,8 +35,9 @@ mod seed;
 pub mod simulated_disk;
 mod skip;
 mod socket_owners;
+mod start_up;
 mod statements;
-mod threads;
+mod tier;
 mod wait;
 
 pub use allocations::allocated;
@@ -58,4 +59,5 @@ pub use s3_server::S3Server;
 pub use seed::seed;
 pub use skip::{Unavailable, skip, skip_unavailable};
 pub use statements::{Statement, statements, unbounded};
+pub use tier::{by_tier, is_first_tier};
 pub use wait::{Polled, eventually, eventually_within, transient, until, within};

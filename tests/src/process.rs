@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::installation::is_ready;
 use crate::wait::until;
 
@@ -149,8 +151,22 @@ pub fn interruptible(command: &Command) -> Command {
 }
 
 /// Sends a signal by name to a process that this test, or its installation, has started.
+///
+/// # Panics
+/// The name is unknown.
 pub fn signal(pid: u32, name: &str) {
-    let _ = Command::new("kill").args([&format!("-{name}"), &pid.to_string()]).stderr(Stdio::null()).status();
+    let signal = match name {
+        "CONT" => Signal::CONT,
+        "HUP" => Signal::HUP,
+        "INT" => Signal::INT,
+        "KILL" => Signal::KILL,
+        "STOP" => Signal::STOP,
+        "TERM" => Signal::TERM,
+        _ => panic!("unknown signal {name}"),
+    };
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("the process id is valid");
+    // The process may have ended already.
+    let _ = kill_process(pid, signal);
 }
 
 fn is_running(pid: u32) -> bool {

@@ -1,6 +1,8 @@
-//! Skips tests whose prerequisites this machine lacks.
+//! Skips tests of the second tier whose prerequisites this machine lacks. The first tier skips nothing.
 
 use std::io::Write;
+
+use crate::tier::is_first_tier;
 
 /// The complete list of prerequisites that CI cannot provide. Any other missing prerequisite fails a test in CI.
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +23,7 @@ pub enum Unavailable {
 /// capture, so it is visible even if the test passes.
 ///
 /// # Panics
-/// `CI=true` is set. In CI, `.ci/run` must install the prerequisite.
+/// The test is in the first tier, or `CI=true` is set. In CI, `.ci/run` must install the prerequisite.
 #[track_caller]
 pub fn skip(reason: &str) {
     let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
@@ -30,10 +32,13 @@ pub fn skip(reason: &str) {
 }
 
 /// Like [`skip`], but also permitted in CI.
+#[track_caller]
 pub fn skip_unavailable(missing: Unavailable, reason: &str) {
     report(&format!("{reason} [{missing:?}]"));
 }
 
+#[track_caller]
 fn report(reason: &str) {
+    assert!(!is_first_tier(), "a test with a prerequisite belongs in the second tier of tests/tiers.txt: {reason}");
     let _ = std::io::stderr().write_all(format!("\nSKIPPED: {reason}\n").as_bytes());
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use dbfs_tests::{Installation, Ran, Shape, is_ready, until};
 use proto::objects::v1::GetBucketSettingsRequest;
 
-use crate::clients::connect;
+use crate::clients::connect_with_profile;
 use crate::full_disk::SmallDisk;
 use crate::kv::setup::create_store;
 use crate::restart::move_to_own_ports;
@@ -81,7 +81,7 @@ fn run_server(installation: &Installation, name: &str, environment: &[(&str, &st
 /// Asks the supernodes whether all servers encrypt, as a gateway does when a client requests server-side encryption.
 fn all_servers_encrypt(installation: &Installation) -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let client = runtime.block_on(connect(installation));
+    let client = runtime.block_on(connect_with_profile(installation.scratch()));
     let request = GetBucketSettingsRequest { bucket: "admin".to_owned(), with_encryption: true, ..Default::default() };
     let ask = || runtime.block_on(client.objects().bucket_settings(request.clone())).ok();
     until("the bucket's settings", ask).encrypted

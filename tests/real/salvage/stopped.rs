@@ -14,10 +14,13 @@ use crate::upgrade::{PRE_RELEASE, fixtures, unpack};
 pub(super) type Files = BTreeMap<String, String>;
 
 pub(super) fn files_in(directory: &Path) -> Files {
+    paths_in(directory).into_iter().map(|(name, path)| (name, digest_of(&path))).collect()
+}
+
+/// The full paths of all files by relative path.
+fn paths_in(directory: &Path) -> BTreeMap<String, PathBuf> {
     let files = WalkDir::new(directory).into_iter().flatten().filter(|entry| entry.file_type().is_file());
-    files
-        .map(|file| (file.path().strip_prefix(directory).unwrap().display().to_string(), digest_of(file.path())))
-        .collect()
+    files.map(|file| (file.path().strip_prefix(directory).unwrap().display().to_string(), file.into_path())).collect()
 }
 
 /// The path and the digest of a file that `write_pre_release.sh` creates.
@@ -86,9 +89,9 @@ impl StoppedInstallation {
 
     /// The files whose paths contain all of `parts`.
     pub(super) fn find(&self, parts: &[&str]) -> Vec<PathBuf> {
-        let names =
-            files_in(&self.path("data")).into_keys().filter(|name| parts.iter().all(|part| name.contains(part)));
-        let found: Vec<PathBuf> = names.map(|name| self.path("data").join(name)).collect();
+        let mut paths = paths_in(&self.path("data"));
+        paths.retain(|name, _| parts.iter().all(|part| name.contains(part)));
+        let found: Vec<PathBuf> = paths.into_values().collect();
         assert!(!found.is_empty(), "{parts:?}");
         found
     }

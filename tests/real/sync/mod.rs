@@ -71,9 +71,10 @@ impl Scenario<'_> {
     /// File permissions apply to the command even if the test runs as root.
     fn command(&self, line: &str) -> Command {
         let dbfs = self.actor.command(&line.replace('@', &format!("/{}", self.bucket)));
-        let mut command = Command::new("setpriv");
+        let mut command = Command::new(dbfs.get_program());
         if rustix::process::geteuid().is_root() {
-            command.args(["--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search"]);
+            command = Command::new("setpriv");
+            command.args(["--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search"]).arg(dbfs.get_program());
         }
         for (name, value) in dbfs.get_envs() {
             match value {
@@ -81,11 +82,7 @@ impl Scenario<'_> {
                 None => command.env_remove(name),
             };
         }
-        command
-            .arg(dbfs.get_program())
-            .args(dbfs.get_args())
-            .current_dir(&self.directory)
-            .envs(self.faults.environment());
+        command.args(dbfs.get_args()).current_dir(&self.directory).envs(self.faults.environment());
         command
     }
 

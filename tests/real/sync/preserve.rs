@@ -75,6 +75,7 @@ pub(super) fn links_do_not_lead_out_of_the_destination(case: &Scenario<'_>) {
     case.ok("upload -r --preserve s @/t");
     let outside = || case.shell("find outside -printf '%P %m %T@ %C@\\n'; cat outside/f");
     let before = outside();
+    case.ok("download -r --preserve @/links downloaded");
     for (code, line) in [
         (9, "download -r @/t d/t --exclude file"),
         (9, "download -r @/t d/ --exclude dir"),
@@ -90,8 +91,7 @@ pub(super) fn links_do_not_lead_out_of_the_destination(case: &Scenario<'_>) {
         (9, "sync @/t d/t --down --preserve"),
         (0, "sync @/t d/t --down --preserve --delete"),
     ] {
-        case.shell("rm -rf d");
-        case.ok("download -r --preserve @/links d");
+        case.shell("rm -rf d; cp -a downloaded d");
         case.exits(code, line);
         assert_eq!(outside(), before, "{line}");
     }

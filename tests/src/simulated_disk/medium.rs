@@ -230,8 +230,8 @@ impl Inode {
             let step = (PAGE_BYTES - within).min(rest.len());
             let old = self.pages.get(&number).cloned();
             let mut page = old.as_ref().map_or_else(|| vec![0; PAGE_BYTES], |page| page.to_vec());
-            for (target, source) in page.iter_mut().skip(within).zip(rest.iter().take(step)) {
-                *target = *source;
+            if let (Some(target), Some(source)) = (page.get_mut(within..within + step), rest.get(..step)) {
+                target.copy_from_slice(source);
             }
             let old = self.lost.remove(&number).unwrap_or(old);
             self.before.entry(number).or_insert(old);

@@ -1,5 +1,7 @@
 //! The classes of callers. All grants are at `/team/docs`.
 
+use std::cell::LazyCell;
+
 use serde_json::{Value, json};
 
 use crate::gateway::team::{Team, call};
@@ -61,7 +63,9 @@ impl Callers {
         for (user, column) in USERS {
             renew(user, Class::Column(column), &|| team.log_in(user));
         }
-        let cookie = || team.anonymous.with("cookie", format!("dbfs_session={}", team.token_of("alice")));
+        // The callers with a cookie share one login, like the pages in one browser.
+        let token = LazyCell::new(|| team.token_of("alice"));
+        let cookie = || team.anonymous.with("cookie", format!("dbfs_session={}", *token));
         let page = |origin: &str| cookie().with("x-dbfs-csrf", 1).with("origin", origin);
         renew("a cookie without the CSRF header", Class::NoCsrfHeader, &cookie);
         renew("a page of another origin", Class::OtherOrigin, &|| page("http://other.invalid"));

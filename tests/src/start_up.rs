@@ -1,4 +1,5 @@
-//! Runs more tests at once than there are cores, in every test binary that links this crate.
+//! Runs before `main` in every test binary that links this crate, to select a [tier](crate::tier) and to run more tests
+//! at once than there are cores.
 //!
 //! Most slow tests wait for timers, disks or other processes, but the test harness starts only one per core. Cargo's
 //! configuration can only set a fixed number, which would slow down a large machine. `--test-threads` and
@@ -14,14 +15,18 @@ const THREADS_MAX: usize = 16;
 // SAFETY: the C runtime calls each function in this section before `main`. This one needs nothing that `main` sets up.
 #[unsafe(link_section = ".init_array")]
 #[used]
-static BEFORE_MAIN: extern "C" fn() = set_default;
+static BEFORE_MAIN: extern "C" fn() = before_main;
 
-#[allow(clippy::disallowed_methods, reason = "nothing has read the environment yet")]
-extern "C" fn set_default() {
+#[allow(clippy::disallowed_methods, reason = "nothing has read the environment yet, and `main` has not started")]
+extern "C" fn before_main() {
     if std::env::var_os(VARIABLE).is_none() {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         // SAFETY: the process has only one thread before `main`.
         unsafe { std::env::set_var(VARIABLE, threads_for(cores).to_string()) };
+    }
+    if let Err(error) = crate::tier::restart_with_selection() {
+        eprintln!("error: {error}");
+        std::process::exit(2);
     }
 }
 
