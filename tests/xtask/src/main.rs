@@ -1,13 +1,15 @@
 //! `cargo xtask tidy` checks the style rules that can be automated, and checks that the generated code matches the
 //! `.proto` files. It changes no files. It prints every finding, and fails if there are any. `cargo xtask generate`
 //! regenerates the code. `cargo xtask soak` runs the tests that take too long for `cargo test`.
-//! `cargo xtask release` builds the files of a release.
+//! `cargo xtask times` lists the CPU time of each test. `cargo xtask release` builds the files of a release.
 
+mod bugs;
 #[cfg(test)]
 mod compatibility;
 mod components;
 mod cycles;
 mod dashboards;
+mod dependencies;
 mod generate;
 mod imports;
 mod layers;
@@ -18,6 +20,9 @@ mod services;
 mod shapes;
 mod shipped;
 mod soak;
+mod test_runner;
+mod times;
+mod tools;
 mod tree;
 
 use std::path::Path;
@@ -29,9 +34,11 @@ fn main() -> ExitCode {
         Some("tidy") => tidy(root),
         Some("generate") => generate(root),
         Some("soak") => report("soak", soak::run(root, std::env::args().skip(2))),
+        Some("times") => report("times", times::run(root, std::env::args().skip(2))),
+        Some(times::MEASURE) => report("times", times::measure(std::env::args().skip(2))),
         Some("release") => report("release", release::run(root, std::env::args().skip(2))),
         _ => {
-            eprintln!("usage: cargo xtask tidy | generate | soak | release");
+            eprintln!("usage: cargo xtask tidy | generate | soak | times | release");
             ExitCode::from(2)
         }
     }
@@ -77,13 +84,13 @@ fn tidy(root: &Path) -> ExitCode {
     findings.extend(cycles::check(&tree));
     findings.extend(layers::check(&tree));
     findings.extend(links::check(&tree));
-    match shipped::check(root) {
-        Ok(found) => findings.extend(found),
-        Err(error) => findings.push(format!("Cargo.toml: {error:#}")),
-    }
-    match generate::stale(root) {
-        Ok(stale) => findings.extend(stale),
-        Err(error) => findings.push(format!("{}: {error:#}", generate::SOURCE)),
+    for (subject, result) in [
+        ("Cargo.toml", shipped::check(root)),
+        ("Cargo.toml", dependencies::check(root)),
+        ("tests/bugs", bugs::check(&tree)),
+        (generate::SOURCE, generate::stale(root)),
+    ] {
+        findings.extend(result.unwrap_or_else(|error| vec![format!("{subject}: {error:#}")]));
     }
     for finding in &findings {
         eprintln!("{finding}");

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 const USAGE: &str = "usage: cargo xtask release [--program FILE] [--out DIR]";
 const RUSTFLAGS: &str = "-C target-feature=+crt-static";
-const BUILD: &str = "build --locked --profile dist --bin dbfs --target";
+const BUILD: &str = "build --locked --profile dist --package dbfs --target";
 const CHECKSUMS: &str = "SHA256SUMS";
 const TOOLS: [&str; 8] = ["dpkg", "dpkg-deb", "dpkg-shlibdeps", "strip", "readelf", "tar", "gzip", "sha256sum"];
 const CA_CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";

@@ -49,10 +49,10 @@ pub(crate) fn check(root: &Path) -> Result<Vec<String>> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn write_crate(folder: &Path, name: &str, sections: &str) {
+    pub(crate) fn write_crate(folder: &Path, name: &str, sections: &str) {
         std::fs::create_dir_all(folder.join("src")).unwrap();
         std::fs::write(folder.join("src/lib.rs"), "").unwrap();
         std::fs::write(folder.join("Cargo.toml"), format!("[package]\nname = '{name}'\n{sections}")).unwrap();

@@ -1,10 +1,10 @@
 //! `cargo xtask soak` runs what takes too long for `cargo test`: the tests that are marked `#[ignore = "soak"]`, the
-//! randomized tests with many seeds, and a scenario on real kubelets.
+//! randomized tests with many seeds, the tests of the planted bugs, and a scenario on real kubelets.
 
+mod bugs;
 mod kubernetes;
 mod progress;
 
-use std::ffi::OsString;
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use self::progress::Progress;
+use crate::test_runner::TIER;
+use crate::tools::{cargo, search_path};
 
 const SECONDS_DEFAULT: u64 = 600;
 /// The distance between the seeds of two rounds. It is large because each round of fuzzing uses many consecutive seeds.
@@ -29,6 +31,7 @@ struct Run {
 
 enum Work {
     Tests(Tests),
+    Bugs,
     Kubernetes,
 }
 
@@ -42,7 +45,7 @@ struct Tests {
     repeats: bool,
 }
 
-const RUNS: [Run; 15] = [
+const RUNS: [Run; 16] = [
     // The next three runs have the tests that this run skips, except for those that write fixtures.
     Run::once(
         "long",
@@ -82,6 +85,7 @@ const RUNS: [Run; 15] = [
         "--include-ignored machines_are_replaced",
         &[("DBFS_REPLACEMENTS", "34")],
     ),
+    Run { name: "bugs", work: Work::Bugs },
     // This run is last, because it fails on a machine that cannot run kubelets.
     Run { name: "kubernetes", work: Work::Kubernetes },
 ];
@@ -107,7 +111,7 @@ pub(crate) fn run(root: &Path, mut arguments: impl Iterator<Item = String>) -> R
     if for_release {
         return run_for_release(root, &selected, seconds, seed);
     }
-    selected.into_iter().try_for_each(|run| run.execute(root, seconds, seed, &[]))
+    selected.into_iter().try_for_each(|run| run.execute(root, seconds, seed, false))
 }
 
 /// Executes the selected runs that have not passed on this commit, and lists the runs that the release still needs.
@@ -115,8 +119,7 @@ fn run_for_release(root: &Path, selected: &[&Run], seconds: u64, seed: u64) -> R
     ensure!(seconds >= SECONDS_DEFAULT, "--for-release needs at least {SECONDS_DEFAULT} seconds for each run");
     let progress = Progress::open(root)?;
     for run in selected.iter().filter(|run| !progress.has_passed(run.name)) {
-        // As in CI, a test fails if its tools are missing.
-        run.execute(root, seconds, seed, &[("CI", "true")])?;
+        run.execute(root, seconds, seed, true)?;
         progress.record_pass(run.name)?;
     }
     let remaining: Vec<_> = RUNS.iter().map(|run| run.name).filter(|name| !progress.has_passed(name)).collect();
@@ -137,26 +140,6 @@ fn usage() -> String {
          RUN            {} (default: all)",
         RUNS.map(|run| run.name).join(", ")
     )
-}
-
-fn cargo(directory: &Path) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.current_dir(directory);
-    command
-}
-
-/// Adds the programs that `.ci/run` has installed to `PATH`. The virtual environment comes first, so that `python3`
-/// finds its packages.
-fn search_path(root: &Path) -> Result<OsString> {
-    let tools = root.join("target/tools");
-    let mut installed: Vec<_> = std::fs::read_dir(&tools).into_iter().flatten().flatten().map(|it| it.path()).collect();
-    installed.sort();
-    let mut directories = vec![tools.join("python/bin")];
-    directories.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
-    directories.extend(["/usr/sbin", "/sbin"].map(PathBuf::from));
-    directories.extend(installed.iter().flat_map(|prefix| [prefix.join("bin"), prefix.join("sbin")]));
-    directories.retain(|directory| directory.is_dir());
-    std::env::join_paths(directories).context("extend PATH")
 }
 
 /// Builds [`PREVIOUS_RELEASE`] below `target/`, and returns the path of its binary.
@@ -188,9 +171,12 @@ impl Run {
         Self { name, work: Work::Tests(Tests { targets, arguments, environment, repeats: true }) }
     }
 
-    fn execute(&self, root: &Path, seconds: u64, seed: u64, environment: &[(&str, &str)]) -> Result<()> {
+    fn execute(&self, root: &Path, seconds: u64, seed: u64, is_for_release: bool) -> Result<()> {
+        // As in CI, a test of a release fails if its tools are missing.
+        let environment: &[_] = if is_for_release { &[("CI", "true")] } else { &[] };
         match &self.work {
             Work::Tests(tests) => tests.execute(self.name, root, seconds, seed, environment),
+            Work::Bugs => bugs::execute(root, is_for_release),
             Work::Kubernetes => kubernetes::execute(root, cargo(root)),
         }
     }
@@ -201,6 +187,7 @@ impl Tests {
         let mut command = cargo(root);
         command.args(["test", "--workspace", "--locked", "--no-fail-fast"]).args(self.targets.split(' '));
         command.arg("--").args(self.arguments.split_whitespace()).envs(self.environment.iter().copied());
+        command.env(TIER, "all");
         command
     }
 
