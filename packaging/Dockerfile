@@ -7,7 +7,7 @@ COPY . .
 # Set only for the target, so that procedural macros stay dynamically linked.
 ENV RUSTFLAGS="-C target-feature=+crt-static"
 RUN target=$(rustc -vV | sed -n 's/^host: //p') \
-    && cargo build --locked --profile dist --bin dbfs --target "$target" \
+    && cargo build --locked --profile dist --package dbfs --target "$target" \
     && packaging/image/files "target/$target/dist/dbfs" /image
 
 # image/config.json repeats this stage for `cargo xtask release`. A test compares the two images.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use common::ids::AttemptId;
 use common::net::{Connection, Listen, Network};
+use common::task;
 use common::time::Clock;
 use common::tls::{ALPN_BULK, Authority, Identity, Role, expected_name};
 use common::units::ByteCount;
@@ -107,12 +108,12 @@ impl Wire {
             for _ in 0..at_once {
                 let accepted = accept(listener.as_mut(), wire.tls.as_ref().map(|keys| &keys.server));
                 let (client, server) = tokio::try_join!(wire.connect(&address), accepted)?;
-                echoes.spawn(echo(server));
+                echoes.spawn(task::boxed(echo(server)));
                 clients.push(client);
             }
             let began = wire.clock.now();
             let asking =
-                clients.into_iter().map(|client| tokio::spawn(count_round_trips(client, wire.clock.clone(), lasting)));
+                clients.into_iter().map(|client| task::spawn(count_round_trips(client, wire.clock.clone(), lasting)));
             let mut done = 0;
             for asked in futures::future::join_all(asking).await {
                 done += asked.map_err(io::Error::other)??;
@@ -130,17 +131,17 @@ impl Wire {
         let mut hops = tokio::task::JoinSet::new();
         for _ in 0..CONNECTIONS {
             let (to_last, end) = tokio::try_join!(self.connect(&last_address), accept(last.as_mut(), keys))?;
-            hops.spawn(discard(end));
+            hops.spawn(task::boxed(discard(end)));
             let source = match chain {
                 Chain::OneHop => to_last,
                 Chain::TwoHops => {
                     let (source, middle) =
                         tokio::try_join!(self.connect(&first_address), accept(first.as_mut(), keys))?;
-                    hops.spawn(relay(middle, to_last));
+                    hops.spawn(task::boxed(relay(middle, to_last)));
                     source
                 }
             };
-            hops.spawn(send(source, frames));
+            hops.spawn(task::boxed(send(source, frames)));
         }
         while let Some(ended) = hops.join_next().await {
             ended.map_err(io::Error::other)??;
