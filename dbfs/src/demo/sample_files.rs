@@ -11,8 +11,8 @@ use common::units::ByteCount;
 
 /// Directories of a checkout that are not uploaded: history and build results.
 pub(super) const LEFT_OUT: [&str; 2] = [".git", "target"];
-/// Larger checkouts are not used; generated files are uploaded instead.
-const FILES_MAX: usize = 5_000;
+/// Larger checkouts are not used; generated files are uploaded instead. An unoptimized build is several times slower.
+const FILES_MAX: usize = if cfg!(unoptimized) { 1_000 } else { 5_000 };
 const BYTES_MAX: u64 = 200 << 20;
 const GENERATED_FILES: usize = 200;
 
