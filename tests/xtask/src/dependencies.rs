@@ -93,7 +93,7 @@ mod tests {
             write_crate(
                 root,
                 "product",
-                &format!("[workspace]\n[dependencies]\n{product}\n[dev-dependencies]\n{paused}"),
+                &format!("[workspace]\nresolver = '3'\n[dependencies]\n{product}\n[dev-dependencies]\n{paused}"),
             );
             let findings = check_features(root).unwrap();
             assert_eq!(findings.len(), expected, "{findings:?}");

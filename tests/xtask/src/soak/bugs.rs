@@ -53,10 +53,17 @@ pub(super) fn execute(root: &Path, is_for_release: bool) -> Result<()> {
     let logs = directory.join("logs");
     std::fs::create_dir_all(&logs)?;
     println!("soak: bugs ({} bugs, {} runs of a test)", bugs.len(), trials.len());
-    let results = test_runner::in_parallel(&trials, |trial| {
+    let check = |trial: &Trial| {
         trial.run(root, &logs).and_then(|outcome| trial.judge(outcome)).inspect_err(|error| println!("{error:#}"))
-    });
-    problems.extend(results.iter().filter_map(|result| Some(format!("{:#}", result.as_ref().err()?))));
+    };
+    for (trial, mut result) in trials.iter().zip(test_runner::in_parallel(&trials, check)) {
+        // A test that loads whole cores reserves them only among the tests of its own process.
+        if result.is_err() && trial.bug.is_none() {
+            println!("soak: running {} alone", trial.test.name);
+            result = check(trial);
+        }
+        problems.extend(result.err().map(|error| format!("{error:#}")));
+    }
     ensure!(problems.is_empty(), "the output of the tests is in {}\n{}", logs.display(), problems.join("\n"));
     println!("soak: all {} bugs were caught", bugs.len());
     Ok(())
