@@ -8,6 +8,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
+use crate::tools::cargo;
+
 const USAGE: &str = "usage: cargo xtask release [--program FILE] [--out DIR]";
 const RUSTFLAGS: &str = "-C target-feature=+crt-static";
 const BUILD: &str = "build --locked --profile dist --package dbfs --target";
@@ -54,8 +56,8 @@ fn check_tools() -> Result<()> {
 /// Builds the program as the Dockerfile does, and returns its path.
 fn compile(root: &Path) -> Result<PathBuf> {
     let host = output_of(Command::new("rustc").args(["--print", "host-tuple"]).current_dir(root))?;
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(BUILD.split(' ')).arg(host).arg("--message-format=json-render-diagnostics").current_dir(root);
+    let mut cargo = cargo(root);
+    cargo.args(BUILD.split(' ')).arg(host).arg("--message-format=json-render-diagnostics");
     cargo.env("RUSTFLAGS", RUSTFLAGS).env_remove("CARGO_ENCODED_RUSTFLAGS");
     // `cargo run` sets these for xtask. Build scripts that watch them would run again.
     for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {

@@ -1,10 +1,11 @@
 //! Keeps `tests/` out of the product: a crate outside that folder may use a crate inside it only as a dev-dependency.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
+
+use crate::tools::cargo;
 
 /// The output of `cargo metadata`, which resolves renamed, inherited and platform-specific dependencies.
 #[derive(Deserialize)]
@@ -28,9 +29,8 @@ struct Dependency {
 }
 
 pub(crate) fn check(root: &Path) -> Result<Vec<String>> {
-    let output = Command::new(env!("CARGO"))
+    let output = cargo(root)
         .args(["metadata", "--format-version=1", "--no-deps", "--offline"])
-        .current_dir(root)
         .output()
         .context("run cargo metadata")?;
     ensure!(output.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
