@@ -134,14 +134,9 @@ impl Filesystem {
         self.state.lock().tree.common_policy(first, others)
     }
 
-    /// Whether the supernodes support hard links, and find files by their numbers.
-    pub(crate) fn in_place(&self) -> bool {
-        self.client.mounts().merges_metadata()
-    }
-
     /// Identifies this mount as the writer of `target`.
     pub(crate) fn describe_write(&self, target: Option<wire::Target>) -> wire::MountWrite {
-        wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target, in_place: self.in_place() }
+        wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target, in_place: true }
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -199,7 +194,7 @@ impl Filesystem {
         wire::LookupRequest {
             place: Some(place.clone()),
             number,
-            in_place: self.in_place(),
+            in_place: true,
             mount_id: self.id,
             ..Default::default()
         }
@@ -224,7 +219,7 @@ impl Filesystem {
                 mount_id: self.id,
                 exclusive: self.options.exclusive,
                 changes,
-                in_place: self.in_place(),
+                in_place: true,
             };
             let key = self.call(|| Box::pin(self.client.upload_key())).await?;
             let attempt = || async {

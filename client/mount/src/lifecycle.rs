@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use client::Client;
 use client::disk_cache::{DiskCache, DiskCacheStatistics};
+use common::error::Kind;
 use common::random::Random;
 use common::task;
 use common::time::Clock;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use proto::error::{ErrorCode, RpcError};
 use proto::mounts::v1 as wire;
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -42,7 +44,8 @@ impl Filesystem {
     /// Registers the mount, and in exclusive mode takes the lease. End it with [`Filesystem::close`].
     ///
     /// # Errors
-    /// The path is not a directory that the caller may use, another mount holds a lease, or no supernode answers.
+    /// The path is not a directory that the caller may use, another mount holds a lease, no supernode answers, or the
+    /// supernodes are older than release 0.3.0.
     pub fn attach(client: Client, options: Options) -> BoxFuture<'static, Result<Self, client::Error>> {
         Box::pin(async move {
             let clock = Clock::real();
@@ -52,6 +55,11 @@ impl Filesystem {
             let cache = DiskCache::open(options.cache_directory.clone(), options.cache_bytes_max, clock.clone()).await;
             let reply =
                 client.mounts().register(registration(id, &options, wire::Step::Begin, 0, &cache, unsaved)).await?;
+            // The registration has brought the known feature level up to date.
+            if !client.mounts().merges_metadata() {
+                client.mounts().register(registration(id, &options, wire::Step::End, 0, &cache, None)).await.ok();
+                return Err(outdated_supernodes());
+            }
             let root = Found::from(reply.root.unwrap_or_default()).into_node(clock.now());
             let lease =
                 options.exclusive.then_some(if reply.has_rules { Policy::WriteThrough } else { Policy::WriteBack });
@@ -269,6 +277,12 @@ impl Filesystem {
             }));
         }
     }
+}
+
+fn outdated_supernodes() -> client::Error {
+    let refusal = RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, "the supernodes are older than release 0.3.0");
+    let source = Box::new(refusal.hint("upgrade all supernodes, or mount with the `dbfs` of their release"));
+    client::Error::Call { call: "mount", source }
 }
 
 fn registration(

@@ -60,7 +60,7 @@ impl Filesystem {
     pub(super) async fn prepare_append(&self, open: OpenFile) -> Result<()> {
         let (gate, has_other_changes) = {
             let state = &mut *self.working_state()?;
-            let may_conflict = open.mode.appends && self.in_place() && is_shared(state, open.id)?;
+            let may_conflict = open.mode.appends && is_shared(state, open.id)?;
             let file = state.tree.file(open.id)?;
             let is_placed = file.has_unpublished_changes() && !file.content().has_only_records();
             (Arc::clone(&file.growth.gate), may_conflict && is_placed && file.state().failure().is_none())

@@ -59,9 +59,6 @@ impl Filesystem {
 
     fn check_link(&self, id: NodeId, to: &EntryName) -> Result<()> {
         let tree = &mut self.state_to_change(to.parent)?.tree;
-        if !self.in_place() {
-            return Err(Error::new(Errno::PERM, "hard links need an upgrade of the supernodes"));
-        }
         tree.path(to.parent, &to.name)?;
         if tree.node(to.parent)?.link == Link::Removed || tree.node(id)?.link == Link::Removed {
             return Err(Error::new(Errno::NOENT, "the file or the directory has been removed"));

@@ -137,7 +137,7 @@ impl Filesystem {
     }
 
     pub(super) fn listing_request(&self, directory: u64) -> wire::ReadDirectoryRequest {
-        wire::ReadDirectoryRequest { directory, in_place: self.in_place(), mount_id: self.id, ..Default::default() }
+        wire::ReadDirectoryRequest { directory, in_place: true, mount_id: self.id, ..Default::default() }
     }
 
     pub(super) async fn is_empty_directory(&self, directory: NodeId) -> Result<bool> {

@@ -188,7 +188,7 @@ impl Filesystem {
             match &node.body {
                 _ if is_fresh => None,
                 Body::Directory(_) => Some(Refresh::Directory),
-                Body::File(file) if file.users > 0 && self.in_place() => Some(Refresh::OpenFile),
+                Body::File(file) if file.users > 0 => Some(Refresh::OpenFile),
                 Body::File(_) => (node.link == Link::Linked).then(|| Refresh::File(node.entry_name())),
             }
         };

@@ -30,7 +30,7 @@ impl Filesystem {
     pub(super) async fn refresh_in_batch(&self, parent: NodeId, name: &str) -> Result<Option<NodeId>> {
         let (request, asked) = {
             let state = &mut *self.working_state()?;
-            if !self.in_place() || state.is_contended(parent, name) {
+            if state.is_contended(parent, name) {
                 return Ok(None);
             }
             let tree = &mut state.tree;

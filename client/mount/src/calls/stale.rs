@@ -60,7 +60,7 @@ impl Filesystem {
             let node = state.tree.node(id)?;
             is_shared && !node.is_uncached && node.file().is_ok_and(|file| file.users == 0)
         };
-        if is_cached && self.in_place() { self.require_current_name(id).await } else { Ok(()) }
+        if is_cached { self.require_current_name(id).await } else { Ok(()) }
     }
 
     pub(super) fn mark_contended(&self, state: &mut State, entry: EntryName) {

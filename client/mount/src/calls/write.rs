@@ -71,7 +71,7 @@ impl Filesystem {
         bytes: &[u8],
         may_continue: bool,
     ) -> Result<u64> {
-        let is_record = offset.is_none() && self.in_place();
+        let is_record = offset.is_none();
         let state = &mut *self.writable_state()?;
         let id = state.handles.file(handle)?.id;
         let time = self.next_time(state);

@@ -61,8 +61,7 @@ impl Filesystem {
         }
         let now = self.now();
         let memory = state.tree.delegations.trust;
-        self.in_place()
-            && now >= state.tree.delegations.blocked_until
+        now >= state.tree.delegations.blocked_until
             && state.tree.node(directory).is_ok_and(|node| !node.is_in_snapshot && node.link != Link::Removed)
             && demand(state, directory, wanted).is_ok_and(|demand| demand.add(weight, now, memory))
     }

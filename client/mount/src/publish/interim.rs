@@ -46,7 +46,7 @@ impl Filesystem {
         let now = self.now();
         let State { handles, tree, .. } = &mut *self.state.lock();
         let mut due = Vec::new();
-        for open in handles.files.values().filter(|open| open.mode.writes && self.in_place()) {
+        for open in handles.files.values().filter(|open| open.mode.writes) {
             let Some(file) = tree.file(open.id).ok().filter(|file| !file.growth.is_storing) else { continue };
             if file.is_growing() && now >= *file.growth.due.get_or_insert(now + delay) {
                 file.growth.is_storing = true;

@@ -29,8 +29,6 @@ pub(crate) struct Job {
     pub(super) is_interim: bool,
     /// The version that the job replaces.
     pub(super) stored: StoredVersion,
-    /// Whether the supernodes support patches, growth and generations.
-    pub(super) in_place: bool,
 }
 
 pub(crate) struct Published {
@@ -56,7 +54,7 @@ impl Job {
         let target =
             wire::Target { place: Some(location.place.clone()), inode: Some(inode), ..wire::Target::default() };
         let metadata = node.properties.to_pairs();
-        Self { location, content, metadata, target, is_interim: false, stored: StoredVersion::Absent, in_place: false }
+        Self { location, content, metadata, target, is_interim: false, stored: StoredVersion::Absent }
     }
 
     /// Whether other clients may change the file too.
@@ -74,14 +72,12 @@ impl Job {
         let extends = self.content.extends_base();
         let inode = self.target.inode.get_or_insert_default();
         inode.lineage = if extends { base.lineage } else { 0 };
-        if self.in_place {
-            inode.generation = if extends || !self.content.is_cut() { base.generation } else { 0 };
-            self.target.set_growth(match extends && (base.size > 0 || self.content.has_only_records()) {
-                _ if self.is_interim && (extends || !self.content.uses_base()) => wire::Growth::Interim,
-                true => wire::Growth::Appended,
-                false => wire::Growth::None,
-            });
-        }
+        inode.generation = if extends || !self.content.is_cut() { base.generation } else { 0 };
+        self.target.set_growth(match extends && (base.size > 0 || self.content.has_only_records()) {
+            _ if self.is_interim && (extends || !self.content.uses_base()) => wire::Growth::Interim,
+            true => wire::Growth::Appended,
+            false => wire::Growth::None,
+        });
     }
 
     pub(crate) fn time(&self) -> i64 {
@@ -123,7 +119,7 @@ impl Filesystem {
         let node = state.tree.node(id)?;
         node.pending.clear();
         let stored = node.file()?.stored;
-        let mut job = Job { is_interim, stored, in_place: self.in_place(), ..Job::new(node, location, content) };
+        let mut job = Job { is_interim, stored, ..Job::new(node, location, content) };
         // The remaining names of a detached file may lie outside the lease, where others can remove them.
         if !is_leased || node.link == Link::Detached {
             let name = conflict_name(&node.place.name, &self.options.host, self.random.number() as u32);
@@ -132,7 +128,7 @@ impl Filesystem {
             if job.content.base.version == 0 && !is_leased {
                 job.target.expected = node.expected_file();
             } else {
-                job.target.seen = self.client.mounts().merges_metadata().then(|| node.properties.to_seen());
+                job.target.seen = Some(node.properties.to_seen());
                 job.target.if_locked = !job.content.has_only_records()
                     && state.locks.get(&node.number).is_some_and(|it| it.granted != wire::LockMode::None);
             }

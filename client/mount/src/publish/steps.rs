@@ -44,9 +44,6 @@ struct Publication<'a> {
 impl Filesystem {
     /// Publishes the changes of `job`. Fails only if none of them has left the mount.
     pub(super) fn store<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
-        if !job.in_place {
-            return self.publish(job);
-        }
         Box::pin(async move {
             let conditions = self.first_conditions();
             let mut publication = Publication {
