@@ -18,6 +18,7 @@ mod describe;
 mod descriptors;
 mod error;
 mod json;
+mod model;
 mod pace;
 mod progress;
 mod settings;

@@ -4,7 +4,6 @@
 //! call fails with `E_FEATURE_LEVEL`.
 
 mod audit;
-mod credentials;
 mod grant;
 mod group;
 mod key;
@@ -12,7 +11,6 @@ mod share;
 mod status;
 
 pub use audit::{AuditFilter, AuditPage, AuditRecord};
-pub use credentials::KeyCredentials;
 pub use grant::{Explanation, Grant, Grantee};
 pub use group::Group;
 pub use key::{AccessKey, CreatedKey, NewKey};
@@ -25,6 +23,7 @@ use common::path::RemotePath;
 pub use crate::buckets::{BucketConfig as BucketChange, BucketDetails};
 use crate::client::Client;
 use crate::error::Error;
+pub use crate::model::KeyCredentials;
 use crate::routing::levels;
 
 impl Client {

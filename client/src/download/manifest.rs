@@ -30,7 +30,7 @@ use super::range::Extent;
 use super::replica_state::ReplicaState;
 use super::window::Window;
 use crate::error::Error;
-use crate::names::{Entry, EntryKind, NodeState};
+use crate::model::{Entry, EntryKind, NodeState};
 use crate::routing::{CallSpec, Cluster, Router};
 use crate::ticket::{HintedReplica, Ticket, TicketCache, stored_version};
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::ByteRange;
 use crate::error::BadCopy;
-use crate::names::Entry;
+use crate::model::Entry;
 use crate::progress::Progress;
 
 /// The options of a download. The default reads the whole current version.

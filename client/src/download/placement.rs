@@ -16,7 +16,7 @@ use super::outdated;
 use super::replica_state::ReplicaState;
 use crate::error::Error;
 use crate::json;
-use crate::names::{Entry, NodeState};
+use crate::model::{Entry, NodeState};
 use crate::routing::Router;
 
 /// The locations of all chunks of a version.

@@ -11,13 +11,35 @@ use proto::error::ErrorCode;
 use proto::names::v1 as wire;
 use serde::Serialize;
 
-use super::{DeleteOptions, Deleted, ListOptions, Pages};
+use super::{ListOptions, Pages};
 use crate::client::Client;
 use crate::error::Error;
+use crate::json;
 
 /// The maximum number of passes when a directory is deleted file by file. Later passes find files that were added
 /// meanwhile.
 const PASSES_MAX: u32 = 3;
+
+/// The options of [`Client::delete`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DeleteOptions {
+    /// Deletes a directory with all its content.
+    pub recursive: bool,
+    /// Bypasses the trash and the history. Earlier versions stay in the history.
+    pub permanent: bool,
+    /// Deletes the file only if this is its current version.
+    pub if_version: Option<VersionId>,
+}
+
+/// The result of a deletion.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub struct Deleted {
+    /// The number of deleted files.
+    pub files: u64,
+    /// The total size of the deleted files.
+    #[serde(rename = "bytes", serialize_with = "json::bytes")]
+    pub size: ByteCount,
+}
 
 /// The result of [`Client::delete_with_details`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]

@@ -1,5 +1,5 @@
 //! Calls to the names group for users, names, trash and the installation's status. They transfer no file content.
-//! Wire types are validated and converted here, and do not leave this folder.
+//! Wire types are validated and converted here and in `model/`, and are not returned to callers.
 //!
 //! Invariant (P4): every change carries its own idempotency key, so that a retry after a lost answer is not applied
 //! twice and does not affect later changes.
@@ -9,13 +9,11 @@ mod browse;
 mod bucket;
 mod damage;
 mod delete;
-mod entry;
 mod gateways;
 mod identities;
-mod installation;
 mod node_order;
 mod pages;
-mod repair_step;
+mod query;
 mod replication;
 mod report;
 pub(crate) mod shard_spread;
@@ -28,21 +26,20 @@ mod user;
 
 #[allow(deprecated, reason = "kept for existing callers")]
 pub use crate::deprecated::NodeCondition;
+pub use crate::model::{
+    ClusterState, DiskInfo, DiskMoves, Durability, Entry, EntryKind, Evenness, GroupState, Installation, Load, Member,
+    NodeInfo, NodeState, Repair, RepairStep, Replication, VotePolicy,
+};
 pub use broken_links::{BrokenLink, LinkPort, ProcessKind};
 pub use browse::{BrowseOptions, DetailedEntry, EntryDetails, ListOrder, SearchOptions};
 pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};
-pub use delete::Deletion;
-pub use entry::{DeleteOptions, Deleted, Entry, EntryKind, ListOptions, SearchQuery};
+pub use delete::{DeleteOptions, Deleted, Deletion};
 pub use gateways::{GatewayState, GatewayStatus};
 pub use identities::{SsoIdentities, SsoIdentity};
-pub use installation::{
-    ClusterState, DiskInfo, DiskMoves, Durability, Evenness, GroupState, Installation, Load, Member, NodeInfo,
-    NodeState, Repair, Replication, VotePolicy,
-};
 pub use node_order::NodeOrder;
 pub use pages::Pages;
-pub use repair_step::RepairStep;
+pub use query::{ListOptions, SearchQuery};
 pub use report::{PatchStatus, Report, Safety, SnapshotStatus};
 pub use sso::{Account, SsoAttempt};
 pub use sso_answer::SsoAnswer;

@@ -7,7 +7,6 @@ use proto::names::v1 as wire;
 
 use super::broken_links::{self, BrokenLink};
 use super::gateways::GatewayStatus;
-use super::installation::Installation;
 use super::shard_spread::{ShardVoters, count_misplaced_shards, list_shard_voters};
 use super::survey::Survey;
 use crate::access::AccessStatus;
@@ -19,6 +18,7 @@ use crate::health::REPORT_AGE_MAX;
 use crate::kv::{StoreState, StoreSummary};
 use crate::losses::LossStatus;
 use crate::machines::Machine;
+use crate::model::Installation;
 use crate::overlay::OverlayStatus;
 use crate::replication::ReplicationStatus;
 use crate::tier::TierStatus;

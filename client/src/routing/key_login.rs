@@ -11,8 +11,8 @@ use proto::names::v1::LoginReply;
 
 use super::session::{Renewal, Session};
 use super::{Call, CallSpec, Router, decode};
-use crate::access::KeyCredentials;
 use crate::error::Error;
+use crate::model::KeyCredentials;
 
 /// How long calls reuse the error of a failed login, so that a revoked key does not cause one login per file.
 const FAILURE_REUSE_MAX: Duration = Duration::from_secs(2);

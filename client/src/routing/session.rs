@@ -5,8 +5,8 @@ use std::sync::Arc;
 use common::time::Instant;
 use tokio::sync::OnceCell;
 
-use crate::access::KeyCredentials;
 use crate::error::Error;
+use crate::model::KeyCredentials;
 
 pub(super) struct Session {
     pub(super) token: Option<String>,

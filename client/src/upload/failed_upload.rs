@@ -24,7 +24,7 @@ use super::source::input::Input;
 use super::source::repeatable::SeekableSource;
 use super::{OnInterrupt, UploadKey, UploadOptions};
 use crate::error::Error;
-use crate::names::Entry;
+use crate::model::Entry;
 use crate::routing::Router;
 
 /// The timeout for asking a cluster for the details of an already published version.

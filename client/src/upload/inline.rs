@@ -23,7 +23,7 @@ use super::source::repeatable::SeekableSource;
 use super::source::stamp::Change;
 use super::{UploadKey, UploadOptions};
 use crate::error::Error;
-use crate::names::Entry;
+use crate::model::Entry;
 use crate::routing::{Router, StoredFile};
 use crate::task::run_blocking;
 

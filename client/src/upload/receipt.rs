@@ -6,7 +6,7 @@ use common::units::ByteCount;
 use serde::Serialize;
 
 use crate::json;
-use crate::names::Durability;
+use crate::model::Durability;
 
 /// The proof of an upload: what was stored, where, and how durably.
 #[derive(Clone, PartialEq, Debug, Serialize)]

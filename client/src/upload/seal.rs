@@ -18,7 +18,7 @@ use super::session::OpenedUpload;
 use super::source::content::Content;
 use crate::download::BaseVersion;
 use crate::error::Error;
-use crate::names::Durability;
+use crate::model::Durability;
 use crate::replication::ClusterAck;
 use crate::routing::CallSpec;
 

@@ -22,7 +22,7 @@ use super::{Condition, UploadKey, UploadOptions};
 use crate::buffer::BufferPool;
 use crate::download::BaseVersion;
 use crate::error::Error;
-use crate::names::Entry;
+use crate::model::Entry;
 use crate::replication::ClusterPolicy;
 use crate::routing::{Batched, CallSpec, Cluster, Router};
 use crate::ticket::{Ticket, TicketCache};

@@ -20,7 +20,7 @@ use super::manifest::{self, Version};
 use super::range::Extent;
 use crate::disk_cache::DiskCache;
 use crate::error::Error;
-use crate::names::Entry;
+use crate::model::Entry;
 use crate::routing::Router;
 use cached::CachedReads;
 use ranges::RangeReader;

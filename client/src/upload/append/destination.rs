@@ -10,9 +10,8 @@ use proto::mounts::v1::{Growth, Inode, LookupReply, LookupRequest, Place, SeenMe
 use crate::client::Client;
 use crate::download::Reader;
 use crate::error::Error;
-use crate::names::Entry;
+use crate::model::{Entry, check_writable};
 use crate::routing::levels;
-use crate::snapshots::check_writable;
 
 /// A regular file. Writes name it by its inode number, so they follow it through renames.
 #[derive(Clone)]

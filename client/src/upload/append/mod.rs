@@ -24,7 +24,7 @@ pub use report::{AppendError, Appended};
 use super::source::input::{Input, Source};
 use crate::client::Client;
 use crate::error::Error;
-use crate::names::Entry;
+use crate::model::Entry;
 use crate::progress::Progress;
 use appender::Appender;
 use batches::{Batch, Batches};

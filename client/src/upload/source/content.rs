@@ -6,7 +6,7 @@ use common::ids::Digest;
 use super::chunk::ChunkEnd;
 use super::input::Input;
 use crate::error::Error;
-use crate::names::Entry;
+use crate::model::Entry;
 use crate::upload::session::OpenedUpload;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

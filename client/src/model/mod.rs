@@ -1,0 +1,19 @@
+//! The plain types that the features share with transfers and routing, and their conversion from wire types. Makes no
+//! calls.
+//!
+//! This module is private. [`crate::names`], [`crate::access`] and [`crate::snapshots`] export its items.
+
+mod credentials;
+mod entry;
+mod installation;
+mod repair_step;
+mod snapshot_path;
+
+pub use credentials::KeyCredentials;
+pub use entry::{Entry, EntryKind};
+pub use installation::{
+    ClusterState, DiskInfo, DiskMoves, Durability, Evenness, GroupState, Installation, Load, Member, NodeInfo,
+    NodeState, Repair, Replication, VotePolicy,
+};
+pub use repair_step::RepairStep;
+pub use snapshot_path::{SnapshotPath, check_writable, live_bucket};
