@@ -1,5 +1,10 @@
 //! [`Client`], the entry point of the library. Operations on the supernodes are in `names/`, beside their types.
 
+mod append;
+mod chunked;
+mod draft;
+mod seen;
+
 use std::sync::Arc;
 use std::time::Duration;
 

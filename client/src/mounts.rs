@@ -14,8 +14,8 @@ use proto::names::v1::ResolveReply;
 use crate::client::Client;
 use crate::download::Reader;
 use crate::error::Error;
-use crate::routing::{Call, CallSpec, ChangeKey, decode, levels};
-use crate::upload::UploadKey;
+use crate::routing::{CallSpec, levels};
+use crate::upload::{self, UploadKey};
 
 const PATH_LOCKS: &str = "WebDAV locks";
 
@@ -35,7 +35,7 @@ impl Client {
 impl<'a> Mounts<'a> {
     /// Returns one file or directory.
     pub fn lookup(self, request: wire::LookupRequest) -> Reply<'a, wire::LookupReply> {
-        Box::pin(self.0.read("look up", request))
+        upload::look_up_node(&self.0.0, request)
     }
 
     /// Returns one page of a directory.
@@ -125,21 +125,7 @@ impl<'a> Mounts<'a> {
         key: UploadKey,
         request: wire::ChangeFilesRequest,
     ) -> Reply<'a, Vec<Result<wire::Outcome, Error>>> {
-        const CALL: &str = "change files";
-        Box::pin(async move {
-            let (router, count) = (&self.0.0, request.changes.len());
-            let call = Call::new(CallSpec::leader(CALL, router.supernodes()), request);
-            let sent = router.call(call.with_key(ChangeKey { key: key.key, born: key.born }));
-            let outcomes = decode::<wire::ChangeFilesRequest>(sent).await?.outcomes;
-            if outcomes.len() != count {
-                return Err(Error::protocol("a batch reply with the wrong number of results"));
-            }
-            let to_result = |mut outcome: wire::Outcome| {
-                let refusal = outcome.refusal.take();
-                router.to_item_result(CALL, Some(outcome), refusal)
-            };
-            Ok(outcomes.into_iter().map(to_result).collect())
-        })
+        upload::change_files(&self.0.0, key, request)
     }
 
     /// The limit on the number of metadata entries, as of the last [registration](Mounts::register).
@@ -162,7 +148,6 @@ impl<'a> Mounts<'a> {
     /// # Errors
     /// `NotAFile`, or `content` is malformed.
     pub fn reader(self, content: ResolveReply) -> Result<Reader, Error> {
-        let path = content.entry.as_ref().and_then(|entry| entry.path.parse::<RemotePath>().ok());
-        Reader::from_reply(&self.0.0, &path.ok_or_else(|| Error::protocol("a file without a path"))?, &content)
+        Reader::from_content(&self.0.0, &content)
     }
 }

@@ -3,8 +3,7 @@
 //! Read [`GatewayLink`] first.
 
 mod link;
-mod progress;
 mod public;
 
+pub use crate::upload::chunked::progress::UploadProgress;
 pub use link::{GatewayLink, GatewayReach, GatewayReport};
-pub use progress::UploadProgress;

@@ -50,8 +50,11 @@ impl Reader {
         Self { ranges: Arc::new(RangeReader::new(version)), ahead: ReadAhead::default() }
     }
 
-    pub(crate) fn from_reply(router: &Arc<Router>, path: &RemotePath, reply: &ResolveReply) -> Result<Self, Error> {
-        Version::from_reply(router, path, reply).map(Self::new)
+    /// Opens a version that a lookup has already resolved.
+    pub(crate) fn from_content(router: &Arc<Router>, content: &ResolveReply) -> Result<Self, Error> {
+        let path = content.entry.as_ref().and_then(|entry| entry.path.parse::<RemotePath>().ok());
+        let path = path.ok_or_else(|| Error::protocol("a file without a path"))?;
+        Version::from_reply(router, &path, content).map(Self::new)
     }
 
     /// Makes a new reader and its clones read chunks through `cache`. A reader keeps the first cache that it gets.

@@ -3,6 +3,7 @@
 //! Invariant (P4): `in_doubt` is set from the moment that a commit may be sent until its outcome is certain. Nothing is
 //! sent again while it is set.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,10 +24,10 @@ use super::by_upload::{AppendUpload, Publication};
 use super::destination::{Destination, refusal};
 use super::report::{AppendError, Appended};
 use crate::busy_backoff::BusyBackoff;
-use crate::client::Client;
 use crate::error::Error;
 use crate::progress::Progress;
-use crate::upload::{Condition, Source, UploadOptions};
+use crate::routing::Router;
+use crate::upload::{self, Condition, SendScope, Source, UploadOptions, change_files, new_key};
 
 /// A longer batch goes to the nodes directly, instead of through the supernodes.
 const PATCHED_BYTES_MAX: u64 = 2 << 20;
@@ -36,7 +37,7 @@ const PUBLISH_TRIES_MAX: u32 = 8;
 const MISSES_MAX: u32 = 5;
 
 pub(super) struct Appender<'a> {
-    client: &'a Client,
+    router: &'a Arc<Router>,
     progress: Progress,
     /// `None` if there was no file at the last lookup, or if it must be looked up again.
     file: Option<Destination>,
@@ -48,10 +49,10 @@ pub(super) struct Appender<'a> {
 }
 
 impl<'a> Appender<'a> {
-    pub(super) fn new(client: &'a Client, path: &RemotePath, progress: Progress) -> Self {
+    pub(super) fn new(router: &'a Arc<Router>, path: &RemotePath, progress: Progress) -> Self {
         let zero = ByteCount::new(0);
         let done = Appended { path: path.clone(), version: VersionId::default(), size: zero, appended: zero };
-        Self { client, progress, file: None, done, in_doubt: 0, interim: None }
+        Self { router, progress, file: None, done, in_doubt: 0, interim: None }
     }
 
     pub(super) fn into_report(self, result: Result<(), Error>) -> Result<Appended, AppendError> {
@@ -64,13 +65,13 @@ impl<'a> Appender<'a> {
     }
 
     pub(super) async fn look_up(&mut self) -> Result<(), Error> {
-        self.file = Destination::find(self.client, &self.done.path).await?;
+        self.file = Destination::find(self.router, &self.done.path).await?;
         Ok(())
     }
 
     /// Appends all of `rest`. An empty input only creates a missing file.
     pub(super) async fn store(&mut self, mut rest: Batch, shutdown: &Shutdown) -> Result<(), Error> {
-        let router = &self.client.0;
+        let router = self.router;
         // From here on, calls wait for an election instead of failing with an unknown outcome.
         router.record_bytes_moved();
         let mut backoff = BusyBackoff::new();
@@ -111,7 +112,7 @@ impl<'a> Appender<'a> {
     /// Makes one attempt to commit the first bytes of `rest`. An upload can lose every race against the patches of
     /// other clients, so a contended file is patched, or else gets shorter uploads.
     async fn store_head(&mut self, rest: &Batch, is_contended: bool, shutdown: &Shutdown) -> Result<(), Error> {
-        let buffers = &self.client.0.buffers;
+        let buffers = &self.router.buffers;
         if self.file.is_none() {
             self.look_up().await?;
         }
@@ -132,11 +133,11 @@ impl<'a> Appender<'a> {
     }
 
     async fn create(&mut self, batch: &Batch) -> Result<(), Error> {
-        let source = Source::bytes(batch.read_all(&self.client.0.buffers).await?);
+        let source = Source::bytes(batch.read_all(&self.router.buffers).await?);
         let options = UploadOptions { condition: Condition::Absent, ..UploadOptions::default() };
         self.in_doubt = batch.length();
-        match self.client.upload(source, &self.done.path, options).await {
-            Ok(receipt) => self.record_commit(receipt.version, receipt.size.get()),
+        match upload::run(self.router, source, &self.done.path, options, SendScope::WholeFile, None).boxed().await {
+            Ok(details) => self.record_commit(details.receipt.version, details.receipt.size.get()),
             Err(Error::UploadFailed { source, .. }) => return Err(self.record_refusal(*source)),
             Err(error) => return Err(error),
         }
@@ -149,14 +150,14 @@ impl<'a> Appender<'a> {
         let patch = Patch {
             target: Some(file.target(batch.growth(), time_nanos)),
             metadata: vec![Pair { key: MODIFIED_NANOS.to_owned(), value: time_nanos.to_string() }],
-            appended: batch.read_all(&self.client.0.buffers).await?,
+            appended: batch.read_all(&self.router.buffers).await?,
             ..Patch::default()
         };
         let request = request_of(patch, time_nanos);
-        self.client.0.throttle.acquire(batch.length()).await;
-        let key = self.client.upload_key().await?;
+        self.router.throttle.acquire(batch.length()).await;
+        let key = new_key(self.router).await?;
         self.in_doubt = batch.length();
-        let outcome = self.client.mounts().change(key, request).await?.pop();
+        let outcome = change_files(self.router, key, request).await?.pop();
         let outcome = outcome.ok_or_else(|| Error::protocol("a change without an outcome"))?;
         let outcome = outcome.map_err(|error| self.record_refusal(error))?;
         if let Some((file, place)) = self.file.as_mut().zip(outcome.moved_to) {
@@ -169,7 +170,7 @@ impl<'a> Appender<'a> {
     }
 
     async fn upload(&mut self, file: &Destination, batch: &Batch, shutdown: &Shutdown) -> Result<(), Error> {
-        let mut upload = AppendUpload::open(self.client, file, batch, self.now_nanos()).await?;
+        let mut upload = AppendUpload::open(self.router, file, batch, self.now_nanos()).await?;
         for _ in 0..PUBLISH_TRIES_MAX {
             shutdown.guard(upload.store_needed(&self.progress)).await.unwrap_or(Err(Error::Interrupted))?;
             self.in_doubt = batch.length();
@@ -194,7 +195,7 @@ impl<'a> Appender<'a> {
         let time_nanos = self.now_nanos();
         let target = Some(Target { if_digest, ..file.target(Growth::Appended, time_nanos) });
         let request = request_of(Patch { target, ..Patch::default() }, time_nanos);
-        let outcomes = self.client.mounts().change(self.client.upload_key().await?, request).await?;
+        let outcomes = change_files(self.router, new_key(self.router).await?, request).await?;
         outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
     }
 
@@ -217,7 +218,7 @@ impl<'a> Appender<'a> {
     }
 
     fn now_nanos(&self) -> i64 {
-        nanos(self.client.0.settings.seams.clock.wall().as_millis())
+        nanos(self.router.settings.seams.clock.wall().as_millis())
     }
 }
 

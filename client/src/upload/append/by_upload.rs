@@ -1,6 +1,7 @@
 //! Appends a batch with an upload that keeps the file's chunks. It is published only if the file is still unchanged.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use common::ids::{Digest, VersionId};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -11,17 +12,17 @@ use proto::objects::v1::Write;
 
 use super::batches::Batch;
 use super::destination::Destination;
-use crate::client::Client;
 use crate::download::{Extent, Reader};
 use crate::error::Error;
 use crate::progress::Progress;
+use crate::routing::Router;
 use crate::upload::draft::{Draft, DraftChunk, DraftOptions, DraftOutcome};
 use crate::upload::session;
 
 const IN_FLIGHT_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) struct AppendUpload<'a> {
-    client: &'a Client,
+    router: &'a Router,
     base: Reader,
     batch: &'a Batch,
     draft: Draft,
@@ -39,12 +40,12 @@ pub(super) enum Publication {
 
 impl<'a> AppendUpload<'a> {
     pub(super) async fn open(
-        client: &'a Client,
+        router: &'a Arc<Router>,
         file: &Destination,
         batch: &'a Batch,
         time_nanos: i64,
     ) -> Result<Self, Error> {
-        let (file, base) = file.open(client).await?;
+        let (file, base) = file.open(router).await?;
         let if_digest = base.entry().digest().map(|digest| digest.bytes().to_vec().into()).unwrap_or_default();
         let target = Some(Target { if_digest, ..file.target(batch.growth(), time_nanos) });
         let write =
@@ -53,10 +54,10 @@ impl<'a> AppendUpload<'a> {
         let start = base.entry().size().get();
         let size = start + batch.length();
         let options = DraftOptions { size: Some(size), base: Some(base.clone()), metadata, size_min: 0 };
-        let draft = client.open_draft(&file.entry.path, options).await?;
+        let draft = Draft::open(router, &file.entry.path, options).await?;
         let needed =
             (start / draft.chunk_bytes()..size.div_ceil(draft.chunk_bytes())).map(|index| index as u32).collect();
-        Ok(Self { client, base, batch, draft, chunks: BTreeMap::new(), needed })
+        Ok(Self { router, base, batch, draft, chunks: BTreeMap::new(), needed })
     }
 
     /// The size of the new version.
@@ -66,7 +67,7 @@ impl<'a> AppendUpload<'a> {
 
     pub(super) async fn store_needed(&mut self, progress: &Progress) -> Result<(), Error> {
         let fitting = (IN_FLIGHT_BYTES_MAX / self.draft.chunk_bytes()) as usize;
-        let at_once = fitting.min(self.client.0.settings.limits.upload_chunks_in_flight_max).max(1);
+        let at_once = fitting.min(self.router.settings.limits.upload_chunks_in_flight_max).max(1);
         let storing = stream::iter(std::mem::take(&mut self.needed)).map(|index| self.store(index, progress));
         let stored: Vec<DraftChunk> = storing.buffer_unordered(at_once).boxed().try_collect().await?;
         self.chunks.extend(stored.into_iter().map(|chunk| (chunk.index(), chunk)));
@@ -77,7 +78,7 @@ impl<'a> AppendUpload<'a> {
         let chunk = Extent::clamped(u64::from(index) * self.draft.chunk_bytes(), self.draft.chunk_bytes(), self.size());
         let added = chunk.within(self.base.entry().size().get(), self.size()).unwrap_or(Extent::whole(0));
         let mut parts = self.base.read_parts(chunk.start, chunk.length()).await?;
-        parts.extend(self.batch.read(added, &self.client.0.buffers).await?);
+        parts.extend(self.batch.read(added, &self.router.buffers).await?);
         let stored = self.draft.store(index, parts).await?;
         progress.record_transferred(added.length());
         Ok(stored)
@@ -96,7 +97,7 @@ impl<'a> AppendUpload<'a> {
             Err(Error::UploadFailed { source, .. }) => return Ok(Publication::Failed(*source)),
             Err(error) => error,
         };
-        let router = &self.client.0;
+        let router = self.router;
         let status = session::send_abort(router, self.draft.id(), router.settings.limits.outcome_wait_max).await?;
         match status.state() {
             UploadState::Published => Ok(Publication::Done { version: self.draft.id().version(), digest: None }),

@@ -1,5 +1,7 @@
 //! Finds the file that an append extends, and describes writes to it.
 
+use std::sync::Arc;
+
 use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
@@ -7,11 +9,11 @@ use proto::error::{ErrorCode, RpcError};
 use proto::metadata::{SYMLINK, TYPE};
 use proto::mounts::v1::{Growth, Inode, LookupReply, LookupRequest, Place, SeenMetadata, Target};
 
-use crate::client::Client;
 use crate::download::Reader;
 use crate::error::Error;
 use crate::model::{Entry, check_writable};
-use crate::routing::levels;
+use crate::routing::{Router, levels};
+use crate::upload::look_up_node;
 
 /// A regular file. Writes name it by its inode number, so they follow it through renames.
 #[derive(Clone)]
@@ -22,18 +24,18 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    pub(super) async fn find(client: &Client, path: &RemotePath) -> Result<Option<Self>, Error> {
+    pub(super) async fn find(router: &Router, path: &RemotePath) -> Result<Option<Self>, Error> {
         check_writable(path)?;
-        client.0.require_level(levels::SAFEGUARDS, "appends").await?;
+        router.require_level(levels::SAFEGUARDS, "appends").await?;
         let request = LookupRequest { path: path.to_string(), in_place: true, ..LookupRequest::default() };
-        match client.mounts().lookup(request).await {
+        match look_up_node(router, request).await {
             Err(error) if error.kind() == Kind::NotFound => Ok(None),
             reply => Self::from_reply(reply?),
         }
     }
 
     /// Returns the current state of this file, with a reader of the same version.
-    pub(super) async fn open(&self, client: &Client) -> Result<(Self, Reader), Error> {
+    pub(super) async fn open(&self, router: &Arc<Router>) -> Result<(Self, Reader), Error> {
         let request = LookupRequest {
             place: Some(self.place.clone()),
             number: self.inode.number,
@@ -41,11 +43,12 @@ impl Destination {
             in_place: true,
             ..LookupRequest::default()
         };
-        let mut reply = client.mounts().lookup(request).await?;
+        let mut reply = look_up_node(router, request).await?;
         let content = reply.content.take();
         let gone = || refusal(RpcError::new(Kind::NotFound, ErrorCode::Absent, format!("{} is gone", self.entry.path)));
         let current = Self::from_reply(reply)?.ok_or_else(gone)?;
-        Ok((current, client.mounts().reader(content.ok_or_else(|| Error::protocol("a file without content"))?)?))
+        let content = content.ok_or_else(|| Error::protocol("a file without content"))?;
+        Ok((current, Reader::from_content(router, &content)?))
     }
 
     fn from_reply(reply: LookupReply) -> Result<Option<Self>, Error> {

@@ -11,6 +11,7 @@ mod destination;
 mod report;
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::path::RemotePath;
@@ -22,10 +23,10 @@ use tokio::io::AsyncRead;
 pub use report::{AppendError, Appended};
 
 use super::source::input::{Input, Source};
-use crate::client::Client;
 use crate::error::Error;
 use crate::model::Entry;
 use crate::progress::Progress;
+use crate::routing::Router;
 use appender::Appender;
 use batches::{Batch, Batches};
 use destination::Destination;
@@ -33,7 +34,7 @@ use destination::Destination;
 /// How long an interrupted append may take to finish its commit, and to store the input that it has read.
 const INTERRUPT_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The options of [`Client::append`].
+/// The options of [`crate::Client::append`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct AppendOptions {
@@ -43,75 +44,65 @@ pub struct AppendOptions {
     pub shutdown: Shutdown,
 }
 
-impl Client {
-    /// Adds `source` to the end of the file at `path`. Creates a missing file and its directories.
-    ///
-    /// Up to 128 KiB from a file or from memory are appended atomically, however many clients append at once. Longer
-    /// input and streams are cut at line ends, so other clients' bytes may come between two lines, but never within a
-    /// line of up to 128 KiB. A stream's lines are stored about a second after they arrive.
-    ///
-    /// # Errors
-    /// Those of [`Client::check_append`] and [`Client::upload`], with the number of bytes that were appended.
-    pub fn append<'a>(
-        &'a self,
-        source: Source,
-        path: &'a RemotePath,
-        options: AppendOptions,
-    ) -> BoxFuture<'a, Result<Appended, AppendError>> {
-        Box::pin(async move {
-            let mut appender = Appender::new(self, path, options.progress.clone());
-            let give_up = async {
-                options.shutdown.triggered().await;
-                self.0.settings.seams.clock.sleep(INTERRUPT_WAIT_MAX).await;
-            };
-            let result = tokio::select! {
-                result = self.append_source(&mut appender, source, &options).boxed() => result,
-                () = give_up => Err(Error::Interrupted),
-            };
-            appender.into_report(result)
-        })
-    }
+/// Implements [`crate::Client::append`].
+pub(crate) fn append<'a>(
+    router: &'a Arc<Router>,
+    source: Source,
+    path: &'a RemotePath,
+    options: AppendOptions,
+) -> BoxFuture<'a, Result<Appended, AppendError>> {
+    Box::pin(async move {
+        let mut appender = Appender::new(router, path, options.progress.clone());
+        let give_up = async {
+            options.shutdown.triggered().await;
+            router.settings.seams.clock.sleep(INTERRUPT_WAIT_MAX).await;
+        };
+        let result = tokio::select! {
+            result = append_source(router, &mut appender, source, &options).boxed() => result,
+            () = give_up => Err(Error::Interrupted),
+        };
+        appender.into_report(result)
+    })
+}
 
-    /// Returns the file that [`Client::append`] would extend; `None` if it would create one. Does not check the right
-    /// to write.
-    ///
-    /// # Errors
-    /// The path is in a snapshot, or is not a regular file with its content. `E_FEATURE_LEVEL` from older supernodes.
-    pub fn check_append<'a>(&'a self, path: &'a RemotePath) -> BoxFuture<'a, Result<Option<Entry>, Error>> {
-        Box::pin(async move { Ok(Destination::find(self, path).await?.map(|found| found.entry)) })
-    }
+/// Implements [`crate::Client::check_append`].
+pub(crate) fn check_append<'a>(
+    router: &'a Router,
+    path: &'a RemotePath,
+) -> BoxFuture<'a, Result<Option<Entry>, Error>> {
+    Box::pin(async move { Ok(Destination::find(router, path).await?.map(|found| found.entry)) })
+}
 
-    async fn append_source(
-        &self,
-        appender: &mut Appender<'_>,
-        source: Source,
-        options: &AppendOptions,
-    ) -> Result<(), Error> {
-        let input = Input::open(source).await?;
-        options.shutdown.guard(appender.look_up()).await.unwrap_or(Err(Error::Interrupted))?;
-        match input {
-            Input::Repeatable(source) => {
-                options.progress.set_bytes(0, source.size());
-                appender.store(Batch::whole(source, true), &options.shutdown).await
-            }
-            Input::Stream(input) => self.append_stream(appender, input, &options.shutdown).await,
+async fn append_source(
+    router: &Router,
+    appender: &mut Appender<'_>,
+    source: Source,
+    options: &AppendOptions,
+) -> Result<(), Error> {
+    let input = Input::open(source).await?;
+    options.shutdown.guard(appender.look_up()).await.unwrap_or(Err(Error::Interrupted))?;
+    match input {
+        Input::Repeatable(source) => {
+            options.progress.set_bytes(0, source.size());
+            appender.store(Batch::whole(source, true), &options.shutdown).await
         }
+        Input::Stream(input) => append_stream(router, appender, input, &options.shutdown).await,
     }
+}
 
-    async fn append_stream(
-        &self,
-        appender: &mut Appender<'_>,
-        input: Pin<Box<dyn AsyncRead + Send>>,
-        shutdown: &Shutdown,
-    ) -> Result<(), Error> {
-        let mut batches = Batches::new(input, self.0.settings.seams.clock.clone());
-        while let Some(batch) = batches.next(shutdown).await? {
-            // These bytes exist nowhere else, so an interruption does not stop this step.
-            appender.store(batch, &Shutdown::new()).await?;
-        }
-        if let Err(error) = appender.end_interim().await {
-            tracing::info!(%error, "cannot mark the appended version as final; the next append may supersede it");
-        }
-        Ok(())
+async fn append_stream(
+    router: &Router,
+    appender: &mut Appender<'_>,
+    input: Pin<Box<dyn AsyncRead + Send>>,
+    shutdown: &Shutdown,
+) -> Result<(), Error> {
+    let mut batches = Batches::new(input, router.settings.seams.clock.clone());
+    while let Some(batch) = batches.next(shutdown).await? {
+        // These bytes exist nowhere else, so an interruption does not stop this step.
+        appender.store(batch, &Shutdown::new()).await?;
     }
+    if let Err(error) = appender.end_interim().await {
+        tracing::info!(%error, "cannot mark the appended version as final; the next append may supersede it");
+    }
+    Ok(())
 }

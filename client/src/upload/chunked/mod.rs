@@ -6,6 +6,7 @@
 //! Invariant: the final chunk is never saved as progress. The offset of a continued upload therefore equals its full
 //! size only if the upload is published.
 
+pub(crate) mod progress;
 mod saved;
 mod writer;
 
@@ -28,9 +29,9 @@ use super::plan_cache::PlanCache;
 use super::seal::{self, SealOutcome};
 use super::send::{ChunkSender, StoredChunks};
 use super::session::{OpenedUpload, UploadOutcome};
-use super::{UploadReceipt, plans, resend};
-use crate::client::Client;
+use super::{UploadReceipt, new_key, plans, resend};
 use crate::error::Error;
+use crate::routing::Router;
 use saved::Header;
 
 /// The supernodes' limit on the saved chunks of one upload.
@@ -40,58 +41,46 @@ const OUTCOME_WAIT: Duration = Duration::from_secs(5);
 
 /// An upload that receives its content in order. If it is neither finished nor aborted, it expires.
 pub struct ChunkedUpload {
-    client: Client,
     session: Arc<OpenedUpload>,
     header: Header,
     offset: u64,
     chunks: StoredChunks,
 }
 
-impl Client {
-    /// Opens an upload.
-    ///
-    /// # Errors
-    /// The supernodes refuse the upload, or the file needs too many chunks.
-    pub fn open_chunked_upload<'a>(
-        &'a self,
+impl ChunkedUpload {
+    pub(crate) fn open<'a>(
+        router: &'a Arc<Router>,
         path: &'a RemotePath,
         options: ChunkedOptions,
-    ) -> BoxFuture<'a, Result<ChunkedUpload, Error>> {
+    ) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move {
-            let header = Header { key: self.upload_key().await?, path: path.to_string(), options };
-            let (session, _) = header.open(&self.0).await?;
-            let upload =
-                ChunkedUpload { client: self.clone(), session, header, offset: 0, chunks: StoredChunks::default() };
+            let header = Header { key: new_key(router).await?, path: path.to_string(), options };
+            let (session, _) = header.open(router).await?;
+            let upload = Self { session, header, offset: 0, chunks: StoredChunks::default() };
             if let Err(error) = upload.begin().await {
-                self.abort_upload(upload.id()).await.ok();
+                failed_upload::abort(router, upload.id()).await.ok();
                 return Err(error);
             }
             Ok(upload)
         })
     }
 
-    /// Continues a resumable upload. The caller must be the user who opened it, with the same access key if one was
-    /// used.
-    ///
-    /// # Errors
-    /// `NotFound` for an unknown upload. `NotResumable` if it has expired, or was aborted or refused.
-    pub fn continue_chunked_upload(&self, id: UploadId) -> BoxFuture<'_, Result<ChunkedUpload, Error>> {
+    pub(crate) fn resume(router: &Arc<Router>, id: UploadId) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
-            let saved = self.load_upload_progress(id, u32::MAX).await?;
+            let saved = progress::load(router, id, u32::MAX).await?;
             let header = Header::decode(&saved.header)?;
-            let (session, outcome) = header.open(&self.0).await?;
+            let (session, outcome) = header.open(router).await?;
             if session.upload != id {
                 // The caller's credentials differ from those that opened the upload. Idempotency keys are scoped to an
                 // access key, so the call above opened a different upload, which must be aborted.
-                self.abort_upload(session.upload).await.ok();
+                failed_upload::abort(router, session.upload).await.ok();
                 return Err(refusal(
                     Kind::NotFound,
                     ErrorCode::UploadNotFound,
                     "the upload belongs to other credentials",
                 ));
             }
-            let mut upload =
-                ChunkedUpload { client: self.clone(), session, header, offset: 0, chunks: StoredChunks::default() };
+            let mut upload = Self { session, header, offset: 0, chunks: StoredChunks::default() };
             if is_published(&upload.session, outcome).await? {
                 upload.offset = upload.size_max();
             } else {
@@ -100,9 +89,7 @@ impl Client {
             Ok(upload)
         })
     }
-}
 
-impl ChunkedUpload {
     /// The id under which a resumable upload can be continued.
     pub fn id(&self) -> UploadId {
         self.session.upload
@@ -148,7 +135,7 @@ impl ChunkedUpload {
             }
             if self.header.options.resumable && end < self.size_max() {
                 let parts = vec![(index, saved::encode_chunk(&chunk))];
-                self.client.save_upload_progress(self.id(), self.offset, end, Bytes::new(), parts).await?;
+                progress::save(&self.session.router, self.id(), self.offset, end, Bytes::new(), parts).await?;
             }
             self.chunks.stored.insert(index, chunk);
             self.offset = end;
@@ -159,8 +146,8 @@ impl ChunkedUpload {
     /// Publishes the file.
     ///
     /// # Errors
-    /// The same as for [`Client::upload`]. An error does not abort a resumable upload: call
-    /// [`Client::continue_chunked_upload`] to learn its state.
+    /// The same as for [`crate::Client::upload`]. An error does not abort a resumable upload: call
+    /// [`crate::Client::continue_chunked_upload`] to learn its state.
     pub fn finish(mut self) -> BoxFuture<'static, Result<UploadReceipt, Error>> {
         Box::pin(async move {
             let ChunkedOptions { resumable, size, .. } = self.header.options;
@@ -199,14 +186,14 @@ impl ChunkedUpload {
         }
         plans::register(&self.session).await?;
         if self.header.options.resumable {
-            self.client.save_upload_progress(self.id(), 0, 0, self.header.encode(), Vec::new()).await?;
+            progress::save(&self.session.router, self.id(), 0, 0, self.header.encode(), Vec::new()).await?;
         }
         Ok(())
     }
 
     /// Loads the saved chunks starting at index `first`, except those that are in memory. Returns the saved offset.
     async fn load_chunks(&mut self, first: u32) -> Result<u64, Error> {
-        let progress = self.client.load_upload_progress(self.id(), first).await?;
+        let progress = progress::load(&self.session.router, self.id(), first).await?;
         for (index, part) in progress.parts {
             self.chunks.stored.entry(index).or_insert(saved::decode_chunk(&part)?);
         }

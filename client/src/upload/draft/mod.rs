@@ -25,14 +25,14 @@ use super::frames::Frames;
 use super::plan_cache::PlanCache;
 use super::send::{AckedChunk, ChunkSender};
 use super::session::{self, OpenOutcome, OpenedUpload, UploadHints, UploadOutcome};
-use super::{UploadKey, UploadOptions, UploadReceipt, failed_upload, plans, read_back};
-use crate::client::Client;
+use super::{UploadKey, UploadOptions, UploadReceipt, failed_upload, new_key, plans, read_back};
 use crate::download::{BaseVersion, Extent, Reader};
 use crate::error::Error;
+use crate::routing::Router;
 
 const PLANS_AHEAD_MAX: usize = 4;
 
-/// The options of [`Client::open_draft`].
+/// The options of [`crate::Client::open_draft`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct DraftOptions {
@@ -86,16 +86,12 @@ enum Phase {
     Failed(RpcError),
 }
 
-impl Client {
-    /// Opens an upload that creates or replaces the file at `path`.
-    ///
-    /// # Errors
-    /// The supernodes refuse the upload, or do not answer.
-    pub fn open_draft<'a>(
-        &'a self,
+impl Draft {
+    pub(crate) fn open<'a>(
+        router: &'a Arc<Router>,
         path: &'a RemotePath,
         options: DraftOptions,
-    ) -> BoxFuture<'a, Result<Draft, Error>> {
+    ) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move {
             let DraftOptions { size, base, metadata, size_min } = options;
             let base = match &base {
@@ -106,7 +102,7 @@ impl Client {
                 chunk_size::of_base(size.unwrap_or(size_min.max(base.size())), base.chunk_bytes, base.digests.len())
             });
             let chunk_bytes = of_base.or_else(|| match size {
-                Some(size) => self.0.chunk_bytes_min().map(|min| chunk_size::for_new_file(size, min)),
+                Some(size) => router.chunk_bytes_min().map(|min| chunk_size::for_new_file(size, min)),
                 None => chunk_size::for_growing_file(size_min),
             });
             let hints = UploadHints {
@@ -115,16 +111,14 @@ impl Client {
                 chunk_bytes_max: chunk_bytes.map(|bytes| bytes.max(ASKED_CHUNK_BYTES_MIN)),
                 cluster: base.as_ref().map(|base| base.cluster),
             };
-            let (key, options) = (self.upload_key().await?, UploadOptions { metadata, ..UploadOptions::default() });
-            match session::open(&self.0, key, path, hints, &options).await? {
-                OpenOutcome::InCluster(session, UploadOutcome::Open) => Ok(Draft::new(session, key, size, base)),
+            let (key, options) = (new_key(router).await?, UploadOptions { metadata, ..UploadOptions::default() });
+            match session::open(router, key, path, hints, &options).await? {
+                OpenOutcome::InCluster(session, UploadOutcome::Open) => Ok(Self::new(session, key, size, base)),
                 _ => Err(Error::protocol("an upload that has ended under a new key")),
             }
         })
     }
-}
 
-impl Draft {
     fn new(session: Arc<OpenedUpload>, key: UploadKey, size: Option<u64>, base: Option<Arc<BaseVersion>>) -> Self {
         let kept = base.as_ref().filter(|base| session.can_keep_chunks_of(base)).map_or(0, |base| base.digests.len());
         let count = size.map_or(u64::MAX, |size| size.div_ceil(session.chunk_bytes)).min(CHUNKS_PER_VERSION_MAX.into());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proto::mounts::v1::{Pair, SeenMetadata};
 use proto::objects::v1::{ByPath, Write};
 
-use crate::client::Client;
+use super::Client;
 use crate::error::Error;
 use crate::routing::levels;
 
