@@ -13,6 +13,7 @@ mod by_chunk;
 mod by_span;
 mod by_ticket;
 mod cached;
+mod deprecated;
 mod digests;
 mod direct;
 mod fetch;
@@ -44,9 +45,9 @@ use common::path::RemotePath;
 use common::units::ByteCount;
 use proto::names::v1::ResolveReply;
 
-#[allow(deprecated, reason = "kept for existing callers")]
-pub use crate::deprecated::leftover_parts;
 pub(crate) use base::BaseVersion;
+#[allow(deprecated, reason = "kept for existing callers")]
+pub use deprecated::leftover_parts;
 pub(crate) use fetch::{CopyReader, collect_frames};
 pub(crate) use location::locate;
 pub use location::{Location, Source};
@@ -54,7 +55,6 @@ pub use manifest::FIRST_WINDOW_BYTES;
 pub(crate) use manifest::{Chunk, parse_chunk as located_chunk};
 pub use options::{DamagedFile, DownloadOptions, DownloadReport, MissingRange};
 pub use output_kind::is_stdout;
-pub(crate) use part::stem as part_stem;
 pub(crate) use placement::placement;
 pub use placement::{PlacedChunk, PlacedCopy, PlacedFragment, PlacedStripe, Placement, PlacementDetails};
 pub(crate) use range::Extent;
