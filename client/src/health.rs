@@ -18,18 +18,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::human;
-use common::tls::Role;
 use proto::{no_key, no_space};
 use serde::Serialize;
 
 use crate::names::{
     ClusterState, DiskInfo, GroupState, Installation, Member, NodeInfo, NodeState, Repair, Replication,
 };
+use crate::status::REPORT_AGE_MAX;
 
+pub use crate::status::members;
 pub use tolerance::{FaultTolerance, MayFail};
 
-/// A cluster whose last report is older than this counts as unavailable.
-pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 /// The reason that a draining cluster gives for refusing new files.
 const DRAINING: &str = "it is draining";
 /// The state of a server that is no longer needed.
@@ -76,16 +75,6 @@ const ADD_VOTERS: &str = "start or add members, or lower `voters` in the configu
 const AWAIT_DRAIN: &str = "wait for the drain to finish with `dbfs node drain --wait`";
 const END_DRAIN: &str = "return it to service with `dbfs node undrain`, or retire it with `dbfs node decommission`";
 const AWAIT_REPAIR: &str = "start the nodes that are down, or wait for the repair (see `dbfs heal status`)";
-
-/// The servers of an installation, each with the role expected in its certificate.
-pub fn members(installation: &Installation) -> impl Iterator<Item = (&Member, Role)> {
-    let supernodes = installation.names.members.iter().map(|member| (member, Role::Supernode));
-    let nodes = installation.clusters.iter().flat_map(|cluster| {
-        let running = cluster.nodes.iter().filter(|node| node.state != NodeState::Gone);
-        running.map(|node| (&node.member, Role::Chunkserver(cluster.name.clone())))
-    });
-    supernodes.chain(nodes)
-}
 
 /// Returns the overall health and the problems. [`Report::assess`](crate::names::Report::assess) runs additional
 /// checks.

@@ -52,6 +52,7 @@ pub mod overlay;
 pub mod replication;
 mod routing;
 pub mod snapshots;
+mod status;
 pub mod tier;
 pub mod upload;
 pub mod versions;

@@ -40,7 +40,7 @@ impl Report {
             names.extend(stopped.map(|process| process.name.clone()));
             if !is_running {
                 names.extend(servers_of(self, machine).into_iter().map(|server| server.member.name));
-                names.insert(gateway_of(machine));
+                names.insert(machine.gateway_name());
             }
         }
         names
@@ -50,18 +50,6 @@ impl Report {
     pub fn describe_completed_drain(&self) -> &'static str {
         if self.machines.is_empty() { DRAINED } else { "drained: it may be retired" }
     }
-
-    /// Drops the silent gateways of removed machines, which each supernode remembers for some more minutes.
-    pub(crate) fn without_removed_gateways(mut self) -> Self {
-        let known = BTreeSet::from_iter(self.machines.iter().map(gateway_of));
-        let is_removed = |name: &String| !known.is_empty() && name.ends_with("-gateway") && !known.contains(name);
-        self.gateways.retain(|gateway| gateway.state == GatewayState::Live || !is_removed(&gateway.name));
-        self
-    }
-}
-
-fn gateway_of(machine: &Machine) -> String {
-    format!("{}-gateway", machine.name)
 }
 
 fn servers_of(report: &Report, machine: &Machine) -> Vec<NodeInfo> {
@@ -77,7 +65,7 @@ fn condition_of(report: &Report, machine: &Machine) -> Condition {
         return Condition::Running;
     }
     let servers = servers_of(report, machine);
-    let gateway = report.gateways.iter().find(|it| it.name == gateway_of(machine)).map(|it| it.state);
+    let gateway = report.gateways.iter().find(|it| it.name == machine.gateway_name()).map(|it| it.state);
     let runs = |NodeInfo { member, .. }: &NodeInfo| {
         !matches!(member.replication, Replication::Silent | Replication::SetAside)
             || report.broken_links.iter().any(|link| link.from == member.name || link.to == member.name)

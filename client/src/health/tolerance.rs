@@ -9,9 +9,9 @@ use std::fmt;
 use common::human::count;
 use serde::Serialize;
 
-use super::REPORT_AGE_MAX;
 use super::machines::{answers, describe_shared_file_system};
 use crate::names::{ClusterState, Member, NodeInfo, NodeState, ProcessKind, Report, Safety};
+use crate::status::REPORT_AGE_MAX;
 
 /// With fewer machines, one of them holds a majority of each group's votes.
 const MACHINES_MIN: usize = 3;

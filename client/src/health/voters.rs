@@ -6,8 +6,9 @@
 use common::human;
 use common::spread::{Concentration, Location, find_critical};
 
-use super::{Health, Problem, REPORT_AGE_MAX};
+use super::{Health, Problem};
 use crate::names::{ClusterState, Member, NodeState, Replication, Report, Safety, VotePolicy};
+use crate::status::REPORT_AGE_MAX;
 
 const UPGRADE: &str = "upgrade the servers, which then spread their voters automatically";
 

@@ -196,6 +196,13 @@ pub struct Machine {
     pub processes: Vec<ProcessInfo>,
 }
 
+impl Machine {
+    /// The name of the gateway that the machine runs.
+    pub(crate) fn gateway_name(&self) -> String {
+        format!("{}-gateway", self.name)
+    }
+}
+
 impl From<&MachineKey> for wire::MachineKey {
     fn from(key: &MachineKey) -> Self {
         Self { id: key.id.clone(), secret: key.secret.clone() }

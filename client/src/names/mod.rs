@@ -4,7 +4,6 @@
 //! Invariant (P4): every change carries its own idempotency key, so that a retry after a lost answer is not applied
 //! twice and does not affect later changes.
 
-mod broken_links;
 mod browse;
 mod bucket;
 mod damage;
@@ -15,8 +14,6 @@ mod node_order;
 mod pages;
 mod query;
 mod replication;
-mod report;
-pub(crate) mod shard_spread;
 mod sso;
 mod sso_answer;
 mod survey;
@@ -30,7 +27,7 @@ pub use crate::model::{
     ClusterState, DiskInfo, DiskMoves, Durability, Entry, EntryKind, Evenness, GroupState, Installation, Load, Member,
     NodeInfo, NodeState, Repair, RepairStep, Replication, VotePolicy,
 };
-pub use broken_links::{BrokenLink, LinkPort, ProcessKind};
+pub use crate::status::{BrokenLink, LinkPort, PatchStatus, ProcessKind, Report, Safety, SnapshotStatus};
 pub use browse::{BrowseOptions, DetailedEntry, EntryDetails, ListOrder, SearchOptions};
 pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};
@@ -40,8 +37,8 @@ pub use identities::{SsoIdentities, SsoIdentity};
 pub use node_order::NodeOrder;
 pub use pages::Pages;
 pub use query::{ListOptions, SearchQuery};
-pub use report::{PatchStatus, Report, Safety, SnapshotStatus};
 pub use sso::{Account, SsoAttempt};
 pub use sso_answer::SsoAnswer;
+pub(crate) use survey::Survey;
 pub use trash::{TrashEntry, TrashItem};
 pub use user::{Login, NewUser, Role, User};

@@ -16,16 +16,16 @@ use crate::routing::CallSpec;
 /// How long the other supernodes may take, including a redirect to their leader.
 const ANSWER_MAX: Duration = Duration::from_secs(4);
 
-pub(super) struct Survey {
+pub(crate) struct Survey {
     /// The leader's status. Without a leader, the first answer, with the broken links of all answers.
-    pub(super) reply: wire::StatusReply,
+    pub(crate) reply: wire::StatusReply,
     /// Empty if there is a leader.
-    pub(super) answering_supernodes: Vec<NodeId>,
+    pub(crate) answering_supernodes: Vec<NodeId>,
 }
 
 impl Client {
     /// Asks one supernode. If it sees no leader, asks all others at once.
-    pub(super) fn survey_supernodes(&self) -> BoxFuture<'_, Result<Survey, Error>> {
+    pub(crate) fn survey_supernodes(&self) -> BoxFuture<'_, Result<Survey, Error>> {
         Box::pin(async move {
             let spec = CallSpec::member("status", self.0.supernodes());
             let mut reply = self.0.ask(spec, wire::StatusRequest {}).await?;

@@ -5,7 +5,7 @@ use super::*;
 use crate::erasure::ErasureStatus;
 use crate::health::fixture::installation;
 use crate::health::machines::tests::{report, stop};
-use crate::names::shard_spread::ShardVoters;
+use crate::status::shard_spread::ShardVoters;
 
 #[track_caller]
 fn assert_line(report: &Report, may_fail: MayFail, words: &str) {

@@ -12,9 +12,9 @@ use proto::names::v1 as wire;
 use proto::server::v1::InspectRequest;
 use serde::Serialize;
 
-use super::Installation;
+use super::servers::{REPORT_AGE_MAX, members};
 use crate::client::Client;
-use crate::health::{REPORT_AGE_MAX, members};
+use crate::model::Installation;
 
 /// How long a status waits for a member that may be down.
 const ANSWER_MAX: Duration = Duration::from_millis(1500);

@@ -6,19 +6,18 @@ use common::ids::NodeId;
 use proto::names::v1 as wire;
 
 use super::broken_links::{self, BrokenLink};
-use super::gateways::GatewayStatus;
+use super::servers::REPORT_AGE_MAX;
 use super::shard_spread::{ShardVoters, count_misplaced_shards, list_shard_voters};
-use super::survey::Survey;
 use crate::access::AccessStatus;
 use crate::backup::{BackupStatus, Divergence};
 use crate::client::Client;
 use crate::erasure::ErasureStatus;
 use crate::error::Error;
-use crate::health::REPORT_AGE_MAX;
 use crate::kv::{StoreState, StoreSummary};
 use crate::losses::LossStatus;
 use crate::machines::Machine;
 use crate::model::Installation;
+use crate::names::{GatewayState, GatewayStatus, Survey};
 use crate::overlay::OverlayStatus;
 use crate::replication::ReplicationStatus;
 use crate::tier::TierStatus;
@@ -159,6 +158,14 @@ impl Report {
     /// The details of the cluster `name`.
     pub fn safety_of(&self, name: &str) -> Safety {
         self.safety.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Drops the silent gateways of removed machines, which each supernode remembers for some more minutes.
+    pub(crate) fn without_removed_gateways(mut self) -> Self {
+        let known = BTreeSet::from_iter(self.machines.iter().map(Machine::gateway_name));
+        let is_removed = |name: &String| !known.is_empty() && name.ends_with("-gateway") && !known.contains(name);
+        self.gateways.retain(|gateway| gateway.state == GatewayState::Live || !is_removed(&gateway.name));
+        self
     }
 }
 

@@ -1,0 +1,14 @@
+//! The full status of the installation, which combines the status of every feature. [`crate::health`] derives the
+//! problems from it.
+//!
+//! This module is private. [`crate::names`] exports its types.
+
+mod broken_links;
+mod report;
+mod servers;
+pub(crate) mod shard_spread;
+
+pub use broken_links::{BrokenLink, LinkPort, ProcessKind};
+pub use report::{PatchStatus, Report, Safety, SnapshotStatus};
+pub(crate) use servers::REPORT_AGE_MAX;
+pub use servers::members;
