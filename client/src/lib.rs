@@ -6,42 +6,57 @@
 //! **Never knows**: how the servers decide or store anything. Chunk data travels only between the client and the
 //! data ports of nodes. Inline files and key-value operations use the control plane.
 //!
+//! The crate has five layers, and each imports only those below it. `cargo xtask tidy` enforces that.
+//!
+//! | layer | modules | contains |
+//! |---|---|---|
+//! | features | `names`, `buckets`, `kv`, `status`, ... | the other methods of [`Client`], beside their types |
+//! | client | `client` | [`Client`], and its methods that start transfers |
+//! | transfers | `upload`, `download`, `ticket`, ... | the movement and verification of content |
+//! | routing | `routing`, `throttle`, `waits`, ... | the `Router`: connections, the login, retries and shared limits |
+//! | base | `model`, `error`, `settings`, ... | plain types, buffers and local files |
+//!
+//! Code below `client` takes the `Router`. A re-export is not an import, so a public path need not match the layer.
+//!
 //! Read [`Client`] first, then [`upload`].
 
 #![warn(missing_docs)]
 
 mod buffer;
-mod busy_backoff;
-mod client;
-mod deprecated;
-mod describe;
-mod descriptors;
+pub mod durable;
 mod error;
 mod json;
 mod model;
-mod pace;
 mod progress;
+pub mod replication;
 mod settings;
-mod shared_cache;
 mod task;
+
+mod descriptors;
+mod routing;
+mod shared_cache;
 mod throttle;
-mod ticket;
 mod waits;
 
-pub mod durable;
+mod busy_backoff;
+mod describe;
+pub mod disk_cache;
+pub mod download;
+mod pace;
+mod ticket;
+pub mod upload;
 
-pub mod health;
-pub mod profile;
+mod client;
 
 pub mod access;
 pub mod backup;
 pub mod buckets;
 pub mod changes;
 pub mod copy;
-pub mod disk_cache;
-pub mod download;
+mod deprecated;
 pub mod erasure;
 pub mod gateway;
+pub mod health;
 pub mod kv;
 pub mod losses;
 pub mod machines;
@@ -49,12 +64,10 @@ pub mod mounts;
 pub mod names;
 pub mod objects;
 pub mod overlay;
-pub mod replication;
-mod routing;
+pub mod profile;
 pub mod snapshots;
 mod status;
 pub mod tier;
-pub mod upload;
 pub mod versions;
 pub mod webhooks;
 

@@ -1,54 +1,77 @@
-//! Checks the layers of the supernode: imports run downward, its top-level modules form no cycle, and features test no
-//! feature level.
+//! Checks the layers of the crates in [`CRATES`]: imports run downward, and top-level modules form no cycle. Also
+//! checks that the features of the supernode test no feature level.
 
 use std::collections::BTreeMap;
 
 use crate::cycles::{Graph, graph, shortest_cycle};
 use crate::tree::{SourceFile, Tree};
 
-const SOURCES: &str = "supernode/src/";
+const CRATES: [Layers; 2] = [SUPERNODE, CLIENT];
+
+const SUPERNODE: Layers = Layers {
+    sources: "supernode/src/",
+    below_features: &[&["core", "config", "metrics"], &["model"], &["context"]],
+    above_features: &[&["api", "machine", "background", "metric_sources", "run", "lib"]],
+};
+
+const CLIENT: Layers = Layers {
+    sources: "client/src/",
+    below_features: &[
+        &["model", "error", "settings", "buffer", "durable", "json", "progress", "replication", "task"],
+        &["routing", "descriptors", "shared_cache", "throttle", "waits"],
+        &["upload", "download", "busy_backoff", "describe", "disk_cache", "pace", "ticket"],
+        &["client"],
+    ],
+    above_features: &[],
+};
+
 /// The code that reads or requires the feature level of the supernodes.
 const LEVEL_TESTS: [&str; 3] = ["level_of_tables(", "group.level()", "confirm_level("];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Layer {
-    Core,
-    Model,
-    Context,
-    Feature,
-    Dispatch,
+/// The top-level modules of one crate by layer, lowest first, as the table in its `lib.rs` describes them. A module
+/// that is not listed is a feature.
+struct Layers {
+    /// The crate's source folder, with a trailing slash.
+    sources: &'static str,
+    below_features: &'static [&'static [&'static str]],
+    above_features: &'static [&'static [&'static str]],
 }
 
-impl Layer {
-    fn of(module: &str) -> Self {
-        match module {
-            "core" | "config" | "metrics" => Self::Core,
-            "model" => Self::Model,
-            "context" => Self::Context,
-            "api" | "machine" | "background" | "metric_sources" | "run" | "lib" => Self::Dispatch,
-            _ => Self::Feature,
-        }
+/// A layer, ordered from the lowest to the highest. The numbers are indices into the lists of [`Layers`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Layer {
+    BelowFeatures(usize),
+    Feature,
+    AboveFeatures(usize),
+}
+
+impl Layers {
+    /// The top-level module of a file; `None` for a file of another crate.
+    fn module_of<'a>(&self, path: &'a str) -> Option<&'a str> {
+        path.strip_prefix(self.sources)?.split(['/', '.']).next()
+    }
+
+    fn layer_of(&self, module: &str) -> Layer {
+        let find = |layers: &[&[&str]]| layers.iter().position(|modules| modules.contains(&module));
+        let below = find(self.below_features).map(Layer::BelowFeatures);
+        below.or(find(self.above_features).map(Layer::AboveFeatures)).unwrap_or(Layer::Feature)
     }
 }
 
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
-    [check_imports(&tree.files), check_levels(&tree.files)].concat()
+    let graph = graph(&tree.files);
+    CRATES.iter().flat_map(|layers| check_imports(layers, &graph)).chain(check_levels(&tree.files)).collect()
 }
 
-/// The top-level module of a file of the supernode.
-fn module_of(path: &str) -> Option<&str> {
-    path.strip_prefix(SOURCES)?.split(['/', '.']).next()
-}
-
-fn check_imports(files: &[SourceFile]) -> Vec<String> {
+fn check_imports(layers: &Layers, graph: &Graph<'_>) -> Vec<String> {
     let mut findings = Vec::new();
     let mut modules = Graph::new();
     let mut first_imports = BTreeMap::new();
-    for (file, imports) in graph(files) {
-        for (imported, line) in imports {
-            let Some((from, to)) = module_of(file).zip(module_of(imported)) else { continue };
+    for (file, imports) in graph {
+        for (imported, &line) in imports {
+            let Some((from, to)) = layers.module_of(file).zip(layers.module_of(imported)) else { continue };
             let import = format!("{file}:{line} imports {imported}");
-            if Layer::of(from) < Layer::of(to) {
+            if layers.layer_of(from) < layers.layer_of(to) {
                 findings.push(format!("layers: {import} from a higher layer"));
             } else if from != to {
                 modules.entry(from).or_default().insert(to, line);
@@ -69,9 +92,8 @@ fn check_imports(files: &[SourceFile]) -> Vec<String> {
 
 fn check_levels(files: &[SourceFile]) -> Vec<String> {
     let mut findings = Vec::new();
-    for file in
-        files.iter().filter(|file| !file.is_test() && module_of(&file.path).map(Layer::of) == Some(Layer::Feature))
-    {
+    let is_feature = |module| SUPERNODE.layer_of(module) == Layer::Feature;
+    for file in files.iter().filter(|file| !file.is_test() && SUPERNODE.module_of(&file.path).is_some_and(is_feature)) {
         for (number, line) in file.product_lines() {
             if LEVEL_TESTS.iter().any(|test| line.contains(test)) {
                 findings.push(format!("layers: {}:{number} tests a feature level; see model/levels.rs", file.path));
@@ -85,16 +107,21 @@ fn check_levels(files: &[SourceFile]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn sources(files: &[(&str, &str)]) -> Vec<SourceFile> {
+    fn sources(layers: &Layers, files: &[(&str, &str)]) -> Vec<SourceFile> {
         let folders = ["files/mod.rs", "trash/mod.rs", "model/mod.rs"].map(|path| (path, ""));
         let all = folders.iter().chain(files);
-        all.map(|(path, text)| SourceFile { path: format!("{SOURCES}{path}"), text: (*text).to_owned() }).collect()
+        all.map(|(path, text)| SourceFile { path: format!("{}{path}", layers.sources), text: (*text).to_owned() })
+            .collect()
+    }
+
+    fn findings_for(layers: &Layers, files: &[(&str, &str)]) -> Vec<String> {
+        check_imports(layers, &graph(&sources(layers, files)))
     }
 
     #[test]
     fn level_test_is_reported_only_in_a_feature() {
         let code = "if level_of_tables(tables)? < levels::MOUNTS {}";
-        let files = sources(&[("files/a.rs", code), ("files/tests.rs", code), ("model/b.rs", code)]);
+        let files = sources(&SUPERNODE, &[("files/a.rs", code), ("files/tests.rs", code), ("model/b.rs", code)]);
         assert_eq!(
             check_levels(&files),
             ["layers: supernode/src/files/a.rs:1 tests a feature level; see model/levels.rs"]
@@ -103,21 +130,42 @@ mod tests {
 
     #[test]
     fn import_from_a_higher_layer_is_reported() {
-        let downward = sources(&[("files/a.rs", "use crate::model::b::B;"), ("model/b.rs", "")]);
-        assert!(check_imports(&downward).is_empty());
-        let upward = sources(&[("files/a.rs", ""), ("model/b.rs", "use crate::files::a::A;")]);
+        let downward = [("files/a.rs", "use crate::model::b::B;"), ("model/b.rs", "")];
+        assert!(findings_for(&SUPERNODE, &downward).is_empty());
+        let upward = [("files/a.rs", ""), ("model/b.rs", "use crate::files::a::A;")];
         assert_eq!(
-            check_imports(&upward),
+            findings_for(&SUPERNODE, &upward),
             ["layers: supernode/src/model/b.rs:1 imports supernode/src/files/a.rs from a higher layer"]
         );
     }
 
     #[test]
+    fn feature_that_imports_the_dispatch_layer_is_reported() {
+        assert!(findings_for(&SUPERNODE, &[("api.rs", "use crate::files::A;")]).is_empty());
+        assert_eq!(findings_for(&SUPERNODE, &[("api.rs", ""), ("files/a.rs", "use crate::api::A;")]).len(), 1);
+    }
+
+    #[test]
+    fn transfer_that_imports_the_client_through_a_re_export_is_reported() {
+        let files = [("lib.rs", "pub use client::Client;"), ("client.rs", ""), ("upload.rs", "use crate::Client;")];
+        assert_eq!(
+            findings_for(&CLIENT, &files),
+            ["layers: client/src/upload.rs:1 imports client/src/client.rs from a higher layer"]
+        );
+    }
+
+    #[test]
+    fn layers_apply_only_to_their_crate() {
+        let files = sources(&SUPERNODE, &[("client.rs", ""), ("upload.rs", "use crate::client::Client;")]);
+        assert!(CRATES.iter().all(|layers| check_imports(layers, &graph(&files)).is_empty()));
+    }
+
+    #[test]
     fn folders_form_a_cycle_although_their_files_do_not() {
         let mut files = vec![("files/a.rs", "use crate::trash::b::B;"), ("trash/b.rs", ""), ("files/d.rs", "")];
-        assert!(check_imports(&sources(&files)).is_empty());
+        assert!(findings_for(&SUPERNODE, &files).is_empty());
         files.push(("trash/c.rs", "use crate::files::d::D;"));
-        let findings = check_imports(&sources(&files));
+        let findings = findings_for(&SUPERNODE, &files);
         assert!(matches!(&findings[..], [only] if only.starts_with("layers: cycle files -> trash -> files: ")));
     }
 }
