@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use proto::error::ErrorCode;
 use proto::mounts::v1 as wire;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::data::staging::Staging;
@@ -36,11 +37,12 @@ const LATE_EFFECT_PERIOD: Duration = Duration::from_secs(60);
 
 const MISSING_OUTCOMES: Error = Error::new(Errno::IO, "the supernode did not return one outcome per change");
 
-/// The caches of the kernel. Both methods may block until other calls have been answered.
+/// The caches of the kernel. Each method begins its work at once, so its future need not be polled. The work may not
+/// end until other calls have been answered.
 pub trait KernelCache: Send + Sync {
     /// Drops the pages and the attributes of a file.
-    fn forget_content(&self, node: NodeId);
-    fn forget_name(&self, entry: &EntryName);
+    fn forget_content(&self, node: NodeId) -> BoxFuture<'static, ()>;
+    fn forget_names(&self, entries: Vec<EntryName>) -> BoxFuture<'static, ()>;
 }
 
 /// A mounted directory. Its methods correspond to the requests of FUSE, and must run inside a tokio runtime.
@@ -293,22 +295,30 @@ impl Filesystem {
         ChangeInFlight { filesystem: self.clone(), id }
     }
 
-    /// Makes the kernel drop a name soon.
-    pub(crate) fn forget_name_in_kernel(&self, entry: EntryName) {
-        drop(self.notify_kernel(move |kernel| kernel.forget_name(&entry)));
+    /// Makes the mount notify `kernel` of outdated names and content. Only the first call has an effect.
+    pub fn set_kernel(&self, kernel: Arc<dyn KernelCache>) {
+        self.kernel.set(kernel).ok();
     }
 
-    /// Calls the kernel on a thread that may block. The returned future need not be polled.
-    pub(crate) fn notify_kernel(
-        &self,
-        notify: impl FnOnce(&dyn KernelCache) + Send + 'static,
-    ) -> BoxFuture<'static, ()> {
-        let task = self.kernel.get().cloned().map(|kernel| tokio::task::spawn_blocking(move || notify(&*kernel)));
-        Box::pin(async {
-            if let Some(task) = task {
-                task.await.ok();
-            }
-        })
+    pub(crate) fn kernel(&self) -> &dyn KernelCache {
+        self.kernel.get().map_or(&NoKernel, |kernel| &**kernel)
+    }
+
+    /// Makes the kernel drop a name soon.
+    pub(crate) fn forget_name_in_kernel(&self, entry: EntryName) {
+        drop(self.kernel().forget_names(vec![entry]));
+    }
+}
+
+struct NoKernel;
+
+impl KernelCache for NoKernel {
+    fn forget_content(&self, _: NodeId) -> BoxFuture<'static, ()> {
+        Box::pin(async {})
+    }
+
+    fn forget_names(&self, _: Vec<EntryName>) -> BoxFuture<'static, ()> {
+        Box::pin(async {})
     }
 }
 
@@ -374,7 +384,11 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 ) -> Result<T> {
     // Boxed, so that callers with the same output share Tokio's task code.
     let work: Box<dyn FnOnce() -> std::io::Result<T> + Send> = Box::new(work);
-    let outcome = tokio::task::spawn_blocking(work).await.map_err(|_| Error::STOPPED)?;
+    let outcome = match Handle::current().runtime_flavor() {
+        // A simulation is deterministic only while the whole mount runs on its thread.
+        RuntimeFlavor::CurrentThread => work(),
+        _ => tokio::task::spawn_blocking(work).await.map_err(|_| Error::STOPPED)?,
+    };
     outcome.map_err(|error| {
         let errno = match error.kind() {
             std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => Errno::NOSPC,

@@ -31,6 +31,7 @@ mod fuzz;
 
 pub use attributes::{AttributeChange, Attributes, Kind, NewEntry, Owner, Time};
 pub use calls::write::Allocation;
+pub use calls::write_request::{WriteRequest, WriteRoute};
 pub use calls::xattrs::XattrMode;
 pub use error::{Errno, Error};
 pub use filesystem::{Filesystem, KernelCache};

@@ -47,9 +47,17 @@ impl Filesystem {
     /// The path is not a directory that the caller may use, another mount holds a lease, no supernode answers, or the
     /// supernodes are older than release 0.3.0.
     pub fn attach(client: Client, options: Options) -> BoxFuture<'static, Result<Self, client::Error>> {
+        Self::attach_with_random(client, options, Random::system())
+    }
+
+    /// Like [`Filesystem::attach`]. `random` chooses the mount's id, its inode numbers and its pauses.
+    pub fn attach_with_random(
+        client: Client,
+        options: Options,
+        random: Random,
+    ) -> BoxFuture<'static, Result<Self, client::Error>> {
         Box::pin(async move {
             let clock = Clock::real();
-            let random = Random::system();
             let id = (random.number() >> 1).max(1);
             let unsaved = list_unsaved(options.recovery_directory.clone()).await;
             let cache = DiskCache::open(options.cache_directory.clone(), options.cache_bytes_max, clock.clone()).await;
@@ -157,7 +165,7 @@ impl Filesystem {
                 if state.tree.len() > NODES_MAX { state.tree.prune(NODES_MAX / 10 * 9) } else { Vec::new() }
             };
             if !names.is_empty() {
-                self.notify_kernel(move |kernel| names.iter().for_each(|entry| kernel.forget_name(entry))).await;
+                self.kernel().forget_names(names).await;
             }
         }
     }

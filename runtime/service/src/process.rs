@@ -28,7 +28,7 @@ use common::tls::{self, Identity, Reloadable};
 use consensus::{Group, GroupStatus, HostedGroups, Machine, MemberRecord, Settings};
 use parking_lot::Mutex;
 use server::control::{Limits, Membership, Relay, Routes, serve};
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -176,7 +176,12 @@ impl<M: Machine> Process<M> {
         register_connections(&self.seams.metrics, "control", &limits.counts)?;
         let routes = routes.with_relay(self.relay()?);
         let (routes, clock) = (self.group.routes_with(routes, self.hosted.clone()), self.seams.clock.clone());
-        let clients = self.threads.start("dbfs-clients", Handle::current().metrics().num_workers());
+        let current = Handle::current();
+        let clients = match current.runtime_flavor() {
+            // A simulation is deterministic only while the whole process runs on its thread.
+            RuntimeFlavor::CurrentThread => Ok(current),
+            _ => self.threads.start("dbfs-clients", current.metrics().num_workers()),
+        };
         let clients = clients.map_err(Error::part("starting threads"))?;
         let serving = serve(listener, tls, routes, clients, self.ending.clone(), clock, limits);
         let part = "the control server";

@@ -20,4 +20,5 @@ mod remove;
 mod rename;
 mod set_attributes;
 pub(crate) mod write;
+pub(crate) mod write_request;
 pub(crate) mod xattrs;

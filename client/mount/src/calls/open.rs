@@ -100,7 +100,7 @@ impl Filesystem {
         let stale =
             self.state.lock().tree.file(id).map(|it| it.is_stale_in_kernel.then_some(it.content().base.version))?;
         if let Some(version) = stale {
-            self.notify_kernel(move |kernel| kernel.forget_content(id)).await;
+            self.kernel().forget_content(id).await;
             let mut state = self.state.lock();
             let file = state.tree.file(id)?;
             file.is_stale_in_kernel &= file.content().base.version != version;

@@ -15,6 +15,8 @@ use std::io;
 use std::sync::Arc;
 
 use fuser::{INodeNo, MountOption, Notifier, SessionACL};
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use crate::filesystem::{Filesystem, KernelCache};
@@ -49,7 +51,7 @@ impl Session {
             if options.read_only { MountOption::RO } else { MountOption::RW },
         ];
         let mut session = fuser::Session::new(Dispatcher::new(filesystem.clone()), &options.directory, &config)?;
-        filesystem.kernel.set(Arc::new(session.notifier())).ok();
+        filesystem.set_kernel(Arc::new(session.notifier()));
         let unmounter = session.unmount_callable();
         let (sender, ended) = oneshot::channel();
         std::thread::Builder::new().name("fuse".to_owned()).spawn(move || sender.send(session.run()))?;
@@ -78,11 +80,22 @@ impl Session {
 
 /// Errors are ignored: they mean that the kernel has nothing cached.
 impl KernelCache for Notifier {
-    fn forget_content(&self, node: NodeId) {
-        self.inval_inode(INodeNo(node.0), 0, 0).ok();
+    fn forget_content(&self, node: NodeId) -> BoxFuture<'static, ()> {
+        let notifier = self.clone();
+        notify(Box::new(move || drop(notifier.inval_inode(INodeNo(node.0), 0, 0))))
     }
 
-    fn forget_name(&self, entry: &EntryName) {
-        self.inval_entry(INodeNo(entry.parent.0), entry.name.as_ref()).ok();
+    fn forget_names(&self, entries: Vec<EntryName>) -> BoxFuture<'static, ()> {
+        let notifier = self.clone();
+        notify(Box::new(move || {
+            for entry in entries {
+                notifier.inval_entry(INodeNo(entry.parent.0), entry.name.as_ref()).ok();
+            }
+        }))
     }
+}
+
+/// A notification blocks while a call holds the locks that it needs.
+fn notify(send: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+    tokio::task::spawn_blocking(send).map(drop).boxed()
 }

@@ -13,16 +13,16 @@ use fuser::{
     ReplyAttr, ReplyCreate, ReplyData, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen, ReplyStatfs,
     ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
-use rustix::fs::{FallocateFlags, XattrFlags};
+use rustix::fs::{FallocateFlags, OFlags, XattrFlags};
 
 use super::call::Call;
 use super::caller::has_descriptor;
 use super::convert::{self, errno};
 use super::dispatch::{Dispatcher, Patience};
 use super::replies;
-use super::write::WriteRequest;
 use crate::attributes::{AttributeChange, Kind, NewEntry};
 use crate::calls::write::Allocation;
+use crate::calls::write_request::WriteRequest;
 use crate::calls::xattrs::XattrMode;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
@@ -282,17 +282,13 @@ impl fuser::Filesystem for Dispatcher {
         let call = self.begin(request, "create", parent).with_name(name);
         let name = convert::name(name);
         let new = NewEntry::new(Kind::File, mode, convert::owner(owner));
-        let must_be_new = flags.cast_unsigned() & rustix::fs::OFlags::EXCL.bits() != 0;
+        let must_be_new = flags.cast_unsigned() & OFlags::EXCL.bits() != 0;
         let mode = convert::open_mode(flags);
         let open_flags = self.open_flags(mode);
         let work = |it: Filesystem| async move {
-            let parent = NodeId(parent.0);
-            let name = name?;
-            match it.create_and_open(parent, &name, new, mode).await {
-                // Another client has just created the file. The kernel looks it up, and opens it.
-                Err(error) if error.errno == Errno::EXIST && !must_be_new => {
-                    Err(it.refuse_as_stale(&mut it.state.lock(), EntryName::new(parent, name), error))
-                }
+            let entry = EntryName::new(NodeId(parent.0), name?);
+            match it.create_and_open(entry.parent, &entry.name, new, mode).await {
+                Err(error) if !must_be_new => Err(it.repeat_if_created_meanwhile(entry, error)),
                 created => created,
             }
         };
@@ -343,8 +339,16 @@ impl fuser::Filesystem for Dispatcher {
         reply: ReplyWrite,
     ) {
         let call = self.begin(request, "write", node).with_range(offset, bytes.len() as u64);
-        let mode = convert::open_mode(flags.0);
-        let write = WriteRequest { id: NodeId(node.0), handle: HandleId(handle.0), mode, offset, flags: write_flags };
+        let handle = HandleId(handle.0);
+        let flags = OFlags::from_bits_retain(flags.0.cast_unsigned());
+        let write = WriteRequest {
+            handle,
+            route: self.route_of_write(handle, write_flags),
+            offset,
+            appends: flags.contains(OFlags::APPEND),
+            is_synchronous: flags.intersects(OFlags::DSYNC | OFlags::SYNC),
+            drops_privileges: write_flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID),
+        };
         self.run_write(call, write, bytes, reply);
     }
 

@@ -176,7 +176,7 @@ impl Filesystem {
         state.counts.interim_stores += u64::from(job.is_interim);
         if progress.is_merged {
             state.counts.merges += 1;
-            drop(self.notify_kernel(move |kernel| kernel.forget_content(id)));
+            drop(self.kernel().forget_content(id));
         }
         if let Some(table) = state.locks.get_mut(&number) {
             table.validated.retain(|other| *other == id);
