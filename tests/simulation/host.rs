@@ -84,7 +84,7 @@ impl Host {
         if now() < self.stalled_until || environment.has(*host, Fault::Paused) {
             return;
         }
-        process.run_for(span);
+        process.executor.run_for(span);
         if now() + span >= self.stalled_until + TIME_SLICE
             && let Some(stall) = environment.draw_slowdown(*host, Fault::Starved)
         {

@@ -2,6 +2,7 @@
 //! state machine, on simulated time and a simulated network. One seed decides everything that happens.
 //!
 //! Read `scenarios.rs` first, then `world.rs`. `schedule.rs` draws random faults, and `invariants/` has the checks.
+//! `mounts/` is a second world on the same devices, with whole supernodes and several mounts.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic fails the test")]
 #![allow(clippy::disallowed_methods, reason = "the simulation provides the clocks")]
@@ -16,7 +17,10 @@ mod commands;
 mod faults;
 mod invariants;
 
+mod mounts;
+
 mod disk;
+mod executor;
 mod host;
 mod network;
 mod process;

@@ -13,7 +13,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use crate::invariants::no_failure;
 use crate::report::Report;
 use crate::world::World;
-use crate::{process, scenarios, system};
+use crate::{executor, mounts, scenarios, system};
 
 const CHILD_ARGUMENTS: [&str; 3] = ["--ignored", "--nocapture", "one_run"];
 const REPORT_PREFIX: &str = "report: ";
@@ -97,7 +97,7 @@ pub fn run_in_this_process() {
     if !simulation::IS_AVAILABLE {
         panic!("the simulation needs a build of dbfs-consensus with debug assertions");
     }
-    let scenario = scenarios::by_name(&chosen_scenario());
+    let scenario = chosen_scenario();
     let seed = dbfs_tests::seed(1);
     let find_bug = |name| BUGS.into_iter().find(|bug| format!("{bug:?}") == name).expect("DBFS_BUG names a bug");
     let bug = std::env::var("DBFS_BUG").ok().map(find_bug);
@@ -108,8 +108,11 @@ pub fn run_in_this_process() {
     // A new thread has not seeded its hash maps and generators yet.
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         system::simulate_on_this_thread(seed);
+        if let Some(programs) = scenario.strip_prefix(mounts::SCENARIO) {
+            return mounts::run(seed, programs, directory.path());
+        }
         let mut world = World::new(seed, bug, directory.path());
-        scenario(&mut world);
+        scenarios::by_name(&scenario)(&mut world);
         world.finish()
     });
     let report = thread.unwrap().join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
@@ -128,7 +131,7 @@ fn temporary_directory() -> TempDir {
 fn start_logging() {
     let filter: Targets = std::env::var("DBFS_LOG").as_deref().unwrap_or("off").parse().unwrap();
     let prefix: fn(&mut Writer<'_>) -> std::fmt::Result = |line| {
-        let host = process::current_host().map(|host| format!("h{host}")).unwrap_or_default();
+        let host = executor::current_host().map(|host| format!("h{host}")).unwrap_or_default();
         write!(line, "{:8.3} {host:3}", system::now().as_secs_f64())
     };
     let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_timer(prefix);

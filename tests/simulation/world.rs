@@ -26,9 +26,9 @@ use crate::process::Group;
 use crate::report::Report;
 use crate::system::{self, now};
 
-const STEP_MIN: Duration = Duration::from_millis(1);
-const STEP_MAX: Duration = Duration::from_millis(40);
-const STEP_GROWTH: u32 = 4;
+pub const STEP_MIN: Duration = Duration::from_millis(1);
+pub const STEP_MAX: Duration = Duration::from_millis(40);
+pub const STEP_GROWTH: u32 = 4;
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
 /// The time limit for everything that must happen eventually.
 const WAIT_MAX: Duration = Duration::from_secs(120);

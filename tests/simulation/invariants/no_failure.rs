@@ -18,8 +18,12 @@ pub fn record_panics() {
     }));
 }
 
-pub fn check(host: &Host) {
+pub fn check_tasks() {
     assert!(!HAS_PANICKED.load(Ordering::Relaxed), "a task panicked before {:?}", now());
+}
+
+pub fn check(host: &Host) {
+    check_tasks();
     let Some(process) = &host.process else { return };
     let failure = match process.opened.get() {
         None => None,

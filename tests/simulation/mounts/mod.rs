@@ -1,0 +1,76 @@
+//! Three real mounts and three real supernodes, with programs that share files while machines fail.
+//!
+//! Below a mount are the client library, TLS, gRPC, the supernode's handlers and Raft. Above it is a model of the
+//! kernel's caches (`kernel/`). Each file in `programs/` has programs, and the results that a shared file system owes
+//! them. There are no chunkservers, so all files are small enough for the supernodes to store.
+
+mod kernel;
+mod machine;
+mod programs;
+mod schedule;
+mod supernodes;
+mod verdict;
+mod world;
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use dbfs_tests::by_tier;
+
+use self::machine::Mode;
+use self::world::World;
+use crate::report::Report;
+use crate::runner::{Run, run_seeds};
+
+/// The name of the scenario. `mounts:log,jobs` runs only those programs.
+pub const SCENARIO: &str = "mounts";
+
+/// The seed chooses among these.
+const MODES: [Mode; 3] = [Mode::Exclusive, Mode::Shared, Mode::WriteBack];
+
+/// The fixed seeds must cause each of these, or they would pass without testing anything.
+const EXPECTED_EVENTS: [&str; 13] = [
+    "directories rotated",
+    "documents read",
+    "jobs claimed",
+    "leaders changed",
+    "lock files deleted",
+    "logs followed",
+    "logs truncated",
+    "mounts cut off",
+    "mounts killed",
+    "mounts paused",
+    "synchronous appends",
+    "transactions committed",
+    "transactions failed",
+];
+
+/// `selection` is the rest of the scenario's name.
+pub fn run(seed: u64, selection: &str, directory: &Path) -> Report {
+    let mode = MODES[seed as usize % MODES.len()];
+    let mut world = World::new(seed, mode, programs::select(selection), directory);
+    schedule::run(&mut world);
+    world.finish()
+}
+
+#[test]
+fn fixed_seeds_give_programs_what_they_are_owed() {
+    let report = run_seeds(SCENARIO, by_tier(1..2, 1..4));
+    let missing: Vec<_> = EXPECTED_EVENTS.iter().filter(|event| !report.events.contains_key(**event)).collect();
+    assert!(missing.len() <= by_tier(EXPECTED_EVENTS.len() / 2, 0), "no {missing:?}");
+}
+
+#[test]
+#[ignore = "soak"]
+fn same_seed_gives_the_same_history() {
+    let run = Run::new(SCENARIO, dbfs_tests::seed(1));
+    assert_eq!(run.execute().unwrap(), run.execute().unwrap());
+}
+
+#[test]
+#[ignore = "soak"]
+fn new_seeds_give_programs_what_they_are_owed() {
+    let seconds = std::env::var("DBFS_SIMULATION_SECONDS").map_or(60, |text| text.parse().unwrap());
+    let end = Instant::now() + Duration::from_secs(seconds);
+    run_seeds(SCENARIO, (dbfs_tests::seed(4)..).take_while(|_| Instant::now() < end));
+}
