@@ -1,7 +1,7 @@
 //! A `write` as the kernel sends it: its admission, its effect, and the work that must precede the reply.
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 
 use crate::error::Result;
 use crate::filesystem::Filesystem;
@@ -72,6 +72,15 @@ impl Filesystem {
         let was_cached = std::mem::replace(&mut self.state.lock().tree.file(id)?.growth.is_end_cached, !is_direct);
         // The kernel must drop its pages before it learns of the new size.
         let drops_pages = is_direct && (was_cached || !write.appends);
-        Ok(drops_pages.then(|| self.kernel().forget_content(id).map(Ok).boxed()))
+        let dropped = drops_pages.then(|| self.kernel().forget_content(id));
+        // The kernel follows every other synchronous write with an `fsync`.
+        if !(is_direct && write.is_synchronous) {
+            return Ok(dropped.map(|dropped| dropped.map(Ok).boxed()));
+        }
+        let filesystem = self.clone();
+        Ok(Some(Box::pin(async move {
+            OptionFuture::from(dropped).await;
+            filesystem.fsync(write.handle).await
+        })))
     }
 }
