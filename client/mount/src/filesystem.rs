@@ -18,7 +18,7 @@ use common::time::{Clock, Instant};
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use proto::error::ErrorCode;
-use proto::mounts::v1 as wire;
+use proto::mounts::{CHOSEN_NUMBER_MIN, v1 as wire};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -139,6 +139,11 @@ impl Filesystem {
     /// Identifies this mount as the writer of `target`.
     pub(crate) fn describe_write(&self, target: Option<wire::Target>) -> wire::MountWrite {
         wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target, in_place: true }
+    }
+
+    /// A number from the range that the supernodes never assign.
+    pub(crate) fn choose_number(&self) -> u64 {
+        CHOSEN_NUMBER_MIN + self.random.below(CHOSEN_NUMBER_MIN)
     }
 
     pub(crate) fn now(&self) -> Instant {

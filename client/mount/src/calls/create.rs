@@ -3,7 +3,6 @@
 //! In a queue, a new file stays local until it is closed. Its writes, attribute changes and renames, and often its
 //! removal, then cost no request at all. Below other delegations, a new file waits briefly for its first content.
 
-use proto::mounts::CHOSEN_NUMBER_MIN;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
@@ -96,7 +95,7 @@ impl Filesystem {
         if state.tree.node(parent)?.link == Link::Removed {
             return Err(Error::new(Errno::NOENT, "the directory has been removed"));
         }
-        let number = CHOSEN_NUMBER_MIN + self.random.below(CHOSEN_NUMBER_MIN);
+        let number = self.choose_number();
         let location =
             Location { number, place: state.tree.place(parent, name)?, path: state.tree.path(parent, name)? };
         let above = state.tree.attributes(parent, self.now())?;

@@ -3,6 +3,7 @@
 //! Only a trusted cache remembers that a name is absent. The first `open` after another machine has created a file
 //! therefore finds it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::path::COMPONENT_BYTES_MAX;
@@ -171,7 +172,15 @@ impl Filesystem {
             Err(Error { errno: Errno::STALE, .. }) => Default::default(),
             reply => reply?,
         };
-        self.working_state()?.tree.absorb_by_number(id, reply, asked)
+        let tree = &mut self.working_state()?.tree;
+        let before = Arc::clone(&tree.file(id)?.content().base);
+        tree.absorb_by_number(id, reply, asked)?;
+        let after = &tree.file(id)?.content().base;
+        // The kernel drops its pages by itself only if the size changes.
+        if after.size == before.size && after.digest != before.digest {
+            drop(self.kernel().forget_content(id));
+        }
+        Ok(())
     }
 
     /// The attributes of a node. Fails with `ESTALE` if it is no longer at its name, and nobody has it open.

@@ -25,6 +25,8 @@ impl Filesystem {
             self.store_records(id).await?;
             if !is_through_handle {
                 self.require_current_name(id).await?;
+            } else if size == 0 {
+                self.refresh_if_empty(id).await?;
             }
             if std::mem::take(&mut change.drops_privileges) {
                 self.drop_privileges(id)?;
@@ -40,6 +42,23 @@ impl Filesystem {
             self.commit(id).await?;
         }
         self.working_state()?.tree.attributes(id, self.now())
+    }
+
+    /// A truncation of a file that only seems empty would have no effect.
+    async fn refresh_if_empty(&self, id: NodeId) -> Result<()> {
+        let is_empty = {
+            let tree = &mut self.working_state()?.tree;
+            let node = tree.node(id)?;
+            node.link != Link::Removed && !node.has_unpublished_content() && node.file()?.content().size == 0
+        };
+        if !is_empty || self.confirm_policy(id).await?.trusts_cache() {
+            return Ok(());
+        }
+        let _turn = self.take_turn(Some(id)).await;
+        match Box::pin(self.refresh_in_place(id)).await {
+            Err(error) if !error.is_outdated() => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Changes the metadata of a node. `build` gets the time of the change.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use client::download::Reader;
 use parking_lot::Mutex;
+use proto::mounts::CHOSEN_NUMBER_MIN;
 use proto::mounts::v1::{Inode, Patched};
 use proto::names::v1::Entry;
 use tokio::sync::OwnedSemaphorePermit;
@@ -16,7 +17,8 @@ pub(crate) struct Base {
     pub(crate) size: u64,
     /// See `Inode.lineage`.
     pub(crate) lineage: u64,
-    /// See `Inode.generation`.
+    /// See `Inode.generation`. A mount that truncates a file chooses it like an inode number, so that readers can tell
+    /// the truncation from an upload.
     pub(crate) generation: u64,
     /// The version had patches that were not folded, so an upload may not be able to keep its chunks.
     pub(crate) has_patches: bool,
@@ -59,6 +61,13 @@ impl Base {
     /// Whether a version with this lineage and size begins with the bytes of this one.
     pub(crate) const fn is_prefix_of(&self, lineage: u64, size: u64) -> bool {
         lineage == self.lineage && size >= self.size
+    }
+
+    /// Whether this version came from `earlier` through the writes and truncations of mounts. An upload replaces a file
+    /// instead, although it keeps the inode number.
+    pub(crate) const fn is_edit_of(&self, earlier: &Self) -> bool {
+        let is_truncating_patch = self.has_patches && self.generation == self.version;
+        self.generation == earlier.generation || self.generation >= CHOSEN_NUMBER_MIN || is_truncating_patch
     }
 
     pub(crate) fn bytes(&self) -> Option<Bytes> {

@@ -23,6 +23,8 @@ pub(super) struct Changes {
     pub(super) appended: u64,
     /// The last change that was not an append.
     pub(super) placed: u64,
+    /// The last change that was a truncation to 0.
+    pub(super) emptied: u64,
 }
 
 impl Changes {

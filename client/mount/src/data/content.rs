@@ -206,6 +206,16 @@ impl Content {
         self.changes.is_cut()
     }
 
+    /// Whether an unpublished truncation has removed all bytes of the base.
+    pub(crate) fn is_emptied(&self) -> bool {
+        self.changes.emptied > self.published && self.is_cut() && self.changes.start() == Some(0)
+    }
+
+    /// Whether the changes can apply to another version than the base. A truncation to any size but 0 cannot.
+    pub(crate) fn may_change_base(&self) -> bool {
+        !self.is_cut() || self.is_emptied()
+    }
+
     /// The ranges that programs have changed, ascending.
     pub(crate) fn changed_ranges(&self) -> impl Iterator<Item = Range<u64>> {
         self.changes.below(self.size)
@@ -250,6 +260,9 @@ impl Content {
         self.extents.remove(size..u64::MAX);
         if size < self.size {
             self.changes.cut(size);
+            if size == 0 {
+                self.changes.emptied = self.sequence;
+            }
         } else if size > self.size {
             let last = self.extents.last_range_value();
             let zeros = last.filter(|(range, source)| source.data == Data::Zeros && range.end == self.size);

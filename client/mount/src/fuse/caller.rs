@@ -14,7 +14,8 @@ pub(super) fn has_pending_signal(thread: u32, signals: &[Signal]) -> Option<bool
     Some(signals.iter().any(|signal| pending & (1 << (signal.as_raw() - 1)) != 0))
 }
 
-/// Whether the thread `thread` has a descriptor of the inode `number`, or may have one.
+/// Whether the thread `thread` is known to have a descriptor of the inode `number`. In doubt it has none, because its
+/// last `close` must store the file.
 pub(super) fn has_descriptor(thread: u32, number: u64) -> bool {
     let number = number.to_string();
     // Following the links in `fd/` would send a request to this mount, which is waiting for the answer.
@@ -22,7 +23,7 @@ pub(super) fn has_descriptor(thread: u32, number: u64) -> bool {
         let text = entry.and_then(|entry| std::fs::read_to_string(entry.path())).unwrap_or_default();
         let inode = text.lines().find_map(|line| line.strip_prefix("ino:"));
         // Linux before 5.14 does not show the inode.
-        inode.map_or(!text.is_empty(), |inode| inode.trim() == number)
+        inode.is_some_and(|inode| inode.trim() == number)
     };
-    std::fs::read_dir(format!("/proc/{thread}/fdinfo")).map_or(true, |mut entries| entries.any(matches))
+    std::fs::read_dir(format!("/proc/{thread}/fdinfo")).is_ok_and(|mut entries| entries.any(matches))
 }

@@ -29,6 +29,8 @@ pub(crate) struct Job {
     pub(super) is_interim: bool,
     /// The version that the job replaces.
     pub(super) stored: StoredVersion,
+    /// The generation that begins with this version, if the content is cut.
+    next_generation: u64,
 }
 
 pub(crate) struct Published {
@@ -54,7 +56,15 @@ impl Job {
         let target =
             wire::Target { place: Some(location.place.clone()), inode: Some(inode), ..wire::Target::default() };
         let metadata = node.properties.to_pairs();
-        Self { location, content, metadata, target, is_interim: false, stored: StoredVersion::Absent }
+        Self {
+            location,
+            content,
+            metadata,
+            target,
+            is_interim: false,
+            stored: StoredVersion::Absent,
+            next_generation: 0,
+        }
     }
 
     /// Whether other clients may change the file too.
@@ -72,7 +82,7 @@ impl Job {
         let extends = self.content.extends_base();
         let inode = self.target.inode.get_or_insert_default();
         inode.lineage = if extends { base.lineage } else { 0 };
-        inode.generation = if extends || !self.content.is_cut() { base.generation } else { 0 };
+        inode.generation = if extends || !self.content.is_cut() { base.generation } else { self.next_generation };
         self.target.set_growth(match extends && (base.size > 0 || self.content.has_only_records()) {
             _ if self.is_interim && (extends || !self.content.uses_base()) => wire::Growth::Interim,
             true => wire::Growth::Appended,
@@ -119,7 +129,8 @@ impl Filesystem {
         let node = state.tree.node(id)?;
         node.pending.clear();
         let stored = node.file()?.stored;
-        let mut job = Job { is_interim, stored, ..Job::new(node, location, content) };
+        let next_generation = self.choose_number();
+        let mut job = Job { is_interim, stored, next_generation, ..Job::new(node, location, content) };
         // The remaining names of a detached file may lie outside the lease, where others can remove them.
         if !is_leased || node.link == Link::Detached {
             let name = conflict_name(&node.place.name, &self.options.host, self.random.number() as u32);

@@ -1,6 +1,7 @@
 //! Decides whether a file's changes can be put on top of another client's version.
 //!
-//! Invariant (P15): a merge overwrites no byte that the other client has changed.
+//! Invariant (P15): a merge overwrites no byte that the other client has changed. A truncation to 0 is no merge: it
+//! applies to the current version, which goes to the trash or the history.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -43,6 +44,11 @@ impl Filesystem {
         };
         if current.digest == base.digest {
             return Ok(Comparison::Unchanged);
+        }
+        // Of two rewrites, the second must not replace the first unnoticed.
+        let has_only_grown = base.size > 0 && base.is_prefix_of(current.lineage, current.size);
+        if content.is_emptied() && (content.size == 0 || has_only_grown) {
+            return Ok(Comparison::Compatible(current));
         }
         let is_related = current.generation == base.generation && current.size >= base.size && !content.is_cut();
         let is_compatible = content.has_only_records() || (is_related && self.is_disjoint(job, &current).await?);

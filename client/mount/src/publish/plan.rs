@@ -76,7 +76,8 @@ pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
     let is_little = (is_log && data_bytes <= FAST_GROWTH_BYTES) || (is_sparse && data_bytes <= SERIES_BYTES_MAX);
     if can_patch && content.base.version != 0 {
         let step = first_patch(content);
-        let is_whole = step.end == content.size && (content.uses_base() || is_log || is_sparse);
+        // Only an upload can choose the generation by which readers recognize a truncation after later writes.
+        let is_whole = step.end == content.size && (content.uses_base() || (is_log && !content.is_cut()) || is_sparse);
         if is_whole || (grows && is_little) || (conditions.avoids_uploads && !content.is_cut()) {
             return step;
         }

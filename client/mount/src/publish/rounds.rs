@@ -160,7 +160,11 @@ impl Filesystem {
         let adds_entries = !log.is_empty() || !links.is_empty() || files.iter().any(|file| !file.job.stored.exists());
         self.send_in_order(log, |error| self.record_refused_name(error)).await?;
         // A `Put` cannot merge with the changes that follow the loss of a delegation.
-        let may_merge = |job: &Job| job.is_shared() && (job.content.uses_base() || job.content.has_only_records());
+        let may_merge = |job: &Job| {
+            let content = &job.content;
+            job.is_shared()
+                && (content.uses_base() || content.has_only_records() || (content.is_emptied() && content.size == 0))
+        };
         let (inline, uploaded): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|file| self.fits_inline(&file.job) && !may_merge(&file.job));
         let inline = stream::iter(batches(inline, |file| put_bytes_max(&file.job)));

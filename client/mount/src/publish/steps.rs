@@ -76,7 +76,7 @@ impl Publication<'_> {
         // A late conflict would leave a part of the changes in the file. A refusal would end the draft, whose chunks a
         // merge can keep.
         let is_series = !content.has_only_records() && next_step(&self.job, self.conditions).end < content.size;
-        let may_merge = self.job.is_shared() && self.job.target.expected.is_none() && !content.is_cut();
+        let may_merge = self.job.is_shared() && self.job.target.expected.is_none() && content.may_change_base();
         if may_merge && (is_series || content.draft().is_some()) {
             match self.compare().await? {
                 Comparison::Unchanged => {}
@@ -95,10 +95,11 @@ impl Publication<'_> {
                 Err(error) if error.is_outdated() && self.job.is_shared() => {
                     let pause = pauses.next(&self.filesystem.random, Duration::ZERO).unwrap_or(RACES.longest);
                     self.filesystem.clock.sleep(pause).await;
+                    let fits_any_version = self.job.content.has_only_records() || self.job.content.is_emptied();
                     match self.compare().await? {
                         Comparison::Compatible(current) => self.move_to(&current)?,
                         // The file may have changed back, as an empty log does when it is rotated.
-                        Comparison::Unchanged if self.job.content.has_only_records() && repeats.next().is_some() => {}
+                        Comparison::Unchanged if fits_any_version && repeats.next().is_some() => {}
                         Comparison::Unchanged | Comparison::Conflicting => break,
                     }
                     self.count_lost_race();
@@ -135,7 +136,7 @@ impl Publication<'_> {
             job.is_interim = true;
             job.describe_base();
         }
-        if !job.content.is_cut() && !job.content.relies_on_draft() {
+        if job.content.may_change_base() && !job.content.relies_on_draft() {
             job.target.conflict_path.clear();
         }
         self.filesystem.publish(&job).await.map(Some)
@@ -168,12 +169,15 @@ impl Publication<'_> {
 
     fn move_to(&mut self, current: &Arc<Base>) -> Result<()> {
         let content = &mut self.job.content;
-        // The program may yet reach the other client's bytes, and that must be a conflict.
-        if self.job.is_interim && !content.has_only_records() && current.size > content.size {
+        if content.is_emptied() {
+            content.base = Arc::clone(current);
+        } else if self.job.is_interim && !content.has_only_records() && current.size > content.size {
+            // The program may yet reach the other client's bytes, and that must be a conflict.
             return Err(POSTPONED);
+        } else {
+            content.move_to(current);
+            self.is_merged = true;
         }
-        content.move_to(current);
-        self.is_merged = true;
         self.job.describe_base();
         Ok(())
     }

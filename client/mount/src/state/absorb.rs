@@ -2,7 +2,8 @@
 //!
 //! Invariant (P3): a program that has a file open never sees bytes of two unrelated versions, unless it takes a lock.
 //! The kernel keeps one set of pages per node. If another client changes a file that is open here, the old node
-//! therefore keeps its version, and the name gets a new node with the same inode number.
+//! therefore keeps its version, and the name gets a new node with the same inode number. The old node follows the
+//! writes and truncations of other mounts only when its own attributes are read, as `tail -f` does.
 //!
 //! A reply may be older than a change of this mount. Local state wins in that case.
 
@@ -92,6 +93,15 @@ impl Node {
             && (new.digest == old.digest
                 || file.content().has_only_records()
                 || (may_change && !file.has_unpublished_changes()))
+    }
+
+    /// Whether the readers of this node may continue with `found`, although bytes that they know may have changed. A
+    /// program that may overwrite bytes keeps its version, so that its conflicts are detected.
+    fn can_follow_edit(&self, found: &Found) -> bool {
+        let Body::File(file) = &self.body else { return false };
+        let is_only_read = file.overwriters == 0 && !file.is_pinned && !file.has_unpublished_changes();
+        let is_same_file = (self.number, self.kind, found.kind) == (found.number, Kind::File, Kind::File);
+        is_same_file && is_only_read && found.base.is_edit_of(&file.content().base)
     }
 
     /// Takes over the content and the attributes of `found`, except where this mount has changed them.
@@ -240,7 +250,7 @@ impl Tree {
         names.iter().try_for_each(|name| self.add_name(id, name)).map(|()| id)
     }
 
-    /// Records the reply to a lookup of the file `id` by its number.
+    /// Records the reply to a lookup of the open file `id` by its number.
     pub(crate) fn absorb_by_number(&mut self, id: NodeId, reply: wire::LookupReply, asked: Asked) -> Result<()> {
         let is_covered = self.policy(id).trusts_cache();
         let node = self.node(id)?;
@@ -250,7 +260,12 @@ impl Tree {
         let path = reply.node.as_ref().and_then(|node| node.entry.as_ref()?.path.parse::<RemotePath>().ok());
         let found = reply.node.map(Found::from);
         let entry = node.entry_name();
+        let is_edit = found.as_ref().is_some_and(|found| node.can_follow_edit(found));
         if node.link == Link::Linked {
+            if reply.place.as_ref() == Some(&node.place) && is_edit {
+                found.into_iter().for_each(|found| node.follow(found, asked));
+                return Ok(());
+            }
             if reply.place.as_ref() == Some(&node.place) {
                 return self.absorb(entry.parent, &entry.name, found, asked).map(drop);
             }
@@ -264,7 +279,7 @@ impl Tree {
         }
         node.fresh_until = asked.fresh_until;
         match found {
-            Some(found) if node.can_follow(&found) => node.follow(found, asked),
+            Some(found) if is_edit || node.can_follow(&found) => node.follow(found, asked),
             Some(_) => self.disown(id),
             None => {}
         }
