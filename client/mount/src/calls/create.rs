@@ -49,6 +49,7 @@ impl Filesystem {
         }
         drop(self.state_to_change(parent)?);
         self.note_call(parent, Intent::Create).await;
+        self.check_cached_path(parent).await?;
         // Appends of several machines must meet in one file, so they cannot risk a conflict.
         let may_wait = |policy: Policy| {
             policy.queues_changes() || (policy.defers_creation() && opened.is_some_and(OpenMode::overwrites))
@@ -135,8 +136,9 @@ impl Filesystem {
         }
         let id = state.tree.insert(node, parent, name)?;
         state.tree.mark_changed(id);
-        state.tree.hold(id);
-        Ok(Entry { id, attributes: state.tree.attributes(id, self.now())? })
+        let attributes = state.tree.attributes(id, self.now())?;
+        state.tree.hold_for_kernel(id, EntryName::new(parent, name), attributes.valid_for, self.now());
+        Ok(Entry { id, attributes })
     }
 
     /// Records that a name was added to or removed from the directory at `time`.

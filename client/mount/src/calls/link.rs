@@ -22,6 +22,7 @@ impl Filesystem {
         check_name(&to.name)?;
         self.check_link(id, to)?;
         self.note_call(to.parent, Intent::Change).await;
+        self.check_cached_path(to.parent).await?;
         if self.common_policy(id, [to.parent]).queues_changes() {
             self.commit(id).await?;
             if self.find(to.parent, &to.name).await?.is_some() {

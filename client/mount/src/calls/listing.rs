@@ -83,7 +83,7 @@ impl Filesystem {
                         break;
                     }
                     tree.node(id)?.is_uncached &= attributes.valid_for.is_zero();
-                    tree.hold(id);
+                    tree.hold_for_kernel(id, EntryName::new(listing.directory, name), attributes.valid_for, self.now());
                 }
                 let Some(after) = listing.next.clone().filter(|_| !has_entries) else { return Ok(()) };
                 Cursor { directory: listing.directory, after, evictions: listing.evictions }

@@ -55,11 +55,12 @@ impl Filesystem {
         }
         let may_be_repetition = !self.state.lock().contended.is_empty();
         let was_contended = self.state.lock().is_contended(parent, name);
-        let Some(id) = self.find(parent, name).await? else { return Ok(None) };
+        let entry = EntryName::new(parent, name);
+        let Some(id) = self.find_for_kernel(&entry).await? else { return Ok(None) };
         let state = &mut *self.working_state()?;
         // An outage must not use up the period in which the kernel repeats its call.
         if was_contended && !state.is_contended(parent, name) {
-            self.mark_contended(state, EntryName::new(parent, name));
+            self.mark_contended(state, entry.clone());
         }
         let mut attributes = state.tree.attributes(id, self.now())?;
         let is_contended = state.is_contended(parent, name);
@@ -68,13 +69,13 @@ impl Filesystem {
         }
         // A refused call may have come through any name of a linked file. Its repetition must revalidate that one.
         if attributes.links > 1 && (is_contended || state.contended.contains_key(&state.tree.node(id)?.entry_name())) {
-            state.tree.make_first(id, &EntryName::new(parent, name))?;
+            state.tree.make_first(id, &entry)?;
         }
         let node = state.tree.node(id)?;
         if node.is_first_name(parent, name) {
             node.is_uncached = attributes.valid_for.is_zero();
         }
-        state.tree.hold(id);
+        state.tree.hold_for_kernel(id, entry, attributes.valid_for, self.now());
         Ok(Some(Entry { id, attributes }))
     }
 

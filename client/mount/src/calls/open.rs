@@ -35,6 +35,7 @@ impl Filesystem {
         if mode.writes {
             self.note_call_in_parent(id, Intent::Change).await;
         }
+        self.check_cached_path_of_file(id).await?;
         // A writer asks for the content too. An inline file then stays complete, whatever becomes of its version.
         let checked = match self.revalidate(id, !mode.truncates).await {
             Err(error) if error.errno != Errno::STALE && !mode.reads => self.revalidate(id, false).await,

@@ -14,6 +14,7 @@ impl Filesystem {
     /// Removes the file `name`, or with `is_directory` the empty directory.
     pub async fn remove(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<()> {
         self.note_call(parent, Intent::Change).await;
+        self.check_cached_path(parent).await?;
         if self.policy(parent).queues_changes() && self.queue_removal(parent, name, is_directory).await? {
             return Ok(());
         }
@@ -132,6 +133,7 @@ impl Filesystem {
 
     /// Records that this mount has taken the name `entry` from the node, which still has `names_left` names.
     pub(super) fn remove_name(&self, state: &mut State, id: NodeId, entry: &EntryName, names_left: u32, time: i64) {
+        state.tree.node(id).map(|node| node.drop_cached_name(entry)).ok();
         let Some(other_names) = names_left.checked_sub(1) else { return self.mark_removed(state, id, time) };
         if let Ok(node) = state.tree.node(id) {
             node.set_other_names(other_names);

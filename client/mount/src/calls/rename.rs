@@ -31,6 +31,10 @@ impl Filesystem {
         check_name(&to.name)?;
         self.state_to_change(to.parent)?.tree.path(to.parent, &to.name)?;
         self.note_call(from.parent, Intent::Change).await;
+        self.check_cached_path(from.parent).await?;
+        if to.parent != from.parent {
+            self.check_cached_path(to.parent).await?;
+        }
         let known = self.state_to_change(from.parent)?.tree.child(from.parent, &from.name)?;
         let known = known.filter(|_| !self.policy(from.parent).trusts_cache());
         let id =
@@ -170,6 +174,7 @@ impl Filesystem {
             self.remove_name(state, replaced, it.to, names_left, time);
         }
         state.tree.rename(it.id, it.from, it.to)?;
+        state.tree.node(it.id)?.move_cached_name(it.from, it.to);
         [it.from.parent, it.to.parent].into_iter().for_each(|directory| self.touch_directory(state, directory, time));
         Ok(())
     }

@@ -26,7 +26,7 @@ impl Filesystem {
     }
 
     /// The error for a call that the kernel should repeat with a fresh lookup of `entry`.
-    fn refuse_as_stale(&self, state: &mut State, entry: EntryName, cause: Error) -> Error {
+    pub(super) fn refuse_as_stale(&self, state: &mut State, entry: EntryName, cause: Error) -> Error {
         self.mark_contended(state, entry);
         cause.with_errno(Errno::STALE)
     }
@@ -51,6 +51,7 @@ impl Filesystem {
 
     /// Like [`Filesystem::revalidate`], but makes the kernel repeat the call if the name is out of date.
     pub(super) async fn require_current_name(&self, id: NodeId) -> Result<()> {
+        self.check_cached_path_of_file(id).await?;
         self.revalidate(id, false).await.map_err(|error| match error.errno {
             Errno::STALE => self.refuse_node_as_stale(&mut self.state.lock(), id, error),
             _ => error,

@@ -177,8 +177,11 @@ impl Filesystem {
         for batch in batches(links, |link| link.change.encoded_len()) {
             self.send_links(&batch).await.map_err(|error| format!("cannot send queued links: {error}"))?;
         }
-        let report = |error| {
-            self.state.lock().unreported = Some(error);
+        let report = |error: Error| {
+            // A file is absent if its content was refused.
+            if error.errno != Errno::NOENT {
+                self.state.lock().unreported = Some(error);
+            }
             Ok(())
         };
         self.send_in_order(attributes, report).await?;
@@ -214,6 +217,13 @@ impl Filesystem {
 
     fn record_refused_name(&self, error: Error) -> Result<(), String> {
         let state = &mut *self.state.lock();
+        // A file is absent if its content was refused. Without a lease, another client may also have claimed it first.
+        if error.errno == Errno::NOENT {
+            if !state.tree.is_leased() {
+                state.unreported.get_or_insert(error);
+            }
+            return Ok(());
+        }
         if state.tree.is_leased() {
             return Err(format!("a queued change was refused: {}", error.reason()));
         }
@@ -242,9 +252,7 @@ impl Filesystem {
         for batch in batches(changes, change_bytes) {
             let outcomes =
                 self.send_queued(batch).await.map_err(|error| format!("cannot send queued changes: {error}"))?;
-            // A file is absent if its content was refused.
-            let refusals = outcomes.into_iter().filter_map(Result::err);
-            refusals.filter(|refusal| refusal.errno != Errno::NOENT).try_for_each(&on_refusal)?;
+            outcomes.into_iter().filter_map(Result::err).try_for_each(&on_refusal)?;
         }
         Ok(())
     }

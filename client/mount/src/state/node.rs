@@ -7,6 +7,7 @@ use common::path::RemotePath;
 use common::time::Instant;
 use proto::mounts::v1 as wire;
 
+use super::cached_names::CachedName;
 use super::demand::{Demand, Scan};
 use super::file::File;
 use super::policy::DelegationId;
@@ -63,6 +64,8 @@ pub(crate) struct Node {
     pub(crate) place: wire::Place,
     /// The name that a conflict or another client's move has taken from the node. The kernel may still cache it.
     pub(crate) former_name: Option<Box<EntryName>>,
+    /// Empty below a lease, where no other client changes names.
+    pub(crate) cached_names: Vec<CachedName>,
     /// The path of the directory of `place`, if the file was found there by its number. It then overrides `parent`.
     pub(super) moved_into: Option<Box<RemotePath>>,
     pub(crate) link: Link,
@@ -142,6 +145,9 @@ pub(crate) struct Directory {
     pub(crate) read_demand: Demand,
     pub(crate) write_demand: Demand,
     pub(crate) scan: Scan,
+    /// The delegation under which the kernel's path to the directory was found current. Moving the directory, or one
+    /// above it, recalls that delegation.
+    pub(crate) path_checked_under: Option<DelegationId>,
 }
 
 impl Directory {
@@ -193,6 +199,7 @@ impl Node {
             parent: NodeId::ROOT,
             place: wire::Place::default(),
             former_name: None,
+            cached_names: Vec::new(),
             moved_into: None,
             link: Link::Detached,
             links: None,

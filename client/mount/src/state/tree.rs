@@ -14,11 +14,11 @@ use super::delegations::Delegations;
 use super::file::File;
 use super::node::{Body, Directory, EntryName, Link, Location, Node, NodeId};
 use super::policy::Policy;
-use crate::attributes::{Attributes, Owner};
+use crate::attributes::{Attributes, Kind, Owner};
 use crate::error::{Errno, Error, Result};
 
 /// The supernodes' limit on the components of a path.
-const DEPTH_MAX: usize = 255;
+pub(crate) const DEPTH_MAX: usize = 255;
 /// How long the kernel keeps the entries below a lease. It bounds how long a failed mount seems to work.
 pub(crate) const LEASED_TTL: Duration = Duration::from_secs(60);
 const DIRECTORY_BYTES: u64 = 4096;
@@ -131,6 +131,8 @@ impl Tree {
             _ if is_leased => LEASED_TTL,
             // `open` revalidates only a node's first name, so the kernel must look the others up for every call.
             2.. => Duration::ZERO,
+            // No call tells the mount that its path has led through a cached link.
+            _ if node.kind == Kind::Symlink => Duration::ZERO,
             // A recall does not notify the kernel, because that can deadlock.
             _ => delegated_ttl.unwrap_or(node.fresh_until.since(now)),
         };
@@ -236,6 +238,14 @@ impl Tree {
     pub(crate) fn mark_changed(&mut self, id: NodeId) {
         let tick = self.next_tick();
         self.node(id).map(|node| node.changed_at = tick).ok();
+    }
+
+    /// Gives the kernel a reference to the node, which it may cache as `entry` for `valid_for`.
+    pub(crate) fn hold_for_kernel(&mut self, id: NodeId, entry: EntryName, valid_for: Duration, now: Instant) {
+        self.hold(id);
+        if !self.is_leased() {
+            self.node(id).map(|node| node.record_cached_name(entry, valid_for, now)).ok();
+        }
     }
 
     pub(crate) fn hold(&mut self, id: NodeId) {
