@@ -38,14 +38,17 @@ struct CachedPath {
 impl Filesystem {
     /// Like [`Filesystem::find`], but returns no node that the kernel may still reach through a name that it has lost.
     pub(super) async fn find_for_kernel(&self, entry: &EntryName) -> Result<Option<NodeId>> {
+        let begun = self.now();
         let Some(id) = self.find(entry.parent, &entry.name).await? else { return Ok(None) };
         let names = {
             let state = &mut *self.working_state()?;
             let node = state.tree.node(id)?;
-            let mut names = node.other_cached_names(entry, self.now());
+            let mut names: Vec<_> = node.cached_names.iter().filter(|it| it.entry != *entry).cloned().collect();
             // Between two directories, the kernel moves its entry of a directory, or else repeats the call by itself.
             let is_file = node.file().is_ok();
             names.retain(|name| is_file || name.entry.parent == entry.parent);
+            // The names of a hard-linked file are not cached, and need no second request.
+            names.retain(|it| it.is_valid(begun) || state.tree.child(it.entry.parent, &it.entry.name) != Ok(Some(id)));
             names
         };
         if names.is_empty() {
@@ -98,7 +101,7 @@ impl Filesystem {
             let is_linked = node.is_first_name(parent, &name.entry.name);
             let is_covered = delegation.is_some() && state.tree.delegation_of(parent) == delegation;
             is_as_in_tree &= is_linked;
-            if self.now() < name.until && !(is_linked && is_covered) {
+            if name.until.is_some() && !(is_linked && is_covered) {
                 doubtful.push(Alias { id, name });
             }
             id = parent;

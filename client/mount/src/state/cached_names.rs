@@ -7,28 +7,28 @@ use common::time::Instant;
 
 use super::node::{Body, EntryName, Node};
 
-/// The kernel counts from a later moment than the mount, and a call reaches the mount some time after its walk.
-const MARGIN: Duration = Duration::from_millis(100);
-
 #[derive(Clone)]
 pub(crate) struct CachedName {
     pub(crate) entry: EntryName,
-    pub(crate) until: Instant,
+    /// When the kernel stops beginning calls with the name. Those calls may reach the mount much later. `None` if it
+    /// looks the name up for every call.
+    pub(crate) until: Option<Instant>,
+}
+
+impl CachedName {
+    pub(crate) fn is_valid(&self, now: Instant) -> bool {
+        self.until.is_some_and(|until| now < until)
+    }
 }
 
 impl Node {
     /// Records a reply that lets the kernel use `entry` for `valid_for`. The kernel keeps one name of a directory.
     pub(crate) fn record_cached_name(&mut self, entry: EntryName, valid_for: Duration, now: Instant) {
         let is_file = matches!(self.body, Body::File(_));
-        self.cached_names.retain(|it| is_file && it.entry != entry && now < it.until);
-        let until = if valid_for.is_zero() { now } else { now + valid_for + MARGIN };
+        self.cached_names.retain(|it| is_file && it.entry != entry && it.is_valid(now));
+        let until = (!valid_for.is_zero()).then(|| now + valid_for);
         self.cached_names.reserve_exact(1);
         self.cached_names.push(CachedName { entry, until });
-    }
-
-    /// The names other than `entry` that the kernel may still use.
-    pub(crate) fn other_cached_names(&self, entry: &EntryName, now: Instant) -> Vec<CachedName> {
-        self.cached_names.iter().filter(|it| it.entry != *entry && now < it.until).cloned().collect()
     }
 
     /// Records a `rename`, after which the kernel moves its entry.
