@@ -14,6 +14,7 @@ use common::random::Random;
 use common::task;
 use common::time::Clock;
 use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
 use parking_lot::Mutex;
 use proto::error::{ErrorCode, RpcError};
 use proto::mounts::v1 as wire;
@@ -28,7 +29,9 @@ use crate::publish::rescue::list_unsaved;
 use crate::report::{Report, Space, Statistics, printable};
 use crate::state::State;
 use crate::state::absorb::Found;
+use crate::state::delegations::Moment;
 use crate::state::policy::Policy;
+use crate::state::registration::Registration;
 use crate::state::tree::Tree;
 
 const RENEWALS_PER_LEASE: u32 = 6;
@@ -61,6 +64,7 @@ impl Filesystem {
             let id = (random.number() >> 1).max(1);
             let unsaved = list_unsaved(options.recovery_directory.clone()).await;
             let cache = DiskCache::open(options.cache_directory.clone(), options.cache_bytes_max, clock.clone()).await;
+            let sent = Moment { monotonic: clock.now(), wall: clock.wall() };
             let reply =
                 client.mounts().register(registration(id, &options, wire::Step::Begin, 0, &cache, unsaved)).await?;
             // The registration has brought the known feature level up to date.
@@ -76,6 +80,7 @@ impl Filesystem {
                 handles: Default::default(),
                 queue: Default::default(),
                 new_files: HashMap::new(),
+                registration: Registration::new(Duration::from_millis(reply.lease_millis), sent),
                 locks: HashMap::new(),
                 contended: HashMap::new(),
                 refused: Vec::new(),
@@ -136,15 +141,25 @@ impl Filesystem {
     async fn renew(&self, period: Duration) {
         while self.working_state().is_ok() {
             self.clock.timeout(period, self.rescued.notified()).await;
-            let unsaved = list_unsaved(self.options.recovery_directory.clone()).await;
-            let staged_bytes = self.staging.memory_bytes() + self.staging.disk_bytes();
-            let request =
-                || registration(self.id, &self.options, wire::Step::Renew, staged_bytes, &self.cache, unsaved.clone());
-            if self.call(|| self.client.mounts().register(request())).await.is_ok() {
+            if self.renew_registration().await.is_ok() {
+                self.confirm_locks();
                 self.refresh_space().await;
                 drop(self.release_kept_locks());
             }
         }
+    }
+
+    pub(crate) async fn renew_registration(&self) -> Result<()> {
+        let unsaved = list_unsaved(self.options.recovery_directory.clone()).await;
+        let staged_bytes = self.staging.memory_bytes() + self.staging.disk_bytes();
+        let request = registration(self.id, &self.options, wire::Step::Renew, staged_bytes, &self.cache, unsaved);
+        let attempt = || {
+            let sent = self.moment();
+            self.client.mounts().register(request.clone()).map_ok(move |_| sent).boxed()
+        };
+        let sent = self.call(attempt).await?;
+        self.state.lock().registration.record_renewal(sent, self.moment());
+        Ok(())
     }
 
     async fn repeat_rescues(&self) {

@@ -441,18 +441,18 @@ impl OpenFile {
 
     /// `F_SETLK` on the whole file.
     pub(super) fn lock(&self, kind: LockKind) -> Result<()> {
-        self.run(self.filesystem.set_lock(self.id, Lock::whole_file(self.process, false, kind)))
+        self.run(self.filesystem.set_lock(self.id, Lock::whole_file(self.handle, self.process, false, kind)))
     }
 
     /// `F_GETLK` on the whole file.
     pub(super) fn test_lock(&self, kind: LockKind) -> Result<Option<LockKind>> {
-        let request = Lock::whole_file(self.process, false, kind);
+        let request = Lock::whole_file(self.handle, self.process, false, kind);
         Ok(self.run(self.filesystem.test_lock(self.id, request))?.map(|held| held.kind))
     }
 
     /// `flock` without `LOCK_NB`.
     pub(super) fn flock(&self, kind: LockKind) -> Result<()> {
-        self.run(self.filesystem.wait_for_lock(self.id, Lock::whole_file(self.process, true, kind)))
+        self.run(self.filesystem.wait_for_lock(self.id, Lock::whole_file(self.handle, self.process, true, kind)))
     }
 
     pub(crate) fn close(self) -> Result<()> {
@@ -463,6 +463,6 @@ impl OpenFile {
 impl Drop for OpenFile {
     fn drop(&mut self) {
         let _runtime = self.machine.enter();
-        self.filesystem.release(self.handle, Some(self.process));
+        self.filesystem.release(self.handle);
     }
 }

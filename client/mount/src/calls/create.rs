@@ -3,11 +3,13 @@
 //! In a queue, a new file stays local until it is closed. Its writes, attribute changes and renames, and often its
 //! removal, then cost no request at all. Below other delegations, a new file waits briefly for its first content.
 
+use std::time::Duration;
+
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
 use super::lookup::check_name;
-use crate::attributes::{Kind, LINK_BYTES_MAX, NewEntry, Properties};
+use crate::attributes::{Attributes, Kind, LINK_BYTES_MAX, NewEntry, Owner, Properties};
 use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
@@ -41,6 +43,35 @@ impl Filesystem {
         Ok(CreatedFile { entry, handle })
     }
 
+    /// Like [`Filesystem::create_and_open`], without `O_EXCL`. If another client has just created the file, `ESTALE`
+    /// makes the kernel look it up, check its mode and open it. The kernel repeats a call only once, so the mount itself
+    /// opens the file for a call that may be a repetition.
+    pub async fn create_or_open(&self, entry: &EntryName, new: NewEntry, mode: OpenMode) -> Result<CreatedFile> {
+        let may_be_repetition = self.state.lock().is_contended(entry.parent, &entry.name);
+        loop {
+            let refusal = match self.create_and_open(entry.parent, &entry.name, new.clone(), mode).await {
+                Err(error) if error.errno == Errno::EXIST => {
+                    self.refuse_as_stale(&mut self.state.lock(), entry.clone(), error)
+                }
+                created => return created,
+            };
+            if !may_be_repetition {
+                return Err(refusal);
+            }
+            let Some(Entry { id, attributes }) = Box::pin(self.lookup(entry.parent, &entry.name)).await? else {
+                continue;
+            };
+            let may_open = surely_permits(&attributes, new.owner, mode);
+            let opened = if may_open { Box::pin(self.open(id, mode)).await } else { Err(refusal) };
+            let handle = opened.inspect_err(|_| self.forget(id, 1))?;
+            let attributes = self.state.lock().tree.attributes(id, self.now())?;
+            return Ok(CreatedFile {
+                entry: Entry { id, attributes: Attributes { valid_for: Duration::ZERO, ..attributes } },
+                handle,
+            });
+        }
+    }
+
     /// `opened`: the mode in which the caller opens the new file.
     async fn create_node(&self, parent: NodeId, name: &str, new: &NewEntry, opened: Option<OpenMode>) -> Result<Entry> {
         check_name(name)?;
@@ -50,6 +81,7 @@ impl Filesystem {
         drop(self.state_to_change(parent)?);
         self.note_call(parent, Intent::Create).await;
         self.check_cached_path(parent).await?;
+        self.check_lock_beside(parent, name).await?;
         // Appends of several machines must meet in one file, so they cannot risk a conflict.
         let may_wait = |policy: Policy| {
             policy.queues_changes() || (policy.defers_creation() && opened.is_some_and(OpenMode::overwrites))
@@ -149,6 +181,19 @@ impl Filesystem {
     }
 }
 
+/// Whether the kernel would let `caller` open the file, whatever further groups the caller has. It checks nothing for a
+/// file that it takes for new.
+fn surely_permits(file: &Attributes, caller: Owner, mode: OpenMode) -> bool {
+    const SET_ID_BITS: u32 = 0o6000;
+    let needed = (u32::from(mode.reads) * 0o4) | (u32::from(mode.writes || mode.truncates) * 0o2);
+    let granted = match caller {
+        Owner { uid, .. } if uid == file.owner.uid => file.mode >> 6,
+        Owner { gid, .. } if gid == file.owner.gid => file.mode >> 3,
+        _ => (file.mode >> 3) & file.mode,
+    };
+    file.kind == Kind::File && file.mode & SET_ID_BITS == 0 && granted & needed == needed
+}
+
 /// Whether the limit on entries cannot refuse one more queued change.
 pub(super) fn has_spare_entries(state: &State) -> bool {
     let queued = (state.queue.len() + state.queue.changes_in_flight) as u64;
@@ -164,4 +209,21 @@ fn make_directory(node: &Node, place: &wire::Place) -> Option<wire::Change> {
     };
     let action = (node.kind == Kind::Directory).then(|| Action::MakeDirectory(new()))?;
     Some(wire::Change { time_nanos: node.properties.changed, action: Some(action) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_of_another_client_is_opened_only_if_its_mode_certainly_allows_it() {
+        let update = OpenMode { reads: true, writes: true, ..OpenMode::default() };
+        let file = Properties::default().to_attributes(Kind::File, Owner { uid: 1, gid: 1 }, 0);
+        let callers = [Owner { uid: 1, gid: 2 }, Owner { uid: 2, gid: 1 }, Owner { uid: 2, gid: 2 }];
+        let permits = |mode| callers.map(|caller| surely_permits(&Attributes { mode, ..file }, caller, update));
+        assert_eq!(permits(0o644), [true, false, false]);
+        assert_eq!(permits(0o466), [false, true, true]);
+        assert_eq!(permits(0o606), [true, false, false], "a further group could exclude the third caller");
+        assert_eq!(permits(0o4666), [false; 3]);
+    }
 }

@@ -28,6 +28,7 @@ impl Filesystem {
     pub async fn check_write(&self, handle: HandleId, offset: Option<u64>, length: u64) -> Result<()> {
         let open = self.writable_state()?.handles.file(handle)?;
         let id = open.id;
+        self.working_state()?.tree.file(id)?.check_not_fenced()?;
         let unfinished_until = self.working_state()?.tree.file(id)?.growth.unfinished_until;
         match offset {
             Some(_) => self.store_records(id).await?,

@@ -20,11 +20,13 @@ use futures::FutureExt;
 use proto::error::ErrorCode;
 use proto::mounts::v1::change::Action;
 use proto::mounts::v1::{self as wire, LockMode};
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
+use crate::publish::save::Occasion;
 use crate::state::State;
+use crate::state::handles::HandleId;
 use crate::state::lock_table::{HeldLocks, Lock, LockKind, LockTable};
 use crate::state::node::{Link, NodeId};
 use crate::state::tree::Tree;
@@ -52,6 +54,13 @@ enum Holder {
     OutdatedReader,
 }
 
+/// The supernodes' answer to a request for a lock.
+pub(super) enum Acquisition {
+    Granted,
+    Refused,
+    Deleted,
+}
+
 impl Filesystem {
     /// A lock that excludes `request`. A lock of another mount covers the whole file, and has the process id 0.
     pub async fn test_lock(&self, id: NodeId, request: Lock) -> Result<Option<Lock>> {
@@ -59,22 +68,28 @@ impl Filesystem {
         let is_alone = self.confirm_policy(id).await?.queues_changes();
         let place = {
             let state = &mut *self.working_state()?;
+            let is_in_doubt = self.is_lock_in_doubt(state, number);
             let node = state.tree.node(id)?;
             let table = state.locks.get(&number);
             let conflict = table.and_then(|table| table.held.conflict(&request));
-            let granted = table.map_or(LockMode::None, |table| table.granted);
+            let granted = table.filter(|_| !is_in_doubt).map_or(LockMode::None, |table| table.granted);
             if conflict.is_some() || is_alone || node.is_in_snapshot || granted >= request.mode() {
                 return Ok(conflict);
             }
             node.place.clone()
         };
         let lookup = || wire::LookupRequest { locks_except_mount: self.id, ..self.lookup_request(&place, number) };
-        let kind = match self.call(|| self.client.mounts().lookup(lookup())).await?.lock() {
+        let reply = match self.call(|| self.client.mounts().lookup(lookup())).await {
+            // The directory is gone, and the file with it.
+            Err(error) if error.is_outdated() => return Ok(None),
+            reply => reply?,
+        };
+        let kind = match reply.lock() {
             LockMode::Exclusive => LockKind::Write,
             LockMode::Shared if request.kind == LockKind::Write => LockKind::Read,
             LockMode::Shared | LockMode::None => return Ok(None),
         };
-        Ok(Some(Lock::whole_file(0, request.is_flock, kind)))
+        Ok(Some(Lock::whole_file(request.handle, 0, request.is_flock, kind)))
     }
 
     /// Takes, changes or releases a lock. Fails with `EAGAIN` if somebody else holds a conflicting one.
@@ -103,7 +118,7 @@ impl Filesystem {
             if request.is_flock {
                 self.try_lock(id, Lock { kind: LockKind::Unlock, ..request }).await?;
             } else if holder == Holder::OutdatedReader
-                && self.holds_lock(id, &Lock::whole_file(request.owner, false, LockKind::Unlock))
+                && self.holds_lock(id, &Lock::whole_file(request.handle, request.owner, false, LockKind::Unlock))
             {
                 return Err(Error::new(Errno::DEADLK, OUTDATED));
             }
@@ -125,6 +140,37 @@ impl Filesystem {
         number.and_then(|number| state.locks.get(&number)).is_some_and(|table| table.held.is_weakened_by(unlock))
     }
 
+    /// The inode number of the locks that were taken through `handle`, if there are any.
+    pub(super) fn locks_of(&self, id: NodeId, handle: HandleId) -> Option<u64> {
+        let mut state = self.state.lock();
+        let number = state.tree.file(id).ok()?.lock_number?;
+        state.locks.get(&number)?.held.has_lock_of(handle).then_some(number)
+    }
+
+    /// Releases the locks of a handle that is gone, after the writes that they have protected are stored.
+    pub(super) async fn release_locks_of(&self, id: NodeId, number: u64, handle: HandleId) -> Result<()> {
+        let has_writes = self.working_state()?.tree.node(id)?.has_unpublished_content();
+        let saved = if has_writes { self.save_unreported(id, Occasion::Requested).await } else { Ok(()) };
+        let turn = Arc::clone(&self.state.lock().locks.entry(number).or_default().turn);
+        saved.and(self.reduce_locks(turn, id, number, Some(handle)).await)
+    }
+
+    /// Drops the locks of the `released` handle, and gives back what the mount no longer needs.
+    async fn reduce_locks(
+        &self,
+        turn: Arc<Mutex<()>>,
+        id: NodeId,
+        number: u64,
+        released: Option<HandleId>,
+    ) -> Result<()> {
+        let turn = turn.lock_owned().await;
+        let held = self.state.lock().locks.entry(number).or_default().held.clone();
+        let stored = self.store_locks(id, number, released.into_iter().fold(held, HeldLocks::without)).await;
+        drop(turn);
+        remove_if_unused(&mut self.state.lock(), number);
+        stored
+    }
+
     /// The key of the file's locks. A conflict changes the inode number, but the locks stay where they were taken.
     fn lock_number(&self, id: NodeId) -> Result<u64> {
         let state = &mut *self.working_state()?;
@@ -139,7 +185,11 @@ impl Filesystem {
         let (turn, in_use) = {
             let state = &mut *self.state.lock();
             state.tree.file(id)?.lock_number = Some(number);
-            (Arc::clone(&state.locks.entry(number).or_default().turn), self.begin_use(state, id))
+            let table = state.locks.entry(number).or_default();
+            if !table.is_lost {
+                table.entry = Some(state.tree.node(id)?.entry_name());
+            }
+            (Arc::clone(&table.turn), self.begin_use(state, id))
         };
         let (sender, outcome) = oneshot::channel();
         drop(self.spawn(|filesystem| async move {
@@ -166,52 +216,40 @@ impl Filesystem {
         if is_weaker && self.working_state()?.tree.node(id)?.has_unpublished_content() {
             self.save(id).await?;
         }
-        if request.kind == LockKind::Unlock {
+        // A program that has lost its lock may release it only step by step, as SQLite does.
+        if request.kind == LockKind::Unlock || (is_weaker && self.working_state()?.tree.file(id)?.lost_lock.is_some()) {
             return Ok(None);
         }
         if before.len() >= RANGES_PER_FILE_MAX {
             return Err(Error::new(Errno::NOLCK, "the file has too many locked ranges"));
         }
+        Box::pin(self.confirm_lock(number)).await?;
         let is_alone = self.confirm_policy(id).await?.queues_changes();
-        let (upgrade, is_conversion, is_validated) = {
+        let (needed, is_conversion, is_validated) = {
             let state = &mut *self.working_state()?;
+            let is_in_doubt = self.is_lock_in_doubt(state, number);
             let table = state.locks.entry(number).or_default();
             let node = state.tree.node(id)?;
-            if node.link == Link::Removed || node.is_in_snapshot {
+            node.file()?.check_lockable()?;
+            if node.link == Link::Removed || node.is_deleted || node.is_in_snapshot {
                 return Ok(None);
             }
-            let lock = wire::SetLock { place: Some(node.place.clone()), number, mode: request.mode().into() };
             // A kept lock may have expired with its delegation.
             let granted = if table.kept_for.is_some() && !is_alone { before.mode() } else { table.granted };
-            let upgrade = (request.mode() > granted).then_some(Action::SetLock(lock));
-            (upgrade, table.granted == LockMode::Shared, table.validated.contains(&id))
+            let needed = (request.mode() > granted || is_in_doubt).then(|| request.mode().max(before.mode()));
+            (needed, table.granted == LockMode::Shared, table.validated.contains(&id) && !is_in_doubt)
         };
-        if let Some(action) = upgrade {
+        if let Some(mode) = needed {
             self.store_creations([id]).await?;
             self.drain().await?;
-            let attempt = || async {
-                match self.send_one(0, action.clone()).await? {
-                    Ok(outcome) => Ok(Some(outcome)),
-                    Err(error) if error.error_code() == ErrorCode::Leased => Ok(None),
-                    Err(error) if error.error_code() == ErrorCode::Absent => Err(Error::DISPLACED),
-                    Err(error) => Err(self.to_error(&error)),
+            let mut retries = 0..if is_conversion { self.random.below(CONVERSION_TRIES_MAX) } else { 0 };
+            loop {
+                match self.acquire(id, number, mode).await? {
+                    Acquisition::Granted => break,
+                    Acquisition::Refused if retries.next().is_some() => {}
+                    Acquisition::Refused => return Ok(Some(Holder::OtherMount)),
+                    Acquisition::Deleted => return self.record_deletion(id).await.map(|()| None),
                 }
-            };
-            let mut retries = if is_conversion { self.random.below(CONVERSION_TRIES_MAX) } else { 0 };
-            let outcome = loop {
-                if let Some(outcome) = self.retry(attempt).await? {
-                    break outcome;
-                }
-                if retries == 0 {
-                    return Ok(Some(Holder::OtherMount));
-                }
-                retries -= 1;
-            };
-            let mut state = self.state.lock();
-            let table = state.locks.entry(number).or_default();
-            table.granted = request.mode();
-            if outcome.is_below_lease {
-                table.pinned.get_or_insert_default();
             }
         }
         if request.kind == LockKind::Write && !self.unpin_if_current(id, number).await? {
@@ -223,11 +261,52 @@ impl Filesystem {
         self.refresh_kernel(id).await.map(|()| None)
     }
 
+    /// Asks the supernodes for the mount's lock on the file `number`, which the node `id` has open.
+    pub(super) async fn acquire(&self, id: NodeId, number: u64, mode: LockMode) -> Result<Acquisition> {
+        // Other mounts could take the lock of an expired registration at once.
+        if self.state.lock().registration.term(self.moment()).is_none() {
+            Box::pin(self.renew_registration()).await?;
+        }
+        let (place, term) = {
+            let state = &mut *self.working_state()?;
+            (Some(state.tree.node(id)?.place.clone()), state.registration.term(self.moment()))
+        };
+        let action = Action::SetLock(wire::SetLock { place, number, mode: mode.into() });
+        let attempt = || async {
+            match self.send_one(0, action.clone()).await? {
+                Ok(outcome) => Ok(Ok(outcome)),
+                Err(error) => match error.error_code() {
+                    ErrorCode::Leased => Ok(Err(Acquisition::Refused)),
+                    ErrorCode::Absent | ErrorCode::NotFound => Ok(Err(Acquisition::Deleted)),
+                    _ => Err(self.to_error(&error)),
+                },
+            }
+        };
+        let outcome = match self.retry(attempt).await? {
+            Ok(outcome) => outcome,
+            Err(failure) => return Ok(failure),
+        };
+        let mut state = self.state.lock();
+        let table = state.locks.entry(number).or_default();
+        table.granted = mode;
+        table.confirmed_in = term;
+        if outcome.is_below_lease {
+            table.pinned.get_or_insert_default();
+        }
+        Ok(Acquisition::Granted)
+    }
+
     /// Gives a node that has just been locked the current content.
     async fn validate(&self, id: NodeId, number: u64) -> Result<()> {
         if !self.confirm_policy(id).await?.trusts_cache() {
-            let _turn = self.take_turn(Some(id)).await;
-            self.refresh_in_place(id).await?;
+            let turn = self.take_turn(Some(id)).await;
+            match self.refresh_in_place(id).await {
+                Err(error) if error.is_outdated() => {
+                    drop(turn);
+                    self.record_deletion(id).await?;
+                }
+                refreshed => drop(refreshed?),
+            }
         }
         let state = &mut *self.state.lock();
         let table = state.locks.entry(number).or_default();
@@ -246,14 +325,7 @@ impl Filesystem {
         for (&number, table) in locks.iter() {
             let Some(id) = table.kept_for.filter(|id| !may_keep_lock(tree, *id)) else { continue };
             let turn = Arc::clone(&table.turn);
-            tasks.push(self.spawn(|filesystem| async move {
-                let turn = turn.lock_owned().await;
-                let held = filesystem.state.lock().locks.entry(number).or_default().held.clone();
-                let released = filesystem.store_locks(id, number, held).await;
-                drop(turn);
-                remove_if_unused(&mut filesystem.state.lock(), number);
-                released
-            }));
+            tasks.push(self.spawn(|filesystem| async move { filesystem.reduce_locks(turn, id, number, None).await }));
         }
         futures::future::join_all(tasks).map(drop)
     }
@@ -289,11 +361,13 @@ impl Filesystem {
             table.held = held;
             if mode == LockMode::None {
                 table.validated.clear();
+                table.is_lost = false;
             }
             let has_more = table.granted > mode;
             // A recall waits for the release of a kept lock.
             table.kept_for = may_keep.then_some(id).or(table.kept_for).filter(|_| has_more);
-            if has_more && !may_keep {
+            // A weaker lock would be a new one, if the stronger one is lost.
+            if has_more && !may_keep && !table.is_lost {
                 table.granted = mode;
                 Some(state.tree.node(id).map(|node| node.place.clone()).unwrap_or_default())
             } else {
@@ -320,7 +394,7 @@ fn may_keep_lock(tree: &mut Tree, id: NodeId) -> bool {
     tree.policy(id).queues_changes() && tree.node(id).is_ok_and(|node| node.link == Link::Linked)
 }
 
-fn remove_if_unused(state: &mut State, number: u64) {
+pub(super) fn remove_if_unused(state: &mut State, number: u64) {
     let is_unused = |it: &LockTable| it.held.len() == 0 && it.kept_for.is_none() && Arc::strong_count(&it.turn) == 1;
     if state.locks.get(&number).is_some_and(is_unused) {
         state.locks.remove(&number);

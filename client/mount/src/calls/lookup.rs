@@ -10,6 +10,7 @@ use common::path::COMPONENT_BYTES_MAX;
 use proto::names::v1::ResolveReply;
 
 use crate::attributes::Attributes;
+use crate::data::base::lasting_digest;
 use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
@@ -24,6 +25,8 @@ const PROBED_PAGES_MAX: u32 = 64;
 pub(crate) struct FetchedEntry {
     pub(super) id: Option<NodeId>,
     pub(super) content: Option<ResolveReply>,
+    /// See `Base::digest`. Empty if there is no file.
+    pub(super) digest: Vec<u8>,
 }
 
 /// The request that renews the attributes of a node.
@@ -144,8 +147,10 @@ impl Filesystem {
             let reply = self.ask(&place, with_content).await?;
             let tree = &mut self.working_state()?.tree;
             if !tree.is_outdated(parent, asked)? {
+                let entry = reply.node.as_ref().and_then(|node| node.entry.as_ref());
+                let digest = entry.map(lasting_digest).unwrap_or_default().to_vec();
                 let id = tree.absorb(parent, name, reply.node.map(Found::from), asked)?;
-                return Ok(FetchedEntry { id, content: reply.content });
+                return Ok(FetchedEntry { id, content: reply.content, digest });
             }
         }
     }

@@ -13,6 +13,7 @@ mod limits;
 mod link;
 mod listing;
 mod locks;
+mod lost_locks;
 mod open;
 mod prefetch;
 mod read;

@@ -3,6 +3,8 @@
 //! Invariant: a change of existing bytes is never published in the background, while the program may still be making
 //! it. For files that only grow, see `publish/interim.rs`.
 
+use std::sync::Arc;
+
 use super::in_use::FileInUse;
 use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
@@ -36,6 +38,9 @@ impl Filesystem {
             self.note_call_in_parent(id, Intent::Change).await;
         }
         self.check_cached_path_of_file(id).await?;
+        if mode.writes || mode.truncates {
+            self.check_lock_beside_file(id).await?;
+        }
         // A writer asks for the content too. An inline file then stays complete, whatever becomes of its version.
         let checked = match self.revalidate(id, !mode.truncates).await {
             Err(error) if error.errno != Errno::STALE && !mode.reads => self.revalidate(id, false).await,
@@ -85,8 +90,14 @@ impl Filesystem {
             }
             node.entry_name()
         };
-        let current = self.fetch_entry(entry.parent, &entry.name, with_content).await?;
-        let base = self.state.lock().tree.file(id)?.content().base.clone();
+        let base_of_file = || self.state.lock().tree.file(id).map(|file| Arc::clone(&file.content().base));
+        let mut current = self.fetch_entry(entry.parent, &entry.name, with_content).await?;
+        // A node ignores replies during its own publication, although they may have the changes of other clients.
+        if current.id == Some(id) && current.digest != base_of_file()?.digest {
+            let _turn = self.take_turn(Some(id)).await;
+            current = Box::pin(self.fetch_entry(entry.parent, &entry.name, with_content)).await?;
+        }
+        let base = base_of_file()?;
         if current.id != Some(id) {
             return Err(Error::DISPLACED);
         }
@@ -140,17 +151,16 @@ impl Filesystem {
             .file(id)
             .map(|file| file.content().is_only_truncated() && file.stored.exists())?;
         let publishes = (mode.writes || mode.truncates) && !(is_only_truncated && has_other_descriptors());
-        let unlock = Lock::whole_file(lock_owner, false, LockKind::Unlock);
+        let unlock = Lock::whole_file(handle, lock_owner, false, LockKind::Unlock);
         if self.holds_lock(id, &unlock) {
-            return self.spawn(|filesystem| filesystem.commit_and_unlock(id, publishes, Some(unlock))).await;
+            return self.spawn(|filesystem| filesystem.commit_and_unlock(id, publishes, unlock)).await;
         }
         if publishes { self.commit(id).await } else { Ok(()) }
     }
 
-    async fn commit_and_unlock(self, id: NodeId, publishes: bool, unlock: Option<Lock>) -> Result<()> {
+    async fn commit_and_unlock(self, id: NodeId, publishes: bool, unlock: Lock) -> Result<()> {
         let committed = if publishes { self.commit(id).await } else { Ok(()) };
-        let unlocked = if let Some(unlock) = unlock { self.set_lock(id, unlock).await } else { Ok(()) };
-        committed.and(unlocked)
+        committed.and(self.set_lock(id, unlock).await)
     }
 
     /// Publishes the file, and returns when it is durable.
@@ -167,12 +177,11 @@ impl Filesystem {
     }
 
     /// The last descriptor and the last mapping of `handle` are gone. Publishes what was written through a mapping, and
-    /// releases the `flock` lock of `lock_owner`. No program waits for this.
-    pub fn release(&self, handle: HandleId, lock_owner: Option<u64>) {
+    /// releases the locks that were taken through the handle. No program waits for this.
+    pub fn release(&self, handle: HandleId) {
         let Some(OpenFile { id, mode }) = self.state.lock().handles.files.remove(&handle) else { return };
         let in_use = FileInUse { filesystem: self.clone(), id };
-        let unlock =
-            lock_owner.map(|it| Lock::whole_file(it, true, LockKind::Unlock)).filter(|it| self.holds_lock(id, it));
+        let locked = self.locks_of(id, handle);
         let publishes = {
             let state = &mut *self.state.lock();
             let Ok(node) = state.tree.node(id) else { return };
@@ -188,12 +197,13 @@ impl Filesystem {
             self.submit(&mut state, id);
         }
         drop(state);
-        if unlock.is_some() || (publishes && !is_queued) {
+        if locked.is_some() || (publishes && !is_queued) {
             drop(self.spawn(|filesystem| async move {
                 let _in_use = in_use;
                 let published =
                     if publishes { filesystem.save_unreported(id, Occasion::Requested).await } else { Ok(()) };
-                published.and(filesystem.commit_and_unlock(id, false, unlock).await)
+                let Some(number) = locked else { return published };
+                published.and(filesystem.release_locks_of(id, number, handle).await)
             }));
         }
     }

@@ -15,6 +15,7 @@ impl Filesystem {
     pub async fn remove(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<()> {
         self.note_call(parent, Intent::Change).await;
         self.check_cached_path(parent).await?;
+        self.check_lock_beside(parent, name).await?;
         if self.policy(parent).queues_changes() && self.queue_removal(parent, name, is_directory).await? {
             return Ok(());
         }

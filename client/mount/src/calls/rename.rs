@@ -35,6 +35,9 @@ impl Filesystem {
         if to.parent != from.parent {
             self.check_cached_path(to.parent).await?;
         }
+        for entry in [from, to] {
+            self.check_lock_beside(entry.parent, &entry.name).await?;
+        }
         let known = self.state_to_change(from.parent)?.tree.child(from.parent, &from.name)?;
         let known = known.filter(|_| !self.policy(from.parent).trusts_cache());
         let id =

@@ -19,12 +19,6 @@ use crate::state::node::{Body, EntryName, Node, NodeId};
 const UNCACHED_PERIOD: Duration = Duration::from_secs(5);
 
 impl Filesystem {
-    /// The reply to an `open` without `O_EXCL` whose creation has failed with `error`. If another client has just
-    /// created the file, the kernel looks it up, and opens it.
-    pub fn repeat_if_created_meanwhile(&self, entry: EntryName, error: Error) -> Error {
-        if error.errno == Errno::EXIST { self.refuse_as_stale(&mut self.state.lock(), entry, error) } else { error }
-    }
-
     /// The error for a call that the kernel should repeat with a fresh lookup of `entry`.
     pub(super) fn refuse_as_stale(&self, state: &mut State, entry: EntryName, cause: Error) -> Error {
         self.mark_contended(state, entry);

@@ -99,6 +99,7 @@ impl Filesystem {
             self.store_records(id).await?;
         }
         let state = &mut *self.state_to_change(id)?;
+        state.tree.file(id)?.check_not_fenced()?;
         let size = state.tree.file(id)?.content().size;
         if mode.extends && range.end > size {
             self.truncate(state, id, range.end)?;
@@ -131,6 +132,7 @@ impl Filesystem {
         }
         let time = self.next_time(state);
         let node = state.tree.node(id)?;
+        node.file()?.check_not_fenced()?;
         node.properties.touch(time);
         let file = node.file()?;
         file.refused_write = None;

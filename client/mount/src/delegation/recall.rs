@@ -26,7 +26,7 @@ impl Filesystem {
         tokio::try_join!(self.poll(), self.drain_recalled(), self.return_lowered(), self.store_late_creations()).ok();
     }
 
-    pub(super) fn moment(&self) -> Moment {
+    pub(crate) fn moment(&self) -> Moment {
         Moment { monotonic: self.now(), wall: self.clock.wall() }
     }
 

@@ -287,9 +287,10 @@ impl fuser::Filesystem for Dispatcher {
         let open_flags = self.open_flags(mode);
         let work = |it: Filesystem| async move {
             let entry = EntryName::new(NodeId(parent.0), name?);
-            match it.create_and_open(entry.parent, &entry.name, new, mode).await {
-                Err(error) if !must_be_new => Err(it.repeat_if_created_meanwhile(entry, error)),
-                created => created,
+            if must_be_new {
+                it.create_and_open(entry.parent, &entry.name, new, mode).await
+            } else {
+                it.create_or_open(&entry, new, mode).await
             }
         };
         self.run(call, Patience::Write, work, replies::created(reply, open_flags));
@@ -395,13 +396,13 @@ impl fuser::Filesystem for Dispatcher {
         node: INodeNo,
         handle: FileHandle,
         _: OpenFlags,
-        owner: Option<LockOwner>,
+        _: Option<LockOwner>,
         _: bool,
         reply: ReplyEmpty,
     ) {
         let call = self.begin(request, "release", node);
         let _runtime = self.runtime.enter();
-        self.filesystem.release(HandleId(handle.0), owner.map(|owner| owner.0));
+        self.filesystem.release(HandleId(handle.0));
         call.finish(Ok(()), replies::empty(reply));
     }
 
@@ -492,7 +493,7 @@ impl fuser::Filesystem for Dispatcher {
         &self,
         request: &Request,
         node: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         owner: LockOwner,
         first: u64,
         last: u64,
@@ -501,7 +502,8 @@ impl fuser::Filesystem for Dispatcher {
         reply: ReplyLock,
     ) {
         let call = self.begin(request, "getlk", node);
-        let lock = Lock { owner: owner.0, is_flock: false, kind: convert::lock_kind(kind), first, last, pid };
+        let handle = HandleId(handle.0);
+        let lock = Lock { handle, owner: owner.0, is_flock: false, kind: convert::lock_kind(kind), first, last, pid };
         let work = |it: Filesystem| async move {
             Ok(it.test_lock(NodeId(node.0), lock).await?.unwrap_or(Lock { kind: LockKind::Unlock, ..lock }))
         };
@@ -512,7 +514,7 @@ impl fuser::Filesystem for Dispatcher {
         &self,
         request: &Request,
         node: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         owner: LockOwner,
         first: u64,
         last: u64,
@@ -522,7 +524,8 @@ impl fuser::Filesystem for Dispatcher {
         reply: ReplyEmpty,
     ) {
         let call = self.begin(request, "setlk", node);
-        let lock = Lock { owner: owner.0, is_flock: false, kind: convert::lock_kind(kind), first, last, pid };
+        let handle = HandleId(handle.0);
+        let lock = Lock { handle, owner: owner.0, is_flock: false, kind: convert::lock_kind(kind), first, last, pid };
         self.lock(call, node, lock, waits, reply);
     }
 
@@ -530,7 +533,7 @@ impl fuser::Filesystem for Dispatcher {
         &self,
         request: &Request,
         node: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         owner: LockOwner,
         kind: i32,
         _: u32,
@@ -538,7 +541,13 @@ impl fuser::Filesystem for Dispatcher {
         reply: ReplyEmpty,
     ) {
         let call = self.begin(request, "flock", node);
-        self.lock(call, node, Lock::whole_file(owner.0, true, convert::lock_kind(kind)), waits, reply);
+        self.lock(
+            call,
+            node,
+            Lock::whole_file(HandleId(handle.0), owner.0, true, convert::lock_kind(kind)),
+            waits,
+            reply,
+        );
     }
 
     unsupported! {

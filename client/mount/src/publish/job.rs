@@ -19,6 +19,9 @@ use crate::state::State;
 use crate::state::file::{File, OwnVersion, Snapshot, StoredVersion};
 use crate::state::node::{Link, Location, Node, NodeId};
 
+/// No version has this digest.
+pub(super) const NO_DIGEST: Bytes = Bytes::from_static(&[0; blake3::OUT_LEN]);
+
 #[derive(Clone)]
 pub(crate) struct Job {
     pub(crate) location: Location,
@@ -31,6 +34,8 @@ pub(crate) struct Job {
     pub(super) stored: StoredVersion,
     /// The generation that begins with this version, if the content is cut.
     next_generation: u64,
+    /// The changes relied on a lock that is lost, so they must become a conflict copy even if they could merge.
+    pub(super) has_lost_lock: bool,
 }
 
 pub(crate) struct Published {
@@ -64,6 +69,7 @@ impl Job {
             is_interim: false,
             stored: StoredVersion::Absent,
             next_generation: 0,
+            has_lost_lock: false,
         }
     }
 
@@ -76,7 +82,7 @@ impl Job {
     pub(super) fn describe_base(&mut self) {
         let base = &self.content.base;
         if self.is_shared() {
-            self.target.if_digest = base.digest.clone();
+            self.target.if_digest = if self.has_lost_lock { NO_DIGEST } else { base.digest.clone() };
             self.target.expected.take_if(|_| base.version != 0);
         }
         let extends = self.content.extends_base();
@@ -126,6 +132,8 @@ impl Filesystem {
         let Some(Snapshot { content, is_interim, .. }) = state.tree.file(id)?.take_ready() else { return Ok(None) };
         let location = state.tree.location(id)?;
         let is_leased = state.tree.is_leased();
+        let entry = state.tree.node(id)?.entry_name();
+        let is_unguarded = self.unsafe_lock_beside(state, &entry).is_some();
         let node = state.tree.node(id)?;
         node.pending.clear();
         let stored = node.file()?.stored;
@@ -145,6 +153,9 @@ impl Filesystem {
             }
         }
         let file = node.file()?;
+        let has_lost_own_lock = file.lost_lock == Some(job.location.number);
+        job.has_lost_lock =
+            (has_lost_own_lock || (is_unguarded && !file.is_conflict_copy())) && !job.content.has_only_records();
         job.target.replaced = file.superseded_version(&job.content, self.now()).map(|own| discard(own.id));
         job.describe_base();
         if !file.stored.exists() {
@@ -216,12 +227,16 @@ impl Filesystem {
         file.is_temporary &= !keeps_earlier_version;
     }
 
-    /// Further writes through the open handles go to the copy, and the name shows the other client's file.
+    /// Further writes through the open handles go to the copy, and the name shows the other client's file. A conflict
+    /// despite a lock means that the lock has protected nothing.
     fn continue_as_conflict_copy(&self, state: &mut State, id: NodeId, job: &Job, number: u64) -> Result<()> {
         let path = &job.location.path;
         let copy = &job.target.conflict_path;
         tracing::warn!(%path, copy, "another client has changed the file; this mount's version is saved as a copy");
         state.counts.conflicts += 1;
+        if job.target.if_locked && !job.has_lost_lock {
+            self.lose_lock(state, job.location.number);
+        }
         state.tree.disown(id);
         let node = state.tree.node(id)?;
         let entry = node.entry_name();
@@ -236,7 +251,7 @@ impl Filesystem {
         if file.users == 0 {
             state.unreported = Some(error.clone());
         }
-        file.record_diversion(error);
+        file.record_conflict(error);
         self.forget_name_in_kernel(entry);
         Ok(())
     }

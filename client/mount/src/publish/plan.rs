@@ -30,6 +30,8 @@ pub(super) struct Conditions {
     pub(super) takes_zeros: bool,
     /// They also take patches with data.
     pub(super) takes_data: bool,
+    /// The size up to which they store a whole file in one commit.
+    pub(super) inline_bytes_max: u64,
     /// Uploads are costly, lose against other clients, or would each leave a locked version.
     pub(super) avoids_uploads: bool,
 }
@@ -76,8 +78,9 @@ pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
     let is_little = (is_log && data_bytes <= FAST_GROWTH_BYTES) || (is_sparse && data_bytes <= SERIES_BYTES_MAX);
     if can_patch && content.base.version != 0 {
         let step = first_patch(content);
-        // Only an upload can choose the generation by which readers recognize a truncation after later writes.
-        let is_whole = step.end == content.size && (content.uses_base() || (is_log && !content.is_cut()) || is_sparse);
+        // Only an upload can choose the generation, by which readers recognize a truncation even after later writes.
+        let is_cheap_cut = content.is_cut() && (!content.uses_base() || content.size <= conditions.inline_bytes_max);
+        let is_whole = step.end == content.size && (is_sparse || (!is_cheap_cut && (content.uses_base() || is_log)));
         if is_whole || (grows && is_little) || (conditions.avoids_uploads && !content.is_cut()) {
             return step;
         }

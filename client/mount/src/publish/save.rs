@@ -137,6 +137,8 @@ impl Filesystem {
 
     /// Publishes the ready content, or else the pending attributes.
     async fn publish_ready(&self, id: NodeId) -> Result<()> {
+        // This settles any doubt. After a loss, the content becomes a conflict copy.
+        self.check_lock_beside_file(id).await.ok();
         let _turn = self.take_turn(Some(id)).await;
         // A file joins the queue only when it has nothing to publish.
         if self.policy(id).queues_changes() {

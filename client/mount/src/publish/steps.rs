@@ -9,7 +9,7 @@ use std::time::Duration;
 use common::retry::Schedule;
 use futures::future::BoxFuture;
 
-use super::job::{Job, Published, discard};
+use super::job::{Job, NO_DIGEST, Published, discard};
 use super::merge::Comparison;
 use super::plan::{Conditions, Step, is_scattered, next_step};
 use crate::data::base::Base;
@@ -64,12 +64,16 @@ impl Filesystem {
     }
 
     fn first_conditions(&self) -> Conditions {
-        Conditions { takes_zeros: true, takes_data: self.client.mounts().inline_bytes_max() > 0, avoids_uploads: false }
+        let inline_bytes_max = self.client.mounts().inline_bytes_max();
+        Conditions { takes_zeros: true, takes_data: inline_bytes_max > 0, inline_bytes_max, avoids_uploads: false }
     }
 }
 
 impl Publication<'_> {
     async fn run(&mut self) -> Result<Published> {
+        if self.job.has_lost_lock {
+            return self.store_or_copy().await;
+        }
         let content = &self.job.content;
         self.conditions.avoids_uploads =
             is_scattered(content) && !self.filesystem.keeps_versions(&self.job.target).await?;
@@ -147,8 +151,7 @@ impl Publication<'_> {
         let outcome = match self.filesystem.publish(&self.job).await {
             // The file was deleted permanently, but records do not need its bytes.
             Err(error) if error.is_outdated() && self.job.content.has_only_records() && self.job.is_shared() => {
-                // No version has this digest.
-                let empty = Base::new(0, vec![0; blake3::OUT_LEN].into(), 0, Default::default());
+                let empty = Base::new(0, NO_DIGEST, 0, Default::default());
                 self.move_to(&empty.into())?;
                 self.filesystem.publish(&self.job).await
             }

@@ -18,10 +18,13 @@ use super::write_state::{Failure, WriteState};
 use crate::data::base::Base;
 use crate::data::content::{Content, Data, Extent, Progress};
 use crate::data::staging::Staging;
-use crate::error::{Error, Result};
+use crate::error::{Errno, Error, Result};
 
 /// A mount keeps at most one of its own versions of a file per this period, in the trash or the history.
 const DISCARD_PERIOD: Duration = Duration::from_secs(60);
+
+pub(crate) const LOST_LOCK: Error =
+    Error::new(Errno::IO, "the lock on the file was lost; close the file, and open it again");
 
 #[derive(Default)]
 pub(crate) struct File {
@@ -33,6 +36,10 @@ pub(crate) struct File {
     was_submitted: bool,
     /// Why accepted bytes went elsewhere than to the file. Later publications do not repair that.
     unreported: Option<Error>,
+    /// Set once the file continues as a conflict copy. Every later publication reports it again.
+    conflict: Option<Error>,
+    /// The inode number whose lock the programs have lost. They must close the file.
+    pub(crate) lost_lock: Option<u64>,
     pub(crate) refused_write: Option<RefusedWrite>,
     pub(crate) stored: StoredVersion,
     /// The stored file that the first publication replaces, because this one was renamed over it.
@@ -278,6 +285,9 @@ impl File {
         if !self.content.is_dirty() {
             self.state.mark_clean();
         }
+        if self.conflict.is_some() {
+            self.unreported.clone_from(&self.conflict);
+        }
         if progress.is_merged {
             self.is_stale_in_kernel = true;
             self.is_temporary = false;
@@ -296,10 +306,32 @@ impl File {
         self.stored = StoredVersion::Kept;
     }
 
-    /// See [`WriteState::report`]. A diversion is reported once.
+    /// Records that these and all later changes go to a conflict copy.
+    pub(crate) fn record_conflict(&mut self, error: Error) {
+        self.conflict = Some(error.clone());
+        self.record_diversion(error);
+    }
+
+    /// See [`WriteState::report`]. Each diversion is reported once.
     pub(crate) fn report_failure(&mut self) -> Result<()> {
         self.state.report()?;
-        self.unreported.take().map_or(Ok(()), Err)
+        self.unreported.take().map_or(Ok(()), Err)?;
+        self.check_not_fenced()
+    }
+
+    pub(crate) const fn is_conflict_copy(&self) -> bool {
+        self.conflict.is_some()
+    }
+
+    /// Fails if a lock was lost. The content may then be outdated, and a change would rely on it.
+    pub(crate) fn check_not_fenced(&self) -> Result<()> {
+        self.lost_lock.map_or(Ok(()), |_| Err(LOST_LOCK))
+    }
+
+    /// Fails if a lock would not be one on the file that the programs have opened.
+    pub(crate) fn check_lockable(&self) -> Result<()> {
+        self.check_not_fenced()?;
+        self.conflict.clone().map_or(Ok(()), Err)
     }
 
     /// Ends a failure once no program and no snapshot can repair it. Returns the content, if that is unpublished.
@@ -368,8 +400,8 @@ mod tests {
     use super::*;
 
     const NOW: Instant = Instant::new(Duration::ZERO);
-    const REFUSAL: Error = Error::new(crate::error::Errno::DQUOT, "refused");
-    const CONFLICT: Error = Error::new(crate::error::Errno::STALE, "conflict");
+    const REFUSAL: Error = Error::new(Errno::DQUOT, "refused");
+    const CONFLICT: Error = Error::new(Errno::STALE, "conflict");
 
     fn append(file: &mut File) {
         file.write(file.content.size, b"x", &Staging::new("unused".into(), u64::MAX, 0));
@@ -434,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn conflict_outlasts_a_waiting_snapshot_and_is_reported_once() {
+    fn diversion_outlasts_a_waiting_snapshot_and_is_reported_once() {
         let mut file = dirty_file();
         let first = begin_publication(&mut file);
         append(&mut file);
@@ -444,6 +476,19 @@ mod tests {
         let second = file.take_ready().unwrap().content;
         finish_publication(&mut file, &second);
         assert_eq!([file.report_failure(), file.report_failure()], [Err(CONFLICT), Ok(())]);
+    }
+
+    #[test]
+    fn every_store_into_a_conflict_copy_fails_and_the_copy_cannot_be_locked() {
+        let mut file = dirty_file();
+        file.record_conflict(CONFLICT);
+        for _ in 0..2 {
+            append(&mut file);
+            let sent = begin_publication(&mut file);
+            finish_publication(&mut file, &sent);
+            assert_eq!([file.report_failure(), file.report_failure()], [Err(CONFLICT), Ok(())]);
+        }
+        assert_eq!(file.check_lockable(), Err(CONFLICT));
     }
 
     #[test]

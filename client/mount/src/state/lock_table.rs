@@ -9,7 +9,9 @@ use std::sync::Arc;
 use proto::mounts::v1::LockMode;
 use rangemap::RangeInclusiveMap;
 
-use super::node::NodeId;
+use super::handles::HandleId;
+use super::node::{EntryName, NodeId};
+use super::registration::Term;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LockKind {
@@ -21,6 +23,8 @@ pub enum LockKind {
 /// A lock, or a request to take or release one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lock {
+    /// The open file through which it is taken. No lock outlasts that.
+    pub handle: HandleId,
     pub owner: u64,
     /// Whether it is a lock of `flock`. On one machine, such locks are independent of those of `fcntl`.
     pub is_flock: bool,
@@ -32,8 +36,8 @@ pub struct Lock {
 }
 
 impl Lock {
-    pub const fn whole_file(owner: u64, is_flock: bool, kind: LockKind) -> Self {
-        Self { owner, is_flock, kind, first: 0, last: i64::MAX as u64, pid: 0 }
+    pub const fn whole_file(handle: HandleId, owner: u64, is_flock: bool, kind: LockKind) -> Self {
+        Self { handle, owner, is_flock, kind, first: 0, last: i64::MAX as u64, pid: 0 }
     }
 
     const fn range(&self) -> RangeInclusive<u64> {
@@ -119,6 +123,23 @@ impl HeldLocks {
         self
     }
 
+    /// The locks after `handle` is released. The kernel sends no unlock for those of `F_OFD_SETLK`.
+    pub(crate) fn without(mut self, handle: HandleId) -> Self {
+        for ranges in self.owners.values_mut() {
+            *ranges = ranges
+                .iter()
+                .filter(|(_, it)| it.request.handle != handle)
+                .map(|(range, it)| (range.clone(), *it))
+                .collect();
+        }
+        self.owners.retain(|_, ranges| !ranges.is_empty());
+        self
+    }
+
+    pub(crate) fn has_lock_of(&self, handle: HandleId) -> bool {
+        self.owners.values().flat_map(RangeInclusiveMap::iter).any(|(_, grant)| grant.request.handle == handle)
+    }
+
     /// The lock that the mount needs for all of these.
     pub(crate) fn mode(&self) -> LockMode {
         self.owners
@@ -140,6 +161,12 @@ pub(crate) struct LockTable {
     pub(crate) held: HeldLocks,
     /// The lock that the supernodes have granted to the mount.
     pub(crate) granted: LockMode,
+    /// The term of the registration in which the supernodes last confirmed `granted`. `None` if they may have ended it.
+    pub(crate) confirmed_in: Option<Term>,
+    /// The name under which the file was last locked.
+    pub(crate) entry: Option<EntryName>,
+    /// Some of `held` belongs to programs that have lost their lock.
+    pub(crate) is_lost: bool,
     /// The node for whose next lock the mount keeps more than its programs hold.
     pub(crate) kept_for: Option<NodeId>,
     /// The nodes of the file that are known to have its current content.
@@ -150,12 +177,20 @@ pub(crate) struct LockTable {
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
 }
 
+impl LockTable {
+    /// Whether programs hold a lock that may also guard `entry`, as the lock on `db` guards `db-journal`.
+    pub(crate) fn guards(&self, entry: &EntryName) -> bool {
+        let locked = self.entry.as_ref().filter(|locked| locked.parent == entry.parent && self.held.len() > 0);
+        locked.and_then(|locked| entry.name.strip_prefix(&locked.name)).is_some_and(|rest| rest.starts_with(['-', '.']))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn lock(owner: u64, kind: LockKind, first: u64, last: u64) -> Lock {
-        Lock { first, last, ..Lock::whole_file(owner, false, kind) }
+        Lock { first, last, ..Lock::whole_file(HandleId(owner), owner, false, kind) }
     }
 
     #[test]
@@ -175,11 +210,20 @@ mod tests {
     }
 
     #[test]
+    fn released_handle_ends_only_its_own_locks() {
+        let through_other_handle = Lock { handle: HandleId(7), ..lock(1, LockKind::Read, 20, 29) };
+        let held = HeldLocks::default().with(&lock(1, LockKind::Write, 0, 9)).with(&through_other_handle);
+        let held = held.without(HandleId(1));
+        assert_eq!(held.conflict(&lock(2, LockKind::Write, 0, 99)), Some(through_other_handle));
+        assert_eq!([1, 7].map(|id| held.has_lock_of(HandleId(id))), [false, true]);
+    }
+
+    #[test]
     fn ranges_split_merge_and_conflict_as_in_posix() {
         let held = HeldLocks::default().with(&lock(1, LockKind::Write, 0, 9)).with(&lock(1, LockKind::Write, 10, 19));
         assert_eq!(held.conflict(&lock(2, LockKind::Read, 19, 30)), Some(lock(1, LockKind::Write, 0, 19)));
         assert_eq!(held.conflict(&lock(2, LockKind::Write, 20, 30)), None);
-        assert_eq!(held.conflict(&Lock::whole_file(2, true, LockKind::Write)), None);
+        assert_eq!(held.conflict(&Lock::whole_file(HandleId(2), 2, true, LockKind::Write)), None);
 
         let downgrade = lock(1, LockKind::Read, 5, 6);
         assert!(held.is_weakened_by(&downgrade));

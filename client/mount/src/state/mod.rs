@@ -12,6 +12,7 @@ pub(crate) mod lock_table;
 pub(crate) mod node;
 pub(crate) mod policy;
 pub(crate) mod queue;
+pub(crate) mod registration;
 pub(crate) mod stream;
 pub(crate) mod tree;
 pub(crate) mod write_state;
@@ -30,6 +31,7 @@ use handles::Handles;
 use lock_table::LockTable;
 use node::{EntryName, Location, NodeId};
 use queue::Queue;
+use registration::Registration;
 use tree::Tree;
 
 pub(crate) struct State {
@@ -38,6 +40,7 @@ pub(crate) struct State {
     pub(crate) queue: Queue,
     /// The files that were created and opened below a delegation, until their first publication has ended.
     pub(crate) new_files: HashMap<NodeId, NewFile>,
+    pub(crate) registration: Registration,
     /// By inode number.
     pub(crate) locks: HashMap<u64, LockTable>,
     /// The names for which a call was refused with `ESTALE`, and until when the kernel may not cache them.

@@ -69,6 +69,8 @@ pub(crate) struct Node {
     /// The path of the directory of `place`, if the file was found there by its number. It then overrides `parent`.
     pub(super) moved_into: Option<Box<RemotePath>>,
     pub(crate) link: Link,
+    /// A lock has shown that another client has deleted the file. Further locks stay on this machine.
+    pub(crate) is_deleted: bool,
     /// Set once the file has had several names.
     pub(crate) links: Option<Box<Links>>,
     pub(crate) properties: Properties,
@@ -202,6 +204,7 @@ impl Node {
             cached_names: Vec::new(),
             moved_into: None,
             link: Link::Detached,
+            is_deleted: false,
             links: None,
             properties,
             pending: Edit::new(),

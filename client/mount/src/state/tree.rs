@@ -139,7 +139,7 @@ impl Tree {
         Ok(Attributes {
             number: if id == NodeId::ROOT { id.0 } else { node.number },
             size: node.file().map_or(DIRECTORY_BYTES, |file| file.content().size),
-            links: node.name_count(),
+            links: if node.is_deleted { 0 } else { node.name_count() },
             valid_for,
             ..node.properties.to_attributes(node.kind, owner, umask)
         })

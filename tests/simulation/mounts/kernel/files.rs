@@ -1,7 +1,5 @@
 //! `open`, and the system calls on a descriptor.
 
-use std::cell::Cell;
-
 use mount::{
     AttributeChange, EntryName, Errno, HandleId, Kind, Lock, LockKind, NodeId, OpenMode, WriteRequest, WriteRoute,
 };
@@ -43,7 +41,6 @@ pub struct Descriptor<'a> {
     mode: OpenMode,
     /// The owner of its process. The next number stands for the open file.
     owner: u64,
-    has_used_flock: Cell<bool>,
 }
 
 impl Kernel {
@@ -75,15 +72,13 @@ impl Kernel {
 
     async fn create(&self, entry: EntryName, mode: OpenMode, creation: Creation) -> Result<Descriptor<'_>> {
         let version = self.caches.version();
-        let create = async {
-            match self.filesystem.create_and_open(entry.parent, &entry.name, new_entry(Kind::File), mode).await {
-                Err(error) if creation == Creation::IfAbsent => {
-                    Err(self.filesystem.repeat_if_created_meanwhile(entry.clone(), error))
-                }
-                created => created,
+        let new = new_entry(Kind::File);
+        let created = match creation {
+            Creation::Exclusive => {
+                self.request(self.filesystem.create_and_open(entry.parent, &entry.name, new, mode)).await?
             }
+            _ => self.request(self.filesystem.create_or_open(&entry, new, mode)).await?,
         };
-        let created = self.request(create).await?;
         self.caches.add_name(&entry, &created.entry, version);
         Ok(self.add_descriptor(created.entry.id, created.handle, mode))
     }
@@ -91,7 +86,7 @@ impl Kernel {
     fn add_descriptor(&self, id: NodeId, handle: HandleId, mode: OpenMode) -> Descriptor<'_> {
         self.caches.with_inode(id, |inode| inode.descriptors += 1);
         self.last_owner.set(self.last_owner.get() + 2);
-        Descriptor { kernel: self, id, handle, mode, owner: self.last_owner.get(), has_used_flock: Cell::new(false) }
+        Descriptor { kernel: self, id, handle, mode, owner: self.last_owner.get() }
     }
 
     pub async fn read_file(&self, path: &str) -> Result<Vec<u8>> {
@@ -114,8 +109,18 @@ impl Descriptor<'_> {
         Ok(self.kernel.caches.with_inode(self.id, |inode| inode.number))
     }
 
-    /// One `pread` from the start to beyond the end.
+    /// Reads from the start until the end of the file, which may move meanwhile.
     pub async fn read_all(&self) -> Result<Vec<u8>> {
+        loop {
+            let version = self.kernel.caches.version();
+            let content = Box::pin(self.read_once()).await?;
+            if self.kernel.caches.with_inode(self.id, |inode| inode.version <= version) {
+                return Ok(content);
+            }
+        }
+    }
+
+    async fn read_once(&self) -> Result<Vec<u8>> {
         let Kernel { caches, filesystem, .. } = self.kernel;
         self.kernel.refresh_attributes(self.id).await?;
         let (size, page) = caches.with_inode(self.id, |inode| (inode.size, inode.page.clone()));
@@ -135,6 +140,7 @@ impl Descriptor<'_> {
             }
         };
         content.truncate(size as usize);
+        tracing::debug!(id = ?self.id, size, length = content.len(), "read");
         Ok(content)
     }
 
@@ -159,6 +165,7 @@ impl Descriptor<'_> {
             rest.await
         };
         self.kernel.request(send).await?;
+        tracing::debug!(id = ?self.id, offset, bytes = %bytes.escape_ascii(), "written");
         let range = offset as usize..offset as usize + bytes.len();
         caches.change_inode(self.id, |inode| {
             inode.size = inode.size.max(range.end as u64);
@@ -186,12 +193,11 @@ impl Descriptor<'_> {
 
     fn lock_request(&self, style: LockStyle, kind: LockKind) -> Lock {
         let owner = if style == LockStyle::Process { self.owner } else { self.owner + 1 };
-        Lock::whole_file(owner, style == LockStyle::Flock, kind)
+        Lock::whole_file(self.handle, owner, style == LockStyle::Flock, kind)
     }
 
     /// Waits for an exclusive lock, without a time limit.
     pub async fn lock(&self, style: LockStyle) -> Result<()> {
-        self.has_used_flock.set(self.has_used_flock.get() || style == LockStyle::Flock);
         let locked = self.kernel.filesystem.wait_for_lock(self.id, self.lock_request(style, LockKind::Write));
         Box::pin(locked).await.map_err(|error| error.errno)
     }
@@ -209,7 +215,7 @@ impl Drop for Descriptor<'_> {
     fn drop(&mut self) {
         // A killed mount gets no further request.
         if crate::executor::current_host().is_some() {
-            self.kernel.filesystem.release(self.handle, self.has_used_flock.get().then_some(self.owner + 1));
+            self.kernel.filesystem.release(self.handle);
             self.kernel.caches.with_inode(self.id, |inode| inode.descriptors -= 1);
         }
     }
