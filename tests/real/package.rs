@@ -137,6 +137,14 @@ fn units_restart_slowly_without_limit_and_reload_without_procps() {
 }
 
 #[test]
+fn mount_stops_before_the_server_of_its_machine() {
+    let units = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("packaging/systemd");
+    let text = fs::read_to_string(units.join("dbfs-mount@.service")).unwrap();
+    let mut earlier = text.lines().filter_map(|line| line.strip_prefix("After=")).flat_map(str::split_whitespace);
+    assert!(earlier.any(|unit| unit == "dbfs-server.service" && units.join(unit).exists()));
+}
+
+#[test]
 fn units_stay_below_the_exposure_threshold() {
     if !are_installed(&["systemd-analyze"]) {
         return;
