@@ -108,7 +108,8 @@ impl Run<'_> {
         file.read_at((file.stat().unwrap().size as usize).saturating_sub(1), 1).ok();
         let offset = (file.stat().unwrap().size as usize).saturating_sub(self.below(5) * RECORD_BYTES);
         let Ok(mut replaced) = file.read_at(offset, 4 * RECORD_BYTES) else { return };
-        if self.below(6) == 0 {
+        // A truncation to 0 also removes the records that its program could not read.
+        if self.below(6) == 0 && offset > 0 {
             if !is_accepted(file.set_attributes(AttributeChange { size: Some(offset as u64), ..Default::default() })) {
                 return;
             }

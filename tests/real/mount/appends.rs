@@ -127,7 +127,7 @@ fn appender_survives_rotation_and_loses_nothing_to_a_deletion() {
     user.assert_stored("log", b"next");
 
     assert_eq!(append_during(b"4", &|| other.remove("old/log").unwrap()), Err(Errno::STALE));
-    append_during(b"5", &|| {}).unwrap();
+    assert_eq!(append_during(b"5", &|| {}), Err(Errno::STALE), "the record is only in the copy");
     user.assert_stored(user.paths().iter().find(|it| it.contains(".conflict-")).unwrap(), b"new2345");
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 use dbfs_tests::until;
 use mount::Errno;
 
-use super::driver::{APPEND, Driver, OpenFile, REPLACE, UPDATE, block_on};
+use super::driver::{APPEND, Driver, OpenFile, READ, REPLACE, UPDATE, block_on};
+use super::merges::truncate;
 use super::{Mode, User, random_bytes};
 
 fn mount_with_interval(user: &User, mode: Mode) -> Driver {
@@ -85,6 +86,45 @@ fn interim_store_does_not_hide_an_overlap_and_close_reports_its_conflict() {
     assert_eq!(file.close(), Err(Errno::STALE));
     user.assert_stored("f", b"\0\0X");
     user.assert_stored(&user.paths()[2], b"abcd");
+}
+
+#[test]
+fn truncation_to_0_applies_to_the_current_version_which_goes_to_the_trash() {
+    let user = User::new("growth-rotation");
+    let [rotator, appender] = super::sharing::two_mounts(&user);
+    user.upload("log", b"old");
+    for (written, kept_size) in [(&b""[..], 11), (b"rotated", 8)] {
+        let log = appender.open("log", APPEND).unwrap();
+        log.append(b"line").and(log.fsync()).unwrap();
+        let file = rotator.open("log", UPDATE).unwrap();
+        log.append(b"more").and(log.close()).unwrap();
+        truncate(&file, 0);
+        file.write_at(0, written).and(file.close()).unwrap();
+        user.assert_stored("log", written);
+        assert!(kept_sizes(&user).contains(&kept_size));
+    }
+    assert_eq!(user.paths(), ["log"]);
+}
+
+#[test]
+fn reader_follows_the_edits_of_a_mount_but_not_an_upload() {
+    let user = User::new("growth-follow");
+    let [reader, writer] = [(); 2].map(|()| user.mount_with(Mode::NoDelegations, |it| it.cache_ttl = Duration::ZERO));
+    user.upload("log", b"first");
+    let followed = reader.open("log", READ).unwrap();
+    let poll = || followed.stat().and_then(|_| followed.read_all()).unwrap();
+    writer.write("log", b"new").unwrap();
+    let log = writer.open("log", APPEND).unwrap();
+    log.append(b"er").and(log.close()).unwrap();
+    assert_eq!(poll(), b"newer");
+    let file = writer.open("log", UPDATE).unwrap();
+    file.write_at(0, b"f").and(file.fsync()).unwrap();
+    assert_eq!(poll(), b"fewer");
+    truncate(&file, 3);
+    file.close().unwrap();
+    assert_eq!(poll(), b"few");
+    user.upload("log", b"replacement");
+    assert_eq!(poll(), b"few");
 }
 
 #[test]

@@ -137,10 +137,32 @@ fn repeated_open_succeeds_after_the_cached_file_has_changed_its_name() {
     let cached = lookup("log");
     other.rename("log", "log.1").unwrap();
     other.write("log", b"new").unwrap();
-    assert_eq!(lookup("log.1"), cached);
+    assert_ne!(lookup("log.1"), cached, "the kernel would take both names for one file");
     let after_move = open_twice("log", cached);
 
     assert_eq!([after_conflict, after_move], [[Err(Errno::STALE), Ok(())]; 2]);
+}
+
+#[test]
+fn programs_that_have_lost_a_lock_fail_until_they_open_the_file_again() {
+    let user = User::new("lost-lock");
+    let [one, other] = two_mounts(&user);
+    user.upload("db", b"....");
+    let loser = one.open("db", UPDATE).unwrap();
+    loser.lock(LockKind::Write).and(loser.write_at(0, b"a")).unwrap();
+    block_on(user.client.mounts().break_lease(one.filesystem.id())).unwrap();
+    let winner = other.open("db", UPDATE).unwrap();
+    winner.lock(LockKind::Write).and(winner.write_at(3, b"b")).and(winner.close()).unwrap();
+
+    assert_eq!(loser.fsync(), Err(Errno::STALE));
+    assert_eq!(one.write("db-journal", b"old pages"), Err(Errno::IO));
+    loser.lock(LockKind::Read).and(loser.lock(LockKind::Unlock)).unwrap();
+    one.write("db-journal", b"of a new holder").and(one.remove("db-journal")).unwrap();
+    let later = [loser.lock(LockKind::Write), loser.write_at(1, b"a"), loser.read_all().map(drop), loser.fsync()];
+    assert_eq!(later, [Err(Errno::IO); 4]);
+    assert_eq!(one.read("db").unwrap(), b"...b");
+    let [_, copy] = user.paths().try_into().unwrap();
+    assert_eq!(one.read(&copy).unwrap()[0], b'a');
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! A mount in its own PID namespace, as in a sidecar. All of its callers have the thread id 0.
 
-use dbfs_tests::until;
-
 use super::{Mounted, run, start};
 
 const CONCURRENT_OPENS: &str = r#"python3 - <<'END'
@@ -40,10 +38,10 @@ fn callers_without_thread_ids_see_current_content() {
     run(&installation, CONCURRENT_OPENS);
     let script = r#"
         echo old >sidecar/f
-        { read -r seen <other/f; echo new; } >sidecar/f
-        [[ $seen == old && $(<other/f) == new ]]
+        echo new >sidecar/f
+        [[ $(<other/f) == new ]]
         flock sidecar/f bash -c '! flock --nonblock sidecar/f true && ! flock --nonblock other/f true'
-        : >sidecar/f"#;
+        : >sidecar/f
+        [[ -z $(<other/f) ]]"#;
     run(&installation, script);
-    until("the truncation", || run(&installation, "cat other/f").is_empty());
 }

@@ -10,6 +10,7 @@ mod disk_cache;
 mod faults;
 mod in_place;
 mod links;
+mod meetings;
 mod pauses;
 mod programs;
 mod records;

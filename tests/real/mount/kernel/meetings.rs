@@ -1,0 +1,43 @@
+//! Real programs on several mounts share files (P2, P15). The simulation's model of the kernel must not be the only
+//! witness of these cases.
+
+use dbfs_tests::{Installation, Shape};
+
+use super::{Mounted, is_isolated, run};
+
+const MEETINGS: &str = include_str!("meetings.py");
+const WORKERS: &str = include_str!("workers.py");
+
+fn run_python(installation: &Installation, program: &str, arguments: &str) {
+    std::fs::write(installation.scratch().join("program.py"), program).unwrap();
+    println!("{}", run(installation, &format!("python3 program.py {arguments}")));
+}
+
+/// Runs the workers on three mounts, and pauses the first mount for `pause_seconds`.
+fn run_workers(installation: &Installation, mounts: &[Mounted; 3], jobs: u32, pause_seconds: u32) {
+    run_python(installation, WORKERS, &format!("{jobs} {} {pause_seconds}", mounts[0].process.0.id()));
+}
+
+#[test]
+fn programs_on_several_mounts_agree_on_names_locks_and_logs() {
+    if !is_isolated("") {
+        return;
+    }
+    let short_times =
+        [("DBFS__SUPERNODE__TIMINGS__MOUNT_LEASE", "6s"), ("DBFS__SUPERNODE__TIMINGS__DELEGATION_TRUST", "1s")];
+    let installation = Installation::start_with(Shape::ONE_CLUSTER, &short_times);
+    let mounts = ["a", "b", "c"].map(|name| Mounted::new(&installation, name, &[]));
+    run_python(&installation, MEETINGS, "");
+    run_workers(&installation, &mounts, 12, 7);
+}
+
+#[test]
+#[ignore = "soak"]
+fn workers_claim_and_record_1000_jobs_while_a_mount_is_paused() {
+    if !is_isolated("") {
+        return;
+    }
+    let installation = Installation::start(Shape::ONE_CLUSTER);
+    let mounts = ["a", "b", "c"].map(|name| Mounted::new(&installation, name, &[]));
+    run_workers(&installation, &mounts, 1000, 40);
+}
