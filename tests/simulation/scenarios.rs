@@ -27,7 +27,7 @@ macro_rules! scenarios {
         mod tests {
             $(#[test]
             fn $name() {
-                crate::runner::run_seeds(stringify!($name), (dbfs_tests::seed(1)..).take(dbfs_tests::by_tier(1, 2)));
+                crate::runner::run_seeds(stringify!($name), dbfs_tests::seeds_of_tier(dbfs_tests::seed(1), 2));
             })*
         }
     };

@@ -59,5 +59,5 @@ pub use s3_server::S3Server;
 pub use seed::seed;
 pub use skip::{Unavailable, skip, skip_unavailable};
 pub use statements::{Statement, statements, unbounded};
-pub use tier::{by_tier, is_first_tier};
+pub use tier::{by_tier, is_first_tier, seeds_of_tier};
 pub use wait::{Polled, eventually, eventually_within, transient, until, within};

@@ -51,7 +51,8 @@ impl Machine {
             let attach = || Filesystem::attach_with_random(client.clone(), options.clone(), site.new_random());
             let filesystem = retry(async || attach().await.ok()).await;
             programs(Kernel::new(filesystem.clone(), mode)).await;
-            tracing::info!(report = ?filesystem.close().await, "unmounted");
+            let report = filesystem.close().await;
+            tracing::info!(?report, "unmounted");
         });
         Self { client, ended, executor }
     }

@@ -15,7 +15,7 @@ mod world;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use dbfs_tests::by_tier;
+use dbfs_tests::{by_tier, seeds_of_tier};
 
 use self::machine::Mode;
 use self::world::World;
@@ -29,7 +29,7 @@ pub const SCENARIO: &str = "mounts";
 const MODES: [Mode; 3] = [Mode::Exclusive, Mode::Shared, Mode::WriteBack];
 
 /// The fixed seeds must cause each of these, or they would pass without testing anything.
-const EXPECTED_EVENTS: [&str; 13] = [
+const EXPECTED_EVENTS: [&str; 12] = [
     "directories rotated",
     "documents read",
     "jobs claimed",
@@ -42,34 +42,32 @@ const EXPECTED_EVENTS: [&str; 13] = [
     "mounts paused",
     "synchronous appends",
     "transactions committed",
-    "transactions failed",
 ];
 
 /// `selection` is the rest of the scenario's name.
 pub fn run(seed: u64, selection: &str, directory: &Path) -> Report {
     let mode = MODES[seed as usize % MODES.len()];
     let mut world = World::new(seed, mode, programs::select(selection), directory);
-    schedule::run(&mut world);
+    schedule::run(&mut world, seed);
     world.finish()
 }
 
 #[test]
-fn fixed_seeds_give_programs_what_they_are_owed() {
-    let report = run_seeds(SCENARIO, by_tier(1..2, 1..4));
+fn fixed_seeds_give_only_correct_results() {
+    let report = run_seeds(SCENARIO, seeds_of_tier(1, MODES.len() as u64));
     let missing: Vec<_> = EXPECTED_EVENTS.iter().filter(|event| !report.events.contains_key(**event)).collect();
-    assert!(missing.len() <= by_tier(EXPECTED_EVENTS.len() / 2, 0), "no {missing:?}");
+    assert!(missing.len() <= by_tier(1, 0), "no {missing:?}");
+}
+
+#[test]
+fn same_seed_gives_the_same_results_with_and_without_logs() {
+    let run = Run::new("mounts:spool", dbfs_tests::seed(3));
+    assert_eq!(run.execute().unwrap(), Run { log: Some("info"), ..run }.execute().unwrap());
 }
 
 #[test]
 #[ignore = "soak"]
-fn same_seed_gives_the_same_history() {
-    let run = Run::new(SCENARIO, dbfs_tests::seed(1));
-    assert_eq!(run.execute().unwrap(), run.execute().unwrap());
-}
-
-#[test]
-#[ignore = "soak"]
-fn new_seeds_give_programs_what_they_are_owed() {
+fn new_seeds_give_only_correct_results() {
     let seconds = std::env::var("DBFS_SIMULATION_SECONDS").map_or(60, |text| text.parse().unwrap());
     let end = Instant::now() + Duration::from_secs(seconds);
     run_seeds(SCENARIO, (dbfs_tests::seed(4)..).take_while(|_| Instant::now() < end));

@@ -7,6 +7,7 @@
 
 mod rules;
 
+use std::ops::Range;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -42,6 +43,12 @@ pub fn is_first_tier() -> bool {
 /// to `both` tiers, so that CI runs the full number.
 pub fn by_tier<T>(first: T, full: T) -> T {
     if is_first_tier() { first } else { full }
+}
+
+/// The `count` seeds from `first` on. The first tier gets the first of them, and the second tier the others.
+pub fn seeds_of_tier(first: u64, count: u64) -> Range<u64> {
+    let is_second_tier = std::env::var_os(VARIABLE).is_some_and(|tier| tier == "second");
+    first + u64::from(is_second_tier)..first + by_tier(1, count)
 }
 
 /// Records that a test starts its own installation.

@@ -1,8 +1,12 @@
 //! Programs wait for locks whose holders only close the file, or delete it. Each wait ends, and succeeds.
 
+use mount::Errno;
+
 use super::{Process, Program, Workload};
 use crate::mounts::kernel::{Creation, LockStyle, Result, UPDATE};
 use crate::mounts::machine::Mode;
+use crate::mounts::world::MACHINES;
+use crate::system::now;
 
 const IMAGE: &str = "locks/image";
 const LOCK_FILE: &str = "locks/lock";
@@ -20,12 +24,16 @@ async fn use_image(process: &Process) -> Result<()> {
 /// The usual protocol: a lock counts only if its file still has the name.
 async fn use_lock_file(process: &Process) -> Result<()> {
     let kernel = &process.kernel;
+    let start = now();
     let file = kernel.open(LOCK_FILE, UPDATE, Creation::IfAbsent).await?;
     file.lock(LockStyle::Flock).await?;
     if kernel.number_of(LOCK_FILE).await == Ok(file.number().await?) {
         process.think(1500).await;
-        // `ENOENT` would mean that another program has held the lock too.
-        kernel.remove(LOCK_FILE).await?;
+        match kernel.remove(LOCK_FILE).await {
+            // A program that has lost the lock cannot know that, and deletes the file too.
+            Err(Errno::NOENT) if MACHINES.iter().any(|host| process.verdict.excuses(*host, start)) => {}
+            removed => removed?,
+        }
         process.environment().count("lock files deleted");
     }
     file.close().await

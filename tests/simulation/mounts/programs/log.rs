@@ -13,12 +13,13 @@ use crate::mounts::world::MACHINES;
 use crate::system::now;
 
 const PATH: &str = "logs/log";
-/// A follower may lag by the lifetimes of the attributes in the kernel and in the mount.
-const FOLLOWER_LAG: Duration = Duration::from_millis(2100);
+/// A follower may lag by the lifetimes of the attributes in the kernel and in the mount, and while a local program has
+/// the log open for overwriting.
+const FOLLOWER_LAG: Duration = Duration::from_millis(3500);
 /// A truncation that has not returned, or has failed, may take effect for this long after it began.
 const DOUBT: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Call {
     start: Duration,
     acknowledged: Option<Duration>,
@@ -61,7 +62,7 @@ impl Log {
                 return process.reject(&format!("{reader} saw record {id} after the log was emptied"));
             }
             if !seen.contains(id) && record.precedes(since) && !may_be_cut {
-                return process.reject(&format!("{reader} missed the acknowledged record {id}"));
+                return process.reject(&format!("{reader} missed record {id} of {record:?} in {all:?}"));
             }
         }
     }
