@@ -29,8 +29,17 @@ fn every_version_of_kubernetes_accepts_all_objects() {
     validate(&distinct);
 }
 
+/// `kubernetes-validate`. Without a cache, it reads all schemas again for each object.
+fn validator() -> Command {
+    let program = "import functools, sys; from kubernetes_validate import __main__, utils; \
+        utils.schema_contents = functools.cache(utils.schema_contents); sys.exit(__main__.main())";
+    let mut python = Command::new("python3");
+    python.args(["-c", program]);
+    python
+}
+
 fn validate(objects: &[Value]) {
-    let Ok(version) = Command::new("kubernetes-validate").arg("--version").output() else {
+    let Some(version) = validator().arg("--version").output().ok().filter(|output| output.status.success()) else {
         skip("kubernetes-validate is not installed: pip install kubernetes-validate");
         return;
     };
@@ -43,8 +52,7 @@ fn validate(objects: &[Value]) {
     let file = place.path().join("all.yaml");
     std::fs::write(&file, to_text(objects).unwrap()).unwrap();
 
-    let output =
-        Command::new("kubernetes-validate").args(["--strict", "--quiet"]).args(versions).arg(file).output().unwrap();
+    let output = validator().args(["--strict", "--quiet"]).args(versions).arg(file).output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
     let complaints: Vec<&str> = said.lines().filter(|line| !FOREIGN.iter().any(|kind| line.contains(kind))).collect();
     assert!(output.status.success() && complaints.is_empty(), "{complaints:#?}");
