@@ -6,6 +6,17 @@
 //! **Never knows**: how servers are found or how chunks travel, which is the client library's job. Only `fuse/` knows
 //! FUSE, so a [`Filesystem`] can be used without a kernel and without root.
 //!
+//! Each layer imports only those below it. `cargo xtask tidy` enforces that.
+//!
+//! | layer | modules | contains |
+//! |---|---|---|
+//! | kernel | `fuse` | the translation of requests and replies |
+//! | features | `calls`, `publish`, `delegation`, `lifecycle`, `space` | the system calls, and the loops |
+//! | access | `filesystem`, `gather`, `in_use` | the locked state, requests to the servers, and reads of content |
+//! | state | `state` | the tree, handles, queue, locks and delegations, without any request |
+//! | content | `data` | the bytes of a file, as changes over a stored version |
+//! | base | `attributes`, `error`, `options`, `report` | plain types |
+//!
 //! Read `filesystem.rs` first, then `state/` for what a mount remembers, `calls/` for the system calls, and `publish/`
 //! for how changes reach the servers.
 
@@ -15,8 +26,11 @@ mod options;
 mod report;
 
 mod data;
-mod filesystem;
 mod state;
+
+mod filesystem;
+mod gather;
+mod in_use;
 
 mod calls;
 mod delegation;

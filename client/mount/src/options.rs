@@ -7,12 +7,16 @@ use common::path::RemotePath;
 use common::units::ByteCount;
 
 use crate::attributes::{DEFAULT_UMASK, Owner};
-use crate::state::absorb::is_in_snapshot;
 
 /// The name of the recovery directory in a state directory.
 pub const RECOVERY_DIRECTORY: &str = "unsaved";
 /// The name of the disk cache in a state directory.
 pub const CACHE_DIRECTORY: &str = "disk-cache";
+
+/// Whether `path` begins with `/BUCKET@NAME`.
+pub(crate) fn is_in_snapshot(path: &str) -> bool {
+    path.split('/').nth(1).and_then(proto::snapshots::split).is_some()
+}
 
 /// What to mount, and how.
 #[derive(Clone, Debug)]

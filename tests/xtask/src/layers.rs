@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::cycles::{Graph, graph, shortest_cycle};
 use crate::tree::{SourceFile, Tree};
 
-const CRATES: [Layers; 2] = [SUPERNODE, CLIENT];
+const CRATES: [Layers; 3] = [SUPERNODE, CLIENT, MOUNT];
 
 const SUPERNODE: Layers = Layers {
     sources: "supernode/src/",
@@ -23,6 +23,17 @@ const CLIENT: Layers = Layers {
         &["client"],
     ],
     above_features: &[],
+};
+
+const MOUNT: Layers = Layers {
+    sources: "client/mount/src/",
+    below_features: &[
+        &["attributes", "error", "options", "report"],
+        &["data"],
+        &["state"],
+        &["filesystem", "gather", "in_use"],
+    ],
+    above_features: &[&["fuse"]],
 };
 
 /// The code that reads or requires the feature level of the supernodes.

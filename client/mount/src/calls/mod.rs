@@ -8,7 +8,6 @@ mod stale;
 
 mod append;
 mod create;
-pub(crate) mod in_use;
 mod limits;
 mod link;
 mod listing;

@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use super::in_use::FileInUse;
 use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
+use crate::in_use::FileInUse;
 use crate::publish::save::Occasion;
 use crate::state::State;
 use crate::state::handles::{HandleId, OpenFile, OpenMode};

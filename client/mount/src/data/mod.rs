@@ -4,5 +4,3 @@ pub(crate) mod base;
 pub(crate) mod changes;
 pub(crate) mod content;
 pub(crate) mod staging;
-
-mod gather;

@@ -10,9 +10,9 @@ use futures::future::BoxFuture;
 use tokio::sync::OwnedMutexGuard;
 
 use super::job::attribute_action;
-use crate::calls::in_use::FileInUse;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
+use crate::in_use::FileInUse;
 use crate::state::State;
 use crate::state::file::{AbandonedContent, File};
 use crate::state::node::{Link, NodeId};

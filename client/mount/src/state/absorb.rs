@@ -18,6 +18,7 @@ use super::tree::Tree;
 use crate::attributes::{Kind, Properties};
 use crate::data::base::Base;
 use crate::error::Result;
+use crate::options::is_in_snapshot;
 
 /// When a request was sent.
 #[derive(Clone, Copy)]
@@ -35,11 +36,6 @@ pub(crate) struct Found {
     other_names: u32,
     properties: Properties,
     base: Base,
-}
-
-/// Whether `path` begins with `/BUCKET@NAME`.
-pub(crate) fn is_in_snapshot(path: &str) -> bool {
-    path.split('/').nth(1).and_then(proto::snapshots::split).is_some()
 }
 
 impl From<wire::Node> for Found {

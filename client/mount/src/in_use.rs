@@ -6,8 +6,8 @@ use crate::state::node::{Link, NodeId};
 
 /// Counts as an open handle of a file. Must not be dropped while the state is locked.
 pub(crate) struct FileInUse {
-    pub(super) filesystem: Filesystem,
-    pub(super) id: NodeId,
+    pub(crate) filesystem: Filesystem,
+    pub(crate) id: NodeId,
 }
 
 impl FileInUse {

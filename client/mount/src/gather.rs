@@ -10,8 +10,8 @@ use bytes::Bytes;
 use client::download::Reader;
 use common::ids::VersionId;
 
-use super::base::{Base, lasting_digest};
-use super::content::{BLOCK_BYTES, Data, Extent, View};
+use crate::data::base::{Base, lasting_digest};
+use crate::data::content::{BLOCK_BYTES, Data, Extent, View};
 use crate::error::{Errno, Error, PASSING, Result};
 use crate::filesystem::{Filesystem, run_blocking};
 use crate::state::node::Location;
