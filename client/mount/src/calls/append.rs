@@ -1,7 +1,7 @@
 //! Orders the appends of a shared mount with its other calls.
 //!
-//! An append is a *record*, and gets its offset only when it is stored. Invariant: a call that depends on offsets first
-//! stores the records, and a record does not join changes that could end in a conflict copy.
+//! An append gets its offset only when it is stored. Invariant: a call that depends on offsets first
+//! stores the appends, and an append does not join changes that could end in a conflict copy.
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ use crate::state::State;
 use crate::state::handles::OpenFile;
 use crate::state::node::{Link, NodeId};
 
-/// How often a read stores records before it makes the appenders wait. A fast appender soon leaves the read's range.
+/// How often a read stores appends before it makes the appenders wait. A fast appender soon leaves the read's range.
 const STORES_BEFORE_GATE: u32 = 2;
-/// After this many stores, the servers evidently do not take the records, and a read returns them as they are.
+/// After this many stores, the servers evidently do not take the appends, and a read returns them as they are.
 const STORES_PER_READ_MAX: u32 = STORES_BEFORE_GATE + 2;
 
-/// The attempts of one read to store the records in its range.
+/// The attempts of one read to store the appends in its range.
 #[derive(Default)]
 pub(super) struct Placement {
     stores: u32,
@@ -27,10 +27,10 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    /// Whether a read of the bytes below `end` must call [`Filesystem::place_records`] first.
+    /// Whether a read of the bytes below `end` must call [`Filesystem::place_appends`] first.
     pub(super) fn is_needed(&self, state: &mut State, id: NodeId, end: u64) -> Result<bool> {
-        let reaches_records = has_unplaced_records(state, id)? && end > state.tree.file(id)?.content().base.size;
-        Ok(reaches_records && self.stores < STORES_PER_READ_MAX)
+        let reaches_appends = has_unplaced_appends(state, id)? && end > state.tree.file(id)?.content().base.size;
+        Ok(reaches_appends && self.stores < STORES_PER_READ_MAX)
     }
 }
 
@@ -38,31 +38,31 @@ fn is_shared(state: &mut State, id: NodeId) -> Result<bool> {
     Ok(!state.tree.is_leased() && !state.new_files.contains_key(&id) && state.tree.node(id)?.link != Link::Removed)
 }
 
-fn has_unplaced_records(state: &mut State, id: NodeId) -> Result<bool> {
-    Ok(is_shared(state, id)? && state.tree.file(id)?.content().has_only_records())
+fn has_unplaced_appends(state: &mut State, id: NodeId) -> Result<bool> {
+    Ok(is_shared(state, id)? && state.tree.file(id)?.content().has_only_appends())
 }
 
 impl Filesystem {
-    /// Whether the file has records that the appends of another client would move.
-    pub(crate) fn has_unplaced_records(&self, id: NodeId) -> Result<bool> {
-        has_unplaced_records(&mut *self.working_state()?, id)
+    /// Whether the file has unstored appends, which those of another client would move.
+    pub(crate) fn has_unplaced_appends(&self, id: NodeId) -> Result<bool> {
+        has_unplaced_appends(&mut *self.working_state()?, id)
     }
 
     /// Leaves a refusal in the file's state.
-    pub(crate) async fn store_records(&self, id: NodeId) -> Result<()> {
-        if self.has_unplaced_records(id)? {
+    pub(crate) async fn store_appends(&self, id: NodeId) -> Result<()> {
+        if self.has_unplaced_appends(id)? {
             Box::pin(self.save_unreported(id, Occasion::Requested)).await?;
         }
         Ok(())
     }
 
-    /// Waits until a record may be added through `open`.
+    /// Waits until an append may be added through `open`.
     pub(super) async fn prepare_append(&self, open: OpenFile) -> Result<()> {
         let (gate, has_other_changes) = {
             let state = &mut *self.working_state()?;
             let may_conflict = open.mode.appends && is_shared(state, open.id)?;
             let file = state.tree.file(open.id)?;
-            let is_placed = file.has_unpublished_changes() && !file.content().has_only_records();
+            let is_placed = file.has_unpublished_changes() && !file.content().has_only_appends();
             (Arc::clone(&file.growth.gate), may_conflict && is_placed && file.state().failure().is_none())
         };
         if has_other_changes {
@@ -72,8 +72,8 @@ impl Filesystem {
         Ok(())
     }
 
-    /// Stores records for a read. `tail -f` would otherwise show some twice, and miss those of other clients.
-    pub(super) async fn place_records(&self, id: NodeId, placement: &mut Placement) -> Result<()> {
+    /// Stores appends for a read. `tail -f` would otherwise show some twice, and miss those of other clients.
+    pub(super) async fn place_appends(&self, id: NodeId, placement: &mut Placement) -> Result<()> {
         if placement.stores == STORES_BEFORE_GATE {
             let gate = Arc::clone(&self.working_state()?.tree.file(id)?.growth.gate);
             placement.gate = Some(gate.lock_owned().await);

@@ -44,8 +44,8 @@ impl Filesystem {
     }
 
     /// Like [`Filesystem::create_and_open`], without `O_EXCL`. If another client has just created the file, `ESTALE`
-    /// makes the kernel look it up, check its mode and open it. The kernel repeats a call only once, so the mount itself
-    /// opens the file for a call that may be a repetition.
+    /// makes the kernel look it up, check its mode and open it. The kernel repeats a call only once, so the mount
+    /// itself opens the file for a call that may be a repetition.
     pub async fn create_or_open(&self, entry: &EntryName, new: NewEntry, mode: OpenMode) -> Result<CreatedFile> {
         let may_be_repetition = self.state.lock().is_contended(entry.parent, &entry.name);
         loop {

@@ -31,8 +31,8 @@ impl Filesystem {
         self.working_state()?.tree.file(id)?.check_not_fenced()?;
         let unfinished_until = self.working_state()?.tree.file(id)?.growth.unfinished_until;
         match offset {
-            Some(_) => self.store_records(id).await?,
-            // The rest of a record shares the fate of its beginning.
+            Some(_) => self.store_appends(id).await?,
+            // The rest of an append shares the fate of its beginning.
             None if unfinished_until.is_some_and(|until| self.now() < until) => return Ok(()),
             None => self.prepare_append(open).await?,
         }

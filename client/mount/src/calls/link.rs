@@ -24,7 +24,7 @@ impl Filesystem {
         self.note_call(to.parent, Intent::Change).await;
         self.check_cached_path(to.parent).await?;
         if self.common_policy(id, [to.parent]).queues_changes() {
-            self.commit(id).await?;
+            self.publish_on_close(id).await?;
             if self.find(to.parent, &to.name).await?.is_some() {
                 return Err(Error::EXISTS);
             }

@@ -3,8 +3,9 @@
 //! Invariant (P15): programs that have lost a lock can neither read nor change the file until they have closed it, as
 //! in NFSv4. Their unpublished writes become a conflict copy. Continuing in that copy would split a database.
 //!
-//! While such programs believe that they hold the lock, the files that are named after the locked one are protected too.
-//! SQLite would otherwise overwrite or delete the journal of the new holder, or leave a journal that undoes its commits.
+//! While such programs believe that they hold the lock, the files that are named after the locked one are protected
+//! too. SQLite would otherwise overwrite or delete the journal of the new holder, or leave a journal that undoes its
+//! commits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -115,7 +116,8 @@ impl Filesystem {
         Ok(holders.iter().all(|id| tree.file(*id).is_ok_and(|file| file.content().base.digest == current)))
     }
 
-    /// Fences the nodes that have relied on the lock of the file `number`. The local locks stay until they are released.
+    /// Fences the nodes that have relied on the lock of the file `number`. The local locks stay until they are
+    /// released.
     pub(crate) fn lose_lock(&self, state: &mut State, number: u64) {
         let holders = holders_of(state, number);
         state.locks.entry(number).and_modify(|table| table.is_lost |= !holders.is_empty());

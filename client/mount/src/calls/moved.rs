@@ -1,7 +1,7 @@
 //! Keeps the kernel's cached names from deciding a call after another client has moved their nodes (P2).
 //!
-//! The kernel answers a `rename` itself if both names lead to one node, and a call names its directory only by its node.
-//! The mount cannot tell a cached path from a working directory or a descriptor, which rightly follow a move. It
+//! The kernel answers a `rename` itself if both names lead to one node, and a call names its directory only by its
+//! node. The mount cannot tell a cached path from a working directory or a descriptor, which rightly follow a move. It
 //! therefore refuses a call only while the kernel may use the outdated name, and removes that name first. The kernel's
 //! repetition of the call then succeeds in either case.
 

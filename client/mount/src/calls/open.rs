@@ -32,7 +32,7 @@ impl Filesystem {
             state.tree.node(id)?.is_uncached
         };
         if mode.truncates {
-            self.store_records(id).await?;
+            self.store_appends(id).await?;
         }
         if mode.writes {
             self.note_call_in_parent(id, Intent::Change).await;
@@ -153,14 +153,14 @@ impl Filesystem {
         let publishes = (mode.writes || mode.truncates) && !(is_only_truncated && has_other_descriptors());
         let unlock = Lock::whole_file(handle, lock_owner, false, LockKind::Unlock);
         if self.holds_lock(id, &unlock) {
-            return self.spawn(|filesystem| filesystem.commit_and_unlock(id, publishes, unlock)).await;
+            return self.spawn(|filesystem| filesystem.publish_and_unlock(id, publishes, unlock)).await;
         }
-        if publishes { self.commit(id).await } else { Ok(()) }
+        if publishes { self.publish_on_close(id).await } else { Ok(()) }
     }
 
-    async fn commit_and_unlock(self, id: NodeId, publishes: bool, unlock: Lock) -> Result<()> {
-        let committed = if publishes { self.commit(id).await } else { Ok(()) };
-        committed.and(self.set_lock(id, unlock).await)
+    async fn publish_and_unlock(self, id: NodeId, publishes: bool, unlock: Lock) -> Result<()> {
+        let published = if publishes { self.publish_on_close(id).await } else { Ok(()) };
+        published.and(self.set_lock(id, unlock).await)
     }
 
     /// Publishes the file, and returns when it is durable.

@@ -45,7 +45,7 @@ impl Filesystem {
                     return Ok((file.content().view(range), state.tree.location(id)?));
                 }
             }
-            self.place_records(id, &mut placement).await?;
+            self.place_appends(id, &mut placement).await?;
         }
     }
 

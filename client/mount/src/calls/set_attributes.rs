@@ -22,7 +22,7 @@ impl Filesystem {
     ) -> Result<Attributes> {
         let mut truncation = None;
         if let Some(size) = change.size {
-            self.store_records(id).await?;
+            self.store_appends(id).await?;
             if !is_through_handle {
                 self.require_current_name(id).await?;
             } else if size == 0 {
@@ -39,7 +39,7 @@ impl Filesystem {
         }
         self.edit(id, |state, now| Ok(change.to_edit(&state.tree.attributes(id, self.now())?, now))).await?;
         if truncation.is_some() {
-            self.commit(id).await?;
+            self.publish_on_close(id).await?;
         }
         self.working_state()?.tree.attributes(id, self.now())
     }

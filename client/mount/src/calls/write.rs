@@ -20,8 +20,8 @@ const FILE_BYTES_MAX: u64 = CHUNKS_PER_VERSION_MAX as u64 * CHUNK_BYTES_MAX;
 const TOO_LARGE: Error = Error::new(Errno::FBIG, "the file would exceed the largest size that DBFS can store");
 /// How often a write looks for room while all memory belongs to publications.
 const ROOM_POLL_PERIOD: Duration = Duration::from_millis(20);
-/// How long a publication waits for the rest of a record that the kernel may have split.
-const RECORD_WAIT: Duration = Duration::from_millis(250);
+/// How long a publication waits for the rest of an append that the kernel may have split.
+const APPEND_WAIT: Duration = Duration::from_millis(250);
 /// How many blocks of a long sequential write are spilled at once. Its chunks in flight must outlast that step, or else
 /// the servers are idle.
 const SPILL_STEP_BLOCKS: usize = 8;
@@ -71,7 +71,7 @@ impl Filesystem {
         bytes: &[u8],
         may_continue: bool,
     ) -> Result<u64> {
-        let is_record = offset.is_none();
+        let is_append = offset.is_none();
         let state = &mut *self.writable_state()?;
         let id = state.handles.file(handle)?.id;
         let time = self.next_time(state);
@@ -81,12 +81,12 @@ impl Filesystem {
         if offset.saturating_add(bytes.len() as u64) > FILE_BYTES_MAX {
             return Err(TOO_LARGE);
         }
-        match is_record {
+        match is_append {
             _ if bytes.is_empty() => return Ok(offset),
             true => file.append(bytes, &self.staging),
             false => file.write(offset, bytes, &self.staging),
         }
-        file.growth.unfinished_until = (is_record && may_continue).then(|| self.now() + RECORD_WAIT);
+        file.growth.unfinished_until = (is_append && may_continue).then(|| self.now() + APPEND_WAIT);
         node.properties.touch(time);
         state.counts.written_bytes += bytes.len() as u64;
         Ok(offset)
@@ -96,7 +96,7 @@ impl Filesystem {
     pub async fn allocate(&self, handle: HandleId, range: Range<u64>, mode: Allocation) -> Result<()> {
         let id = self.writable_state()?.handles.file(handle)?.id;
         if mode.zeroes || mode.extends {
-            self.store_records(id).await?;
+            self.store_appends(id).await?;
         }
         let state = &mut *self.state_to_change(id)?;
         state.tree.file(id)?.check_not_fenced()?;

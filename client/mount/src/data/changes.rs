@@ -13,12 +13,12 @@ const RANGES_MAX: usize = 1 << 18;
 
 #[derive(Clone, Default)]
 pub(super) struct Changes {
-    /// Each range has the `snapshot` of the time at which it was written, so that consecutive writes share one entry.
+    /// Each range has the `frozen` of the time at which it was written, so that consecutive writes share one entry.
     ranges: RangeMap<u64, u64>,
-    /// Offsets at which a record begins, ascending. A longer distance than [`APPEND_BYTES_MAX`] is one record.
+    /// Offsets at which an append begins, ascending. A longer distance than [`APPEND_BYTES_MAX`] is one append.
     boundaries: Vec<u64>,
-    /// The last change that is in a snapshot.
-    pub(super) snapshot: u64,
+    /// The last change that is in a submission.
+    pub(super) frozen: u64,
     /// The last change that was an append.
     pub(super) appended: u64,
     /// The last change that was not an append.
@@ -32,13 +32,13 @@ impl Changes {
         if self.ranges.len() >= RANGES_MAX {
             self.cut(0);
         } else if !range.is_empty() {
-            self.ranges.insert(range, self.snapshot);
+            self.ranges.insert(range, self.frozen);
         }
     }
 
     /// A truncation changes every byte from `size` on, also those that another machine may have added.
     pub(super) fn cut(&mut self, size: u64) {
-        self.ranges.insert(size..u64::MAX, self.snapshot);
+        self.ranges.insert(size..u64::MAX, self.frozen);
         self.boundaries.retain(|boundary| *boundary < size);
     }
 
@@ -58,20 +58,20 @@ impl Changes {
         self.ranges.iter().map(move |(range, _)| range.start..range.end.min(end)).take_while(|range| !range.is_empty())
     }
 
-    pub(super) fn add_record(&mut self, record: Range<u64>) {
-        if self.boundaries.last().is_none_or(|last| record.end > last + APPEND_BYTES_MAX as u64) {
-            self.boundaries.push(record.start);
+    pub(super) fn add_append(&mut self, append: Range<u64>) {
+        if self.boundaries.last().is_none_or(|last| append.end > last + APPEND_BYTES_MAX as u64) {
+            self.boundaries.push(append.start);
         }
     }
 
-    /// The last known boundary of records after the start of `range`, up to its end.
+    /// The last known boundary of appends after the start of `range`, up to its end.
     pub(super) fn last_boundary(&self, range: Range<u64>) -> Option<u64> {
         self.boundaries.iter().copied().take_while(|it| *it <= range.end).last().filter(|it| *it > range.start)
     }
 
-    /// Drops the bytes below `end` that the snapshot after the change `sequence` has.
+    /// Drops the bytes below `end` that the submission after the change `sequence` has.
     pub(super) fn forget(&mut self, sequence: u64, end: u64) {
-        let stored = self.ranges.iter().filter(|(range, snapshot)| **snapshot < sequence && range.start < end);
+        let stored = self.ranges.iter().filter(|(range, frozen)| **frozen < sequence && range.start < end);
         let stored: Vec<_> = stored.map(|(range, _)| range.start..range.end.min(end)).collect();
         stored.into_iter().for_each(|range| self.ranges.remove(range));
         let start = self.start().unwrap_or(u64::MAX);
@@ -80,7 +80,7 @@ impl Changes {
 
     /// Moves everything by `distance`, which wraps around.
     pub(super) fn shift(&mut self, distance: u64) {
-        self.ranges = self.ranges.iter().map(|(range, snapshot)| (shifted(range, distance), *snapshot)).collect();
+        self.ranges = self.ranges.iter().map(|(range, frozen)| (shifted(range, distance), *frozen)).collect();
         self.boundaries.iter_mut().for_each(|boundary| *boundary = boundary.wrapping_add(distance));
     }
 }

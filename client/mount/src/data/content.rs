@@ -1,7 +1,7 @@
 //! A file's content as extents over a base version.
 //!
 //! Invariant: every byte below `size` is in exactly one extent, or else equals the base's byte at the same offset.
-//! Growth therefore adds an extent of zeros. Shared data is never modified, so a clone is a snapshot that can be
+//! Growth therefore adds an extent of zeros. Shared data is never modified, so a clone is a *submission* that can be
 //! published while the program continues to write.
 
 mod rebase;
@@ -131,11 +131,11 @@ impl SentChunk {
     }
 }
 
-/// How much of a snapshot the servers have.
+/// How much of a submission the servers have.
 pub(crate) struct Progress {
     /// The version that has the stored changes.
     pub(crate) base: Arc<Base>,
-    /// The changes from this offset in the snapshot on are not stored.
+    /// The changes from this offset in the submission on are not stored.
     pub(crate) rest: Option<u64>,
     /// Whether `base` also has changes of other clients.
     pub(crate) is_merged: bool,
@@ -179,8 +179,8 @@ impl Content {
     }
 
     /// A copy to publish. Later changes can be told from those in the copy.
-    pub(crate) fn snapshot(&mut self) -> Self {
-        self.changes.snapshot = self.sequence;
+    pub(crate) fn freeze(&mut self) -> Self {
+        self.changes.frozen = self.sequence;
         self.clone()
     }
 
@@ -196,8 +196,8 @@ impl Content {
         self.changes.start().is_none_or(|start| start >= self.base.size)
     }
 
-    /// Whether there are changes, and all are records: writes that belong at the end of the file, wherever that is.
-    pub(crate) const fn has_only_records(&self) -> bool {
+    /// Whether there are changes, and all are appends: writes that belong at the end of the file, wherever that is.
+    pub(crate) const fn has_only_appends(&self) -> bool {
         self.is_dirty() && self.changes.placed <= self.published
     }
 
@@ -226,8 +226,8 @@ impl Content {
         self.changed_ranges().flat_map(|range| self.view(range).extents)
     }
 
-    /// The end of the whole records among the first `bytes_max` bytes after the base. A longer record is cut.
-    pub(crate) fn end_of_records(&self, bytes_max: u64) -> u64 {
+    /// The end of the whole appends among the first `bytes_max` bytes after the base. A longer append is cut.
+    pub(crate) fn end_of_appends(&self, bytes_max: u64) -> u64 {
         let end = self.base.size + bytes_max;
         if end >= self.size { self.size } else { self.changes.last_boundary(self.base.size..end).unwrap_or(end) }
     }
@@ -287,10 +287,10 @@ impl Content {
         self.changes.placed = self.sequence;
     }
 
-    /// Adds a record, or with `continues` the rest of the last one.
+    /// Adds an append, or with `continues` the rest of the last one.
     pub(crate) fn append(&mut self, bytes: &[u8], continues: bool, staging: &Arc<Staging>) {
         if !continues {
-            self.changes.add_record(self.size..self.size + bytes.len() as u64);
+            self.changes.add_append(self.size..self.size + bytes.len() as u64);
         }
         self.stage(self.size, bytes, staging);
         self.changes.appended = self.sequence;

@@ -22,7 +22,7 @@ impl Filesystem {
             return Ok(());
         }
         let due = (!state.tree.policy(id).queues_changes()).then(|| self.now() + deferral(state));
-        let empty = state.tree.file(id)?.snapshot_creation();
+        let empty = state.tree.file(id)?.freeze_creation();
         state.new_files.insert(id, NewFile { empty, due });
         if due.is_some() {
             self.deferred.notify_one();

@@ -193,9 +193,9 @@ impl Filesystem {
 
     /// Drops the staged data that the file's draft has too. Returns whether there was any.
     async fn drop_sent_data(&self, id: NodeId) -> Result<bool> {
-        // Records cannot rely on a draft, which ends if another client appends first.
-        if self.has_unplaced_records(id)? {
-            self.store_records(id).await?;
+        // Appends cannot rely on a draft, which ends if another client appends first.
+        if self.has_unplaced_appends(id)? {
+            self.store_appends(id).await?;
             return self.working_state()?.tree.file(id)?.state().failure().map_or(Ok(true), |it| Err(it.error.clone()));
         }
         let Some(draft) = self.working_state()?.tree.file(id)?.stream.draft.clone() else { return Ok(false) };

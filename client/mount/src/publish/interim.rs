@@ -58,7 +58,7 @@ impl Filesystem {
 
     /// Stores a growing file if that is possible now.
     pub(crate) async fn store_interim(&self, id: NodeId) -> Result<()> {
-        // A snapshot would end the draft in vain.
+        // A submission would end the draft in vain.
         let is_streamed = self.working_state()?.tree.file(id)?.stream.draft.is_some();
         if is_streamed && self.keeps_versions(&self.expected_target(id)?).await? {
             return Ok(());

@@ -16,7 +16,7 @@ use crate::data::content::{Content, Progress};
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
-use crate::state::file::{File, OwnVersion, Snapshot, StoredVersion};
+use crate::state::file::{File, OwnVersion, StoredVersion, Submission};
 use crate::state::node::{Link, Location, Node, NodeId};
 
 /// No version has this digest.
@@ -28,7 +28,7 @@ pub(crate) struct Job {
     pub(crate) content: Content,
     pub(crate) metadata: Vec<wire::Pair>,
     pub(crate) target: wire::Target,
-    /// See [`Snapshot::is_interim`].
+    /// See [`Submission::is_interim`].
     pub(super) is_interim: bool,
     /// The version that the job replaces.
     pub(super) stored: StoredVersion,
@@ -89,7 +89,7 @@ impl Job {
         let inode = self.target.inode.get_or_insert_default();
         inode.lineage = if extends { base.lineage } else { 0 };
         inode.generation = if extends || !self.content.is_cut() { base.generation } else { self.next_generation };
-        self.target.set_growth(match extends && (base.size > 0 || self.content.has_only_records()) {
+        self.target.set_growth(match extends && (base.size > 0 || self.content.has_only_appends()) {
             _ if self.is_interim && (extends || !self.content.uses_base()) => wire::Growth::Interim,
             true => wire::Growth::Appended,
             false => wire::Growth::None,
@@ -129,7 +129,7 @@ pub(crate) fn attribute_action(node: &Node, edit: &Edit) -> Action {
 impl Filesystem {
     /// Begins the publication of the file's ready content, if it has any.
     pub(crate) fn take_job(&self, state: &mut State, id: NodeId) -> Result<Option<Job>> {
-        let Some(Snapshot { content, is_interim, .. }) = state.tree.file(id)?.take_ready() else { return Ok(None) };
+        let Some(Submission { content, is_interim, .. }) = state.tree.file(id)?.take_ready() else { return Ok(None) };
         let location = state.tree.location(id)?;
         let is_leased = state.tree.is_leased();
         let entry = state.tree.node(id)?.entry_name();
@@ -148,14 +148,14 @@ impl Filesystem {
                 job.target.expected = node.expected_file();
             } else {
                 job.target.seen = Some(node.properties.to_seen());
-                job.target.if_locked = !job.content.has_only_records()
+                job.target.if_locked = !job.content.has_only_appends()
                     && state.locks.get(&node.number).is_some_and(|it| it.granted != wire::LockMode::None);
             }
         }
         let file = node.file()?;
         let has_lost_own_lock = file.lost_lock == Some(job.location.number);
         job.has_lost_lock =
-            (has_lost_own_lock || (is_unguarded && !file.is_conflict_copy())) && !job.content.has_only_records();
+            (has_lost_own_lock || (is_unguarded && !file.is_conflict_copy())) && !job.content.has_only_appends();
         job.target.replaced = file.superseded_version(&job.content, self.now()).map(|own| discard(own.id));
         job.describe_base();
         if !file.stored.exists() {
@@ -188,7 +188,7 @@ impl Filesystem {
         file.record_published(&job.content, &progress);
         self.record_own_version(file, job, &progress);
         if let Some(error) = failure {
-            if error.is_in_doubt && job.content.has_only_records() {
+            if error.is_in_doubt && job.content.has_only_appends() {
                 file.record_diversion(error.clone());
             }
             if progress.rest.is_some() && !job.is_interim {

@@ -51,7 +51,7 @@ impl Filesystem {
             return Ok(Comparison::Compatible(current));
         }
         let is_related = current.generation == base.generation && current.size >= base.size && !content.is_cut();
-        let is_compatible = content.has_only_records() || (is_related && self.is_disjoint(job, &current).await?);
+        let is_compatible = content.has_only_appends() || (is_related && self.is_disjoint(job, &current).await?);
         Ok(if is_compatible { Comparison::Compatible(current) } else { Comparison::Conflicting })
     }
 

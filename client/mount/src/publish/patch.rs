@@ -59,7 +59,7 @@ impl Filesystem {
             target.set_growth(wire::Growth::Interim);
         }
         let mut patch = wire::Patch { target: Some(target), metadata: job.metadata.clone(), ..Default::default() };
-        if content.has_only_records() {
+        if content.has_only_appends() {
             patch.appended = self.read_view(content.view(base.size..end), &job.location).await?;
             return Ok(patch);
         }

@@ -20,7 +20,7 @@ const SERIES_BYTES_MAX: u64 = 12 << 20;
 const COSTLY_UPLOAD_BYTES: u64 = 64 << 20;
 /// The chunk size for estimating an upload.
 const TYPICAL_CHUNK_BYTES: u64 = 4 << 20;
-/// The limit on an upload of records that competes with other clients. A longer one would lose more often.
+/// The limit on an upload of appends that competes with other clients. A longer one would lose more often.
 const CONTENDED_UPLOAD_BYTES: u64 = 8 << 20;
 
 /// The requests that a publication can use, as far as it knows.
@@ -74,7 +74,7 @@ pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
     let is_sparse = content.size - content.base_bytes() >= data_bytes + SPARSE_ZERO_BYTES;
     let can_patch = if data_bytes == 0 { conditions.takes_zeros } else { conditions.takes_data };
     let grows = content.extends_base() && !content.is_cut();
-    let is_log = content.has_only_records() || job.is_interim;
+    let is_log = content.has_only_appends() || job.is_interim;
     let is_little = (is_log && data_bytes <= FAST_GROWTH_BYTES) || (is_sparse && data_bytes <= SERIES_BYTES_MAX);
     if can_patch && content.base.version != 0 {
         let step = first_patch(content);
@@ -85,8 +85,8 @@ pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
             return step;
         }
     }
-    if content.has_only_records() && conditions.avoids_uploads {
-        return upload(content.end_of_records(CONTENDED_UPLOAD_BYTES));
+    if content.has_only_appends() && conditions.avoids_uploads {
+        return upload(content.end_of_appends(CONTENDED_UPLOAD_BYTES));
     }
     // A patch needs a stored file.
     if can_patch && grows && is_sparse && is_little && !job.stored.exists() {
@@ -100,8 +100,8 @@ pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
 /// The first changes that fit into one patch.
 fn first_patch(content: &Content) -> Step {
     let mut room = PATCH_BYTES_MAX as u64;
-    if content.has_only_records() {
-        let end = content.end_of_records(room);
+    if content.has_only_appends() {
+        let end = content.end_of_appends(room);
         return Step { end, patch: Some(vec![Piece { range: content.base.size..end, is_zeros: false }]) };
     }
     let mut pieces = Vec::<Piece>::new();

@@ -163,7 +163,7 @@ impl Filesystem {
         let may_merge = |job: &Job| {
             let content = &job.content;
             job.is_shared()
-                && (content.uses_base() || content.has_only_records() || (content.is_emptied() && content.size == 0))
+                && (content.uses_base() || content.has_only_appends() || (content.is_emptied() && content.size == 0))
         };
         let (inline, uploaded): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|file| self.fits_inline(&file.job) && !may_merge(&file.job));

@@ -18,8 +18,8 @@ use crate::state::file::{AbandonedContent, File};
 use crate::state::node::{Link, NodeId};
 use crate::state::stream::CHUNKS_IN_FLIGHT_MAX;
 
-/// How often a publication looks for the rest of a record that the kernel has split.
-const RECORD_POLL_PERIOD: Duration = Duration::from_millis(1);
+/// How often a publication looks for the rest of an append that the kernel has split.
+const APPEND_POLL_PERIOD: Duration = Duration::from_millis(1);
 
 /// Why a file is published.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(crate) fn room_for_file(state: &mut State, id: NodeId) -> u64 {
 
 impl Filesystem {
     /// What `close` does: publishes the file, or queues it if nothing speaks against that.
-    pub(crate) async fn commit(&self, id: NodeId) -> Result<()> {
+    pub(crate) async fn publish_on_close(&self, id: NodeId) -> Result<()> {
         if self.policy(id).queues_changes() {
             self.wait_for_room_in_queue(id).await?;
             let state = &mut *self.working_state()?;
@@ -89,7 +89,7 @@ impl Filesystem {
                 let state = &mut *self.working_state()?;
                 let policy = state.tree.policy(id);
                 let is_unfinished = state.tree.file(id)?.growth.unfinished_until.is_some_and(|it| self.now() < it);
-                // No other client can append between the parts of a record below a lease.
+                // No other client can append between the parts of an append below a lease.
                 if !is_unfinished || (state.tree.is_leased() && occasion == Occasion::Requested) {
                     self.submit_for(state, id, occasion);
                     let node = state.tree.node(id)?;
@@ -97,7 +97,7 @@ impl Filesystem {
                     break is_sent_now.then(|| self.begin_use(state, id));
                 }
             }
-            self.clock.sleep(RECORD_POLL_PERIOD).await;
+            self.clock.sleep(APPEND_POLL_PERIOD).await;
         };
         let Some(in_use) = in_use else { return self.drain().await };
         self.begin_publication(in_use).await
@@ -108,7 +108,7 @@ impl Filesystem {
         self.spawn(|filesystem| async move { filesystem.publish_ready(file.id()).await })
     }
 
-    /// Takes a snapshot of a file for the next publication.
+    /// Submits a file for the next publication.
     pub(crate) fn submit(&self, state: &mut State, id: NodeId) {
         self.submit_for(state, id, Occasion::Requested);
     }

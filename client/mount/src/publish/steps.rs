@@ -1,6 +1,6 @@
 //! Carries a publication through its requests, and past the changes of other clients.
 //!
-//! Invariant (P4): a record is sent again only after a definite refusal. If the outcome of its request stays unknown,
+//! Invariant (P4): an append is sent again only after a definite refusal. If the outcome of its request stays unknown,
 //! it goes to the recovery directory instead.
 
 use std::sync::Arc;
@@ -23,8 +23,8 @@ const RACES: Schedule =
     Schedule { first: Duration::from_millis(5), longest: Duration::from_millis(200), tries_max: u32::MAX };
 /// After this many lost races, a large change of existing bytes is sent as several patches.
 const ATOMIC_RACES_MAX: u32 = 4;
-/// The same for records. The first loss may only mean that the base was old.
-const RECORD_RACES_MAX: u32 = 2;
+/// The same for appends. The first loss may only mean that the base was old.
+const APPEND_RACES_MAX: u32 = 2;
 /// How often a comparison is repeated if it has no result, or does not explain a refusal.
 const COMPARISONS_MAX: u32 = 5;
 
@@ -79,7 +79,7 @@ impl Publication<'_> {
             is_scattered(content) && !self.filesystem.keeps_versions(&self.job.target).await?;
         // A late conflict would leave a part of the changes in the file. A refusal would end the draft, whose chunks a
         // merge can keep.
-        let is_series = !content.has_only_records() && next_step(&self.job, self.conditions).end < content.size;
+        let is_series = !content.has_only_appends() && next_step(&self.job, self.conditions).end < content.size;
         let may_merge = self.job.is_shared() && self.job.target.expected.is_none() && content.may_change_base();
         if may_merge && (is_series || content.draft().is_some()) {
             match self.compare().await? {
@@ -99,7 +99,7 @@ impl Publication<'_> {
                 Err(error) if error.is_outdated() && self.job.is_shared() => {
                     let pause = pauses.next(&self.filesystem.random, Duration::ZERO).unwrap_or(RACES.longest);
                     self.filesystem.clock.sleep(pause).await;
-                    let fits_any_version = self.job.content.has_only_records() || self.job.content.is_emptied();
+                    let fits_any_version = self.job.content.has_only_appends() || self.job.content.is_emptied();
                     match self.compare().await? {
                         Comparison::Compatible(current) => self.move_to(&current)?,
                         // The file may have changed back, as an empty log does when it is rotated.
@@ -149,8 +149,8 @@ impl Publication<'_> {
     /// Publishes the rest as one version, which becomes a conflict copy unless its base is current.
     async fn store_or_copy(&mut self) -> Result<Published> {
         let outcome = match self.filesystem.publish(&self.job).await {
-            // The file was deleted permanently, but records do not need its bytes.
-            Err(error) if error.is_outdated() && self.job.content.has_only_records() && self.job.is_shared() => {
+            // The file was deleted permanently, but appends do not need its bytes.
+            Err(error) if error.is_outdated() && self.job.content.has_only_appends() && self.job.is_shared() => {
                 let empty = Base::new(0, NO_DIGEST, 0, Default::default());
                 self.move_to(&empty.into())?;
                 self.filesystem.publish(&self.job).await
@@ -174,7 +174,7 @@ impl Publication<'_> {
         let content = &mut self.job.content;
         if content.is_emptied() {
             content.base = Arc::clone(current);
-        } else if self.job.is_interim && !content.has_only_records() && current.size > content.size {
+        } else if self.job.is_interim && !content.has_only_appends() && current.size > content.size {
             // The program may yet reach the other client's bytes, and that must be a conflict.
             return Err(POSTPONED);
         } else {
@@ -188,25 +188,25 @@ impl Publication<'_> {
     /// The winner may have made room for patches.
     fn count_lost_race(&mut self) {
         self.lost_races += 1;
-        let races_max = if self.job.content.has_only_records() { RECORD_RACES_MAX } else { ATOMIC_RACES_MAX };
+        let races_max = if self.job.content.has_only_appends() { APPEND_RACES_MAX } else { ATOMIC_RACES_MAX };
         let avoids_uploads = self.conditions.avoids_uploads || self.lost_races >= races_max;
         self.conditions = Conditions { avoids_uploads, ..self.filesystem.first_conditions() };
     }
 
     /// Drops the changes below `end`.
     fn advance(&mut self, end: u64, progress: Progress) {
-        let snapshot = self.job.content.clone();
+        let submission = self.job.content.clone();
         self.is_merged |= progress.is_merged;
         self.stored_end = Some(end);
         self.job.stored = StoredVersion::Kept;
         self.job.target.replaced = Some(discard(progress.base.version));
-        self.job.content.advance(&snapshot, &Progress { rest: (end < snapshot.size).then_some(end), ..progress });
+        self.job.content.advance(&submission, &Progress { rest: (end < submission.size).then_some(end), ..progress });
         self.job.describe_base();
     }
 
     fn rescue_if_in_doubt(&mut self, end: u64, error: Error) -> Error {
         let content = &self.job.content;
-        if error.is_in_doubt && content.has_only_records() {
+        if error.is_in_doubt && content.has_only_appends() {
             self.filesystem.rescue(&mut self.filesystem.state.lock(), content.prefix(end), self.job.location.clone());
             self.advance(end, Progress { base: Arc::clone(&content.base), rest: None, is_merged: true });
         }
@@ -217,7 +217,7 @@ impl Publication<'_> {
     fn to_partial_outcome(&self, original: &Job, error: Error) -> Result<Published> {
         let Some(mut end) = self.stored_end else { return Err(error) };
         let content = &self.job.content;
-        if original.content.has_only_records() {
+        if original.content.has_only_appends() {
             end = original.content.size - (content.size - content.base.size);
         }
         let progress =

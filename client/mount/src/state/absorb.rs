@@ -84,10 +84,10 @@ impl Node {
         let has_grown = old.is_prefix_of(new.lineage, new.size) && file.overwriters == 0;
         let follows_lock = file.lock_number.is_some() && !file.is_pinned;
         let may_change = self.kind == Kind::File && (file.users == 0 || follows_lock || has_grown);
-        // Records belong at the end of any version.
+        // Appends belong at the end of any version.
         is_same_kind
             && (new.digest == old.digest
-                || file.content().has_only_records()
+                || file.content().has_only_appends()
                 || (may_change && !file.has_unpublished_changes()))
     }
 

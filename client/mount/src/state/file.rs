@@ -30,8 +30,8 @@ pub(crate) const LOST_LOCK: Error =
 pub(crate) struct File {
     content: Content,
     state: WriteState,
-    /// The latest snapshot, until its publication begins.
-    ready: Option<Snapshot>,
+    /// The latest submission, until its publication begins.
+    ready: Option<Submission>,
     /// Whether the file has ever been submitted. Its stored version may then be newer than the base.
     was_submitted: bool,
     /// Why accepted bytes went elsewhere than to the file. Later publications do not repair that.
@@ -63,7 +63,7 @@ pub(crate) struct File {
 }
 
 /// The content to publish.
-pub(crate) struct Snapshot {
+pub(crate) struct Submission {
     pub(crate) content: Content,
     pub(crate) taken_at: Instant,
     /// No program has asked for it, so the file stays `Dirty`, and nobody learns of a refusal.
@@ -136,7 +136,7 @@ impl File {
         &self.state
     }
 
-    pub(crate) const fn ready(&self) -> Option<&Snapshot> {
+    pub(crate) const fn ready(&self) -> Option<&Submission> {
         self.ready.as_ref()
     }
 
@@ -188,7 +188,7 @@ impl File {
         let differs = base.digest != self.content.base.digest;
         if differs && self.content.is_only_truncated() {
             self.content.base = base.into();
-        } else if differs && self.content.has_only_records() {
+        } else if differs && self.content.has_only_appends() {
             let base = Arc::new(base);
             self.content.move_to(&base);
             self.ready.iter_mut().for_each(|ready| ready.content.move_to(&base));
@@ -203,7 +203,7 @@ impl File {
         }
     }
 
-    /// Takes a snapshot of the content for publication, unless that has been done.
+    /// Submits the content for publication, unless that has been done.
     pub(crate) fn submit(&mut self, now: Instant) {
         let WriteState::Dirty { .. } = self.state else { return };
         self.growth.is_edited = false;
@@ -214,25 +214,25 @@ impl File {
             self.state = WriteState::Failed(refused.error.clone().into());
         } else {
             self.state = WriteState::Submitted;
-            self.ready = Some(Snapshot { content: self.content.snapshot(), taken_at: now, is_interim: false });
+            self.ready = Some(Submission { content: self.content.freeze(), taken_at: now, is_interim: false });
         }
-        // The snapshot's publication seals the draft.
+        // The submission's publication seals the draft.
         self.stream.restart();
     }
 
-    /// A snapshot of a new file, for [`File::submit_creation`].
-    pub(crate) fn snapshot_creation(&mut self) -> Content {
-        self.content.snapshot()
+    /// The content of a new file, for [`File::submit_creation`].
+    pub(crate) fn freeze_creation(&mut self) -> Content {
+        self.content.freeze()
     }
 
     /// Publishes the file as `empty`, unless some content of it is stored or about to be.
     pub(crate) fn submit_creation(&mut self, empty: &Content, now: Instant) {
         if !self.stored.exists() && self.ready.is_none() {
-            self.ready = Some(Snapshot { content: empty.clone(), taken_at: now, is_interim: false });
+            self.ready = Some(Submission { content: empty.clone(), taken_at: now, is_interim: false });
         }
     }
 
-    /// Whether the file has only grown since its last snapshot, or since it was emptied.
+    /// Whether the file has only grown since its last submission, or since it was emptied.
     pub(crate) fn is_growing(&self) -> bool {
         matches!(self.state, WriteState::Dirty { .. })
             && !self.growth.is_edited
@@ -240,11 +240,11 @@ impl File {
             && self.cut_short_by().is_none()
     }
 
-    /// Takes an interim snapshot of a growing file.
+    /// Makes an interim submission of a growing file.
     pub(crate) fn submit_interim(&mut self, now: Instant) {
         if self.is_growing() && self.ready.is_none() && !self.content.relies_on_draft() {
             self.was_submitted = true;
-            self.ready = Some(Snapshot { content: self.content.snapshot(), taken_at: now, is_interim: true });
+            self.ready = Some(Submission { content: self.content.freeze(), taken_at: now, is_interim: true });
             self.stream.restart();
         }
     }
@@ -264,19 +264,19 @@ impl File {
         }
     }
 
-    /// Takes the snapshot, to publish it or to drop it.
-    pub(crate) const fn take_ready(&mut self) -> Option<Snapshot> {
+    /// Takes the submission, to publish it or to drop it.
+    pub(crate) const fn take_ready(&mut self) -> Option<Submission> {
         self.ready.take()
     }
 
-    /// Records how much of `snapshot` the servers have.
-    pub(crate) fn record_published(&mut self, snapshot: &Content, progress: &Progress) {
+    /// Records how much of `submission` the servers have.
+    pub(crate) fn record_published(&mut self, submission: &Content, progress: &Progress) {
         // Content that was dropped meanwhile stays dropped.
         if self.has_unpublished_changes() {
-            self.content.advance(snapshot, progress);
+            self.content.advance(submission, progress);
         }
         if let Some(ready) = &mut self.ready {
-            ready.content.advance(snapshot, progress);
+            ready.content.advance(submission, progress);
         }
         self.ready.take_if(|ready| !ready.content.is_dirty());
         if let WriteState::Dirty { earlier } = &mut self.state {
@@ -295,7 +295,7 @@ impl File {
         }
     }
 
-    /// Records that a publication was refused. If a later snapshot waits, its outcome decides instead.
+    /// Records that a publication was refused. If a later submission waits, its outcome decides instead.
     pub(crate) fn record_refusal(&mut self, error: Error) {
         self.state.set_failure(self.ready.as_ref().is_none_or(|ready| ready.is_interim).then(|| error.into()));
     }
@@ -334,7 +334,7 @@ impl File {
         self.conflict.clone().map_or(Ok(()), Err)
     }
 
-    /// Ends a failure once no program and no snapshot can repair it. Returns the content, if that is unpublished.
+    /// Ends a failure once no program and no submission can repair it. Returns the content, if that is unpublished.
     pub(crate) fn settle_failure(&mut self) -> Option<AbandonedContent> {
         if self.users > 0 || self.ready.is_some() {
             return None;
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn diversion_outlasts_a_waiting_snapshot_and_is_reported_once() {
+    fn diversion_outlasts_a_waiting_submission_and_is_reported_once() {
         let mut file = dirty_file();
         let first = begin_publication(&mut file);
         append(&mut file);

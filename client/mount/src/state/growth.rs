@@ -19,7 +19,7 @@ pub(crate) struct Growth {
     /// Whether the timer's interim store is running.
     pub(crate) is_storing: bool,
     last_duration: Duration,
-    /// The kernel may have split the last record, and its rest is expected until this time.
+    /// The kernel may have split the last append, and its rest is expected until this time.
     pub(crate) unfinished_until: Option<Instant>,
     /// The kernel may have cached the last page, with zeros after the end of the file.
     pub(crate) is_end_cached: bool,

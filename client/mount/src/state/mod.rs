@@ -77,7 +77,7 @@ pub(crate) struct RefusedFile {
 }
 
 pub(crate) struct NewFile {
-    /// The snapshot from its creation.
+    /// The submission from its creation.
     pub(crate) empty: Content,
     /// When it is stored as empty. `None` if only a recall does that.
     pub(crate) due: Option<Instant>,

@@ -8,10 +8,10 @@
 //!                    `-----write, fsync--- Failed --last close--> Abandoned
 //! ```
 //!
-//! A program may write while an earlier snapshot is being published, so a write leads from every state to `Dirty`.
-//! An interim snapshot leaves the file `Dirty` until it is published.
+//! A program may write while an earlier submission is being published, so a write leads from every state to `Dirty`.
+//! An interim submission leaves the file `Dirty` until it is published.
 //!
-//! Invariant (P15): a failure is kept until a new snapshot supersedes it, or until a caller takes it.
+//! Invariant (P15): a failure is kept until a new submission supersedes it, or until a caller takes it.
 
 use crate::error::{Error, Result};
 
@@ -35,12 +35,12 @@ pub(crate) enum WriteState {
     /// Nothing is unpublished, so the file may follow the versions of other clients. A write makes it `Dirty`.
     #[default]
     Clean,
-    /// Some change is in no snapshot. A `close`, an `fsync`, an unlock or a rename over another file submits it.
+    /// Some change is in no submission. A `close`, an `fsync`, an unlock or a rename over another file submits it.
     Dirty {
-        /// The failure of an earlier snapshot.
+        /// The failure of an earlier submission.
         earlier: Option<Failure>,
     },
-    /// Every change is in a snapshot that waits or is being sent. The outcome of its publication moves the file on.
+    /// Every change is in a submission that waits or is being sent. The outcome of its publication moves the file on.
     Submitted,
     /// The changes have not reached the file, and are still staged. `fsync` submits them again, and the last `close`
     /// abandons them.

@@ -1,6 +1,6 @@
 //! Puts the unpublished changes of a file on top of another version.
 //!
-//! Invariant (P15): only bytes that a program has changed are carried over. Records move to the end of the new base,
+//! Invariant (P15): only bytes that a program has changed are carried over. Appends move to the end of the new base,
 //! and all other changes keep their offsets.
 
 use std::sync::Arc;
@@ -10,13 +10,14 @@ use crate::data::base::Base;
 use crate::data::changes::shifted;
 
 impl Content {
-    /// Drops the changes that a publication of `snapshot` has stored.
-    pub(crate) fn advance(&mut self, snapshot: &Self, progress: &Progress) {
-        let published = if progress.rest.is_none() { snapshot.sequence } else { self.published };
+    /// Drops the changes that a publication of `submission` has stored.
+    pub(crate) fn advance(&mut self, submission: &Self, progress: &Progress) {
+        let published = if progress.rest.is_none() { submission.sequence } else { self.published };
         let mut changes = self.changes.clone();
-        changes.forget(snapshot.sequence, progress.rest.unwrap_or(u64::MAX));
-        let is_merged = progress.is_merged || !Arc::ptr_eq(&self.base, &snapshot.base);
-        let relies_on_size = snapshot.has_only_records() || changes.appended > snapshot.sequence || changes.is_cut();
+        changes.forget(submission.sequence, progress.rest.unwrap_or(u64::MAX));
+        let is_merged = progress.is_merged || !Arc::ptr_eq(&self.base, &submission.base);
+        let relies_on_size =
+            submission.has_only_appends() || changes.appended > submission.sequence || changes.is_cut();
         // The later changes could destroy bytes of another client. On their earlier base, they conflict instead.
         if is_merged && relies_on_size && changes.placed > published {
             return;

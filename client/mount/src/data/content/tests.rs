@@ -12,7 +12,7 @@ enum Step {
     Zero(u64, u64),
     Truncate(u64),
     Spill,
-    Snapshot,
+    Submission,
     Publish,
 }
 
@@ -27,7 +27,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (1..30_usize).prop_map(Step::Append),
         1 => (offset(), offset()).prop_map(|(start, end)| Step::Zero(start, end)),
         1 => offset().prop_map(Step::Truncate),
-        3 => prop::sample::select(vec![Step::Spill, Step::Snapshot, Step::Publish]),
+        3 => prop::sample::select(vec![Step::Spill, Step::Submission, Step::Publish]),
     ]
 }
 
@@ -68,7 +68,7 @@ fn stored(size: u64) -> (Content, Arc<Staging>) {
 fn unstored_records_move_to_the_end_of_a_longer_or_shorter_version() {
     let (mut content, staging) = stored(4);
     content.append(b"ab", false, &staging);
-    let taken = content.snapshot();
+    let taken = content.freeze();
     content.append(b"c", false, &staging);
     content.advance(&taken, &Progress { rest: Some(5), ..merged(7) });
     assert_eq!(read(&content, b"....xxa"), b"....xxabc");
@@ -90,7 +90,7 @@ fn merge_keeps_the_written_bytes_but_not_the_gaps() {
 fn write_into_records_that_have_moved_keeps_the_earlier_base() {
     let (mut content, staging) = stored(1);
     content.append(b"ab", false, &staging);
-    let taken = content.snapshot();
+    let taken = content.freeze();
     content.write(1, b"A", &staging);
     content.advance(&taken, &merged(9));
     assert_eq!((content.base.size, read(&content, b".")), (1, b".Ab".to_vec()));
@@ -106,9 +106,9 @@ proptest! {
             content.append(&vec![0; (kib << 10) as usize], false, &staging);
         }
         while content.is_dirty() {
-            let end = content.end_of_records(proto::mounts::PATCH_BYTES_MAX as u64);
-            assert!(end > content.base.size && !atomic.iter().any(|record| record.contains(&end)));
-            let taken = content.snapshot();
+            let end = content.end_of_appends(proto::mounts::PATCH_BYTES_MAX as u64);
+            assert!(end > content.base.size && !atomic.iter().any(|append| append.contains(&end)));
+            let taken = content.freeze();
             content.advance(&taken, &Progress { rest: (end < taken.size).then_some(end), ..merged(end) });
         }
     }
@@ -120,7 +120,7 @@ proptest! {
         let mut content = Content::default();
         let mut model = Vec::new();
         let mut base = Vec::new();
-        let mut snapshot: Option<(Content, Vec<u8>)> = None;
+        let mut submission: Option<(Content, Vec<u8>)> = None;
         for (number, step) in steps.into_iter().enumerate() {
             match step {
                 Step::Write(offset, length) => {
@@ -152,9 +152,9 @@ proptest! {
                         content.relocate(&extent, Data::Disk(spilled.unwrap().into()));
                     }
                 }
-                Step::Snapshot => snapshot = Some((content.snapshot(), model.clone())),
+                Step::Submission => submission = Some((content.freeze(), model.clone())),
                 Step::Publish => {
-                    let Some((taken, expected)) = snapshot.take() else { continue };
+                    let Some((taken, expected)) = submission.take() else { continue };
                     assert!(read(&taken, &base) == expected);
                     assert!(!taken.extends_base() || expected.starts_with(&base));
                     content.advance(&taken, &Progress { is_merged: false, ..merged(taken.size) });
@@ -163,7 +163,7 @@ proptest! {
             }
             assert!(read(&content, &base) == model);
         }
-        drop((content, snapshot));
+        drop((content, submission));
         assert_eq!((staging.memory_bytes(), staging.disk_bytes()), (0, 0));
     }
 }
