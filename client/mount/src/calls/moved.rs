@@ -12,8 +12,7 @@ use proto::mounts::v1 as wire;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
-use crate::state::cached_names::CachedName;
-use crate::state::node::{EntryName, NodeId};
+use crate::state::node::{CachedName, EntryName, NodeId};
 use crate::state::tree::DEPTH_MAX;
 
 /// The kernel cannot drop a name while the waiting call has locked its directory. It does so right after the reply.

@@ -5,15 +5,7 @@ use std::time::Duration;
 
 use common::time::Instant;
 
-use super::node::{Body, EntryName, Node};
-
-#[derive(Clone)]
-pub(crate) struct CachedName {
-    pub(crate) entry: EntryName,
-    /// When the kernel stops beginning calls with the name. Those calls may reach the mount much later. `None` if it
-    /// looks the name up for every call.
-    pub(crate) until: Option<Instant>,
-}
+use super::node::{Body, CachedName, EntryName, Node};
 
 impl CachedName {
     pub(crate) fn is_valid(&self, now: Instant) -> bool {

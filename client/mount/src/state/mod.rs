@@ -1,6 +1,6 @@
 //! Everything that a mount remembers. One mutex guards it, and is never held across an await.
 
-pub(crate) mod cached_names;
+mod cached_names;
 mod coverage;
 pub(crate) mod delegations;
 pub(crate) mod demand;

@@ -7,7 +7,6 @@ use common::path::RemotePath;
 use common::time::Instant;
 use proto::mounts::v1 as wire;
 
-use super::cached_names::CachedName;
 use super::demand::{Demand, Scan};
 use super::file::File;
 use super::policy::DelegationId;
@@ -34,6 +33,15 @@ impl EntryName {
     pub fn new(parent: NodeId, name: impl Into<String>) -> Self {
         Self { parent, name: name.into() }
     }
+}
+
+/// See `cached_names.rs`.
+#[derive(Clone)]
+pub(crate) struct CachedName {
+    pub(crate) entry: EntryName,
+    /// When the kernel stops beginning calls with the name. Those calls may reach the mount much later. `None` if it
+    /// looks the name up for every call.
+    pub(crate) until: Option<Instant>,
 }
 
 /// A node that a call has found or created. The caller owns one reference to it.
