@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::path::RemotePath;
 use futures::future::BoxFuture;
-use proto::error::ErrorCode;
+
 use proto::mounts::v1 as wire;
 use proto::names::v1::ResolveReply;
 
@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::routing::{CallSpec, levels};
 use crate::upload::{self, UploadKey};
 
-const PATH_LOCKS: &str = "WebDAV locks";
+const MOUNTS: &str = "mounts and WebDAV locks";
 
 /// Operations on files by directory and name, leases and locks. See `mounts.proto` for their meaning and errors.
 #[derive(Clone, Copy, Debug)]
@@ -48,22 +48,11 @@ impl<'a> Mounts<'a> {
         Box::pin(self.0.read("get space", wire::GetSpaceRequest { directory }))
     }
 
-    /// Registers, renews or removes a mount.
-    pub fn register(self, mut request: wire::RegisterRequest) -> Reply<'a, wire::RegisterReply> {
+    /// Registers, renews or removes a mount. Fails with `E_FEATURE_LEVEL` below feature level 20.
+    pub fn register(self, request: wire::RegisterRequest) -> Reply<'a, wire::RegisterReply> {
         let spec = CallSpec::leader("register mount", self.0.0.supernodes());
         Box::pin(async move {
-            // An older supernode would register a mount instead of the lock.
-            if request.mount.as_ref().is_some_and(|mount| mount.lock.is_some()) {
-                self.0.0.require_level(levels::BROWSING, PATH_LOCKS).await?;
-            }
-            if !self.0.0.has_level(levels::SAFEGUARDS).await? {
-                request.mount = request.mount.map(|it| wire::MountDescription {
-                    unsaved: None,
-                    write_back: false,
-                    disk_cache: None,
-                    ..it
-                });
-            }
+            self.0.0.require_level(levels::SAFEGUARDS, MOUNTS).await?;
             match request.step() {
                 // A renewal is idempotent. With a key, the supernodes would store a reply for each one.
                 wire::Step::Renew => self.0.0.ask(spec, request).await,
@@ -76,11 +65,7 @@ impl<'a> Mounts<'a> {
     pub fn path_locks(self, path: &RemotePath, below: bool) -> Reply<'a, Vec<wire::MountStatus>> {
         let request = wire::ListMountsRequest { locks_at: path.to_string(), below };
         Box::pin(async move {
-            match self.0.0.require_level(levels::BROWSING, PATH_LOCKS).await {
-                // No such lock can exist yet.
-                Err(error) if error.error_code() == ErrorCode::FeatureLevel => return Ok(Vec::new()),
-                outcome => outcome?,
-            }
+            self.0.0.require_level(levels::SAFEGUARDS, MOUNTS).await?;
             let reply: wire::ListMountsReply = self.0.read("list locks", request).await?;
             Ok(reply.mounts)
         })

@@ -4,9 +4,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use common::error::Kind;
 use proto::TIER_BUCKET_IN_HOST;
-use proto::error::{ErrorCode, RpcError};
 use proto::tier::v1 as wire;
 use proto::tier::v1::change::Change;
 pub use proto::tier::v1::{Location, S3Bucket};
@@ -18,8 +16,6 @@ use crate::routing::CallSpec;
 
 /// The timeout of a change. It allows time for the supernodes to test a new tier's S3 buckets before they answer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How supernodes without virtual-host addressing refuse its endpoints.
-const OLD_ENDPOINT_REFUSAL: &str = "the endpoint must be a URL such as";
 
 /// Returns the form of `endpoint` that selects virtual-host addressing, in which the bucket's name is part of the host.
 pub fn virtual_host_endpoint(endpoint: &str) -> String {
@@ -227,19 +223,8 @@ impl Client {
         replace: bool,
         dry_run: bool,
     ) -> Result<Vec<String>, Error> {
-        let mut buckets = location.primary.iter().chain(&location.replica);
-        let uses_virtual_host = buckets.any(|bucket| bucket.endpoint.contains(TIER_BUCKET_IN_HOST));
         let add = wire::AddTier { name: name.to_owned(), location: Some(location), replace };
-        match self.request_tier_change(Change::Add(add), dry_run).await {
-            Err(Error::Call { call, source })
-                if uses_virtual_host && source.message.starts_with(OLD_ENDPOINT_REFUSAL) =>
-            {
-                let message = "tiers with virtual-host addressing need feature level 14 of the supernodes";
-                let refusal = RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, message);
-                Err(Error::Call { call, source: Box::new(refusal.hint("upgrade all supernodes")) })
-            }
-            reply => Ok(reply?.warnings),
-        }
+        Ok(self.request_tier_change(Change::Add(add), dry_run).await?.warnings)
     }
 
     /// Detaches all DBFS buckets from a tier. The tier stays listed until the buckets' data is back on the nodes.
@@ -266,10 +251,6 @@ impl Client {
     /// `Denied`, `NotFound`. `Conflict` if the recovery is unconfirmed, or if there are
     /// [`Takeover::foreign_writes`] and neither `force` nor `dry_run` is set.
     pub async fn take_over_tier(&self, name: &str, force: bool, dry_run: bool) -> Result<Option<Takeover>, Error> {
-        // Older supernodes do not know the request. None of their tiers is read-only.
-        if self.list_tiers().await?.iter().any(|tier| tier.name == name && !tier.read_only) {
-            return Ok(None);
-        }
         let change = Change::TakeOver(wire::TakeOver { name: name.to_owned(), force });
         let found = self.request_tier_change(change, dry_run).await?.takeover;
         Ok(found.map(|wire::Takeover { objects, bytes, foreign_writes, unexamined_objects }| Takeover {

@@ -136,14 +136,11 @@ impl Client {
             async move {
                 if held {
                     client.0.require_level(levels::BROWSING, "lists of held grants").await?;
+                } else if everyone {
+                    client.require_public_read().await?;
                 }
                 let reply = client.read("list grants", request).await?;
-                let grants = parse_grants(reply.grants)?;
-                // An older supernode ignores the filter, and has no grants to everyone.
-                if everyone && grants.iter().any(|grant| grant.grantee != Grantee::Everyone) {
-                    return Ok((Vec::new(), String::new()));
-                }
-                Ok((grants, reply.next_page_token))
+                Ok((parse_grants(reply.grants)?, reply.next_page_token))
             }
         })
     }

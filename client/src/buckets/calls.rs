@@ -3,9 +3,7 @@
 use futures::future::BoxFuture;
 use prost::Message;
 use proto::buckets::v1 as wire;
-use proto::error::ErrorCode;
 
-use super::compat;
 use super::config::{BucketConfig, ConfigureMode};
 use super::details::BucketDetails;
 use crate::client::Client;
@@ -79,12 +77,7 @@ impl Client {
             let (mut buckets, mut page_token) = (Vec::new(), String::new());
             loop {
                 let request = wire::ListBucketConfigsRequest { name: name.map(str::to_owned), page_token };
-                let page = match self.read("list buckets", request).await {
-                    Err(error) if error.error_code() == ErrorCode::FeatureLevel => {
-                        return compat::list(self, name).await;
-                    }
-                    page => page?,
-                };
+                let page = self.read("list buckets", request).await?;
                 buckets.extend(page.buckets.into_iter().map(BucketDetails::from));
                 page_token = page.next_page_token;
                 if page_token.is_empty() {
@@ -95,13 +88,13 @@ impl Client {
     }
 
     /// Returns `None` after a dry run.
-    fn send_config<'a>(
-        &'a self,
-        name: &'a str,
-        config: &'a BucketConfig,
+    fn send_config(
+        &self,
+        name: &str,
+        config: &BucketConfig,
         mode: ConfigureMode,
         dry_run: bool,
-    ) -> BoxFuture<'a, Result<Option<BucketDetails>, Error>> {
+    ) -> BoxFuture<'_, Result<Option<BucketDetails>, Error>> {
         let encoded = wire::BucketConfig::from(config.clone());
         let request = wire::ConfigureBucketRequest {
             name: name.to_owned(),
@@ -110,13 +103,6 @@ impl Client {
             create: mode == ConfigureMode::Create,
             dry_run,
         };
-        Box::pin(async move {
-            match self.change("configure bucket", request).await {
-                Err(error) if error.error_code() == ErrorCode::FeatureLevel => {
-                    compat::configure(self, name, config, mode, dry_run).await
-                }
-                reply => Ok(reply?.bucket.map(BucketDetails::from)),
-            }
-        })
+        Box::pin(async move { Ok(self.change("configure bucket", request).await?.bucket.map(BucketDetails::from)) })
     }
 }

@@ -1,13 +1,12 @@
 //! Buckets and their configuration.
 //!
 //! [`Client::configure_bucket`](crate::Client::configure_bucket) sets any part of a [`BucketConfig`] in one commit, and
-//! [`BucketDetails`] reports all of it. Both also work with supernodes below feature level 12, but a change then takes
-//! several commits.
+//! [`BucketDetails`] reports all of it.
 
 mod calls;
-mod compat;
 mod config;
 mod details;
+mod settings;
 
 pub use config::{BucketConfig, ConfigureMode};
 pub use details::{BucketDetails, UsageBreakdown};

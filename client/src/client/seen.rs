@@ -12,20 +12,19 @@ use crate::routing::levels;
 impl Client {
     /// Records in the `metadata` of an upload that it was derived from the file's metadata `seen`. The upload then
     /// changes only the entries that differ from `seen`, and so undoes no change of another client. It also keeps the
-    /// file's S3 headers and tags. Does nothing if the supernodes are too old.
+    /// file's S3 headers and tags.
     ///
     /// # Errors
-    /// No supernode answers.
+    /// No supernode answers. `E_FEATURE_LEVEL` below feature level 20.
     pub async fn base_metadata_on(
         &self,
         metadata: &mut BTreeMap<String, String>,
         seen: BTreeMap<String, String>,
     ) -> Result<(), Error> {
-        if self.0.has_level(levels::SAFEGUARDS).await? {
-            let entries = seen.into_iter().map(|(key, value)| Pair { key, value }).collect();
-            let by_path = ByPath { update: true, seen: Some(SeenMetadata { entries }), ..ByPath::default() };
-            metadata.extend([Write { by_path: Some(by_path), ..Write::default() }.to_metadata()]);
-        }
+        self.0.require_level(levels::SAFEGUARDS, "updates").await?;
+        let entries = seen.into_iter().map(|(key, value)| Pair { key, value }).collect();
+        let by_path = ByPath { update: true, seen: Some(SeenMetadata { entries }), ..ByPath::default() };
+        metadata.extend([Write { by_path: Some(by_path), ..Write::default() }.to_metadata()]);
         Ok(())
     }
 }

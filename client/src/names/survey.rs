@@ -53,10 +53,6 @@ impl Client {
                 answering.push(other.answered_by);
                 reply.broken_links.extend(other.broken_links);
             }
-            // Older supernodes do not identify themselves.
-            if answering.contains(&0) {
-                answering.clear();
-            }
             Ok(Survey { reply, answering_supernodes: answering.into_iter().map(NodeId::new).collect() })
         })
     }

@@ -14,6 +14,7 @@ use super::{Entry, Pages};
 use crate::client::Client;
 use crate::error::Error;
 use crate::json;
+use crate::routing::levels;
 
 /// A deleted or replaced file, or a deleted directory, that can be restored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -104,8 +105,7 @@ impl Client {
         self.trash_pages(wire::ListRequest { path: path.to_string(), inside: true, ..wire::ListRequest::default() })
     }
 
-    /// Lists the files and directories directly inside a deleted directory, ordered by name. The list is empty unless
-    /// all supernodes support this call.
+    /// Lists the files and directories directly inside a deleted directory, ordered by name.
     pub fn trash_children(&self, directory: &TrashItem) -> Pages<TrashEntry> {
         let (path, children_of) = (directory.path.to_string(), Some(directory.id));
         self.trash_pages(wire::ListRequest { path, children_of, ..wire::ListRequest::default() })
@@ -119,12 +119,10 @@ impl Client {
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::ListRequest { page_token, ..request.clone() });
             async move {
-                let only_parts = request.children_of.is_some();
-                let reply: wire::ListReply = client.read("list trash", request).await?;
-                // Older supernodes ignore `children_of`, and list whole items.
-                if only_parts && reply.items.iter().any(|item| item.inside.is_empty()) {
-                    return Ok((Vec::new(), String::new()));
+                if request.children_of.is_some() {
+                    client.0.require_level(levels::SAFEGUARDS, "the entries of deleted directories").await?;
                 }
+                let reply: wire::ListReply = client.read("list trash", request).await?;
                 let items: Result<_, Error> = reply.items.into_iter().map(T::try_from).collect();
                 Ok((items?, reply.next_page_token))
             }

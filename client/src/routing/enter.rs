@@ -47,15 +47,10 @@ impl Router {
             let greeted = self.hello_with(Some(&stop_at_chunkserver)).await;
             match found.into_inner() {
                 None => greeted?,
-                Some((address, role)) => match Box::pin(self.discover(address, role)).await {
-                    Ok(()) => Box::pin(self.hello()).await?,
-                    // The node's release is too old to support discovery, but another configured address may be a
-                    // supernode's.
-                    Err(error) if error.error_code() == ErrorCode::FeatureLevel => {
-                        Box::pin(self.hello()).await.or(Err(error))?
-                    }
-                    Err(error) => return Err(error),
-                },
+                Some((address, role)) => {
+                    Box::pin(self.discover(address, role)).await?;
+                    Box::pin(self.hello()).await?
+                }
             };
             self.entry.is_complete.store(true, Ordering::Relaxed);
             Ok(())

@@ -15,18 +15,13 @@ pub(crate) const BROWSING: u32 = 17;
 pub(crate) const SAFEGUARDS: u32 = 20;
 
 impl Router {
-    /// Whether the supernodes have reached `level`.
-    pub(crate) async fn has_level(&self, level: u32) -> Result<bool, Error> {
+    /// Fails with `E_FEATURE_LEVEL` below `level`. `features` is a plural subject for the message.
+    pub(crate) async fn require_level(&self, level: u32, features: &str) -> Result<(), Error> {
         // The level never falls, but it may have risen since it was last reported.
         if self.feature_level() < level {
             Box::pin(self.hello()).await?;
         }
-        Ok(self.feature_level() >= level)
-    }
-
-    /// Fails with `E_FEATURE_LEVEL` below `level`. `features` is a plural subject for the message.
-    pub(crate) async fn require_level(&self, level: u32, features: &str) -> Result<(), Error> {
-        if self.has_level(level).await? {
+        if self.feature_level() >= level {
             return Ok(());
         }
         let message = format!("{features} need feature level {level} of the supernodes");

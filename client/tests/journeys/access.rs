@@ -112,13 +112,9 @@ async fn audit_continues_after_an_empty_page_and_a_lost_answer() {
 #[tokio::test]
 async fn older_supernodes_refuse_public_access_and_chosen_keys_and_still_list() {
     let user = User::new().await;
+    user.fake.world.state().feature_level = 0;
     let file = user.write("keys.yaml", b"keys: [{id: app, user: me, secret_env: SECRET}]");
-    for line in [
-        "grant add /me --everyone --rights read",
-        "bucket set me --public off",
-        "key create --name app",
-        &format!("apply -f {file}"),
-    ] {
+    for line in ["grant add /me --everyone --rights read", "key create --name app", &format!("apply -f {file}")] {
         let failure = user.dbfs(&line.split(' ').collect::<Vec<_>>()).await.result.unwrap_err();
         assert!(failure.code == "E_FEATURE_LEVEL" && failure.message.contains("level 16"), "{line}: {failure}");
     }

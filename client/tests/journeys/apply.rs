@@ -26,7 +26,9 @@ buckets:
 /// Counts the calls that changed users or buckets.
 fn count_changes(user: &User) -> usize {
     let world = &user.fake.world;
-    ["create user", "enable user", "set role", "set quota", "set bucket"].iter().map(|call| world.count(call)).sum()
+    let of_users: usize =
+        ["create user", "enable user", "set role", "set quota"].iter().map(|call| world.count(call)).sum();
+    of_users + world.state().bucket_changes.len()
 }
 
 fn secret(user: &User, name: &str, text: &[u8]) -> String {

@@ -215,12 +215,6 @@ async fn names_are_listed_searched_moved_and_deleted() {
     assert_eq!(paths, ["/me/a.txt", "/me/b.txt"]);
     assert_eq!(user.dbfs(&["search", "-0", ".txt"]).await.succeeds(), "/me/a.txt\0/me/b.txt\0");
     assert_eq!(user.dbfs(&["search", "--limit", "1", "/me", ".txt"]).await.succeeds(), "/me/a.txt\n");
-    // The fake supernode is too old for stored totals and for the options of searches.
-    assert_eq!(user.dbfs(&["du", "/me"]).await.succeeds(), "15\t3\t/me\n");
-    assert_eq!(user.dbfs(&["search", "-i", ".LOG"]).await.succeeds(), "/me/c.log\n");
-    for line in [["search", "-w", "a b"], ["list", "--sort=natural", "/me"]] {
-        assert_eq!(user.dbfs(&line).await.result.unwrap_err().code.as_str(), "E_FEATURE_LEVEL");
-    }
     assert_eq!(user.dbfs(&["mv", "/me/c.log", "/me/d.log"]).await.succeeds(), "/me/c.log -> /me/d.log\n");
     user.dbfs(&["mkdir", "/me/logs"]).await.succeeds();
     assert_eq!(user.dbfs(&["mv", "/me/d.log", "/me/logs/"]).await.succeeds(), "/me/d.log -> /me/logs/d.log\n");

@@ -215,6 +215,7 @@ async fn draft_never_keeps_bytes_that_a_truncation_has_removed() {
 #[tokio::test]
 async fn append_at_older_supernodes_fails_without_a_change() {
     let fake = Fake::start(1, 2).await;
+    fake.world.state().feature_level = 19;
     let client = fake.client().await;
     let error = client.append(Source::bytes("a"), &path("/me/log"), AppendOptions::default()).await.unwrap_err();
     assert_eq!((error.source.code(), error.to_string().as_str()), ("E_FEATURE_LEVEL", "nothing was appended"));

@@ -7,7 +7,6 @@
 use common::error::Kind;
 use common::path::RemotePath;
 use common::units::ByteCount;
-use proto::error::ErrorCode;
 use serde::Serialize;
 
 use crate::commands::list;
@@ -121,9 +120,6 @@ impl Report<'_> {
         let usage = match self.client.stat_with_details(root).await {
             Ok(_) if root.is_root() => self.sum_entries(root, root, self.depth_max).await?,
             Ok(found) => self.sum(root, root, Usage::stored(&found), self.depth_max).await?,
-            Err(error) if error.error_code() == ErrorCode::FeatureLevel => {
-                self.walk(root, root, self.depth_max).await?
-            }
             Err(error) => return Err(Failure::from(error).at(root.as_str())),
         };
         self.print(&usage)

@@ -65,10 +65,7 @@ pub(super) async fn print<I: Iterator<Item = Result<(Entry, RemotePath), Failure
     let is_known_at_ancestor = own.contains(Rights::DELETE) && rights::allow_stat(own);
     let may_have_hidden = !own.contains(Rights::MANAGE)
         && (!is_known_at_ancestor || fetch_details(client, &ancestor).await.is_none_or(has_hidden));
-    let shares = match client.list_shares_below(&ancestor).all().await {
-        Err(error) if error.error_code() == ErrorCode::FeatureLevel => client.list_shares(None).await,
-        listed => listed,
-    };
+    let shares = client.list_shares_below(&ancestor).all().await;
     for share in items_of(shares, &mut is_complete) {
         links.add(&share.path, format!("{} of {} to {}", share.id, share.user, share.path));
     }

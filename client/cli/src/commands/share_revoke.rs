@@ -2,9 +2,7 @@
 //!
 //! Invariant: no message claims that a link is gone, because the caller may not see the links of other users (P9).
 
-use client::Client;
 use client::access::{Rights, Share};
-use client::names::Role;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use serde_json::json;
@@ -43,28 +41,14 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 async fn revoke_id(context: &Context, id: &str, dry_run: bool) -> Result<(), Failure> {
     let (console, client) = (&context.console, context.connection(None).await?.client);
     if dry_run {
-        let share = revocable(&client).await?.into_iter().find(|share| share.id.eq_ignore_ascii_case(id));
+        let revocable = client.list_shares_below(&RemotePath::root()).all().await?;
+        let share = revocable.into_iter().find(|share| share.id.eq_ignore_ascii_case(id));
         let missing = || Failure::of(ErrorCode::ShareNotFound, "none of the links that you may revoke has this id");
         let share = share.ok_or_else(missing)?;
         return print_planned(console, &share.id, &format!("revoke link {} to {}", share.id, share.path));
     }
     client.revoke_share(id).await?;
     console.answer(&json!({ "id": id, "changed": true }), || format!("link {id} revoked"))
-}
-
-/// All links that the caller may revoke.
-async fn revocable(client: &Client) -> Result<Vec<Share>, Failure> {
-    match client.list_shares_below(&RemotePath::root()).all().await {
-        Err(error) if error.error_code() == ErrorCode::FeatureLevel => {}
-        listed => return Ok(listed?),
-    }
-    let caller = client.whoami().await?;
-    let users = if caller.role == Role::Admin { client.list_users().await? } else { vec![caller] };
-    let mut shares = Vec::new();
-    for user in users {
-        shares.extend(client.list_shares(Some(&user.name)).await?);
-    }
-    Ok(shares)
 }
 
 async fn revoke_path(context: &Context, remote: Remote, args: &Args) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-//! The buckets service of a fake supernode. It records changes but does not apply them.
+//! The buckets service of a fake supernode. It records changes, and applies only the number of copies.
 
 use std::sync::Arc;
 
@@ -11,14 +11,8 @@ type Answer<T> = Result<Response<T>, Status>;
 
 pub(crate) struct Buckets(pub(crate) Arc<World>);
 
-impl Buckets {
-    fn require_service(&self) -> Result<(), Status> {
-        self.0.state().bucket_changes.as_ref().map(drop).ok_or_else(|| Status::unimplemented(""))
-    }
-}
-
-fn bucket(name: &str) -> wire::Bucket {
-    let config = wire::BucketConfig { owner: Some("me".to_owned()), copies: Some(2), ..Default::default() };
+fn bucket(name: &str, copies: u32) -> wire::Bucket {
+    let config = wire::BucketConfig { owner: Some(name.to_owned()), copies: Some(copies), ..Default::default() };
     wire::Bucket {
         name: name.to_owned(),
         config: Some(config),
@@ -29,15 +23,21 @@ fn bucket(name: &str) -> wire::Bucket {
 
 #[tonic::async_trait]
 impl wire::buckets_server::Buckets for Buckets {
-    /// Lists `me` and `second`, one per page.
+    /// Lists the buckets of the accounts, one per page.
     async fn list_bucket_configs(
         &self,
         request: Request<wire::ListBucketConfigsRequest>,
     ) -> Answer<wire::ListBucketConfigsReply> {
-        self.require_service()?;
-        let (name, next) = if request.get_ref().page_token.is_empty() { ("me", "next") } else { ("second", "") };
-        let page = wire::ListBucketConfigsReply { buckets: vec![bucket(name)], next_page_token: next.to_owned() };
-        self.0.answer("list bucket configs", |_| Ok(page)).await
+        let wire::ListBucketConfigsRequest { name, page_token } = request.into_inner();
+        let list = |state: &mut State| {
+            let position: usize = page_token.parse().unwrap_or(0);
+            let wanted = state.accounts.iter().filter(|it| name.as_ref().is_none_or(|name| *name == it.user.name));
+            let mut rest = wanted.skip(position);
+            let buckets = Vec::from_iter(rest.next().map(|account| bucket(&account.user.name, account.copies)));
+            let next_page_token = rest.next().map(|_| (position + 1).to_string()).unwrap_or_default();
+            Ok(wire::ListBucketConfigsReply { buckets, next_page_token })
+        };
+        self.0.answer("list bucket configs", list).await
     }
 
     async fn list_snapshots(&self, _: Request<wire::ListSnapshotsRequest>) -> Answer<wire::ListSnapshotsReply> {
@@ -56,11 +56,17 @@ impl wire::buckets_server::Buckets for Buckets {
         &self,
         request: Request<wire::ConfigureBucketRequest>,
     ) -> Answer<wire::ConfigureBucketReply> {
-        self.require_service()?;
         let asked = request.into_inner();
         let record = |state: &mut State| {
-            let bucket = (!asked.dry_run).then(|| bucket(&asked.name));
-            state.bucket_changes.get_or_insert_default().extend(Some(asked).filter(|asked| !asked.dry_run));
+            if asked.dry_run {
+                return Ok(wire::ConfigureBucketReply { bucket: None });
+            }
+            let copies = asked.config.as_ref().and_then(|config| config.copies);
+            if let Some((account, copies)) = state.account(&asked.name).ok().zip(copies) {
+                account.copies = copies;
+            }
+            let bucket = Some(bucket(&asked.name, copies.unwrap_or(proto::COPIES_DEFAULT)));
+            state.bucket_changes.push(asked);
             Ok(wire::ConfigureBucketReply { bucket })
         };
         self.0.answer("configure bucket", record).await

@@ -108,7 +108,7 @@ impl Names for Supernode {
                 dedupe_window_millis: 1 << 30,
                 inline_file_bytes_max: state.inline_file_bytes_max,
                 takes_batches: false,
-                feature_level: 0,
+                feature_level: state.feature_level,
             })
         };
         self.world.answer("hello", hello).await

@@ -92,8 +92,9 @@ pub(crate) struct State {
     pub(crate) accounts: Vec<Account>,
     /// The caller's rights at every path; `None` if the supernodes are too old to report them.
     pub(crate) rights: Option<proto::rights::Rights>,
-    /// The requests that configured a bucket; `None` if the supernodes are too old to have that service.
-    pub(crate) bucket_changes: Option<Vec<proto::buckets::v1::ConfigureBucketRequest>>,
+    /// The requests that configured a bucket.
+    pub(crate) bucket_changes: Vec<proto::buckets::v1::ConfigureBucketRequest>,
+    pub(crate) feature_level: u32,
     /// Whether each rename allowed the replacement of a file.
     pub(crate) renames: Vec<bool>,
     /// The encoded replies to mutating calls, by idempotency key.
@@ -147,7 +148,8 @@ impl Default for State {
             reported: Vec::new(),
             accounts: vec![Account::me()],
             rights: None,
-            bucket_changes: None,
+            bucket_changes: Vec::new(),
+            feature_level: 20,
             renames: Vec::new(),
             answered: BTreeMap::new(),
             script: BTreeMap::new(),
@@ -449,7 +451,8 @@ impl State {
             row.key.clear();
         } else if holds {
             row.state = names::UploadState::Published;
-            self.metadata.insert(upload.path.clone(), upload.metadata);
+            let stored = upload.metadata.into_iter().filter(|(key, _)| key != proto::objects::WRITE_KEY);
+            self.metadata.insert(upload.path.clone(), stored.collect());
             self.files.insert(upload.path, upload.version.unwrap());
         } else {
             row.state = names::UploadState::Refused;

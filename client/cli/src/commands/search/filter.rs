@@ -5,7 +5,6 @@
 
 use std::str::FromStr;
 
-use common::glob::Pattern;
 use common::path::RemotePath;
 use common::time::WallTime;
 use proto::error::ErrorCode;
@@ -39,17 +38,11 @@ impl Filter {
 
 #[derive(Debug)]
 pub(super) enum NameFilter {
-    /// A pattern whose letters were mapped with [`fold_case`], for supernodes that cannot ignore case.
-    Folded(Pattern),
     NameRegex(Regex),
     PathRegex(Regex),
 }
 
 impl NameFilter {
-    pub(super) fn ignoring_case(pattern: &str) -> Result<Self, Failure> {
-        Ok(Self::Folded(Pattern::parse(&fold_case(pattern))?))
-    }
-
     pub(super) fn regex(text: &str, ignore_case: bool) -> Result<Self, Failure> {
         let invalid = |message: String| {
             Failure::of(ErrorCode::Pattern, message).hint(r"use for example --regex '^IMG_\d+\.(jpg|png)$'")
@@ -70,24 +63,10 @@ impl NameFilter {
     /// `path` is relative to the searched directory.
     fn matches(&self, path: &str) -> bool {
         match self {
-            Self::Folded(pattern) => pattern.matches(&fold_case(path)),
             Self::NameRegex(regex) => regex.is_match(path.rsplit('/').next().unwrap_or(path)),
             Self::PathRegex(regex) => regex.is_match(path),
         }
     }
-}
-
-/// Maps the upper and lower case forms of a letter to one character. Converting to upper case first makes variants such
-/// as `σ` and `ς` equal. Mappings to several characters (`ß` to `SS`) are skipped, because they would change the
-/// meaning of `?` and `[...]` in a pattern.
-fn fold_case(text: &str) -> String {
-    fn single(mut letters: impl Iterator<Item = char>) -> Option<char> {
-        letters.next().filter(|_| letters.next().is_none())
-    }
-    text.chars()
-        .map(|letter| single(letter.to_uppercase()).unwrap_or(letter))
-        .map(|letter| single(letter.to_lowercase()).unwrap_or(letter))
-        .collect()
 }
 
 /// `KEY` or `KEY=VALUE`.
@@ -118,24 +97,6 @@ impl FromStr for MetadataFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn patterns_ignore_the_case_of_all_scripts() {
-        for (pattern, path, expected) in [
-            ("ÄRGER", "a/kein ärger.txt", true),
-            ("ärger", "ÄRGER/a", false),
-            ("ärger/", "ÄRGER/a", true),
-            ("ΟΔΟΣ", "οδος", true),
-            ("[А-Я]*.JPG", "фото.jpg", true),
-            ("[!a-z]*", "Q", false),
-            ("stra?e", "STRAßE", true),
-            ("straße", "STRAẞE", true),
-            ("?zmir", "İZMIR", true),
-            (r"A\*", "ab", false),
-        ] {
-            assert_eq!(NameFilter::ignoring_case(pattern).unwrap().matches(path), expected, "{pattern} {path}");
-        }
-    }
 
     #[test]
     fn regex_matches_the_name_unless_it_has_a_slash() {

@@ -3,7 +3,6 @@
 mod filter;
 
 use common::path::RemotePath;
-use proto::error::ErrorCode;
 
 use crate::commands::list;
 use crate::commands::public::PublicPaths;
@@ -76,7 +75,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         [place, pattern] => (Some(place.parse::<Remote>()?), pattern),
         _ => return Err(Failure::usage("expected a pattern, or a path and a pattern")),
     };
-    let (mut query, mut filter) = parse_criteria(context, &args, pattern)?;
+    let (query, filter) = parse_criteria(context, &args, pattern)?;
     let connection = context.connection(place.as_ref().and_then(|place| place.profile.as_deref())).await?;
     let path = place.map_or_else(RemotePath::root, |place| place.path);
     let mut left = args.limit.unwrap_or(usize::MAX);
@@ -84,15 +83,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut public = PublicPaths::look_up(&connection.client, [&path]);
     let mut options = SearchOptions::default();
     (options.words, options.directories) = (args.words, args.directories);
-    if args.ignore_case && !args.regex {
-        match connection.client.require_browsing().await {
-            Ok(()) => options.ignore_case = true,
-            Err(error) if error.error_code() == ErrorCode::FeatureLevel => {
-                filter.name = Some(NameFilter::ignoring_case(&std::mem::replace(&mut query.pattern, "*".to_owned()))?);
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
+    options.ignore_case = args.ignore_case && !args.regex;
     let mut pages = connection.client.search_with(&path, query, options);
     while left > 0
         && let Some(page) = pages.next_page().await?

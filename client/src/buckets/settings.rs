@@ -1,9 +1,9 @@
-//! The methods that read or change one group of a bucket's settings. Each uses an RPC that is older than
-//! `ConfigureBucket`, so it also works with older supernodes. New settings do not get such a method.
+//! The methods that read or change one group of a bucket's settings. New settings do not get such a method,
+//! because [`Client::configure_bucket`] changes them all.
 
 use common::error::Kind;
 use common::units::ByteCount;
-use proto::error::ErrorCode;
+
 use proto::objects::v1::change::Action;
 use proto::{access, names, objects, replication, tier};
 
@@ -84,14 +84,13 @@ impl Client {
         Ok(self.objects().bucket_settings(request).await?.settings.unwrap_or_default().into())
     }
 
-    /// Like [`Client::history_settings`], for a bucket that an earlier request has found. Returns `None` if the servers
-    /// are too old to keep a history, the bucket no longer exists, or the caller has lost access to it.
+    /// Like [`Client::history_settings`], for a bucket that an earlier request has found. Returns `None` if the bucket
+    /// no longer exists, or the caller has lost access to it.
     ///
     /// # Errors
     /// No server answers.
     pub async fn find_history_settings(&self, bucket: &str) -> Result<Option<HistorySettings>, Error> {
         match self.history_settings(bucket).await {
-            Err(error) if error.error_code() == ErrorCode::FeatureLevel => Ok(None),
             Err(error) if error.kind() == Kind::NotFound || error.is_denied() => Ok(None),
             result => result.map(Some),
         }
