@@ -259,8 +259,8 @@ impl Properties {
         }
     }
 
-    /// The edit that sets or removes an extended attribute. The supernodes accept `entries_max` entries.
-    pub(crate) fn edit_xattr(&self, name: &str, value: Option<&[u8]>, entries_max: usize) -> Result<Edit> {
+    /// The edit that sets or removes an extended attribute.
+    pub(crate) fn edit_xattr(&self, name: &str, value: Option<&[u8]>) -> Result<Edit> {
         if name.is_empty() || name.contains(char::is_control) {
             return Err(Error::new(Errno::INVAL, "the attribute's name is empty or has a control character"));
         }
@@ -277,7 +277,7 @@ impl Properties {
         let others = after.entries.iter().filter(|(key, _)| key.starts_with(ENCODED_XATTR) || is_user_key(key));
         let count = others.clone().count() + RESERVED_ENTRIES;
         let bytes: usize = others.map(|(key, value)| key.len() + value.len()).sum();
-        let fits = count <= entries_max && charged_bytes(count, bytes + RESERVED_BYTES) <= BYTES_MAX;
+        let fits = charged_bytes(count, bytes + RESERVED_BYTES) <= BYTES_MAX;
         if !fits && value.is_some() {
             return Err(Error::new(Errno::NOSPC, "the attributes would exceed the limit on a file's metadata"));
         }
@@ -369,13 +369,13 @@ mod tests {
         let cases: [(&str, &[u8]); 5] =
             [("color", b"red"), ("binary", b"\0\xff"), (MODE, b"0777"), (EXECUTABLE, b"true"), (S3_MODIFIED, b"1")];
         for (name, value) in cases {
-            properties.apply(&properties.edit_xattr(name, Some(value), 64).unwrap(), 9);
+            properties.apply(&properties.edit_xattr(name, Some(value)).unwrap(), 9);
             assert_eq!(properties.xattr(name).as_deref(), Some(value));
         }
         assert_eq!(properties.xattr_names().count(), cases.len());
         assert_eq!(properties.to_attributes(Kind::File, OWNER, DEFAULT_UMASK).mode, 0o600);
         assert!(properties.to_pairs().contains(&Pair { key: "color".to_owned(), value: "red".to_owned() }));
-        assert_eq!(properties.edit_xattr("large", Some(&[b'x'; BYTES_MAX]), 64).unwrap_err().errno, Errno::NOSPC);
-        assert_eq!(properties.edit_xattr(&"n".repeat(200), Some(b""), 64).unwrap_err().errno, Errno::RANGE);
+        assert_eq!(properties.edit_xattr("large", Some(&[b'x'; BYTES_MAX])).unwrap_err().errno, Errno::NOSPC);
+        assert_eq!(properties.edit_xattr(&"n".repeat(200), Some(b"")).unwrap_err().errno, Errno::RANGE);
     }
 }

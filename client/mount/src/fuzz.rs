@@ -13,7 +13,7 @@ fn read(bytes: &[u8]) -> Option<BTreeMap<String, String>> {
     let attributes = properties.to_attributes(properties.kind_of_file(0), Owner { uid: 0, gid: 0 }, 0);
     assert!(attributes.mode <= 0o7777);
     for name in properties.xattr_names() {
-        properties.edit_xattr(name, properties.xattr(name).as_deref(), usize::MAX).ok();
+        properties.edit_xattr(name, properties.xattr(name).as_deref()).ok();
     }
     let change = AttributeChange { modified: Some(Time::At(5)), drops_privileges: true, ..AttributeChange::default() };
     properties.apply(&change.to_edit(&attributes, 6), 6);

@@ -6,16 +6,17 @@
 //! **Never knows**: how servers are found or how chunks travel, which is the client library's job. Only `fuse/` knows
 //! FUSE, so a [`Filesystem`] can be used without a kernel and without root.
 //!
-//! Each layer imports only those below it. `cargo xtask tidy` enforces that.
+//! Each layer imports only those below it, and the owners form no cycle. `cargo xtask tidy` enforces that.
 //!
 //! | layer | modules | contains |
 //! |---|---|---|
 //! | kernel | `fuse` | the translation of requests and replies |
-//! | features | `calls`, `publish`, `delegation`, `lifecycle`, `space` | the system calls, and the loops |
-//! | access | `filesystem`, `gather`, `in_use` | the locked state, requests to the servers, and reads of content |
-//! | state | `state` | the tree, handles, queue, locks and delegations, without any request |
+//! | calls | `filesystem`, `calls`, `lifecycle` | the system calls, and the start and the end of a mount |
+//! | owners | `names`, `files`, `publish`, `upload`, `delegation`, `locks` | one job each, with private state |
+//! | access | `context`, `servers`, `recovery`, `registration` | the locked state, requests, and the local disk |
+//! | state | `state`, `kernel` | the tree, the handles and the queue, without any request |
 //! | content | `data` | the bytes of a file, as changes over a stored version |
-//! | base | `attributes`, `error`, `options`, `report` | plain types |
+//! | base | `attributes`, `error`, `options`, `report`, `tasks` | plain types |
 //!
 //! Read `filesystem.rs` first, then `state/` for what a mount remembers, `calls/` for the system calls, and `publish/`
 //! for how changes reach the servers.
@@ -24,19 +25,27 @@ mod attributes;
 mod error;
 mod options;
 mod report;
+mod tasks;
 
 mod data;
+mod kernel;
 mod state;
 
-mod filesystem;
-mod gather;
-mod in_use;
+mod context;
+mod recovery;
+mod registration;
+mod servers;
+
+mod delegation;
+mod files;
+mod locks;
+mod names;
+mod publish;
+mod upload;
 
 mod calls;
-mod delegation;
+mod filesystem;
 mod lifecycle;
-mod publish;
-mod space;
 
 mod fuse;
 
@@ -44,14 +53,14 @@ mod fuse;
 mod fuzz;
 
 pub use attributes::{AttributeChange, Attributes, Kind, NewEntry, Owner, Time};
-pub use calls::write::Allocation;
-pub use calls::write_request::{WriteRequest, WriteRoute};
+pub use calls::write::{Allocation, WriteRequest, WriteRoute};
 pub use calls::xattrs::XattrMode;
 pub use error::{Errno, Error};
-pub use filesystem::{Filesystem, KernelCache};
+pub use filesystem::Filesystem;
 pub use fuse::Session;
+pub use kernel::KernelCache;
+pub use locks::held::{Lock, LockKind};
 pub use options::{CACHE_DIRECTORY, Options, RECOVERY_DIRECTORY};
 pub use report::{Report, Space, Statistics};
 pub use state::handles::{CreatedFile, HandleId, OpenMode};
-pub use state::lock_table::{Lock, LockKind};
 pub use state::node::{Entry, EntryName, NodeId};

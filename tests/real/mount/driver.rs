@@ -402,10 +402,18 @@ impl OpenFile {
     fn write(&self, offset: Option<usize>, bytes: &[u8]) -> Result<()> {
         self.run(async {
             for (index, part) in bytes.chunks(REQUEST_BYTES).enumerate() {
-                let offset = offset.map(|it| (it + index * REQUEST_BYTES) as u64);
-                self.filesystem.check_write(self.handle, offset, part.len() as u64).await?;
-                self.filesystem.wait_for_room(self.handle).await?;
-                self.filesystem.write(self.handle, offset, part)?;
+                let write = mount::WriteRequest {
+                    handle: self.handle,
+                    route: mount::WriteRoute::Direct,
+                    offset: offset.map_or(0, |it| (it + index * REQUEST_BYTES) as u64),
+                    appends: offset.is_none(),
+                    is_synchronous: false,
+                    drops_privileges: false,
+                };
+                self.filesystem.admit_write(write, part.len() as u64).await?;
+                if let Some(rest) = self.filesystem.apply_write(write, part)? {
+                    rest.await?;
+                }
             }
             Ok(())
         })

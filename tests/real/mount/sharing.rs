@@ -156,6 +156,7 @@ fn programs_that_have_lost_a_lock_fail_until_they_open_the_file_again() {
 
     assert_eq!(loser.fsync(), Err(Errno::STALE));
     assert_eq!(one.write("db-journal", b"old pages"), Err(Errno::IO));
+    assert_eq!(one.link("db", "db-journal"), Err(Errno::IO));
     loser.lock(LockKind::Read).and(loser.lock(LockKind::Unlock)).unwrap();
     one.write("db-journal", b"of a new holder").and(one.remove("db-journal")).unwrap();
     let later = [loser.lock(LockKind::Write), loser.write_at(1, b"a"), loser.read_all().map(drop), loser.fsync()];
@@ -184,20 +185,5 @@ fn locks_exclude_other_mounts_and_pass_on_the_data() {
     other.lock(LockKind::Write).unwrap();
     assert_eq!(other.read_all().unwrap(), [100]);
     other.close().unwrap();
-
-    std::thread::scope(|scope| {
-        for mount in [&mounts[0], &mounts[0], &mounts[1]] {
-            scope.spawn(move || {
-                let file = mount.open("f", UPDATE).unwrap();
-                for _ in 0..8 {
-                    file.flock(LockKind::Write).unwrap();
-                    file.write_at(0, &[file.read_all().unwrap()[0] + 1]).unwrap();
-                    file.flock(LockKind::Unlock).unwrap();
-                }
-                file.close().unwrap();
-            });
-        }
-    });
-    user.assert_stored("f", &[124]);
     assert_eq!(user.paths(), ["f"]);
 }

@@ -28,12 +28,12 @@ const CLIENT: Layers = Layers {
 const MOUNT: Layers = Layers {
     sources: "client/mount/src/",
     below_features: &[
-        &["attributes", "error", "options", "report"],
+        &["attributes", "error", "options", "report", "tasks"],
         &["data"],
-        &["state"],
-        &["filesystem", "gather", "in_use"],
+        &["state", "kernel"],
+        &["context", "servers", "recovery", "registration"],
     ],
-    above_features: &[&["fuse"]],
+    above_features: &[&["filesystem", "calls", "lifecycle"], &["fuse"]],
 };
 
 /// The code that reads or requires the feature level of the supernodes.

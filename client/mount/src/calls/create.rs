@@ -13,16 +13,12 @@ use crate::attributes::{Attributes, Kind, LINK_BYTES_MAX, NewEntry, Owner, Prope
 use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
-use crate::publish::job::Job;
+use crate::publish::save::Occasion;
 use crate::state::State;
-use crate::state::file::{OwnVersion, StoredVersion};
 use crate::state::handles::{CreatedFile, OpenMode};
 use crate::state::node::{Entry, EntryName, Link, Location, Node, NodeId};
 use crate::state::policy::Policy;
-
-/// Queued changes must leave this many entries of the owner's limit, because directories and metadata count too.
-const SPARE_ENTRIES: u64 = 64;
-pub(super) const ENTRIES_PER_CHANGE: u64 = 2;
+use crate::state::queue::ENTRIES_PER_CHANGE;
 
 impl Filesystem {
     /// Creates the entry `name`, which must be unused.
@@ -39,7 +35,8 @@ impl Filesystem {
         mode: OpenMode,
     ) -> Result<CreatedFile> {
         let entry = self.create_node(parent, name, &new, Some(mode)).await?;
-        let handle = self.add_handle(&mut self.state.lock(), entry.id, OpenMode { truncates: false, ..mode })?;
+        let handle =
+            self.files.add_handle(&mut self.context.state(), entry.id, OpenMode { truncates: false, ..mode })?;
         Ok(CreatedFile { entry, handle })
     }
 
@@ -47,12 +44,10 @@ impl Filesystem {
     /// makes the kernel look it up, check its mode and open it. The kernel repeats a call only once, so the mount
     /// itself opens the file for a call that may be a repetition.
     pub async fn create_or_open(&self, entry: &EntryName, new: NewEntry, mode: OpenMode) -> Result<CreatedFile> {
-        let may_be_repetition = self.state.lock().is_contended(entry.parent, &entry.name);
+        let may_be_repetition = self.names.is_contended(entry.parent, &entry.name);
         loop {
             let refusal = match self.create_and_open(entry.parent, &entry.name, new.clone(), mode).await {
-                Err(error) if error.errno == Errno::EXIST => {
-                    self.refuse_as_stale(&mut self.state.lock(), entry.clone(), error)
-                }
+                Err(error) if error.errno == Errno::EXIST => self.names.refuse_as_stale(entry.clone(), error),
                 created => return created,
             };
             if !may_be_repetition {
@@ -64,7 +59,7 @@ impl Filesystem {
             let may_open = surely_permits(&attributes, new.owner, mode);
             let opened = if may_open { Box::pin(self.open(id, mode)).await } else { Err(refusal) };
             let handle = opened.inspect_err(|_| self.forget(id, 1))?;
-            let attributes = self.state.lock().tree.attributes(id, self.now())?;
+            let attributes = self.context.state().tree.attributes(id, self.context.now())?;
             return Ok(CreatedFile {
                 entry: Entry { id, attributes: Attributes { valid_for: Duration::ZERO, ..attributes } },
                 handle,
@@ -78,66 +73,67 @@ impl Filesystem {
         if new.link.len() as u64 > LINK_BYTES_MAX {
             return Err(Error::new(Errno::NAMETOOLONG, "the link's target is too long"));
         }
-        drop(self.state_to_change(parent)?);
-        self.note_call(parent, Intent::Create).await;
-        self.check_cached_path(parent).await?;
-        self.check_lock_beside(parent, name).await?;
+        drop(self.context.state_to_change(parent)?);
+        self.delegator.note_call(parent, Intent::Create).await;
+        self.names.check_cached_path(parent).await?;
+        self.locks.check_beside(parent, name).await?;
         // Appends of several machines must meet in one file, so they cannot risk a conflict.
         let may_wait = |policy: Policy| {
             policy.queues_changes() || (policy.defers_creation() && opened.is_some_and(OpenMode::overwrites))
         };
-        let delegation = self.state.lock().tree.delegation_of(parent);
-        let is_checked = may_wait(self.policy(parent));
+        let delegation = self.context.state().tree.delegation_of(parent);
+        let is_checked = may_wait(self.context.policy(parent));
         if is_checked {
-            self.wait_for_room_in_queue(parent).await?;
-            if self.find(parent, name).await?.is_some() {
+            self.publisher.wait_for_room_in_queue(parent).await?;
+            if self.names.find(parent, name).await?.is_some() {
                 return Err(Error::EXISTS);
             }
         }
         let (mut node, location) = {
-            let state = &mut *self.state_to_change(parent)?;
+            let state = &mut *self.context.state_to_change(parent)?;
             let (node, location) = self.new_node(state, parent, name, new)?;
-            let is_unused = is_checked && node.delegation == delegation && self.is_policy_confirmed(state, parent);
-            if is_unused && may_wait(state.tree.policy(parent)) && has_spare_entries(state) {
-                state.queue.log.extend(make_directory(&node, &location.place));
+            let is_unused =
+                is_checked && node.delegation == delegation && self.context.is_policy_confirmed(state, parent);
+            if is_unused && may_wait(state.tree.policy(parent)) && state.queue.has_spare_entries() {
+                make_directory(&node, &location.place).into_iter().for_each(|change| state.queue.add_change(change));
                 let entry = self.add_node(state, node, parent, name)?;
                 match opened {
-                    Some(_) => self.defer_creation(state, entry.id)?,
-                    None => self.submit(state, entry.id),
+                    Some(_) => self.publisher.defer_creation(state, entry.id)?,
+                    None => self.publisher.submit(state, entry.id, Occasion::Implied),
                 }
-                self.enqueue(state, entry.id);
-                self.enqueue(state, parent);
+                self.publisher.enqueue(state, entry.id);
+                self.publisher.enqueue(state, parent);
                 return Ok(entry);
             }
             (node, location)
         };
-        self.store_creation_at(parent, name).await?;
-        self.drain().await?;
-        let _parent = self.begin_change(&mut self.state.lock(), parent);
+        self.publisher.store_creation_at(parent, name).await?;
+        self.context.drain().await?;
+        let _parent = self.context.begin_change(&mut self.context.state(), parent);
         let store = async {
             match make_directory(&node, &location.place).and_then(|change| change.action) {
-                Some(action) => self.change(node.properties.changed, action).await,
-                None => self.store_new_file(&mut node, location).await,
+                Some(action) => self.servers.change(node.properties.changed, action).await,
+                None => self.publisher.store_new_file(&mut node, location).await,
             }
         };
-        self.change_names(&[&EntryName::new(parent, name)], store).await?;
-        self.add_node(&mut *self.working_state()?, node, parent, name)
+        self.context.change_names(&[&EntryName::new(parent, name)], store).await?;
+        self.add_node(&mut *self.context.working_state()?, node, parent, name)
     }
 
     fn new_node(&self, state: &mut State, parent: NodeId, name: &str, new: &NewEntry) -> Result<(Node, Location)> {
         if state.tree.node(parent)?.link == Link::Removed {
             return Err(Error::new(Errno::NOENT, "the directory has been removed"));
         }
-        let number = self.choose_number();
+        let number = self.context.choose_number();
         let location =
             Location { number, place: state.tree.place(parent, name)?, path: state.tree.path(parent, name)? };
-        let above = state.tree.attributes(parent, self.now())?;
-        let properties = Properties::of_new(new, &above, self.options.owner, self.next_time(state));
-        let mut node = Node::new(number, new.kind, properties, self.now() + self.options.cache_ttl);
+        let above = state.tree.attributes(parent, self.context.now())?;
+        let properties = Properties::of_new(new, &above, self.context.options.owner, self.context.next_time());
+        let mut node = Node::new(number, new.kind, properties, self.context.now() + self.context.options.cache_ttl);
         node.delegation = state.tree.delegation_of(parent);
         match node.file() {
             Ok(file) => {
-                file.write(0, &new.link, &self.staging);
+                file.write(0, &new.link, &self.context.staging);
                 file.is_temporary = true;
             }
             Err(_) => node.directory()?.is_complete = state.tree.policy(parent).trusts_cache(),
@@ -145,31 +141,15 @@ impl Filesystem {
         Ok((node, location))
     }
 
-    async fn store_new_file(&self, node: &mut Node, location: Location) -> Result<()> {
-        let content = node.file()?.content().clone();
-        let mut job = Job::new(node, location, content);
-        job.target.if_absent = true;
-        let published = self.publish(&job).await.map_err(|error| match error.errno {
-            Errno::ISDIR => error.with_errno(Errno::EXIST),
-            _ => error,
-        })?;
-        let file = node.file()?;
-        file.record_published(&job.content, &published.progress);
-        let since = (job.content.size > 0).then(|| self.now());
-        file.stored =
-            StoredVersion::Own(OwnVersion { id: published.progress.base.version, since, ..OwnVersion::default() });
-        Ok(())
-    }
-
     fn add_node(&self, state: &mut State, node: Node, parent: NodeId, name: &str) -> Result<Entry> {
         self.touch_directory(state, parent, node.properties.changed);
         if !state.tree.policy(parent).queues_changes() {
-            state.charge_space(0, ENTRIES_PER_CHANGE);
+            state.queue.charge_space(0, ENTRIES_PER_CHANGE);
         }
         let id = state.tree.insert(node, parent, name)?;
         state.tree.mark_changed(id);
-        let attributes = state.tree.attributes(id, self.now())?;
-        state.tree.hold_for_kernel(id, EntryName::new(parent, name), attributes.valid_for, self.now());
+        let attributes = state.tree.attributes(id, self.context.now())?;
+        state.tree.hold_for_kernel(id, EntryName::new(parent, name), attributes.valid_for, self.context.now());
         Ok(Entry { id, attributes })
     }
 
@@ -192,12 +172,6 @@ fn surely_permits(file: &Attributes, caller: Owner, mode: OpenMode) -> bool {
         _ => (file.mode >> 3) & file.mode,
     };
     file.kind == Kind::File && file.mode & SET_ID_BITS == 0 && granted & needed == needed
-}
-
-/// Whether the limit on entries cannot refuse one more queued change.
-pub(super) fn has_spare_entries(state: &State) -> bool {
-    let queued = (state.queue.len() + state.queue.changes_in_flight) as u64;
-    state.space.free_entries > ENTRIES_PER_CHANGE * queued + SPARE_ENTRIES
 }
 
 /// The change that creates `node`, if it is a directory.

@@ -4,16 +4,17 @@
 
 use proto::mounts::LINKS_MAX;
 
-use super::create::{ENTRIES_PER_CHANGE, has_spare_entries};
 use super::lookup::check_name;
 use crate::attributes::Kind;
+use crate::context::changes::PreparedChange;
 use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::{Filesystem, PreparedChange};
+use crate::filesystem::Filesystem;
 use crate::publish::links::link_action;
-use crate::publish::save::room_in_quota;
+use crate::publish::save::Occasion;
 use crate::state::State;
 use crate::state::node::{Entry, EntryName, Link, NodeId};
+use crate::state::queue::ENTRIES_PER_CHANGE;
 use crate::state::write_state::WriteState;
 
 impl Filesystem {
@@ -21,45 +22,47 @@ impl Filesystem {
     pub async fn link(&self, id: NodeId, to: &EntryName) -> Result<Entry> {
         check_name(&to.name)?;
         self.check_link(id, to)?;
-        self.note_call(to.parent, Intent::Change).await;
-        self.check_cached_path(to.parent).await?;
-        if self.common_policy(id, [to.parent]).queues_changes() {
-            self.publish_on_close(id).await?;
-            if self.find(to.parent, &to.name).await?.is_some() {
+        self.delegator.note_call(to.parent, Intent::Change).await;
+        self.names.check_cached_path(to.parent).await?;
+        self.locks.check_beside(to.parent, &to.name).await?;
+        if self.context.common_policy(id, [to.parent]).queues_changes() {
+            self.publisher.save(id, Occasion::Close).await?;
+            if self.names.find(to.parent, &to.name).await?.is_some() {
                 return Err(Error::EXISTS);
             }
-            let state = &mut *self.writable_state()?;
+            let state = &mut *self.context.writable_state()?;
             if may_queue_link(state, id, to.parent)? {
                 return self.queue_link(state, id, to);
             }
         }
-        self.check_cached_name(id).await?;
-        self.save(id).await?;
-        self.store_creation_at(to.parent, &to.name).await?;
-        self.drain().await?;
-        let _leaving = self.leave_delegation(id, &[to.parent]).await?;
-        let _turn = self.take_turn(Some(id)).await;
+        self.names.check_cached_name(id).await?;
+        self.publisher.save(id, Occasion::Sync).await?;
+        self.publisher.store_creation_at(to.parent, &to.name).await?;
+        self.context.drain().await?;
+        let _leaving = self.delegator.leave_delegation(id, &[to.parent]).await?;
+        let _turn = self.context.take_turn(Some(id)).await;
         let change = {
-            let state = &mut *self.writable_state()?;
+            let state = &mut *self.context.writable_state()?;
             let action = link_action(state, id, to)?;
-            let changes = [id, to.parent].map(|id| self.begin_change(state, id)).into();
-            PreparedChange { time: self.next_time(state), action, _in_flight: changes }
+            let changes = [id, to.parent].map(|id| self.context.begin_change(state, id)).into();
+            PreparedChange { time: self.context.next_time(), action, _in_flight: changes }
         };
-        let outcome = self.change_names(&[to], self.change_with_outcome(change.time, change.action)).await;
-        let state = &mut *self.working_state()?;
+        let outcome =
+            self.context.change_names(&[to], self.servers.change_with_outcome(change.time, change.action)).await;
+        let state = &mut *self.context.working_state()?;
         let outcome = outcome.map_err(|error| match error.errno {
-            Errno::NOENT => self.refuse_node_as_stale(state, id, error),
+            Errno::NOENT => self.names.refuse_node_as_stale(state, id, error),
             _ => error,
         })?;
         state.tree.node(id)?.set_other_names(outcome.other_names);
         let entry = self.add_link(state, id, to, change.time)?;
         state.tree.node(id)?.record_link(to, outcome.version);
-        state.charge_space(entry.attributes.size, ENTRIES_PER_CHANGE);
+        state.queue.charge_space(entry.attributes.size, ENTRIES_PER_CHANGE);
         Ok(entry)
     }
 
     fn check_link(&self, id: NodeId, to: &EntryName) -> Result<()> {
-        let tree = &mut self.state_to_change(to.parent)?.tree;
+        let tree = &mut self.context.state_to_change(to.parent)?.tree;
         tree.path(to.parent, &to.name)?;
         if tree.node(to.parent)?.link == Link::Removed || tree.node(id)?.link == Link::Removed {
             return Err(Error::new(Errno::NOENT, "the file or the directory has been removed"));
@@ -72,15 +75,14 @@ impl Filesystem {
     }
 
     fn queue_link(&self, state: &mut State, id: NodeId, to: &EntryName) -> Result<Entry> {
-        let time = self.next_time(state);
+        let time = self.context.next_time();
         let node = state.tree.node(id)?;
         node.set_other_names(node.name_count());
-        state.queue.bytes += node.file()?.content().size;
-        state.queue.links += 1;
+        state.queue.add_link(node.file()?.content().size);
         let entry = self.add_link(state, id, to, time)?;
         state.tree.node(id)?.further_name(to).into_iter().for_each(|name| name.is_unsent = true);
         self.enqueue_link_count(state, id);
-        self.enqueue(state, to.parent);
+        self.publisher.enqueue(state, to.parent);
         Ok(entry)
     }
 
@@ -89,8 +91,8 @@ impl Filesystem {
         if state.tree.policy(id).queues_changes()
             && let Ok(node) = state.tree.node(id)
         {
-            node.links.get_or_insert_default().queued_round = Some(state.queue.round + 1);
-            self.enqueue(state, id);
+            node.links.get_or_insert_default().queued_round = Some(state.queue.next_round());
+            self.publisher.enqueue(state, id);
         }
     }
 
@@ -100,14 +102,14 @@ impl Filesystem {
         state.tree.node(id)?.properties.changed = time;
         state.tree.mark_changed(id);
         state.tree.hold(id);
-        Ok(Entry { id, attributes: state.tree.attributes(id, self.now())? })
+        Ok(Entry { id, attributes: state.tree.attributes(id, self.context.now())? })
     }
 }
 
 /// Whether the mount knows of no reason for the supernodes to refuse a link to the file.
 fn may_queue_link(state: &mut State, id: NodeId, parent: NodeId) -> Result<bool> {
-    let room = room_in_quota(state);
-    let may_queue = state.tree.common_policy(id, [parent]).queues_changes() && has_spare_entries(state);
+    let room = state.queue.room_in_quota();
+    let may_queue = state.tree.common_policy(id, [parent]).queues_changes() && state.queue.has_spare_entries();
     let node = state.tree.node(id)?;
     let may_have_name = node.link == Link::Linked && node.name_count() < LINKS_MAX;
     let file = node.file()?;

@@ -4,38 +4,41 @@ use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
 use crate::attributes::Kind;
+use crate::context::changes::PreparedChange;
 use crate::delegation::request::Intent;
 use crate::error::{Error, Result};
-use crate::filesystem::{Filesystem, PreparedChange};
+use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::node::{EntryName, Link, NodeId};
 
 impl Filesystem {
     /// Removes the file `name`, or with `is_directory` the empty directory.
     pub async fn remove(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<()> {
-        self.note_call(parent, Intent::Change).await;
-        self.check_cached_path(parent).await?;
-        self.check_lock_beside(parent, name).await?;
-        if self.policy(parent).queues_changes() && self.queue_removal(parent, name, is_directory).await? {
+        self.delegator.note_call(parent, Intent::Change).await;
+        self.names.check_cached_path(parent).await?;
+        self.locks.check_beside(parent, name).await?;
+        if self.context.policy(parent).queues_changes() && self.queue_removal(parent, name, is_directory).await? {
             return Ok(());
         }
-        let id = self.state_to_change(parent)?.tree.child(parent, name)?;
+        let id = self.context.state_to_change(parent)?.tree.child(parent, name)?;
         if is_directory {
-            self.with_all_sent(|_| ()).await?
+            self.publisher.with_all_sent(|_| ()).await?
         } else {
-            self.store_creations(id).await?
+            self.publisher.store_creations(id).await?
         }
-        let _turn = self.take_turn(id).await;
+        let _turn = self.context.take_turn(id).await;
         let change = {
-            let state = &mut *self.writable_state()?;
+            let state = &mut *self.context.writable_state()?;
             let action = Action::Remove(self.removal(state, parent, name, is_directory)?);
-            let changes: Vec<_> = id.into_iter().chain([parent]).map(|id| self.begin_change(state, id)).collect();
-            PreparedChange { time: self.next_time(state), action, _in_flight: changes }
+            let changes: Vec<_> =
+                id.into_iter().chain([parent]).map(|id| self.context.begin_change(state, id)).collect();
+            PreparedChange { time: self.context.next_time(), action, _in_flight: changes }
         };
         let time = change.time;
         let entry = EntryName::new(parent, name);
-        let outcome = self.change_names(&[&entry], self.change_with_outcome(time, change.action)).await?;
-        let state = &mut *self.state.lock();
+        let outcome =
+            self.context.change_names(&[&entry], self.servers.change_with_outcome(time, change.action)).await?;
+        let state = &mut *self.context.state();
         self.touch_directory(state, parent, time);
         id.into_iter().for_each(|id| self.remove_name(state, id, &entry, outcome.other_names, time));
         Ok(())
@@ -43,22 +46,22 @@ impl Filesystem {
 
     /// Returns false if the removal must be sent at once.
     async fn queue_removal(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<bool> {
-        self.wait_for_room_in_queue(parent).await?;
-        let id = self.find(parent, name).await?.ok_or(Error::ABSENT)?;
-        if is_directory && !self.is_empty_directory(id).await? {
+        self.publisher.wait_for_room_in_queue(parent).await?;
+        let id = self.names.find(parent, name).await?.ok_or(Error::ABSENT)?;
+        if is_directory && !self.names.is_empty_directory(id).await? {
             return Err(Error::NOT_EMPTY);
         }
         // A round sends removals before content. The old file of a save must outlast the new one's arrival, or the
         // supernodes take the new file for an unrelated one and end its share links.
-        if has_unsent_successor(&mut self.state.lock(), id) {
-            self.drain().await?;
+        if has_unsent_successor(&mut self.context.state(), id) {
+            self.context.drain().await?;
         }
-        while self.common_policy(parent, [id]).queues_changes() {
+        while self.context.common_policy(parent, [id]).queues_changes() {
             if self.try_queue_removal(id, &EntryName::new(parent, name), is_directory)? {
                 return Ok(true);
             }
-            self.drain().await?;
-            drop(self.take_turn(Some(id)).await);
+            self.context.drain().await?;
+            drop(self.context.take_turn(Some(id)).await);
         }
         Ok(false)
     }
@@ -66,7 +69,7 @@ impl Filesystem {
     /// Returns false if the queue must be sent first.
     fn try_queue_removal(&self, id: NodeId, entry: &EntryName, is_directory: bool) -> Result<bool> {
         let EntryName { parent, ref name } = *entry;
-        let state = &mut *self.writable_state()?;
+        let state = &mut *self.context.writable_state()?;
         // A refusal may have taken the name.
         if state.tree.child(parent, name)? != Some(id) {
             return Err(Error::DISPLACED);
@@ -91,7 +94,7 @@ impl Filesystem {
             name.is_unsent = false;
             name.entry.clone()
         });
-        let time = self.next_time(state);
+        let time = self.context.next_time();
         if is_stored && !is_unsent {
             let action = match successor {
                 Some(to) => Action::Rename(wire::Rename {
@@ -108,14 +111,14 @@ impl Filesystem {
             self.log_departure(state, parent, name, wire::Change { time_nanos: time, action: Some(action) })?;
         }
         self.touch_directory(state, parent, time);
-        self.enqueue(state, parent);
+        self.publisher.enqueue(state, parent);
         self.remove_name(state, id, entry, names_left, time);
         Ok(true)
     }
 
     fn removal(&self, state: &mut State, parent: NodeId, name: &str, is_directory: bool) -> Result<wire::Remove> {
         let file = state.tree.child(parent, name)?.and_then(|id| state.tree.file(id).ok());
-        let disposal = file.map(|file| file.disposal(false, self.now()));
+        let disposal = file.map(|file| file.disposal(false, self.context.now()));
         Ok(wire::Remove { place: Some(state.tree.place(parent, name)?), is_directory, disposal, expected: None })
     }
 
@@ -127,8 +130,8 @@ impl Filesystem {
         name: &str,
         change: wire::Change,
     ) -> Result<()> {
-        state.tree.directory(parent)?.removed.insert(name.to_owned(), state.queue.round + 1);
-        state.queue.log.push(change);
+        state.tree.directory(parent)?.removed.insert(name.to_owned(), state.queue.next_round());
+        state.queue.add_change(change);
         Ok(())
     }
 
@@ -145,7 +148,7 @@ impl Filesystem {
     }
 
     fn mark_removed(&self, state: &mut State, id: NodeId, time: i64) {
-        state.new_files.remove(&id);
+        self.publisher.forget_creation(id);
         state.tree.hold(id);
         state.tree.unlink(id, Link::Removed);
         state.tree.mark_changed(id);

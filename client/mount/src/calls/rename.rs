@@ -9,9 +9,11 @@ use proto::mounts::v1::change::Action;
 use super::lookup::check_name;
 use super::remove::{is_version_unknown, queued_condition};
 use crate::attributes::Kind;
+use crate::context::changes::PreparedChange;
 use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::{Filesystem, PreparedChange};
+use crate::filesystem::Filesystem;
+use crate::publish::save::Occasion;
 use crate::state::State;
 use crate::state::file::StoredVersion;
 use crate::state::node::{EntryName, NodeId};
@@ -29,76 +31,87 @@ impl Filesystem {
     /// Fails with `EEXIST` if `to` is in use, unless `may_replace`.
     pub async fn rename(&self, from: &EntryName, to: &EntryName, may_replace: bool) -> Result<()> {
         check_name(&to.name)?;
-        self.state_to_change(to.parent)?.tree.path(to.parent, &to.name)?;
-        self.note_call(from.parent, Intent::Change).await;
-        self.check_cached_path(from.parent).await?;
+        self.context.state_to_change(to.parent)?.tree.path(to.parent, &to.name)?;
+        self.delegator.note_call(from.parent, Intent::Change).await;
+        self.names.check_cached_path(from.parent).await?;
         if to.parent != from.parent {
-            self.check_cached_path(to.parent).await?;
+            self.names.check_cached_path(to.parent).await?;
         }
         for entry in [from, to] {
-            self.check_lock_beside(entry.parent, &entry.name).await?;
+            self.locks.check_beside(entry.parent, &entry.name).await?;
         }
-        let known = self.state_to_change(from.parent)?.tree.child(from.parent, &from.name)?;
-        let known = known.filter(|_| !self.policy(from.parent).trusts_cache());
-        let id =
-            if known.is_some() { known } else { self.find(from.parent, &from.name).await? }.ok_or(Error::ABSENT)?;
-        let target_queues = self.policy(to.parent).queues_changes();
+        let known = self.context.state_to_change(from.parent)?.tree.child(from.parent, &from.name)?;
+        let known = known.filter(|_| !self.context.policy(from.parent).trusts_cache());
+        let id = if known.is_some() { known } else { self.names.find(from.parent, &from.name).await? }
+            .ok_or(Error::ABSENT)?;
+        let target_queues = self.context.policy(to.parent).queues_changes();
         let replaced = if target_queues {
-            self.find(to.parent, &to.name).await?
+            self.names.find(to.parent, &to.name).await?
         } else {
-            self.state.lock().tree.child(to.parent, &to.name)?
+            self.context.state().tree.child(to.parent, &to.name)?
         };
         if replaced == Some(id) {
             return Ok(());
         }
         let it = Move { id, from, to, replaced, may_replace };
-        let is_file = self.state.lock().tree.node(id)?.kind != Kind::Directory;
+        let is_file = self.context.state().tree.node(id)?.kind != Kind::Directory;
         if is_file && target_queues && self.queue_move(it).await? {
             return Ok(());
         }
         // The supernodes do not know of new files that are still open.
         if let Some(replaced) = replaced.filter(|_| target_queues && !is_file)
-            && !self.is_empty_directory(replaced).await?
+            && !self.names.is_empty_directory(replaced).await?
         {
             return Err(Error::NOT_EMPTY);
         }
         // The supernodes may refuse to move a directory for reasons that the mount cannot foresee.
-        self.drain().await?;
+        self.context.drain().await?;
         if replaced.is_some() {
-            if is_file { self.save(id).await? } else { self.with_all_sent(|_| ()).await? }
+            if is_file {
+                self.publisher.save(id, Occasion::Sync).await?
+            } else {
+                self.publisher.with_all_sent(|_| ()).await?
+            }
         }
-        self.store_creations(replaced.into_iter().chain([id])).await?;
-        let _leaving = self.leave_delegation(id, &[from.parent, to.parent]).await?;
+        self.publisher.store_creations(replaced.into_iter().chain([id])).await?;
+        let _leaving = self.delegator.leave_delegation(id, &[from.parent, to.parent]).await?;
         // The turns are taken in order of id, so that two renames cannot wait for each other.
-        let _first_turn = self.take_turn(replaced.min(Some(id))).await;
-        let _second_turn = self.take_turn(replaced.max(Some(id))).await;
+        let _first_turn = self.context.take_turn(replaced.min(Some(id))).await;
+        let _second_turn = self.context.take_turn(replaced.max(Some(id))).await;
         let change = {
-            let state = &mut *self.writable_state()?;
+            let state = &mut *self.context.writable_state()?;
             let action = Action::Rename(self.move_request(state, it)?);
             let changes: Vec<_> = replaced
                 .into_iter()
                 .chain([id, from.parent, to.parent])
-                .map(|id| self.begin_change(state, id))
+                .map(|id| self.context.begin_change(state, id))
                 .collect();
-            PreparedChange { time: self.next_time(state), action, _in_flight: changes }
+            PreparedChange { time: self.context.next_time(), action, _in_flight: changes }
         };
-        let outcome = self.change_names(&[from, to], self.change_with_outcome(change.time, change.action)).await?;
-        self.move_node(&mut self.state.lock(), it, outcome.other_names, change.time)
+        let outcome = self
+            .context
+            .change_names(&[from, to], self.servers.change_with_outcome(change.time, change.action))
+            .await?;
+        self.move_node(&mut self.context.state(), it, outcome.other_names, change.time)
     }
 
     /// Returns false if the move must be sent at once.
     async fn queue_move(&self, it: Move<'_>) -> Result<bool> {
-        self.wait_for_room_in_queue(it.to.parent).await?;
-        if !may_queue(&mut self.state.lock(), it) {
+        self.publisher.wait_for_room_in_queue(it.to.parent).await?;
+        if !may_queue(&mut self.context.state(), it) {
             return Ok(false);
         }
         if self.has_queued_links(it) {
-            self.drain().await?;
+            self.context.drain().await?;
         }
         if self.must_publish_first(it)? {
-            if it.replaced.is_some() { self.save(it.id).await? } else { self.drain().await? }
+            if it.replaced.is_some() {
+                self.publisher.save(it.id, Occasion::Sync).await?
+            } else {
+                self.context.drain().await?
+            }
         }
-        let state = &mut *self.writable_state()?;
+        let state = &mut *self.context.writable_state()?;
         if state.tree.child(it.from.parent, &it.from.name)? != Some(it.id) {
             return Err(Error::new(Errno::STALE, "the file has lost its name, because its content was refused"));
         }
@@ -108,7 +121,7 @@ impl Filesystem {
         }
         let replaced = it.replaced.and_then(|id| state.tree.node(id).ok());
         let names_left = replaced.map_or(0, |node| node.name_count().saturating_sub(1));
-        let time = self.next_time(state);
+        let time = self.context.next_time();
         let expected = queued_condition(state, it.replaced);
         if state.tree.file(it.id)?.stored.exists() {
             let action = Action::Rename(wire::Rename { expected, ..self.move_request(state, it)? });
@@ -123,13 +136,13 @@ impl Filesystem {
             state.tree.file(it.id)?.replaced = expected.map(Box::new);
         }
         self.move_node(state, it, names_left, time)?;
-        [it.id, it.from.parent, it.to.parent].into_iter().for_each(|id| self.enqueue(state, id));
+        [it.id, it.from.parent, it.to.parent].into_iter().for_each(|id| self.publisher.enqueue(state, id));
         Ok(true)
     }
 
     /// A round sends links after moves, so a move cannot name a link that is still queued.
     fn has_queued_links(&self, it: Move<'_>) -> bool {
-        let tree = &mut self.state.lock().tree;
+        let tree = &mut self.context.state().tree;
         it.replaced.into_iter().chain([it.id]).any(|id| {
             tree.node(id).is_ok_and(|node| node.has_links_in_flight() || node.unsent_names().next().is_some())
         })
@@ -139,15 +152,15 @@ impl Filesystem {
     /// waiting. A new file replaces the old one by being published, which cannot keep the old one for its readers,
     /// and is not ordered with changes through the other names of the old one.
     fn must_publish_first(&self, it: Move<'_>) -> Result<bool> {
-        let state = &mut *self.writable_state()?;
+        let state = &mut *self.context.writable_state()?;
         let mut replaces_used_file = false;
         if let Some(replaced) = it.replaced {
             if !it.may_replace {
                 return Err(Error::EXISTS);
             }
-            replaces_used_file = state.tree.file(replaced)?.disposal(true, self.now()).is_open
+            replaces_used_file = state.tree.file(replaced)?.disposal(true, self.context.now()).is_open
                 || state.tree.node(replaced)?.name_count() > 1;
-            self.submit(state, it.id);
+            self.publisher.submit(state, it.id, Occasion::Implied);
         }
         let node = state.tree.node(it.id)?;
         let is_in_flight = node.changes_in_flight > 0;
@@ -164,7 +177,8 @@ impl Filesystem {
     }
 
     fn move_request(&self, state: &mut State, it: Move<'_>) -> Result<wire::Rename> {
-        let replaced = it.replaced.and_then(|id| state.tree.file(id).ok()).map(|file| file.disposal(true, self.now()));
+        let replaced =
+            it.replaced.and_then(|id| state.tree.file(id).ok()).map(|file| file.disposal(true, self.context.now()));
         let from = state.tree.place(it.from.parent, &it.from.name)?;
         let to = state.tree.place(it.to.parent, &it.to.name)?;
         Ok(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced, expected: None })
@@ -187,7 +201,7 @@ impl Filesystem {
         let old = state.tree.file(replaced)?;
         let was_stored = old.stored.exists();
         let was_temporary = old.is_temporary;
-        let discarded = old.discardable_version(self.now());
+        let discarded = old.discardable_version(self.context.now());
         let new = state.tree.file(id)?;
         new.is_temporary &= was_temporary && (discarded.is_some() || !was_stored);
         match &mut new.stored {

@@ -21,12 +21,20 @@ impl Filesystem {
         // The kernel asks for `security.capability` before writes. That needs no request.
         let name = name.strip_prefix(NAMESPACE).ok_or(Error::new(Errno::NODATA, OTHER_NAMESPACE))?;
         self.attributes(id).await?;
-        self.working_state()?.tree.node(id)?.properties.xattr(name).ok_or(NO_ATTRIBUTE)
+        self.context.working_state()?.tree.node(id)?.properties.xattr(name).ok_or(NO_ATTRIBUTE)
     }
 
     pub async fn xattr_names(&self, id: NodeId) -> Result<Vec<String>> {
         self.attributes(id).await?;
-        Ok(self.working_state()?.tree.node(id)?.properties.xattr_names().map(|it| format!("{NAMESPACE}{it}")).collect())
+        Ok(self
+            .context
+            .working_state()?
+            .tree
+            .node(id)?
+            .properties
+            .xattr_names()
+            .map(|it| format!("{NAMESPACE}{it}"))
+            .collect())
     }
 
     /// Sets an attribute, or with `None` removes it.
@@ -38,7 +46,7 @@ impl Filesystem {
             match (properties.xattr(name), mode) {
                 (Some(_), XattrMode::Create) => Err(Error::new(Errno::EXIST, "the file already has this attribute")),
                 (None, _) if mode == XattrMode::Replace || value.is_none() => Err(NO_ATTRIBUTE),
-                _ => properties.edit_xattr(name, value, self.client.mounts().metadata_entries_max()),
+                _ => properties.edit_xattr(name, value),
             }
         })
         .await

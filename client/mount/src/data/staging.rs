@@ -106,8 +106,12 @@ impl Staging {
         block.file.write_all_at(bytes, offset).map(|()| block)
     }
 
-    pub(crate) fn has_released_slots(&self) -> bool {
-        !self.disk.lock().released.is_empty()
+    /// Returns the unused space of the staging file to the local disk.
+    pub(crate) async fn shrink(self: &Arc<Self>) {
+        if !self.disk.lock().released.is_empty() {
+            let staging = Arc::clone(self);
+            tokio::task::spawn_blocking(move || staging.punch_released_slots()).await.ok();
+        }
     }
 
     /// Returns the space of dropped blocks to the file system. Blocks on the disk.
@@ -220,6 +224,6 @@ mod tests {
 
         let file = Arc::downgrade(&kept.file);
         drop(kept);
-        assert!(file.upgrade().is_none() && !staging.has_released_slots());
+        assert!(file.upgrade().is_none() && staging.disk.lock().released.is_empty());
     }
 }

@@ -39,7 +39,7 @@ impl Call {
         let record = tracing::enabled!(Level::DEBUG).then(|| {
             Box::new(Record {
                 filesystem: filesystem.clone(),
-                begun: filesystem.now(),
+                begun: filesystem.context.now(),
                 operation,
                 node,
                 path: path_of(filesystem, node),
@@ -94,7 +94,7 @@ impl Record {
             range = self.range.as_ref().map(tracing::field::debug),
             result = %error.map_or_else(|| "ok".to_owned(), Error::errno_name),
             reason = error.map(Error::reason),
-            duration = %format_args!("{:.3}ms", self.filesystem.now().since(self.begun).as_secs_f64() * 1000.0),
+            duration = %format_args!("{:.3}ms", self.filesystem.context.now().since(self.begun).as_secs_f64() * 1000.0),
             thread,
             node = self.node.0,
             "{}",
@@ -106,7 +106,7 @@ impl Record {
 /// The node's last known path in DBFS.
 fn path_of(filesystem: &Filesystem, node: INodeNo) -> PathBuf {
     match NodeId(node.0) {
-        NodeId::ROOT => filesystem.options.path.as_str().into(),
-        id => filesystem.state.lock().tree.location(id).as_ref().map_or("?", |it| it.path.as_str()).into(),
+        NodeId::ROOT => filesystem.context.options.path.as_str().into(),
+        id => filesystem.context.state().tree.location(id).as_ref().map_or("?", |it| it.path.as_str()).into(),
     }
 }

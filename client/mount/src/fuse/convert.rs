@@ -8,8 +8,8 @@ use rustix::fs::OFlags;
 
 use crate::attributes::{Attributes, Kind, Owner, Time};
 use crate::error::{Errno, Error, Result};
+use crate::locks::held::LockKind;
 use crate::state::handles::OpenMode;
-use crate::state::lock_table::LockKind;
 use crate::state::node::NodeId;
 
 /// The preferred size of reads and writes. Each is a request, so programs should make large ones.

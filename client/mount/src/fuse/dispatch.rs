@@ -94,7 +94,7 @@ impl Dispatcher {
 
     pub(super) fn poll_once<T>(&self, work: &mut BoxFuture<'_, T>) -> Poll<T> {
         let _runtime = self.runtime.enter();
-        self.filesystem.state.lock().counts.calls += 1;
+        self.filesystem.context.counts.lock().calls += 1;
         work.as_mut().poll(&mut Context::from_waker(Waker::noop()))
     }
 
@@ -110,14 +110,17 @@ impl Dispatcher {
         self.waiting.lock().insert(id, sender);
         let filesystem = self.filesystem.clone();
         let waiting = Arc::clone(&self.waiting);
-        let begun = self.filesystem.now();
+        let begun = self.filesystem.context.now();
         self.runtime.spawn(task::boxed(async move {
             let limited = async {
-                let timeout = filesystem.options.outage_timeout;
+                let timeout = filesystem.context.options.outage_timeout;
                 match patience {
-                    Patience::Read => {
-                        filesystem.clock.timeout(timeout, work).await.unwrap_or_else(|| Err(filesystem.count_timeout()))
-                    }
+                    Patience::Read => filesystem
+                        .context
+                        .clock
+                        .timeout(timeout, work)
+                        .await
+                        .unwrap_or_else(|| Err(filesystem.context.count_timeout())),
                     Patience::Write | Patience::Close => filesystem.while_progressing(work).await,
                     Patience::Lock => work.await,
                 }
@@ -125,10 +128,14 @@ impl Dispatcher {
             let interrupted = async {
                 signal.await.ok();
                 if patience != Patience::Lock {
-                    filesystem.clock.sleep(INTERRUPTIBLE_AFTER.saturating_sub(filesystem.now().since(begun))).await;
+                    filesystem
+                        .context
+                        .clock
+                        .sleep(INTERRUPTIBLE_AFTER.saturating_sub(filesystem.context.now().since(begun)))
+                        .await;
                 }
                 while !patience.yields_to_signal(call.thread) {
-                    filesystem.clock.sleep(SIGNAL_POLL_PERIOD).await;
+                    filesystem.context.clock.sleep(SIGNAL_POLL_PERIOD).await;
                 }
             };
             let outcome = tokio::select! {

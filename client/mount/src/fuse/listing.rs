@@ -29,7 +29,7 @@ impl Dispatcher {
                     !it.add_with_ttls(entry.ino, next, name, &attributes_ttl, &name_ttl, &entry, GENERATION)
                 })
             };
-            let parent = it.state.lock().tree.node(id)?.parent.0;
+            let parent = it.context.state().tree.node(id)?.parent.0;
             for (next, name, number) in
                 [(1, ".", id.0), (DOT_ENTRIES, "..", parent)].into_iter().skip(offset.min(2) as usize)
             {

@@ -19,7 +19,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
-use crate::filesystem::{Filesystem, KernelCache};
+use crate::filesystem::Filesystem;
+use crate::kernel::KernelCache;
 use crate::state::node::{EntryName, NodeId};
 use dispatch::Dispatcher;
 
@@ -37,7 +38,7 @@ impl Session {
     /// # Errors
     /// FUSE is unavailable, or the directory cannot be used.
     pub fn start(filesystem: &Filesystem) -> io::Result<Self> {
-        let options = &filesystem.options;
+        let options = &filesystem.context.options;
         let mut config = fuser::Config::default();
         config.acl = if options.allow_other { SessionACL::All } else { SessionACL::Owner };
         config.mount_options = vec![

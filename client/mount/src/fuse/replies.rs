@@ -9,9 +9,9 @@ use fuser::{
 use super::convert::{self, errno};
 use crate::attributes::Attributes;
 use crate::error::{Error, Result};
+use crate::locks::held::Lock;
 use crate::report::Space;
 use crate::state::handles::{CreatedFile, HandleId};
-use crate::state::lock_table::Lock;
 use crate::state::node::Entry;
 use crate::state::tree::LEASED_TTL;
 

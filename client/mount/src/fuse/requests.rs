@@ -21,13 +21,12 @@ use super::convert::{self, errno};
 use super::dispatch::{Dispatcher, Patience};
 use super::replies;
 use crate::attributes::{AttributeChange, Kind, NewEntry};
-use crate::calls::write::Allocation;
-use crate::calls::write_request::WriteRequest;
+use crate::calls::write::{Allocation, WriteRequest};
 use crate::calls::xattrs::XattrMode;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
+use crate::locks::held::{Lock, LockKind};
 use crate::state::handles::{HandleId, OpenMode};
-use crate::state::lock_table::{Lock, LockKind};
 use crate::state::node::{EntryName, NodeId};
 
 const WRITE_BYTES_MAX: u32 = 1 << 20;
@@ -86,7 +85,7 @@ impl Dispatcher {
 
     /// FUSE settles this once for the whole mount, so it cannot depend on a directory's policy.
     fn kernel_handles_locks(&self) -> bool {
-        self.filesystem.options.exclusive
+        self.filesystem.context.options.exclusive
     }
 
     /// The kernel keeps a file's pages until the mount says that they are out of date. Where it also handles the locks,
@@ -128,7 +127,7 @@ impl fuser::Filesystem for Dispatcher {
         let name = convert::name(name).map_err(|error| error.with_errno(Errno::NOENT));
         let parent = NodeId(parent.0);
         let work = |it: Filesystem| async move { it.lookup(parent, &name?).await?.ok_or(Error::ABSENT) };
-        self.run(call, Patience::Read, work, replies::lookup(reply, self.filesystem.options.exclusive));
+        self.run(call, Patience::Read, work, replies::lookup(reply, self.filesystem.context.options.exclusive));
     }
 
     fn forget(&self, request: &Request, node: INodeNo, count: u64) {
@@ -304,7 +303,7 @@ impl fuser::Filesystem for Dispatcher {
         let work = |it: Filesystem| async move {
             let handle = it.open(id, mode).await?;
             if drops_privileges {
-                it.drop_privileges(id)?;
+                it.files.drop_privileges(id)?;
             }
             Ok(handle)
         };
@@ -380,7 +379,7 @@ impl fuser::Filesystem for Dispatcher {
         let call = self.begin(request, "flush", node);
         let thread = request.pid();
         let work = |it: Filesystem| async move {
-            let number = || it.state.lock().tree.node(NodeId(node.0)).map_or(node.0, |node| node.number);
+            let number = || it.context.state().tree.node(NodeId(node.0)).map_or(node.0, |node| node.number);
             let has_others = || {
                 let number = number();
                 has_descriptor(thread, number) || (number != node.0 && has_descriptor(thread, node.0))

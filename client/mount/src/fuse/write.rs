@@ -7,7 +7,7 @@ use fuser::{ReplyWrite, WriteFlags};
 use super::call::Call;
 use super::dispatch::{Dispatcher, Patience};
 use super::replies;
-use crate::calls::write_request::{WriteRequest, WriteRoute};
+use crate::calls::write::{WriteRequest, WriteRoute};
 use crate::state::handles::{HandleId, OpenMode};
 
 impl Dispatcher {
@@ -16,7 +16,7 @@ impl Dispatcher {
     pub(super) fn is_direct(&self, opened: OpenMode) -> bool {
         opened.writes
             && opened.appends
-            && !self.filesystem.options.exclusive
+            && !self.filesystem.context.options.exclusive
             && (!opened.reads || self.maps_direct_handles)
     }
 
@@ -24,7 +24,7 @@ impl Dispatcher {
         if flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
             return WriteRoute::Mapped;
         }
-        let opened = self.filesystem.state.lock().handles.file(handle);
+        let opened = self.filesystem.context.state().handles.file(handle);
         if opened.is_ok_and(|open| self.is_direct(open.mode)) { WriteRoute::Direct } else { WriteRoute::Cached }
     }
 

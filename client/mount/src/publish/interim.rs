@@ -9,9 +9,9 @@ use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 use tokio::sync::Semaphore;
 
+use super::Publisher;
 use super::save::Occasion;
 use crate::error::Result;
-use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::file::StoredVersion;
 use crate::state::node::NodeId;
@@ -20,22 +20,22 @@ const TICKS_PER_INTERVAL: u32 = 20;
 const TICK_MIN: Duration = Duration::from_millis(10);
 const STORES_IN_FLIGHT_MAX: usize = 64;
 
-impl Filesystem {
-    pub(crate) async fn store_growing_files(&self) {
-        let interval = self.options.flush_interval;
+impl Publisher {
+    pub(super) async fn store_growing_files(self: &Arc<Self>) {
+        let interval = self.context.options.flush_interval;
         let tick = (interval / TICKS_PER_INTERVAL).max(TICK_MIN);
         // The timer notices both a change and its deadline up to a tick late.
         let delay = interval.saturating_sub(2 * tick);
         let slots = Arc::new(Semaphore::new(STORES_IN_FLIGHT_MAX));
-        while !interval.is_zero() && self.writable_state().is_ok() {
-            self.clock.sleep(tick).await;
+        while !interval.is_zero() && self.context.writable_state().is_ok() {
+            self.context.clock.sleep(tick).await;
             for id in self.take_due_files(delay) {
                 let slot = Arc::clone(&slots).acquire_owned().await;
-                drop(self.spawn(|filesystem| async move {
+                drop(self.context.tasks.spawn(self, |publisher| async move {
                     let _slot = slot;
-                    let begun = filesystem.now();
-                    let stored = filesystem.store_interim(id).await;
-                    filesystem.state.lock().tree.file(id)?.growth.finish_store(begun, filesystem.now(), delay);
+                    let begun = publisher.context.now();
+                    let stored = publisher.store_interim(id).await;
+                    publisher.context.state().tree.file(id)?.growth.finish_store(begun, publisher.context.now(), delay);
                     stored
                 }));
             }
@@ -43,10 +43,10 @@ impl Filesystem {
     }
 
     fn take_due_files(&self, delay: Duration) -> Vec<NodeId> {
-        let now = self.now();
-        let State { handles, tree, .. } = &mut *self.state.lock();
+        let now = self.context.now();
+        let State { handles, tree, .. } = &mut *self.context.state();
         let mut due = Vec::new();
-        for open in handles.files.values().filter(|open| open.mode.writes) {
+        for (_, open) in handles.files().filter(|(_, open)| open.mode.writes) {
             let Some(file) = tree.file(open.id).ok().filter(|file| !file.growth.is_storing) else { continue };
             if file.is_growing() && now >= *file.growth.due.get_or_insert(now + delay) {
                 file.growth.is_storing = true;
@@ -57,27 +57,19 @@ impl Filesystem {
     }
 
     /// Stores a growing file if that is possible now.
-    pub(crate) async fn store_interim(&self, id: NodeId) -> Result<()> {
+    pub(crate) async fn store_interim(self: &Arc<Self>, id: NodeId) -> Result<()> {
         // A submission would end the draft in vain.
-        let is_streamed = self.working_state()?.tree.file(id)?.stream.draft.is_some();
-        if is_streamed && self.keeps_versions(&self.expected_target(id)?).await? {
+        let is_streamed = self.context.working_state()?.tree.file(id)?.stream.draft.is_some();
+        if is_streamed && self.servers.keeps_versions(&self.expected_target(id)?).await? {
             return Ok(());
         }
-        self.save_unreported(id, Occasion::Interim).await
-    }
-
-    /// Whether every upload to `target` leaves a version that cannot be deleted.
-    pub(super) async fn keeps_versions(&self, target: &wire::Target) -> Result<bool> {
-        match self.ask_for_limits(target.clone()).await {
-            Err(error) if error.is_outdated() => Ok(false),
-            limits => Ok(limits?.keeps_versions),
-        }
+        self.save(id, Occasion::Interim).await
     }
 
     /// Makes the stored version an ordinary one, if a program has asked for no more than an interim store has stored.
     pub(super) async fn confirm_interim(&self, id: NodeId) -> Result<()> {
         let (if_digest, time) = {
-            let tree = &mut self.working_state()?.tree;
+            let tree = &mut self.context.working_state()?.tree;
             let time = tree.node(id)?.properties.changed;
             let file = tree.file(id)?;
             file.growth.due = None;
@@ -90,7 +82,7 @@ impl Filesystem {
         let growth = wire::Growth::Appended.into();
         let target = Some(wire::Target { if_digest, growth, replaced: None, ..self.expected_target(id)? });
         // The content is durable whatever the outcome.
-        self.send_one(time, Action::Patch(wire::Patch { target, ..Default::default() })).await.ok();
+        self.servers.send(time, Action::Patch(wire::Patch { target, ..Default::default() })).await.ok();
         Ok(())
     }
 }

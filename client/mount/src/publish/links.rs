@@ -6,8 +6,9 @@
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
+use super::Publisher;
+use crate::context::changes::ChangeInFlight;
 use crate::error::{Errno, Result};
-use crate::filesystem::{ChangeInFlight, Filesystem};
 use crate::state::State;
 use crate::state::node::{EntryName, Location, NodeId};
 
@@ -25,7 +26,7 @@ pub(crate) fn link_action(state: &mut State, id: NodeId, to: &EntryName) -> Resu
     Ok(Action::Link(wire::Link { from: Some(node.place.clone()), number: node.number, to }))
 }
 
-impl Filesystem {
+impl Publisher {
     /// Begins to send the unsent names of the node.
     pub(super) fn take_links(&self, state: &mut State, id: NodeId) -> Vec<QueuedLink> {
         std::iter::from_fn(|| self.take_link(state, id)).collect()
@@ -39,7 +40,7 @@ impl Filesystem {
         name.is_unsent = false;
         let entry = name.entry.clone();
         let change = wire::Change { time_nanos, action: Some(link_action(state, id, &entry).ok()?) };
-        Some(QueuedLink { id, entry, size, change, _in_flight: self.begin_change(state, id) })
+        Some(QueuedLink { id, entry, size, change, _in_flight: self.context.begin_change(state, id) })
     }
 
     pub(super) async fn send_links(&self, batch: &[QueuedLink]) -> Result<()> {
@@ -53,11 +54,13 @@ impl Filesystem {
     fn finish_link(&self, link: &QueuedLink, outcome: Result<wire::Outcome>) -> Result<()> {
         let QueuedLink { id, ref entry, .. } = *link;
         let error = match outcome {
-            Ok(outcome) => return self.state.lock().tree.node(id).map(|node| node.record_link(entry, outcome.version)),
+            Ok(outcome) => {
+                return self.context.state().tree.node(id).map(|node| node.record_link(entry, outcome.version));
+            }
             Err(refusal) => refusal,
         };
-        let state = &mut *self.state.lock();
-        self.forget_name_in_kernel(entry.clone());
+        let state = &mut *self.context.state();
+        self.context.forget_name_in_kernel(entry.clone());
         if state.tree.child(entry.parent, &entry.name)? != Some(id) {
             return Ok(());
         }
@@ -74,8 +77,8 @@ impl Filesystem {
                 place: state.tree.place(entry.parent, &entry.name)?,
                 path: state.tree.path(entry.parent, &entry.name)?,
             };
-            state.unreported = Some(error);
-            self.rescue(state, content, location);
+            *self.unreported.lock() = Some(error);
+            self.recovery.rescue(content, location);
         }
         Ok(())
     }

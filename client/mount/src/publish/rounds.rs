@@ -15,12 +15,14 @@ use proto::ITEMS_PER_REQUEST_MAX;
 use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::{REQUEST_BYTES_MAX, v1 as wire};
 
-use super::job::{Job, attribute_action};
+use super::Publisher;
 use super::links::QueuedLink;
+use crate::context::changes::ChangeInFlight;
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::{ChangeInFlight, Filesystem};
 use crate::state::State;
 use crate::state::node::{Body, NodeId};
+use crate::state::queue::{Queue, TakenChanges};
+use crate::upload::job::{Job, attribute_action};
 
 /// The supernodes also limit the decoded size of a request, so each metadata entry counts as this much more.
 const METADATA_ENTRY_BYTES: usize = 112;
@@ -28,15 +30,10 @@ const METADATA_ENTRY_BYTES: usize = 112;
 const ROUND_DELAY: Duration = Duration::from_millis(500);
 /// A closed file waits at least this long, because programs often rename it or set its attributes next.
 const SETTLE_TIME: Duration = Duration::from_millis(20);
-/// A queue of this size is sent without the delay.
-const EARLY_CHANGES: usize = 256;
-const EARLY_BYTES: u64 = 16 << 20;
 /// Calls wait while the queue has this many changes (P10).
 const CHANGES_MAX: usize = 8192;
 const BATCHES_IN_FLIGHT_MAX: usize = 2;
 const UPLOADS_IN_FLIGHT_MAX: usize = 64;
-/// A round asks for the free space unless that is this many times the size of its files.
-const AMPLE_SPACE_FACTOR: u64 = 8;
 /// The room that a request keeps for the framing of its changes.
 const FRAMING_BYTES: usize = 1024;
 
@@ -58,75 +55,56 @@ struct Round {
     nodes: Vec<NodeId>,
 }
 
-impl Filesystem {
+impl Publisher {
     /// Makes the next round look at the node. Does nothing unless its changes are queued.
     pub(crate) fn enqueue(&self, state: &mut State, id: NodeId) {
         if !state.tree.policy(id).queues_changes() {
             return;
         }
-        if state.queue.nodes.insert(id) {
+        if state.queue.add_node(id) {
             state.tree.hold(id);
         }
-        if state.queue.nodes.len() == 1 || is_large(state) {
-            self.queued.notify_one();
-        }
-    }
-
-    /// Waits until everything that is queued has been sent.
-    pub(crate) async fn drain(&self) -> Result<()> {
-        let awaited = {
-            let queue = &mut self.working_state()?.queue;
-            queue.is_awaited |= queue.len() > 0;
-            queue.round + u64::from(queue.len() > 0)
-        };
-        if *self.rounds.borrow() < awaited {
-            self.queued.notify_one();
-            self.rounds.subscribe().wait_for(|ended| *ended >= awaited).await.map_err(|_| Error::STOPPED)?;
-        }
-        self.working_state().map(drop)
     }
 
     /// Call this before a change of the node is queued.
     pub(crate) async fn wait_for_room_in_queue(&self, id: NodeId) -> Result<()> {
-        self.confirm_policy(id).await?;
-        self.wait_for_state(|state| state.queue.pauses == 0).await?;
-        if self.working_state()?.queue.len() >= CHANGES_MAX { self.drain().await } else { Ok(()) }
+        self.context.confirm_policy(id).await?;
+        self.context.wait_for_state(|state| !state.queue.is_paused()).await?;
+        if self.context.working_state()?.queue.len() >= CHANGES_MAX { self.context.drain().await } else { Ok(()) }
     }
 
-    pub(crate) async fn send_rounds(&self) {
-        while self.working_state().is_ok() {
-            self.wait_until(|state| state.queue.len() > 0).await;
-            self.clock.timeout(SETTLE_TIME, self.wait_until(|state| state.queue.is_awaited)).await;
-            self.clock.timeout(ROUND_DELAY, self.wait_until(|state| state.queue.is_awaited || is_large(state))).await;
+    pub(super) async fn send_rounds(&self) {
+        while self.context.working_state().is_ok() {
+            self.wait_until(|queue| queue.len() > 0).await;
+            self.context.clock.timeout(SETTLE_TIME, self.wait_until(Queue::is_awaited)).await;
+            self.context
+                .clock
+                .timeout(ROUND_DELAY, self.wait_until(|queue| queue.is_awaited() || queue.is_large()))
+                .await;
             let round = self.begin_round();
             if let Err(reason) = self.send_round(round).await {
-                self.fail(reason);
+                self.context.fail(reason, false);
             }
         }
     }
 
-    async fn wait_until(&self, condition: impl Fn(&State) -> bool) {
-        while !condition(&self.state.lock()) {
-            self.queued.notified().await;
+    async fn wait_until(&self, condition: impl Fn(&Queue) -> bool) {
+        let queued = self.context.state().queue.wake_ups();
+        while !condition(&self.context.state().queue) {
+            queued.notified().await;
         }
     }
 
     fn begin_round(&self) -> Round {
-        let state = &mut *self.state.lock();
-        let now = self.now();
-        let is_awaited = std::mem::take(&mut state.queue.is_awaited);
-        state.queue.round += 1;
-        let mut round =
-            Round { number: state.queue.round, log: std::mem::take(&mut state.queue.log), ..Round::default() };
-        let mut nodes = std::mem::take(&mut state.queue.nodes);
+        let state = &mut *self.context.state();
+        let now = self.context.now();
+        let TakenChanges { round: number, log, nodes, is_awaited } = state.queue.begin_round();
+        let mut round = Round { number, log, ..Round::default() };
         let mut directories = Vec::new();
-        state.queue.bytes = 0;
-        state.queue.links = 0;
-        while let Some(id) = nodes.pop_first() {
+        for id in nodes {
             match state.tree.file(id).map(|file| file.ready()) {
                 Ok(Some(ready)) if !is_awaited && now.since(ready.taken_at) < SETTLE_TIME => {
-                    state.queue.nodes.insert(id);
-                    state.queue.bytes += ready.content.size;
+                    state.queue.postpone(id, ready.content.size);
                     continue;
                 }
                 Ok(Some(_)) => directories.extend(self.add_file(state, id, &mut round)),
@@ -140,9 +118,9 @@ impl Filesystem {
         directories.sort_unstable();
         directories.dedup();
         round.attributes.extend(directories.into_iter().filter_map(|id| take_attributes(state, id)));
-        state.queue.bytes_in_flight = round.files.iter().map(|file| file.job.content.size).sum();
-        state.queue.bytes_in_flight += round.links.iter().map(|link| link.size).sum::<u64>();
-        state.queue.changes_in_flight = round.log.len() + round.files.len() + round.links.len();
+        let file_bytes: u64 = round.files.iter().map(|file| file.job.content.size).sum();
+        let link_bytes: u64 = round.links.iter().map(|link| link.size).sum();
+        state.queue.record_in_flight(round.log.len() + round.files.len() + round.links.len(), file_bytes + link_bytes);
         round
     }
 
@@ -150,7 +128,7 @@ impl Filesystem {
     fn add_file(&self, state: &mut State, id: NodeId, round: &mut Round) -> Option<NodeId> {
         let was_stored = state.tree.file(id).ok()?.stored.exists();
         let job = self.take_job(state, id).ok()??;
-        round.files.push(Queued { id, job, _change: self.begin_change(state, id) });
+        round.files.push(Queued { id, job, _change: self.context.begin_change(state, id) });
         state.tree.node(id).ok().map(|node| node.parent).filter(|_| !was_stored)
     }
 
@@ -166,7 +144,7 @@ impl Filesystem {
                 && (content.uses_base() || content.has_only_appends() || (content.is_emptied() && content.size == 0))
         };
         let (inline, uploaded): (Vec<_>, Vec<_>) =
-            files.into_iter().partition(|file| self.fits_inline(&file.job) && !may_merge(&file.job));
+            files.into_iter().partition(|file| self.uploader.fits_inline(&file.job) && !may_merge(&file.job));
         let inline = stream::iter(batches(inline, |file| put_bytes_max(&file.job)));
         tokio::join!(
             FutureExt::boxed(inline.for_each_concurrent(BATCHES_IN_FLIGHT_MAX, |batch| self.send_inline(batch))),
@@ -180,17 +158,16 @@ impl Filesystem {
         let report = |error: Error| {
             // A file is absent if its content was refused.
             if error.errno != Errno::NOENT {
-                self.state.lock().unreported = Some(error);
+                *self.unreported.lock() = Some(error);
             }
             Ok(())
         };
         self.send_in_order(attributes, report).await?;
-        if adds_entries || !self.charge_ample_space() {
+        if adds_entries || !self.context.state().queue.charge_ample_space() {
             self.refresh_space().await;
         }
-        let state = &mut *self.state.lock();
-        state.queue.bytes_in_flight = 0;
-        state.queue.changes_in_flight = 0;
+        let state = &mut *self.context.state();
+
         for id in nodes {
             state.tree.end_round(id, number);
             let tick = state.tree.tick();
@@ -201,26 +178,16 @@ impl Filesystem {
             }
             state.tree.release_to_cache(id);
         }
-        self.rounds.send_modify(|ended| *ended = number.max(*ended));
+        state.queue.end_round(number);
         Ok(())
     }
 
-    /// Subtracts the round's files from the known space, if so much is free that the estimate does no harm.
-    fn charge_ample_space(&self) -> bool {
-        let state = &mut *self.state.lock();
-        let is_ample = state.space.free_bytes / AMPLE_SPACE_FACTOR > state.queue.bytes_in_flight;
-        if is_ample {
-            state.space.free_bytes -= state.queue.bytes_in_flight;
-        }
-        is_ample
-    }
-
     fn record_refused_name(&self, error: Error) -> Result<(), String> {
-        let state = &mut *self.state.lock();
+        let state = &mut *self.context.state();
         // A file is absent if its content was refused. Without a lease, another client may also have claimed it first.
         if error.errno == Errno::NOENT {
             if !state.tree.is_leased() {
-                state.unreported.get_or_insert(error);
+                self.unreported.lock().get_or_insert(error);
             }
             return Ok(());
         }
@@ -228,18 +195,20 @@ impl Filesystem {
             return Err(format!("a queued change was refused: {}", error.reason()));
         }
         tracing::warn!(error = error.reason(), "a queued change was refused");
-        state.counts.refused_changes += 1;
-        state.unreported = Some(error);
-        self.give_up_delegations(state);
+        self.context.counts.lock().refused_changes += 1;
+        *self.unreported.lock() = Some(error);
+        self.context.give_up_delegations(state);
         Ok(())
     }
 
     /// Without a lease, or on a full disk, the failure of the whole request counts as a refusal of each change.
     pub(super) async fn send_queued(&self, changes: Vec<wire::Change>) -> Result<Vec<Result<wire::Outcome>>> {
         let count = changes.len();
-        match self.send(changes).await {
-            Ok(outcomes) => Ok(outcomes.into_iter().map(|it| it.map_err(|error| self.to_error(&error))).collect()),
-            Err(error) if self.options.exclusive && error.errno != Errno::NOSPC => Err(error),
+        match self.servers.send_batch(changes).await {
+            Ok(outcomes) => {
+                Ok(outcomes.into_iter().map(|it| it.map_err(|error| self.servers.to_error(&error))).collect())
+            }
+            Err(error) if self.context.options.exclusive && error.errno != Errno::NOSPC => Err(error),
             Err(error) => Ok(vec![Err(error); count]),
         }
     }
@@ -258,35 +227,31 @@ impl Filesystem {
     }
 
     async fn send_upload(&self, file: Queued) {
-        let _turn = self.take_turn(Some(file.id)).await;
-        self.finish_job(file.id, &file.job, self.store(&file.job).await).ok();
+        let _turn = self.context.take_turn(Some(file.id)).await;
+        self.finish_job(file.id, &file.job, self.uploader.store(&file.job).await).ok();
     }
 
     async fn send_inline(&self, batch: Vec<Queued>) {
         let mut files = Vec::new();
         for file in batch {
-            match self.read_small_file(&file.job).await {
+            match self.uploader.read_small_file(&file.job).await {
                 Ok(small) => files.push((file, small)),
                 Err(error) => drop(self.finish_job(file.id, &file.job, Err(error))),
             }
         }
         let changes: Vec<_> = files.iter().map(|(file, small)| small.to_change(&file.job)).collect();
-        let outcomes = if changes.is_empty() { Ok(Vec::new()) } else { self.send(changes).await };
+        let outcomes = if changes.is_empty() { Ok(Vec::new()) } else { self.servers.send_batch(changes).await };
         let mut outcomes = outcomes.map(Vec::into_iter);
         let mut completions = Vec::new();
         for (file, small) in files {
             let outcome = outcomes.as_mut().map(Iterator::next).map_err(|error| error.clone());
             completions.push(async move {
-                let published = async { self.finish_small_file(&file.job, small, outcome?).await };
+                let published = async { self.uploader.finish_small_file(&file.job, small, outcome?).await };
                 self.finish_job(file.id, &file.job, Box::pin(published).await).ok();
             });
         }
         futures::future::join_all(completions).await;
     }
-}
-
-fn is_large(state: &State) -> bool {
-    state.queue.len() >= EARLY_CHANGES || state.queue.bytes >= EARLY_BYTES
 }
 
 /// The change that sends the node's pending attributes. A directory's time is always sent, because the publication of

@@ -27,7 +27,7 @@ pub(crate) struct Moment {
 }
 
 impl Moment {
-    pub(super) fn since(self, earlier: Self) -> Duration {
+    pub(crate) fn since(self, earlier: Self) -> Duration {
         let wall = Duration::from_millis(self.wall.as_millis().abs_diff(earlier.wall.as_millis()));
         self.monotonic.since(earlier.monotonic).max(wall)
     }

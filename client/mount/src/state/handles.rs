@@ -1,6 +1,6 @@
 //! Open files and directories.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use super::node::{Entry, NodeId};
 use crate::error::{Errno, Error, Result};
@@ -59,14 +59,42 @@ pub(crate) struct Listing {
 #[derive(Default)]
 pub(crate) struct Handles {
     last: u64,
-    pub(crate) files: HashMap<HandleId, OpenFile>,
-    pub(crate) listings: HashMap<HandleId, Listing>,
+    files: HashMap<HandleId, OpenFile>,
+    listings: HashMap<HandleId, Listing>,
 }
 
 impl Handles {
-    pub(crate) const fn next_id(&mut self) -> HandleId {
+    const fn next_id(&mut self) -> HandleId {
         self.last += 1;
         HandleId(self.last)
+    }
+
+    pub(crate) fn add_file(&mut self, file: OpenFile) -> HandleId {
+        let handle = self.next_id();
+        self.files.insert(handle, file);
+        handle
+    }
+
+    pub(crate) fn remove_file(&mut self, handle: HandleId) -> Option<OpenFile> {
+        self.files.remove(&handle)
+    }
+
+    pub(crate) fn files(&self) -> impl ExactSizeIterator<Item = (HandleId, OpenFile)> {
+        self.files.iter().map(|(handle, file)| (*handle, *file))
+    }
+
+    pub(crate) fn open_nodes(&self) -> BTreeSet<NodeId> {
+        self.files.values().map(|open| open.id).collect()
+    }
+
+    pub(crate) fn add_listing(&mut self, listing: Listing) -> HandleId {
+        let handle = self.next_id();
+        self.listings.insert(handle, listing);
+        handle
+    }
+
+    pub(crate) fn remove_listing(&mut self, handle: HandleId) -> Option<Listing> {
+        self.listings.remove(&handle)
     }
 
     pub(crate) fn file(&self, handle: HandleId) -> Result<OpenFile> {

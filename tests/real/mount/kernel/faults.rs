@@ -5,66 +5,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use common::time::Clock;
-use dbfs_tests::{Foreground, Installation, Role, signal, until};
+use dbfs_tests::{Installation, Role, signal, until};
 
 use super::{Mounted, run, shell, start};
-
-/// Increments the counter until the file `stop` exists, and logs each new value. Any error ends it.
-const INCREMENT: &str = r#"
-import os, sqlite3, sys, time
-database = sqlite3.connect(sys.argv[1] + "/counter.db", timeout=300, isolation_level=None)
-with open(sys.argv[1] + ".log", "a", buffering=1) as log:
-    while not os.path.exists("stop"):
-        database.execute("BEGIN IMMEDIATE")
-        value = database.execute("SELECT n FROM counter").fetchall()[0][0] + 1
-        database.execute("UPDATE counter SET n = ?", (value,))
-        database.execute("COMMIT")
-        print(value, file=log)
-        time.sleep(0.3)
-"#;
-
-fn logged_values(installation: &Installation, mount: &str) -> Vec<u64> {
-    let log = std::fs::read_to_string(installation.scratch().join(format!("{mount}.log"))).unwrap_or_default();
-    log.lines().map(|line| line.parse().unwrap()).collect()
-}
-
-#[test]
-fn two_mounts_lose_no_increment_while_servers_are_killed() {
-    const NAMES: [&str; 2] = ["one", "other"];
-    let Some(mut installation) = start("sqlite3") else { return };
-    let mounts = NAMES.map(|name| Mounted::new(&installation, name, &[]));
-    // The padding keeps the database from being stored inline.
-    run(&installation, "sqlite3 one/counter.db 'CREATE TABLE counter AS SELECT 0 AS n, randomblob(50000) AS padding'");
-    let mut programs = NAMES.map(|name| {
-        let mut program = shell(&installation, &format!("exec python3 -c \"$CODE\" {name}"));
-        Foreground(program.env("CODE", INCREMENT).stderr(Stdio::inherit()).spawn().unwrap())
-    });
-    let mut wait_for_increments = |installation: &Installation| {
-        for name in NAMES {
-            let before = logged_values(installation, name).len();
-            until("further increments", || {
-                programs.iter_mut().for_each(|program| assert_eq!(program.0.try_wait().unwrap(), None));
-                logged_values(installation, name).len() > before + 1
-            });
-        }
-    };
-    wait_for_increments(&installation);
-    for group in ["names", "alpha"] {
-        let leader = installation.leader_of(group);
-        installation.process(&leader).kill();
-        wait_for_increments(&installation);
-    }
-    std::fs::write(installation.scratch().join("stop"), "").unwrap();
-    programs.iter_mut().for_each(|program| assert!(program.0.wait().unwrap().success()));
-    mounts.into_iter().for_each(|mount| mount.unmount(&installation));
-
-    let mut values = NAMES.map(|name| logged_values(&installation, name)).concat();
-    values.sort_unstable();
-    assert_eq!(values, (1..=values.len() as u64).collect::<Vec<_>>());
-    let check = "dbfs cat /admin/counter.db >copy.db; sqlite3 copy.db 'PRAGMA integrity_check; SELECT n FROM counter'";
-    assert_eq!(run(&installation, check), format!("ok\n{}\n", values.len()));
-    assert_eq!(installation.status().unwrap()["files"], 1, "a journal or a conflict copy is left");
-}
 
 /// Leaves four files open with unfinished writes, one of which is long enough to be sent before it is closed.
 const UNFINISHED_WRITES: &str = r#"

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use tokio::sync::OwnedMutexGuard;
 
+use super::OpenFiles;
 use crate::error::Result;
-use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
 use crate::state::State;
 use crate::state::handles::OpenFile;
-use crate::state::node::{Link, NodeId};
+use crate::state::node::NodeId;
 
 /// How often a read stores appends before it makes the appenders wait. A fast appender soon leaves the read's range.
 const STORES_BEFORE_GATE: u32 = 2;
@@ -26,47 +26,25 @@ pub(super) struct Placement {
     gate: Option<OwnedMutexGuard<()>>,
 }
 
-impl Placement {
-    /// Whether a read of the bytes below `end` must call [`Filesystem::place_appends`] first.
-    pub(super) fn is_needed(&self, state: &mut State, id: NodeId, end: u64) -> Result<bool> {
-        let reaches_appends = has_unplaced_appends(state, id)? && end > state.tree.file(id)?.content().base.size;
-        Ok(reaches_appends && self.stores < STORES_PER_READ_MAX)
-    }
-}
-
-fn is_shared(state: &mut State, id: NodeId) -> Result<bool> {
-    Ok(!state.tree.is_leased() && !state.new_files.contains_key(&id) && state.tree.node(id)?.link != Link::Removed)
-}
-
-fn has_unplaced_appends(state: &mut State, id: NodeId) -> Result<bool> {
-    Ok(is_shared(state, id)? && state.tree.file(id)?.content().has_only_appends())
-}
-
-impl Filesystem {
-    /// Whether the file has unstored appends, which those of another client would move.
-    pub(crate) fn has_unplaced_appends(&self, id: NodeId) -> Result<bool> {
-        has_unplaced_appends(&mut *self.working_state()?, id)
-    }
-
-    /// Leaves a refusal in the file's state.
-    pub(crate) async fn store_appends(&self, id: NodeId) -> Result<()> {
-        if self.has_unplaced_appends(id)? {
-            Box::pin(self.save_unreported(id, Occasion::Requested)).await?;
-        }
-        Ok(())
+impl OpenFiles {
+    /// Whether a read of the bytes below `end` must call [`OpenFiles::place_appends`] first.
+    pub(super) fn must_place(&self, state: &mut State, id: NodeId, end: u64, placement: &Placement) -> Result<bool> {
+        let reaches_appends =
+            self.publisher.has_unplaced_appends(state, id)? && end > state.tree.file(id)?.content().base.size;
+        Ok(reaches_appends && placement.stores < STORES_PER_READ_MAX)
     }
 
     /// Waits until an append may be added through `open`.
     pub(super) async fn prepare_append(&self, open: OpenFile) -> Result<()> {
         let (gate, has_other_changes) = {
-            let state = &mut *self.working_state()?;
-            let may_conflict = open.mode.appends && is_shared(state, open.id)?;
+            let state = &mut *self.context.working_state()?;
+            let may_conflict = open.mode.appends && self.publisher.is_shared(state, open.id)?;
             let file = state.tree.file(open.id)?;
             let is_placed = file.has_unpublished_changes() && !file.content().has_only_appends();
             (Arc::clone(&file.growth.gate), may_conflict && is_placed && file.state().failure().is_none())
         };
         if has_other_changes {
-            Box::pin(self.save_unreported(open.id, Occasion::Requested)).await?;
+            Box::pin(self.publisher.save(open.id, Occasion::Implied)).await?;
         }
         drop(gate.lock().await);
         Ok(())
@@ -75,12 +53,12 @@ impl Filesystem {
     /// Stores appends for a read. `tail -f` would otherwise show some twice, and miss those of other clients.
     pub(super) async fn place_appends(&self, id: NodeId, placement: &mut Placement) -> Result<()> {
         if placement.stores == STORES_BEFORE_GATE {
-            let gate = Arc::clone(&self.working_state()?.tree.file(id)?.growth.gate);
+            let gate = Arc::clone(&self.context.working_state()?.tree.file(id)?.growth.gate);
             placement.gate = Some(gate.lock_owned().await);
         }
         placement.stores += 1;
         // A refusal concerns the writer.
-        Box::pin(self.store_interim(id)).await.ok();
+        Box::pin(self.publisher.store_interim(id)).await.ok();
         Ok(())
     }
 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 use common::retry::Schedule;
 use futures::future::BoxFuture;
 
+use super::Uploader;
 use super::job::{Job, NO_DIGEST, Published, discard};
 use super::merge::Comparison;
 use super::plan::{Conditions, Step, is_scattered, next_step};
 use crate::data::base::Base;
 use crate::data::content::Progress;
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::Filesystem;
 use crate::state::file::StoredVersion;
 
 /// The pauses after lost races.
@@ -27,11 +27,10 @@ const ATOMIC_RACES_MAX: u32 = 4;
 const APPEND_RACES_MAX: u32 = 2;
 /// How often a comparison is repeated if it has no result, or does not explain a refusal.
 const COMPARISONS_MAX: u32 = 5;
-
 const POSTPONED: Error = Error::new(Errno::AGAIN, "the changes wait until the file is closed");
 
 struct Publication<'a> {
-    filesystem: &'a Filesystem,
+    uploader: &'a Uploader,
     /// The changes that are not stored yet, on the latest known version.
     job: Job,
     conditions: Conditions,
@@ -41,34 +40,6 @@ struct Publication<'a> {
     stored_end: Option<u64>,
 }
 
-impl Filesystem {
-    /// Publishes the changes of `job`. Fails only if none of them has left the mount.
-    pub(super) fn store<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
-        Box::pin(async move {
-            let conditions = self.first_conditions();
-            let mut publication = Publication {
-                filesystem: self,
-                job: job.clone(),
-                conditions,
-                lost_races: 0,
-                is_merged: false,
-                stored_end: None,
-            };
-            let mut published = match publication.run().await {
-                Ok(published) => published,
-                Err(error) => publication.to_partial_outcome(job, error)?,
-            };
-            published.progress.is_merged |= publication.is_merged;
-            Ok(published)
-        })
-    }
-
-    fn first_conditions(&self) -> Conditions {
-        let inline_bytes_max = self.client.mounts().inline_bytes_max();
-        Conditions { takes_zeros: true, takes_data: inline_bytes_max > 0, inline_bytes_max, avoids_uploads: false }
-    }
-}
-
 impl Publication<'_> {
     async fn run(&mut self) -> Result<Published> {
         if self.job.has_lost_lock {
@@ -76,7 +47,7 @@ impl Publication<'_> {
         }
         let content = &self.job.content;
         self.conditions.avoids_uploads =
-            is_scattered(content) && !self.filesystem.keeps_versions(&self.job.target).await?;
+            is_scattered(content) && !self.uploader.servers.keeps_versions(&self.job.target).await?;
         // A late conflict would leave a part of the changes in the file. A refusal would end the draft, whose chunks a
         // merge can keep.
         let is_series = !content.has_only_appends() && next_step(&self.job, self.conditions).end < content.size;
@@ -92,13 +63,13 @@ impl Publication<'_> {
         let mut repeats = 0..COMPARISONS_MAX;
         loop {
             let step = next_step(&self.job, self.conditions);
-            match self.send(&step).await {
+            match self.take_step(&step).await {
                 Ok(Some(published)) if step.end == self.job.content.size => return Ok(published),
                 Ok(Some(published)) => self.advance(step.end, published.progress),
                 Ok(None) => {}
                 Err(error) if error.is_outdated() && self.job.is_shared() => {
-                    let pause = pauses.next(&self.filesystem.random, Duration::ZERO).unwrap_or(RACES.longest);
-                    self.filesystem.clock.sleep(pause).await;
+                    let pause = pauses.next(&self.uploader.context.random, Duration::ZERO).unwrap_or(RACES.longest);
+                    self.uploader.context.clock.sleep(pause).await;
                     let fits_any_version = self.job.content.has_only_appends() || self.job.content.is_emptied();
                     match self.compare().await? {
                         Comparison::Compatible(current) => self.move_to(&current)?,
@@ -116,9 +87,9 @@ impl Publication<'_> {
     }
 
     /// Returns `None` if the step must be planned again.
-    async fn send(&mut self, step: &Step) -> Result<Option<Published>> {
+    async fn take_step(&mut self, step: &Step) -> Result<Option<Published>> {
         if let Some(pieces) = &step.patch {
-            let published = Box::pin(self.filesystem.send_patch(&self.job, pieces, step.end)).await?;
+            let published = Box::pin(self.uploader.send_patch(&self.job, pieces, step.end)).await?;
             if published.is_none() {
                 self.conditions.takes_data = false;
                 self.conditions.takes_zeros &= pieces.iter().any(|piece| !piece.is_zeros);
@@ -126,7 +97,9 @@ impl Publication<'_> {
             return Ok(published);
         }
         // The first version after a truncation is needed as the base of patches.
-        if self.job.is_interim && !self.job.content.is_cut() && self.filesystem.keeps_versions(&self.job.target).await?
+        if self.job.is_interim
+            && !self.job.content.is_cut()
+            && self.uploader.servers.keeps_versions(&self.job.target).await?
         {
             return if std::mem::replace(&mut self.conditions.avoids_uploads, true) {
                 Err(POSTPONED)
@@ -143,17 +116,17 @@ impl Publication<'_> {
         if job.content.may_change_base() && !job.content.relies_on_draft() {
             job.target.conflict_path.clear();
         }
-        self.filesystem.publish(&job).await.map(Some)
+        self.uploader.upload(&job).await.map(Some)
     }
 
     /// Publishes the rest as one version, which becomes a conflict copy unless its base is current.
     async fn store_or_copy(&mut self) -> Result<Published> {
-        let outcome = match self.filesystem.publish(&self.job).await {
+        let outcome = match self.uploader.upload(&self.job).await {
             // The file was deleted permanently, but appends do not need its bytes.
             Err(error) if error.is_outdated() && self.job.content.has_only_appends() && self.job.is_shared() => {
                 let empty = Base::new(0, NO_DIGEST, 0, Default::default());
                 self.move_to(&empty.into())?;
-                self.filesystem.publish(&self.job).await
+                self.uploader.upload(&self.job).await
             }
             outcome => outcome,
         };
@@ -162,7 +135,7 @@ impl Publication<'_> {
 
     async fn compare(&self) -> Result<Comparison> {
         for _ in 0..COMPARISONS_MAX {
-            match Box::pin(self.filesystem.compare_with_current(&self.job)).await {
+            match Box::pin(self.uploader.compare_with_current(&self.job)).await {
                 Err(error) if error.is_outdated() => {}
                 outcome => return outcome,
             }
@@ -190,7 +163,7 @@ impl Publication<'_> {
         self.lost_races += 1;
         let races_max = if self.job.content.has_only_appends() { APPEND_RACES_MAX } else { ATOMIC_RACES_MAX };
         let avoids_uploads = self.conditions.avoids_uploads || self.lost_races >= races_max;
-        self.conditions = Conditions { avoids_uploads, ..self.filesystem.first_conditions() };
+        self.conditions = Conditions { avoids_uploads, ..self.uploader.first_conditions() };
     }
 
     /// Drops the changes below `end`.
@@ -207,7 +180,7 @@ impl Publication<'_> {
     fn rescue_if_in_doubt(&mut self, end: u64, error: Error) -> Error {
         let content = &self.job.content;
         if error.is_in_doubt && content.has_only_appends() {
-            self.filesystem.rescue(&mut self.filesystem.state.lock(), content.prefix(end), self.job.location.clone());
+            self.uploader.recovery.rescue(content.prefix(end), self.job.location.clone());
             self.advance(end, Progress { base: Arc::clone(&content.base), rest: None, is_merged: true });
         }
         error
@@ -223,5 +196,33 @@ impl Publication<'_> {
         let progress =
             Progress { base: Arc::clone(&content.base), rest: content.is_dirty().then_some(end), is_merged: false };
         Ok(Published { failure: Some(error), ..progress.into() })
+    }
+}
+
+impl Uploader {
+    /// Publishes the changes of `job`. Fails only if none of them has left the mount.
+    pub(crate) fn store<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
+        Box::pin(async move {
+            let conditions = self.first_conditions();
+            let mut publication = Publication {
+                uploader: self,
+                job: job.clone(),
+                conditions,
+                lost_races: 0,
+                is_merged: false,
+                stored_end: None,
+            };
+            let mut published = match publication.run().await {
+                Ok(published) => published,
+                Err(error) => publication.to_partial_outcome(job, error)?,
+            };
+            published.progress.is_merged |= publication.is_merged;
+            Ok(published)
+        })
+    }
+
+    fn first_conditions(&self) -> Conditions {
+        let inline_bytes_max = self.servers.client.mounts().inline_bytes_max();
+        Conditions { takes_zeros: true, takes_data: inline_bytes_max > 0, inline_bytes_max, avoids_uploads: false }
     }
 }

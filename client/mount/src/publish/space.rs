@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use super::Publisher;
 use crate::error::Result;
-use crate::filesystem::Filesystem;
 use crate::report::Space;
 use crate::state::node::NodeId;
 
-impl Filesystem {
+impl Publisher {
     /// The answer to `statfs`.
-    pub async fn space(&self) -> Result<Space> {
+    pub(crate) async fn space(&self) -> Result<Space> {
         let mut space = self.ask_for_space(NodeId::ROOT).await?;
-        let mut state = self.state.lock();
-        if !self.options.path.is_root() {
-            state.space = space;
+        let mut state = self.context.state();
+        if !self.context.options.path.is_root() {
+            state.queue.set_space(space);
         }
-        space.free_bytes = space.free_bytes.saturating_sub(state.queue.bytes);
+        space.free_bytes = space.free_bytes.saturating_sub(state.queue.waiting_bytes());
         Ok(space)
     }
 
@@ -26,7 +26,7 @@ impl Filesystem {
             spaces.extend(self.ask_for_space(directory).await);
         }
         if let Some(space) = spaces.into_iter().reduce(tighter) {
-            self.state.lock().space = space;
+            self.context.state().queue.set_space(space);
         }
     }
 
@@ -34,19 +34,19 @@ impl Filesystem {
     pub(crate) async fn include_space_of(&self, directory: NodeId) -> Result<()> {
         let is_first = self.deferring_buckets().is_empty();
         let space = self.ask_for_space(directory).await?;
-        let state = &mut *self.state.lock();
-        state.space = if is_first { space } else { tighter(space, state.space) };
+        let queue = &mut self.context.state().queue;
+        queue.set_space(if is_first { space } else { tighter(space, queue.space()) });
         Ok(())
     }
 
     async fn ask_for_space(&self, directory: NodeId) -> Result<Space> {
-        let number = self.working_state()?.tree.node(directory)?.number;
-        self.call(|| self.client.mounts().space(number)).await
+        let number = self.context.working_state()?.tree.node(directory)?.number;
+        self.servers.call(|| self.servers.client.mounts().space(number)).await
     }
 
     /// One directory of each bucket in which changes may be held back.
     fn deferring_buckets(&self) -> BTreeMap<String, NodeId> {
-        let tree = &self.state.lock().tree;
+        let tree = &self.context.state().tree;
         let roots = tree.delegations.in_use().map(|it| it.root).chain([NodeId::ROOT]);
         // Any name in the directory has a path in its bucket.
         let with_bucket = |id| Some((tree.path(id, "name").ok()?.bucket()?.to_owned(), id));

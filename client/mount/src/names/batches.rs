@@ -8,8 +8,8 @@ use std::time::Duration;
 use common::time::Instant;
 use proto::mounts::v1 as wire;
 
+use super::NameCache;
 use crate::error::Result;
-use crate::filesystem::Filesystem;
 use crate::state::absorb::Found;
 use crate::state::node::NodeId;
 use crate::state::tree::Tree;
@@ -24,23 +24,24 @@ const ORDERED_LOOKUPS: u32 = 6;
 /// In a directory of up to this size, a batch is worth its cost even if the order of the lookups is unknown.
 const UNORDERED_ENTRIES_MAX: usize = 4 * BATCH_ENTRIES_MAX;
 
-impl Filesystem {
+impl NameCache {
     /// Returns the entry if a batch has refreshed it. Each refresh answers only one lookup, because the kernel repeats
     /// a lookup when it needs a current answer.
     pub(super) async fn refresh_in_batch(&self, parent: NodeId, name: &str) -> Result<Option<NodeId>> {
         let (request, asked) = {
-            let state = &mut *self.working_state()?;
-            if state.is_contended(parent, name) {
+            let state = &mut *self.context.working_state()?;
+            if self.is_contended(parent, name) {
                 return Ok(None);
             }
             let tree = &mut state.tree;
-            let names = plan_batch(tree, parent, name, self.now(), self.options.cache_ttl)?;
-            let request = wire::ReadDirectoryRequest { names, ..self.listing_request(tree.node(parent)?.number) };
-            (request, tree.begin_request(self.now()))
+            let names = plan_batch(tree, parent, name, self.context.now(), self.context.options.cache_ttl)?;
+            let request =
+                wire::ReadDirectoryRequest { names, ..self.servers.listing_request(tree.node(parent)?.number) };
+            (request, tree.begin_request(self.context.now()))
         };
         if !request.names.is_empty() {
-            let reply = self.call(|| self.client.mounts().read_directory(request.clone())).await;
-            let tree = &mut self.working_state()?.tree;
+            let reply = self.servers.call(|| self.servers.client.mounts().read_directory(request.clone())).await;
+            let tree = &mut self.context.working_state()?.tree;
             // The user may have lost the right to list.
             tree.directory(parent)?.was_listed = reply.is_ok();
             let nodes = if tree.is_outdated(parent, asked)? { Vec::new() } else { reply.unwrap_or_default().nodes };
@@ -50,10 +51,10 @@ impl Filesystem {
                 }
             }
         }
-        let tree = &mut self.working_state()?.tree;
+        let tree = &mut self.context.working_state()?.tree;
         let Some(id) = tree.child(parent, name)? else { return Ok(None) };
         let node = tree.node(id)?;
-        let is_fresh = std::mem::take(&mut node.is_refreshed_ahead) && self.now() < node.fresh_until;
+        let is_fresh = std::mem::take(&mut node.is_refreshed_ahead) && self.context.now() < node.fresh_until;
         Ok((is_fresh && node.name_count() == 1).then_some(id))
     }
 }

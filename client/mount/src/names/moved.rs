@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use proto::mounts::v1 as wire;
 
+use super::NameCache;
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::Filesystem;
+use crate::servers::refresh::FetchedEntry;
 use crate::state::State;
-use crate::state::node::{CachedName, EntryName, NodeId};
+use crate::state::node::{CachedName, EntryName, Location, NodeId};
 use crate::state::tree::DEPTH_MAX;
 
 /// The kernel cannot drop a name while the waiting call has locked its directory. It does so right after the reply.
@@ -29,18 +30,17 @@ struct Alias {
 struct CachedPath {
     /// The names that the mount's cache cannot confirm.
     doubtful: Vec<Alias>,
-    /// `None` if the kernel's path differs from that in the tree.
-    request: Option<wire::LookupRequest>,
-    number: u64,
+    /// Whether the tree has the same path.
+    is_as_in_tree: bool,
 }
 
-impl Filesystem {
-    /// Like [`Filesystem::find`], but returns no node that the kernel may still reach through a name that it has lost.
-    pub(super) async fn find_for_kernel(&self, entry: &EntryName) -> Result<Option<NodeId>> {
-        let begun = self.now();
+impl NameCache {
+    /// Like [`NameCache::find`], but returns no node that the kernel may still reach through a name that it has lost.
+    pub(crate) async fn find_for_kernel(&self, entry: &EntryName) -> Result<Option<NodeId>> {
+        let begun = self.context.now();
         let Some(id) = self.find(entry.parent, &entry.name).await? else { return Ok(None) };
         let names = {
-            let state = &mut *self.working_state()?;
+            let state = &mut *self.context.working_state()?;
             let node = state.tree.node(id)?;
             let mut names: Vec<_> = node.cached_names.iter().filter(|it| it.entry != *entry).cloned().collect();
             // Between two directories, the kernel moves its entry of a directory, or else repeats the call by itself.
@@ -55,8 +55,8 @@ impl Filesystem {
         }
         let aliases = names.into_iter().map(|name| Alias { id, name }).collect();
         let outdated = Box::pin(self.keep_outdated(aliases)).await?;
-        if !outdated.is_empty() && !disown_if_idle(&mut *self.working_state()?, id) {
-            let is_repetition = self.state.lock().is_contended(entry.parent, &entry.name);
+        if !outdated.is_empty() && !disown_if_idle(&mut *self.context.working_state()?, id) {
+            let is_repetition = self.is_contended(entry.parent, &entry.name);
             let refusal = Box::pin(self.forget_aliases(outdated)).await;
             if !is_repetition {
                 return Err(refusal);
@@ -65,25 +65,44 @@ impl Filesystem {
         Box::pin(self.find(entry.parent, &entry.name)).await
     }
 
-    /// Call this before the file `id` is opened, or is changed without a handle.
-    pub(super) async fn check_cached_path_of_file(&self, id: NodeId) -> Result<()> {
-        let parent = self.working_state()?.tree.node(id)?.cached_names.last().map(|name| name.entry.parent);
-        let Some(parent) = parent else { return Ok(()) };
-        self.check_cached_path(parent).await
+    /// Call this before the file `id` is opened, or is changed without a handle. If the file needs a lookup too, one
+    /// request usually serves both, and the result is for [`NameCache::revalidate`].
+    pub(crate) async fn check_cached_path_of_file(
+        &self,
+        id: NodeId,
+        with_content: bool,
+    ) -> Result<Option<FetchedEntry>> {
+        let (entry, needs_both) = {
+            let state = &mut *self.context.working_state()?;
+            let is_trusted = state.tree.policy(id).trusts_cache();
+            let node = state.tree.node(id)?;
+            let Some(entry) = node.cached_names.last().map(|name| name.entry.clone()) else { return Ok(None) };
+            let needs_both = !is_trusted
+                && node.is_first_name(entry.parent, &entry.name)
+                && self.cached_path(state, entry.parent).is_some_and(|it| it.is_as_in_tree && !it.doubtful.is_empty());
+            (entry, needs_both)
+        };
+        if needs_both
+            && let Ok(Some(fetched)) =
+                Box::pin(self.servers.fetch_entry_by_path(entry.parent, &entry.name, with_content)).await
+        {
+            return Ok(Some(fetched));
+        }
+        self.check_cached_path(entry.parent).await.map(|()| None)
     }
 
     /// Fails with `ESTALE` if the kernel may have reached `directory` through a name that is out of date.
-    pub(super) async fn check_cached_path(&self, directory: NodeId) -> Result<()> {
-        self.confirm_policy(directory).await?;
+    pub(crate) async fn check_cached_path(&self, directory: NodeId) -> Result<()> {
+        self.context.confirm_policy(directory).await?;
         let (delegation, path) = {
-            let state = &mut *self.working_state()?;
+            let state = &mut *self.context.working_state()?;
             (state.tree.delegation_of(directory), self.cached_path(state, directory))
         };
         let Some(path) = path else { return Ok(()) };
         if !path.doubtful.is_empty() {
-            Box::pin(self.check_doubtful_names(path)).await?;
+            Box::pin(self.check_doubtful_names(directory, path)).await?;
         }
-        self.working_state()?.tree.directory(directory)?.path_checked_under = delegation;
+        self.context.working_state()?.tree.directory(directory)?.path_checked_under = delegation;
         Ok(())
     }
 
@@ -92,7 +111,7 @@ impl Filesystem {
         let mut is_as_in_tree = true;
         let mut id = directory;
         for _ in 0..DEPTH_MAX {
-            let delegation = state.tree.delegation_of(id).filter(|_| self.is_policy_confirmed(state, id));
+            let delegation = state.tree.delegation_of(id).filter(|_| self.context.is_policy_confirmed(state, id));
             let Ok(node) = state.tree.node(id) else { break };
             let is_checked = delegation.is_some() && node.directory().ok()?.path_checked_under == delegation;
             let Some(name) = node.cached_names.last().filter(|_| !is_checked).cloned() else { break };
@@ -105,17 +124,17 @@ impl Filesystem {
             }
             id = parent;
         }
-        let location = (is_as_in_tree && doubtful.len() > 1).then(|| state.tree.location(directory).ok()).flatten();
-        let request =
-            location.map(|it| wire::LookupRequest { path: it.path.to_string(), ..self.lookup_request(&it.place, 0) });
-        Some(CachedPath { doubtful, request, number: state.tree.node(directory).ok()?.number })
+        Some(CachedPath { doubtful, is_as_in_tree })
     }
 
-    async fn check_doubtful_names(&self, path: CachedPath) -> Result<()> {
+    async fn check_doubtful_names(&self, directory: NodeId, path: CachedPath) -> Result<()> {
         // One request confirms a whole path, unless the mounted directory itself has moved.
-        if let Some(request) = path.request
-            && let Ok(reply) = self.call(|| self.client.mounts().lookup(request.clone())).await
-            && reply.node.and_then(|node| node.inode).is_some_and(|inode| inode.number == path.number)
+        let location = self.context.working_state()?.tree.location(directory).ok();
+        if let Some(Location { number, place, path: whole }) =
+            location.filter(|_| path.is_as_in_tree && path.doubtful.len() > 1)
+            && let request = (wire::LookupRequest { path: whole.to_string(), ..self.servers.lookup_request(&place, 0) })
+            && let Ok(reply) = self.servers.call(|| self.servers.client.mounts().lookup(request.clone())).await
+            && reply.node.and_then(|node| node.inode).is_some_and(|inode| inode.number == number)
         {
             return Ok(());
         }
@@ -138,12 +157,12 @@ impl Filesystem {
 
     /// Makes the kernel drop the aliases. Returns the error that makes it repeat the call.
     async fn forget_aliases(&self, aliases: Vec<Alias>) -> Error {
-        let forgotten = self.kernel().forget_names(aliases.iter().map(|it| it.name.entry.clone()).collect());
-        self.clock.timeout(FORGET_WAIT_MAX, forgotten).await;
-        let state = &mut *self.state.lock();
+        let forgotten = self.context.kernel().forget_names(aliases.iter().map(|it| it.name.entry.clone()).collect());
+        self.context.clock.timeout(FORGET_WAIT_MAX, forgotten).await;
+        let state = &mut *self.context.state();
         for Alias { id, name } in aliases {
             state.tree.node(id).map(|node| node.drop_cached_name(&name.entry)).ok();
-            self.mark_contended(state, name.entry);
+            self.mark_contended(name.entry);
         }
         OUTDATED_NAME
     }
@@ -151,7 +170,7 @@ impl Filesystem {
 
 /// Makes the next lookup create a new node for the file, if the old one has no state that the new one would lack.
 fn disown_if_idle(state: &mut State, id: NodeId) -> bool {
-    let is_queued = state.queue.nodes.contains(&id);
+    let is_queued = state.queue.has_node(id);
     let is_idle = state.tree.node(id).is_ok_and(|node| {
         let has_changes = is_queued || node.needs_saving() || node.changes_in_flight > 0;
         !has_changes && node.file().is_ok_and(|file| file.users == 0)

@@ -1,4 +1,4 @@
-//! Copies content that cannot be published to the recovery directory.
+//! [`Recovery`] copies content that cannot be published to the recovery directory.
 //!
 //! Invariant: a copy has the file's name only if it is complete. Otherwise the name ends in `.partial`, and the copy
 //! has holes in place of the bytes that the servers did not supply. Content that the local disk refuses stays staged,
@@ -13,33 +13,88 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::path::RemotePath;
+use parking_lot::Mutex;
 use proto::mounts::UNSAVED_PATHS_MAX;
 use proto::mounts::v1::UnsavedFiles;
+use tokio::sync::Notify;
 
+use crate::context::Context;
 use crate::data::content::{BLOCK_BYTES, Content, Data};
 use crate::error::Result;
-use crate::filesystem::{Filesystem, run_blocking};
 use crate::report::printable;
+use crate::servers::Servers;
 use crate::state::node::Location;
-use crate::state::{RefusedFile, State};
+use crate::tasks::run_blocking;
 
 const STEP_BYTES: u64 = 8 * BLOCK_BYTES;
 /// How long one step of a mount that has failed or is ending waits for the servers.
 const HURRIED_STEP_WAIT: Duration = Duration::from_secs(5);
 /// The unchanged part of a file is downloaded only up to this size.
 const BASE_BYTES_MAX: u64 = 8 << 30;
+/// How often a rescue is repeated while the local disk refuses it.
+const RESCUE_PERIOD: Duration = Duration::from_secs(10);
 const COUNTED_FILES_MAX: usize = 10_000;
 
-impl Filesystem {
+pub(crate) struct Recovery {
+    context: Arc<Context>,
+    servers: Arc<Servers>,
+    /// The refused content that is not in the recovery directory yet.
+    refused: Mutex<Vec<RefusedFile>>,
+    /// Held while files are copied to the recovery directory.
+    rescuing: tokio::sync::Mutex<()>,
+    rescued: Notify,
+}
+
+struct RefusedFile {
+    content: Content,
+    location: Location,
+}
+
+impl Recovery {
+    pub(crate) fn new(context: &Arc<Context>, servers: &Arc<Servers>) -> Self {
+        Self {
+            context: Arc::clone(context),
+            servers: Arc::clone(servers),
+            refused: Mutex::default(),
+            rescuing: tokio::sync::Mutex::default(),
+            rescued: Notify::new(),
+        }
+    }
+
+    /// Repeats the rescues that the local disk has refused, and saves all unpublished files if the mount fails.
+    pub(crate) async fn run(&self) {
+        let repeat = async {
+            loop {
+                self.context.clock.sleep(RESCUE_PERIOD).await;
+                self.write_copies().await;
+            }
+        };
+        let rescue_after_failure = async {
+            self.context.wait_for_state(|_| false).await.ok();
+            self.rescue_all().await;
+        };
+        tokio::join!(repeat, rescue_after_failure);
+    }
+
+    /// Waits until another copy is in the recovery directory.
+    pub(crate) async fn wait_for_rescue(&self) {
+        self.rescued.notified().await;
+    }
+
+    /// The number of files that the local disk has refused so far.
+    pub(crate) fn count_unwritten(&self) -> usize {
+        self.refused.lock().len()
+    }
+
     /// Saves every file that has unpublished content, and drops that content.
     pub(crate) async fn rescue_all(&self) {
         {
-            let state = &mut *self.state.lock();
+            let state = &mut *self.context.state();
             for id in state.tree.unsaved() {
                 let Ok(location) = state.tree.location(id) else { continue };
                 let Ok(file) = state.tree.file(id) else { continue };
-                state.refused.push(RefusedFile { content: file.content().clone(), location });
-                state.counts.unsaved_files += 1;
+                self.refused.lock().push(RefusedFile { content: file.content().clone(), location });
+                self.context.counts.lock().unsaved_files += 1;
                 file.reset(Default::default());
                 file.take_ready();
             }
@@ -47,22 +102,22 @@ impl Filesystem {
         self.write_copies().await;
     }
 
-    pub(super) fn rescue(&self, state: &mut State, content: Content, location: Location) {
-        state.counts.unsaved_files += 1;
-        state.refused.push(RefusedFile { content, location });
-        drop(self.spawn(|filesystem| async move {
-            filesystem.write_copies().await;
+    pub(crate) fn rescue(self: &Arc<Self>, content: Content, location: Location) {
+        self.context.counts.lock().unsaved_files += 1;
+        self.refused.lock().push(RefusedFile { content, location });
+        drop(self.context.tasks.spawn(self, |recovery| async move {
+            recovery.write_copies().await;
             Ok(())
         }));
     }
 
     /// Moves the refused content to the recovery directory.
-    pub(crate) async fn write_copies(&self) {
+    async fn write_copies(&self) {
         // Two callers may meet here. The second must not end the process while the first still writes.
         let _rescuing = self.rescuing.lock().await;
-        let refused = std::mem::take(&mut self.state.lock().refused);
+        let refused = std::mem::take(&mut *self.refused.lock());
         for file in refused {
-            self.shrink_staging_file().await;
+            self.context.staging.shrink().await;
             let at = &file.location;
             match Box::pin(self.write_copy(&file.content, at)).await {
                 Ok(copy) => {
@@ -71,7 +126,7 @@ impl Filesystem {
                 }
                 Err(error) => {
                     tracing::error!(path = %at.path, %error, "a file was not published, and cannot be saved yet");
-                    self.state.lock().refused.push(file);
+                    self.refused.lock().push(file);
                 }
             }
         }
@@ -79,16 +134,16 @@ impl Filesystem {
 
     async fn write_copy(&self, content: &Content, at: &Location) -> Result<PathBuf> {
         let name = at.place.name.clone();
-        let nested = self.options.recovery_directory.join(at.path.as_str().trim_start_matches('/'));
+        let nested = self.context.options.recovery_directory.join(at.path.as_str().trim_start_matches('/'));
         // The path may be too long here, or lead through an earlier copy.
-        let flat = self.options.recovery_directory.join(&name);
+        let flat = self.context.options.recovery_directory.join(&name);
         let create = move || create_unused(&nested, ".partial").or_else(|_| create_unused(&flat, ".partial"));
-        let cache = self.cache.clone();
+        let cache = self.servers.cache.clone();
         let (partial, file) = run_blocking(move || cache.with_room(create)).await?;
         let file = Arc::new(file);
         let filled = self.fill_copy(content, at, &file).await;
         let size = content.size;
-        let cache = self.cache.clone();
+        let cache = self.servers.cache.clone();
         run_blocking(move || {
             let is_complete = filled == Ok(true) && file.set_len(size).is_ok();
             let filled = filled.map_err(|error| io::Error::new(error.errno.kind(), error));
@@ -122,7 +177,9 @@ impl Filesystem {
         // The servers have the unchanged bytes too, so these must leave room for further rescues.
         let free_bytes =
             rustix::fs::fstatvfs(file).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        if content.base_bytes() > BASE_BYTES_MAX.min(free_bytes.saturating_add(self.cache.statistics().bytes) / 2) {
+        if content.base_bytes()
+            > BASE_BYTES_MAX.min(free_bytes.saturating_add(self.servers.cache.statistics().bytes) / 2)
+        {
             return Ok(false);
         }
         let unchanged = content.view(0..content.size).extents.into_iter().filter(|it| matches!(it.data, Data::Base));
@@ -140,9 +197,13 @@ impl Filesystem {
     ) -> bool {
         for range in ranges {
             for start in range.clone().step_by(STEP_BYTES as usize) {
-                let wait = if self.writable_state().is_ok() { self.options.outage_timeout } else { HURRIED_STEP_WAIT };
+                let wait = if self.context.writable_state().is_ok() {
+                    self.context.options.outage_timeout
+                } else {
+                    HURRIED_STEP_WAIT
+                };
                 let step = self.copy_range(content, at, start..range.end.min(start + STEP_BYTES), file);
-                if self.clock.timeout(wait, step).await != Some(Ok(())) {
+                if self.context.clock.timeout(wait, step).await != Some(Ok(())) {
                     return false;
                 }
             }
@@ -153,8 +214,8 @@ impl Filesystem {
     async fn copy_range(&self, content: &Content, at: &Location, range: Range<u64>, file: &Arc<File>) -> Result<()> {
         let offset = range.start;
         let file = Arc::clone(file);
-        let parts = self.gather(content.view(range), at).await?;
-        let cache = self.cache.clone();
+        let parts = self.servers.gather(content.view(range), at).await?;
+        let cache = self.servers.cache.clone();
         run_blocking(move || cache.with_room(|| file.write_all_at(&parts.concat(), offset))).await
     }
 }

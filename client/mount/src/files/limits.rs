@@ -8,9 +8,8 @@ use std::time::Duration;
 use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::v1 as wire;
 
+use super::OpenFiles;
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::Filesystem;
-use crate::publish::job::discard;
 use crate::publish::save::room_for_file;
 use crate::state::State;
 use crate::state::file::RefusedWrite;
@@ -23,21 +22,25 @@ const ANSWER_LIFETIME: Duration = Duration::from_secs(1);
 /// A write waits for an answer for the outage timeout divided by this value.
 const WAITS_PER_OUTAGE: u32 = 20;
 
-impl Filesystem {
+impl OpenFiles {
     /// Fails if the file could not be stored after a write of `length` bytes at `offset`, or with `None` at the end.
-    pub async fn check_write(&self, handle: HandleId, offset: Option<u64>, length: u64) -> Result<()> {
-        let open = self.writable_state()?.handles.file(handle)?;
+    pub(crate) async fn check_write(&self, handle: HandleId, offset: Option<u64>, length: u64) -> Result<()> {
+        let (open, unfinished_until) = {
+            let state = &mut *self.context.writable_state()?;
+            let open = state.handles.file(handle)?;
+            let file = state.tree.file(open.id)?;
+            file.check_not_fenced()?;
+            (open, file.growth.unfinished_until)
+        };
         let id = open.id;
-        self.working_state()?.tree.file(id)?.check_not_fenced()?;
-        let unfinished_until = self.working_state()?.tree.file(id)?.growth.unfinished_until;
         match offset {
-            Some(_) => self.store_appends(id).await?,
+            Some(_) => self.publisher.store_appends(id).await?,
             // The rest of an append shares the fate of its beginning.
-            None if unfinished_until.is_some_and(|until| self.now() < until) => return Ok(()),
+            None if unfinished_until.is_some_and(|until| self.context.now() < until) => return Ok(()),
             None => self.prepare_append(open).await?,
         }
         let size = {
-            let state = &mut *self.writable_state()?;
+            let state = &mut *self.context.writable_state()?;
             let file = state.tree.file(id)?;
             let before = file.content().size;
             // Programs overlook a short write. The next one must fail too, unless the refused bytes fit by now.
@@ -48,23 +51,23 @@ impl Filesystem {
             }
             size
         };
-        let outage = self.options.outage_timeout;
+        let outage = self.context.options.outage_timeout;
         let ask = async {
-            self.drain().await?;
-            self.ask_for_limits(self.expected_target(id)?).await
+            self.context.drain().await?;
+            self.servers.ask_for_limits(self.publisher.expected_target(id)?).await
         };
-        let answer = self.clock.timeout(outage / WAITS_PER_OUTAGE, Box::pin(ask)).await;
-        let until = self.now() + if answer.is_some() { ANSWER_LIFETIME } else { outage / 2 };
+        let answer = self.context.clock.timeout(outage / WAITS_PER_OUTAGE, Box::pin(ask)).await;
+        let until = self.context.now() + if answer.is_some() { ANSWER_LIFETIME } else { outage / 2 };
         let limits = match answer {
             Some(Ok(limits)) => check_size(size, &limits).map(|()| limits),
             Some(Err(error)) if matches!(error.errno, Errno::ACCESS | Errno::PERM | Errno::BUSY) => Err(error),
             Some(Err(_)) | None => Ok(wire::SizeLimits::default()),
         };
         // The refused file stays empty, as it does without a delegation.
-        if limits.is_err() && !self.policy(id).queues_changes() {
-            Box::pin(self.store_creations([id])).await?;
+        if limits.is_err() && !self.context.policy(id).queues_changes() {
+            Box::pin(self.publisher.store_creations([id])).await?;
         }
-        let tree = &mut self.writable_state()?.tree;
+        let tree = &mut self.context.writable_state()?.tree;
         let parent = allowance_holder(tree, id)?;
         let limits = match limits {
             Ok(limits) => limits,
@@ -97,31 +100,11 @@ impl Filesystem {
         let growth = growth.saturating_mul(node.name_count().into());
         let parent = allowance_holder(&mut state.tree, id)?;
         let Ok(allowance) = state.tree.directory(parent).map(|it| &mut it.allowance) else { return Ok(true) };
-        let fits = self.now() < allowance.until && size <= allowance.file_bytes_max && growth <= allowance.growth_bytes;
+        let fits = self.context.now() < allowance.until
+            && size <= allowance.file_bytes_max
+            && growth <= allowance.growth_bytes;
         allowance.growth_bytes = allowance.growth_bytes.saturating_sub(growth);
         Ok(fits)
-    }
-
-    /// The fields of the file's next target that its limits depend on.
-    pub(crate) fn expected_target(&self, id: NodeId) -> Result<wire::Target> {
-        let mut state = self.working_state()?;
-        let node = state.tree.node(id)?;
-        let place = Some(node.place.clone());
-        let inode = Some(wire::Inode { number: node.number, ..Default::default() });
-        let file = node.file()?;
-        let replaced = file.superseded_version(file.content(), self.now()).map(|own| discard(own.id));
-        Ok(wire::Target { place, inode, replaced, ..Default::default() })
-    }
-
-    pub(crate) async fn ask_for_limits(&self, target: wire::Target) -> Result<wire::SizeLimits> {
-        let place = target.place.clone();
-        let request = wire::LookupRequest {
-            place,
-            mount_id: self.id,
-            write: Some(self.describe_write(Some(target))),
-            ..Default::default()
-        };
-        Ok(self.call(|| self.client.mounts().lookup(request.clone())).await?.limits.unwrap_or_default())
     }
 }
 

@@ -1,17 +1,14 @@
 //! The locks that the programs of this machine hold on one file.
 //!
-//! Invariant: an owner's ranges split and merge as POSIX requires. `calls/locks.rs` deals with the other mounts.
+//! Invariant: an owner's ranges split and merge as POSIX requires.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use proto::mounts::v1::LockMode;
 use rangemap::RangeInclusiveMap;
 
-use super::handles::HandleId;
-use super::node::{EntryName, NodeId};
-use super::registration::Term;
+use crate::state::handles::HandleId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LockKind {
@@ -153,35 +150,6 @@ impl HeldLocks {
     /// The number of ranges.
     pub(crate) fn len(&self) -> usize {
         self.owners.values().map(RangeInclusiveMap::len).sum()
-    }
-}
-
-#[derive(Default)]
-pub(crate) struct LockTable {
-    pub(crate) held: HeldLocks,
-    /// The lock that the supernodes have granted to the mount.
-    pub(crate) granted: LockMode,
-    /// The term of the registration in which the supernodes last confirmed `granted`. `None` if they may have ended it.
-    pub(crate) confirmed_in: Option<Term>,
-    /// The name under which the file was last locked.
-    pub(crate) entry: Option<EntryName>,
-    /// Some of `held` belongs to programs that have lost their lock.
-    pub(crate) is_lost: bool,
-    /// The node for whose next lock the mount keeps more than its programs hold.
-    pub(crate) kept_for: Option<NodeId>,
-    /// The nodes of the file that are known to have its current content.
-    pub(crate) validated: Vec<NodeId>,
-    /// The nodes that keep their version, if the lock is a read lock below the lease of another mount.
-    pub(crate) pinned: Option<Vec<NodeId>>,
-    /// Orders the requests. The table is dropped when it is empty and no request has a clone of this.
-    pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
-}
-
-impl LockTable {
-    /// Whether programs hold a lock that may also guard `entry`, as the lock on `db` guards `db-journal`.
-    pub(crate) fn guards(&self, entry: &EntryName) -> bool {
-        let locked = self.entry.as_ref().filter(|locked| locked.parent == entry.parent && self.held.len() > 0);
-        locked.and_then(|locked| entry.name.strip_prefix(&locked.name)).is_some_and(|rest| rest.starts_with(['-', '.']))
     }
 }
 

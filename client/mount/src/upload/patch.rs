@@ -9,14 +9,14 @@ use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 use proto::names::v1::PatchRange;
 
+use super::Uploader;
 use super::job::{Job, Published};
 use super::plan::Piece;
 use crate::data::base::Base;
 use crate::data::content::Progress;
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::Filesystem;
 
-impl Filesystem {
+impl Uploader {
     /// Stores `pieces`, which are the job's changes below `end`. Returns `None` if the supernodes cannot hold them.
     pub(super) async fn send_patch(&self, job: &Job, pieces: &[Piece], end: u64) -> Result<Option<Published>> {
         let content = &job.content;
@@ -24,17 +24,17 @@ impl Filesystem {
         let has_all_bytes = end == content.size && (content.base.bytes().is_some() || !content.uses_base());
         let mut bytes = None;
         if has_all_bytes && end <= BATCHED_FILE_BYTES_MAX {
-            bytes = Some(self.read_view(content.view(0..end), &job.location).await?);
+            bytes = Some(self.servers.read_view(content.view(0..end), &job.location).await?);
         }
         // A refusal is a definite outcome, so the next attempt may have a new key.
         let attempt = || async {
-            match self.send_one(job.time(), Action::Patch(patch.clone())).await.map_err(Error::in_doubt)? {
+            match self.servers.send(job.time(), Action::Patch(patch.clone())).await.map_err(Error::in_doubt)? {
                 Err(error) if error.error_code() == ErrorCode::NotInline => Ok(None),
-                outcome => outcome.map(Some).map_err(|error| self.to_error(&error)),
+                outcome => outcome.map(Some).map_err(|error| self.servers.to_error(&error)),
             }
         };
-        let outcome = self.retry(attempt).await?;
-        let counts = &mut self.state.lock().counts;
+        let outcome = self.servers.retry(attempt).await?;
+        let counts = &mut *self.context.counts.lock();
         let Some(outcome) = outcome else {
             counts.refused_patches += 1;
             return Ok(None);
@@ -60,14 +60,14 @@ impl Filesystem {
         }
         let mut patch = wire::Patch { target: Some(target), metadata: job.metadata.clone(), ..Default::default() };
         if content.has_only_appends() {
-            patch.appended = self.read_view(content.view(base.size..end), &job.location).await?;
+            patch.appended = self.servers.read_view(content.view(base.size..end), &job.location).await?;
             return Ok(patch);
         }
         for Piece { range, is_zeros } in pieces {
             let bytes = if *is_zeros {
                 Bytes::new()
             } else {
-                self.read_view(content.view(range.clone()), &job.location).await?
+                self.servers.read_view(content.view(range.clone()), &job.location).await?
             };
             patch.ranges.push(PatchRange { offset: range.start, length: range.end - range.start, content: bytes });
         }

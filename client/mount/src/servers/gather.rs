@@ -10,11 +10,12 @@ use bytes::Bytes;
 use client::download::Reader;
 use common::ids::VersionId;
 
+use super::Servers;
 use crate::data::base::{Base, lasting_digest};
 use crate::data::content::{BLOCK_BYTES, Data, Extent, View};
 use crate::error::{Errno, Error, PASSING, Result};
-use crate::filesystem::{Filesystem, run_blocking};
 use crate::state::node::Location;
+use crate::tasks::run_blocking;
 
 static ZEROS: LazyLock<Bytes> = LazyLock::new(|| vec![0; BLOCK_BYTES as usize].into());
 
@@ -26,7 +27,7 @@ struct Fetched<'a> {
     bytes: Bytes,
 }
 
-impl Filesystem {
+impl Servers {
     /// The bytes of `view` as one buffer. A base is read ahead.
     pub(crate) async fn read_view(&self, view: View, at: &Location) -> Result<Bytes> {
         if let [Extent { data: Data::Base, skip, length, .. }] = *view.extents.as_slice() {

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future, stream};
 
+use super::Uploader;
 use super::job::Job;
 use crate::data::base::Base;
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::Filesystem;
 use crate::state::node::Location;
 
 /// The changes within one aligned window of this size are compared with one read of each version.
@@ -29,12 +29,12 @@ pub(super) enum Comparison {
     Conflicting,
 }
 
-impl Filesystem {
+impl Uploader {
     /// Fails with `ESTALE` if the current version disappears during the comparison.
     pub(super) async fn compare_with_current(&self, job: &Job) -> Result<Comparison> {
         let content = &job.content;
         let base = &content.base;
-        let node = match self.ask_for_file(&job.location, false).await {
+        let node = match self.servers.ask_for_file(&job.location, false).await {
             Err(error) if error.is_outdated() => None,
             reply => reply?.node,
         };
@@ -82,8 +82,11 @@ impl Filesystem {
     /// The bytes of `range`, with zeros after the end of the version.
     async fn read_padded(&self, version: &Arc<Base>, at: &Location, range: Range<u64>) -> Result<Bytes> {
         let end = version.size.clamp(range.start, range.end);
-        let stored =
-            if end > range.start { self.read_base(version, at, range.start..end, false).await? } else { Bytes::new() };
+        let stored = if end > range.start {
+            self.servers.read_base(version, at, range.start..end, false).await?
+        } else {
+            Bytes::new()
+        };
         Ok(if end == range.end { stored } else { [&*stored, &vec![0; (range.end - end) as usize]].concat().into() })
     }
 }

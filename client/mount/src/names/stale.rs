@@ -10,23 +10,23 @@
 
 use std::time::Duration;
 
+use super::NameCache;
 use crate::error::{Errno, Error, Result};
-use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::node::{Body, EntryName, Node, NodeId};
 
 /// Far longer than the kernel takes to repeat a call.
 const UNCACHED_PERIOD: Duration = Duration::from_secs(5);
 
-impl Filesystem {
+impl NameCache {
     /// The error for a call that the kernel should repeat with a fresh lookup of `entry`.
-    pub(super) fn refuse_as_stale(&self, state: &mut State, entry: EntryName, cause: Error) -> Error {
-        self.mark_contended(state, entry);
+    pub(crate) fn refuse_as_stale(&self, entry: EntryName, cause: Error) -> Error {
+        self.mark_contended(entry);
         cause.with_errno(Errno::STALE)
     }
 
-    /// Like [`Filesystem::refuse_as_stale`], for a node.
-    pub(super) fn refuse_node_as_stale(&self, state: &mut State, id: NodeId, cause: Error) -> Error {
+    /// Like [`NameCache::refuse_as_stale`], for a node.
+    pub(crate) fn refuse_node_as_stale(&self, state: &mut State, id: NodeId, cause: Error) -> Error {
         let node = match state.tree.node(id) {
             Ok(node) => node,
             Err(error) => return error,
@@ -34,29 +34,29 @@ impl Filesystem {
         let entry = node.entry_name();
         let number = node.number;
         if let Some(former) = node.former_name.clone() {
-            self.mark_contended(state, *former);
+            self.mark_contended(*former);
         }
         // If a newer node has taken over a name, `rename` moves that node in the tree, but this one in the kernel.
         for name in state.tree.names_of_inode(number) {
-            self.mark_contended(state, name);
+            self.mark_contended(name);
         }
-        self.refuse_as_stale(state, entry, cause)
+        self.refuse_as_stale(entry, cause)
     }
 
-    /// Like [`Filesystem::revalidate`], but makes the kernel repeat the call if the name is out of date.
-    pub(super) async fn require_current_name(&self, id: NodeId) -> Result<()> {
-        self.check_cached_path_of_file(id).await?;
-        self.revalidate(id, false).await.map_err(|error| match error.errno {
-            Errno::STALE => self.refuse_node_as_stale(&mut self.state.lock(), id, error),
+    /// Like [`NameCache::revalidate`], but makes the kernel repeat the call if the name is out of date.
+    pub(crate) async fn require_current_name(&self, id: NodeId) -> Result<()> {
+        let fetched = self.check_cached_path_of_file(id, false).await?;
+        self.revalidate(id, false, fetched).await.map_err(|error| match error.errno {
+            Errno::STALE => self.refuse_node_as_stale(&mut self.context.state(), id, error),
             _ => error,
         })
     }
 
     /// Call this before a change that follows its file. For a closed file, the program means the file that has the
     /// name now, which may not be the one that the kernel has cached.
-    pub(super) async fn check_cached_name(&self, id: NodeId) -> Result<()> {
+    pub(crate) async fn check_cached_name(&self, id: NodeId) -> Result<()> {
         let is_cached = {
-            let mut state = self.working_state()?;
+            let mut state = self.context.working_state()?;
             let is_shared = !state.tree.is_leased();
             let node = state.tree.node(id)?;
             is_shared && !node.is_uncached && node.file().is_ok_and(|file| file.users == 0)
@@ -64,21 +64,24 @@ impl Filesystem {
         if is_cached { self.require_current_name(id).await } else { Ok(()) }
     }
 
-    pub(super) fn mark_contended(&self, state: &mut State, entry: EntryName) {
-        state.contended.insert(entry, self.now() + UNCACHED_PERIOD);
+    pub(crate) fn mark_contended(&self, entry: EntryName) {
+        self.contended.lock().insert(entry, self.context.now() + UNCACHED_PERIOD);
+    }
+
+    pub(crate) fn has_contended_names(&self) -> bool {
+        !self.contended.lock().is_empty()
+    }
+
+    pub(crate) fn is_contended(&self, parent: NodeId, name: &str) -> bool {
+        let contended = self.contended.lock();
+        !contended.is_empty() && contended.contains_key(&EntryName::new(parent, name))
     }
 }
 
 impl Node {
     /// Whether `open` would refuse the node only for its content. A file that has moved needs the refusal, because the
     /// call may have come through its former name.
-    pub(super) fn has_only_stale_content(&self) -> bool {
+    pub(crate) fn has_only_stale_content(&self) -> bool {
         self.former_name.is_none() && matches!(&self.body, Body::File(file) if file.is_stale_in_kernel)
-    }
-}
-
-impl State {
-    pub(super) fn is_contended(&self, parent: NodeId, name: &str) -> bool {
-        !self.contended.is_empty() && self.contended.contains_key(&EntryName::new(parent, name))
     }
 }

@@ -1,4 +1,4 @@
-//! Stores a small file: inline at the supernodes if they take it, and otherwise as an ordinary upload.
+//! Stores a whole new version. A small one is inline at the supernodes if they take it, and otherwise an upload.
 //!
 //! Invariant (P4): an attempt is repeated only when the earlier one can no longer be published. A late publication
 //! could otherwise replace a newer version.
@@ -14,12 +14,13 @@ use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 use proto::objects::v1::Write;
 
+use super::Uploader;
 use super::job::{Job, Published};
 use crate::error::{Errno, Error, PASSING, Result};
-use crate::filesystem::{Filesystem, Outcome};
+use crate::servers::Outcome;
 
 /// A small file with its bytes.
-pub(super) struct SmallFile {
+pub(crate) struct SmallFile {
     bytes: Bytes,
     digest: Bytes,
 }
@@ -32,7 +33,7 @@ struct SmallVersion {
 }
 
 impl SmallFile {
-    pub(super) fn to_change(&self, job: &Job) -> wire::Change {
+    pub(crate) fn to_change(&self, job: &Job) -> wire::Change {
         let target = Some(job.target.clone());
         let metadata = job.metadata.clone();
         let put = wire::Put { target, metadata, content: self.bytes.clone(), digest: self.digest.clone() };
@@ -40,9 +41,9 @@ impl SmallFile {
     }
 }
 
-impl Filesystem {
+impl Uploader {
     /// Publishes the content of `job` as a whole new version.
-    pub(crate) fn publish<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
+    pub(crate) fn upload<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
         Box::pin(async move {
             if job.content.size > BATCHED_FILE_BYTES_MAX {
                 let (receipt, draft) = self.upload_chunks(job).await?;
@@ -51,7 +52,7 @@ impl Filesystem {
             }
             let file = self.read_small_file(job).await?;
             let outcome = if self.fits_inline(job) {
-                self.send(vec![file.to_change(job)]).await.map_err(Error::in_doubt)?.pop()
+                self.servers.send_batch(vec![file.to_change(job)]).await.map_err(Error::in_doubt)?.pop()
             } else {
                 None
             };
@@ -59,17 +60,17 @@ impl Filesystem {
         })
     }
 
-    pub(super) fn fits_inline(&self, job: &Job) -> bool {
-        job.content.size <= self.client.mounts().inline_bytes_max()
+    pub(crate) fn fits_inline(&self, job: &Job) -> bool {
+        job.content.size <= self.servers.client.mounts().inline_bytes_max()
     }
 
-    pub(super) async fn read_small_file(&self, job: &Job) -> Result<SmallFile> {
-        let bytes = self.read_view(job.content.view(0..job.content.size), &job.location).await?;
+    pub(crate) async fn read_small_file(&self, job: &Job) -> Result<SmallFile> {
+        let bytes = self.servers.read_view(job.content.view(0..job.content.size), &job.location).await?;
         Ok(SmallFile { digest: blake3::hash(&bytes).as_bytes().to_vec().into(), bytes })
     }
 
     /// Completes the publication of a small file. `inline` is the outcome of its `Put`, if one was sent.
-    pub(super) async fn finish_small_file(
+    pub(crate) async fn finish_small_file(
         &self,
         job: &Job,
         file: SmallFile,
@@ -78,11 +79,11 @@ impl Filesystem {
         let SmallVersion { version, is_at_target } = match inline {
             Some(Ok(outcome)) => SmallVersion { version: outcome.version, is_at_target: !outcome.is_conflict },
             Some(Err(error)) if error.error_code() != ErrorCode::NotInline && !error.kind().is_passing() => {
-                return Err(self.to_error(&error));
+                return Err(self.servers.to_error(&error));
             }
-            _ => self.retry(|| Box::pin(self.upload_bytes(job, file.bytes.clone()))).await?,
+            _ => self.servers.retry(|| Box::pin(self.upload_bytes(job, file.bytes.clone()))).await?,
         };
-        self.state.lock().counts.uploaded_bytes += job.content.size;
+        self.context.counts.lock().uploaded_bytes += job.content.size;
         let conflict = if is_at_target { None } else { self.find_conflict_copy(job).await };
         Ok(Published { bytes: Some(file.bytes), ..job.to_published(version, file.digest, conflict) })
     }
@@ -92,15 +93,19 @@ impl Filesystem {
             metadata: self.upload_metadata(Some(job.target.clone()), &job.metadata),
             ..UploadOptions::default()
         };
-        let upload = match self.client.upload_with_details(Source::bytes(bytes), &job.location.path, options).await {
-            Ok(details) => {
-                return Ok(SmallVersion { version: details.receipt.version.get(), is_at_target: details.is_at_target });
-            }
-            Err(client::Error::OutcomeUnknown { upload: Some(upload), .. }) => upload,
-            Err(error) => return Err(self.to_error(&error)),
-        };
+        let upload =
+            match self.servers.client.upload_with_details(Source::bytes(bytes), &job.location.path, options).await {
+                Ok(details) => {
+                    return Ok(SmallVersion {
+                        version: details.receipt.version.get(),
+                        is_at_target: details.is_at_target,
+                    });
+                }
+                Err(client::Error::OutcomeUnknown { upload: Some(upload), .. }) => upload,
+                Err(error) => return Err(self.servers.to_error(&error)),
+            };
         let abort = || async {
-            match self.client.abort_upload(upload).await {
+            match self.servers.client.abort_upload(upload).await {
                 Err(error) if error.error_code() == ErrorCode::Published => Ok(true),
                 Err(error) if error.kind().is_passing() && !error.is_upload_over() => {
                     Err(Error::from(&error).with_errno(PASSING))
@@ -109,7 +114,7 @@ impl Filesystem {
                 _ => Ok(false),
             }
         };
-        if self.retry(abort).await? {
+        if self.servers.retry(abort).await? {
             Ok(SmallVersion { version: upload.version().get(), is_at_target: false })
         } else {
             Err(Error::new(PASSING, "the upload was aborted, because its outcome was unknown"))
@@ -117,12 +122,12 @@ impl Filesystem {
     }
 
     /// The metadata with which an upload is opened. `SetTarget` can replace both arguments later.
-    pub(super) fn upload_metadata(
+    pub(crate) fn upload_metadata(
         &self,
         target: Option<wire::Target>,
         pairs: &[wire::Pair],
     ) -> BTreeMap<String, String> {
-        let mount = self.describe_write(target);
+        let mount = self.servers.describe_write(target);
         let pairs = pairs.iter().map(|pair| (pair.key.clone(), pair.value.clone()));
         pairs.chain([Write { mount: Some(mount), ..Write::default() }.to_metadata()]).collect()
     }
@@ -132,7 +137,7 @@ impl Filesystem {
         if job.target.conflict_path.is_empty() {
             return None;
         }
-        match self.ask(&job.conflict_place(), false).await {
+        match self.servers.ask(&job.conflict_place(), false).await {
             Ok(reply) => Some(reply.node?.inode?.number),
             // The directory is gone, so the copy is at its whole path. Later writes make further copies.
             Err(Error { errno: Errno::STALE, .. }) => job.target.inode.map(|inode| inode.number),

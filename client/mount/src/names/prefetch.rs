@@ -8,12 +8,11 @@ use std::sync::Arc;
 
 use common::ids::VersionId;
 use common::path::RemotePath;
-use common::task;
 
+use super::NameCache;
 use crate::attributes::Kind;
 use crate::data::base::Base;
 use crate::error::Result;
-use crate::filesystem::Filesystem;
 use crate::state::State;
 use crate::state::node::NodeId;
 
@@ -25,9 +24,9 @@ const UNREAD_FILES_MAX: usize = 4 * STEP_ENTRIES;
 /// How many subdirectories, and how many later siblings, of an opened directory are listed ahead.
 const STEP_DIRECTORIES: usize = 8;
 
-impl Filesystem {
+impl NameCache {
     /// Call this when a directory is opened.
-    pub(super) fn prefetch_directories(&self, state: &mut State, id: NodeId) -> Result<()> {
+    pub(crate) fn prefetch_directories(self: &Arc<Self>, state: &mut State, id: NodeId) -> Result<()> {
         let node = state.tree.node(id)?;
         let parent = node.parent;
         let name = node.place.name.clone();
@@ -42,8 +41,8 @@ impl Filesystem {
                 let directory = state.tree.directory(id)?;
                 if !directory.is_complete && directory.probe.misses == 0 {
                     directory.probe.misses = 1;
-                    let filesystem = self.clone();
-                    task::spawn(async move { filesystem.shutdown.guard(Box::pin(filesystem.probe(id))).await });
+                    let names = Arc::clone(self);
+                    self.context.tasks.spawn_detached(Box::pin(async move { drop(names.probe(id).await) }));
                 }
             }
         }
@@ -51,7 +50,7 @@ impl Filesystem {
     }
 
     /// Call this before the first byte of a file is read.
-    pub(super) fn prefetch_siblings(&self, state: &mut State, id: NodeId) -> Result<()> {
+    pub(crate) fn prefetch_siblings(self: &Arc<Self>, state: &mut State, id: NodeId) -> Result<()> {
         let node = state.tree.node(id)?;
         let parent = node.parent;
         let name = node.place.name.clone();
@@ -69,26 +68,30 @@ impl Filesystem {
         }
 
         let mut fetches = Vec::new();
+        let mut prefetched = self.prefetched.lock();
         for id in after {
             if let Some(base) = stored_base(state, id).filter(|it| it.size <= FILE_BYTES_MAX && !it.is_fetched()) {
-                fetches.push(self.clone().prefetch(base, state.tree.location(id)?.path));
-                state.prefetched.push_back(id);
+                fetches.push(Arc::clone(self).prefetch(base, state.tree.location(id)?.path));
+                prefetched.push_back(id);
             }
         }
-        for id in state.prefetched.drain(..state.prefetched.len().saturating_sub(UNREAD_FILES_MAX)) {
+        let excess = prefetched.len().saturating_sub(UNREAD_FILES_MAX);
+        for id in prefetched.drain(..excess) {
             state.tree.file(id).into_iter().filter(|file| file.users == 0).for_each(|file| file.content().base.close());
         }
-        let filesystem = self.clone();
-        task::spawn(async move { filesystem.shutdown.guard(futures::future::join_all(fetches)).await });
+        self.context.tasks.spawn_detached(Box::pin(async { drop(futures::future::join_all(fetches).await) }));
         Ok(())
     }
 
     /// A failure is left for the program's own read to report.
-    async fn prefetch(self, base: Arc<Base>, path: RemotePath) -> Option<()> {
+    async fn prefetch(self: Arc<Self>, base: Arc<Base>, path: RemotePath) -> Option<()> {
         let _opening = base.opening.try_lock().ok()?;
-        let permit = Arc::clone(&self.base_memory).try_acquire_many_owned(base.size as u32).ok()?;
-        let reader = self.client.open_reader(&path, Some(VersionId::new(base.version))).await.ok()?;
-        base.keep_bytes(reader.with_cache(&self.cache).read_parts(0, base.size).await.ok()?.concat().into(), permit);
+        let permit = self.servers.reserve_base_memory(base.size)?;
+        let reader = self.servers.client.open_reader(&path, Some(VersionId::new(base.version))).await.ok()?;
+        base.keep_bytes(
+            reader.with_cache(&self.servers.cache).read_parts(0, base.size).await.ok()?.concat().into(),
+            permit,
+        );
         Some(())
     }
 }

@@ -1,0 +1,53 @@
+//! Reads the content of a file, with its unpublished changes.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::OpenFiles;
+use super::append::Placement;
+use crate::data::content::View;
+use crate::error::{Errno, Result};
+use crate::state::node::{Location, NodeId};
+
+impl OpenFiles {
+    /// A view of `range`, once its bytes have their final offsets.
+    async fn view_placed(&self, id: NodeId, range: Range<u64>) -> Result<(View, Location)> {
+        let mut placement = Placement::default();
+        loop {
+            {
+                let state = &mut *self.context.working_state()?;
+                if !self.must_place(state, id, range.end, &placement)? {
+                    let file = state.tree.file(id)?;
+                    file.growth.is_end_cached |= range.end > file.content().size;
+                    return Ok((file.content().view(range), state.tree.location(id)?));
+                }
+            }
+            self.place_appends(id, &mut placement).await?;
+        }
+    }
+
+    pub(crate) async fn read_node(&self, id: NodeId, offset: u64, length: u64) -> Result<Bytes> {
+        let mut may_drain = true;
+        loop {
+            let (view, location) = self.view_placed(id, offset..offset.saturating_add(length)).await?;
+            let base = Arc::clone(&view.base);
+            let error = match self.servers.read_view(view, &location).await {
+                Ok(bytes) => {
+                    self.context.counts.lock().read_bytes += bytes.len() as u64;
+                    return Ok(bytes);
+                }
+                Err(error) => error,
+            };
+            // A publication of this mount may have replaced the base or ended a draft. Wait until it is recorded.
+            drop(self.context.take_turn(Some(id)).await);
+            // A user who may not read the whole bucket finds a file only once its queued move is sent.
+            let may_have_moved = error.errno == Errno::STALE && self.context.policy(id).queues_changes();
+            let has_drained = may_have_moved && std::mem::take(&mut may_drain) && self.context.drain().await.is_ok();
+            if !has_drained && Arc::ptr_eq(&base, &self.context.working_state()?.tree.file(id)?.content().base) {
+                return Err(error);
+            }
+        }
+    }
+}

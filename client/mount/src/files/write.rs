@@ -1,0 +1,87 @@
+//! Opens, writes and truncates files. The data is staged, and no request is made.
+
+use std::time::Duration;
+
+use common::units::CHUNK_BYTES_MAX;
+use proto::CHUNKS_PER_VERSION_MAX;
+use proto::metadata::MODIFIED_NANOS;
+
+use super::OpenFiles;
+use crate::attributes::AttributeChange;
+use crate::error::{Errno, Error, Result};
+use crate::state::State;
+use crate::state::handles::{HandleId, OpenFile, OpenMode};
+use crate::state::node::NodeId;
+
+const FILE_BYTES_MAX: u64 = CHUNKS_PER_VERSION_MAX as u64 * CHUNK_BYTES_MAX;
+const TOO_LARGE: Error = Error::new(Errno::FBIG, "the file would exceed the largest size that DBFS can store");
+/// How long a publication waits for the rest of an append that the kernel may have split.
+const APPEND_WAIT: Duration = Duration::from_millis(250);
+
+impl OpenFiles {
+    pub(crate) fn add_handle(&self, state: &mut State, id: NodeId, mode: OpenMode) -> Result<HandleId> {
+        if mode.truncates {
+            self.truncate(state, id, 0)?;
+            state.tree.file(id)?.mark_truncated_by_open();
+        }
+        let file = state.tree.file(id)?;
+        file.users += 1;
+        file.overwriters += u32::from(mode.overwrites());
+        state.tree.hold(id);
+        Ok(state.handles.add_file(OpenFile { id, mode }))
+    }
+
+    /// Writes `bytes` at `offset`, or with `None` at the end. Returns the offset. `may_continue`: the next append may
+    /// be the rest of the same system call.
+    pub(crate) fn write(&self, handle: HandleId, offset: Option<u64>, bytes: &[u8], may_continue: bool) -> Result<u64> {
+        let is_append = offset.is_none();
+        let state = &mut *self.context.writable_state()?;
+        let id = state.handles.file(handle)?.id;
+        let time = self.context.next_time();
+        let node = state.tree.node(id)?;
+        let file = node.file()?;
+        let offset = offset.unwrap_or(file.content().size);
+        if offset.saturating_add(bytes.len() as u64) > FILE_BYTES_MAX {
+            return Err(TOO_LARGE);
+        }
+        match is_append {
+            _ if bytes.is_empty() => return Ok(offset),
+            true => file.append(bytes, &self.context.staging),
+            false => file.write(offset, bytes, &self.context.staging),
+        }
+        file.growth.unfinished_until = (is_append && may_continue).then(|| self.context.now() + APPEND_WAIT);
+        node.properties.touch(time);
+        self.context.counts.lock().written_bytes += bytes.len() as u64;
+        Ok(offset)
+    }
+
+    /// Clears the set-user-id and set-group-id bits of a file that is being changed.
+    pub(crate) fn drop_privileges(&self, id: NodeId) -> Result<()> {
+        let tree = &mut self.context.writable_state()?.tree;
+        let change = AttributeChange { drops_privileges: true, ..AttributeChange::default() };
+        let edit = change.to_edit(&tree.attributes(id, self.context.now())?, 0);
+        let node = tree.node(id)?;
+        if !edit.is_empty() {
+            node.defer(edit, node.properties.changed);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn truncate(&self, state: &mut State, id: NodeId, size: u64) -> Result<()> {
+        if size > FILE_BYTES_MAX {
+            return Err(TOO_LARGE);
+        }
+        let time = self.context.next_time();
+        let node = state.tree.node(id)?;
+        node.file()?.check_not_fenced()?;
+        node.properties.touch(time);
+        let file = node.file()?;
+        file.refused_write = None;
+        if size == file.content().size {
+            node.pending.insert(MODIFIED_NANOS.to_owned(), Some(time.to_string()));
+        } else {
+            file.truncate(size);
+        }
+        Ok(())
+    }
+}
