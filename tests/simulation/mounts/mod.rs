@@ -46,6 +46,11 @@ const EXPECTED_EVENTS: [&str; 12] = [
 
 /// `selection` is the rest of the scenario's name.
 pub fn run(seed: u64, selection: &str, directory: &Path) -> Report {
+    if let Some(workload) = programs::select_pausing(selection) {
+        let mut world = World::new(seed, Mode::Shared, vec![workload], directory);
+        schedule::pause_in_program(&mut world);
+        return world.finish();
+    }
     let mode = MODES[seed as usize % MODES.len()];
     let mut world = World::new(seed, mode, programs::select(selection), directory);
     schedule::run(&mut world, seed);
@@ -57,6 +62,16 @@ fn fixed_seeds_give_only_correct_results() {
     let report = run_seeds(SCENARIO, seeds_of_tier(1, MODES.len() as u64));
     let missing: Vec<_> = EXPECTED_EVENTS.iter().filter(|event| !report.events.contains_key(**event)).collect();
     assert!(missing.len() <= by_tier(1, 0), "no {missing:?}");
+}
+
+#[test]
+fn transaction_continues_after_a_pause_beside_its_deferred_journal() {
+    run_seeds("mounts:journal", [dbfs_tests::seed(1)].into_iter());
+}
+
+#[test]
+fn paused_lock_holder_leaves_the_journal_of_a_replaced_database_alone() {
+    run_seeds("mounts:replacement", [dbfs_tests::seed(1)].into_iter());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Injects each kind of fault once, in a random order. The faults do not depend on what the programs do.
+//! The faults of a run.
 
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ enum Event {
     LeaderFault,
 }
 
+/// Injects each kind of fault once, in a random order. The faults do not depend on what the programs do.
 pub fn run(world: &mut World, seed: u64) {
     let choices = Environment::new(!seed);
     let mut events = [Event::Pause, Event::CutOff, Event::Kill, Event::LeaderFault];
@@ -28,6 +29,13 @@ pub fn run(world: &mut World, seed: u64) {
         inject(world, event, &choices);
         world.run_for(choices.up_to(CALM_MAX));
     }
+}
+
+/// Pauses a machine past its lease, at a point that its program chooses.
+pub fn pause_in_program(world: &mut World) {
+    world.run_for(FIRST_CALM);
+    world.pause_at_next_offer(LEASE * 2);
+    world.run_for(CALM_MAX);
 }
 
 fn inject(world: &mut World, event: Event, choices: &Environment) {

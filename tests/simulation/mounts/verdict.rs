@@ -20,6 +20,9 @@ struct State {
     /// The end of the last fault of each host.
     fault_ends: BTreeMap<HostId, Duration>,
     is_stopping: bool,
+    /// The schedule waits for a program to call [`Verdict::offer_pause`].
+    wants_pause: bool,
+    offered_pause: Option<HostId>,
     last_id: u64,
 }
 
@@ -54,6 +57,24 @@ impl Verdict {
     pub fn excuses(&self, host: HostId, start: Duration) -> bool {
         let ends = &self.state.borrow().fault_ends;
         SUPERNODES.iter().chain([&host]).filter_map(|host| ends.get(host)).any(|end| start < *end + AFTERMATH)
+    }
+
+    pub fn ask_for_pause(&self) {
+        self.state.borrow_mut().wants_pause = true;
+    }
+
+    /// Marks a point in a program at which the schedule may pause its machine. Returns whether it has done so.
+    pub async fn offer_pause(&self, host: HostId) -> bool {
+        let is_wanted = std::mem::take(&mut self.state.borrow_mut().wants_pause);
+        if is_wanted {
+            self.state.borrow_mut().offered_pause = Some(host);
+            self.environment.faults.subscribe().changed().await.unwrap();
+        }
+        is_wanted
+    }
+
+    pub fn take_offered_pause(&self) -> Option<HostId> {
+        self.state.borrow_mut().offered_pause.take()
     }
 
     pub fn stop_programs(&self) {

@@ -120,6 +120,17 @@ impl World {
         self.site.environment.faults.send_replace(Vec::new());
     }
 
+    /// Pauses the next machine whose program offers that.
+    pub fn pause_at_next_offer(&mut self, span: Duration) {
+        self.verdict.ask_for_pause();
+        let mut offered = None;
+        self.run_until("the offer of a pause", |world| {
+            offered = world.verdict.take_offered_pause();
+            offered.is_some()
+        });
+        self.run_with_fault(offered.unwrap(), Fault::Paused, span);
+    }
+
     pub fn run_for(&mut self, span: Duration) {
         let end = now() + span;
         while now() < end {

@@ -2,9 +2,11 @@
 
 mod documents;
 mod jobs;
+mod journal;
 mod ledger;
 mod lock_files;
 mod log;
+mod replacement;
 mod spool;
 
 use std::time::Duration;
@@ -54,6 +56,15 @@ pub fn select(selection: &str) -> Vec<Box<dyn Workload>> {
     let selected: Vec<_> = all.into_iter().filter(|(name, _)| is_selected(name)).map(|(_, it)| it).collect();
     assert!(!selected.is_empty(), "there is no workload {selection}");
     selected
+}
+
+/// The workload of this name whose programs choose the moment of a pause.
+pub fn select_pausing(selection: &str) -> Option<Box<dyn Workload>> {
+    match selection {
+        ":journal" => Some(Box::new(journal::Journal)),
+        ":replacement" => Some(Box::new(replacement::Replacement)),
+        _ => None,
+    }
 }
 
 /// What a program sees of its machine.
