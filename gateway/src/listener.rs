@@ -3,6 +3,7 @@
 //! Invariant (P10): the number of connections and the buffer of each are bounded. Unauthenticated connections cannot
 //! evict authenticated ones.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,9 +16,11 @@ use futures::TryFutureExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use rustls::ServerConfig;
 use server::metrics::register_connections;
 use server::seams::Seams;
 use server::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlot, ConnectionSlots};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
@@ -99,7 +102,7 @@ pub(crate) async fn serve(gateway: &Gateway, Port { protocol, mut socket, counts
         slot.busy_while(move || weak.strong_count() > 1);
         tasks.spawn(task::boxed(async move {
             if let Some(tls) = tls {
-                let handshake = slot.handshake(HANDSHAKE_TIME_MAX, slot.accept_tls(tls.current(), stream));
+                let handshake = slot.handshake(HANDSHAKE_TIME_MAX, accept_https(&slot, tls.current(), stream));
                 stream = gateway.closing.guard(handshake).await??;
             }
             slot.end().guard(serve_connection(&gateway, protocol, router, stream, &slot)).await
@@ -111,6 +114,23 @@ pub(crate) async fn serve(gateway: &Gateway, Port { protocol, mut socket, counts
         tracing::warn!(connections = tasks.len(), "gateway.shutdown.grace has passed: cancelling running requests");
     }
     slots.close();
+}
+
+/// Answers a request in plain HTTP with an error that browsers and curl can show.
+async fn accept_https(slot: &ConnectionSlot, tls: Arc<ServerConfig>, stream: Connection) -> io::Result<Connection> {
+    // All later reads are larger than this buffer, and bypass it.
+    let mut stream = BufReader::with_capacity(1, stream);
+    // HTTP begins with a method, and TLS with a control character.
+    if !stream.fill_buf().await?.first().is_some_and(u8::is_ascii_uppercase) {
+        return Ok(slot.accept_tls(tls, Box::new(stream)).await?);
+    }
+    let text = "This port uses TLS. Write https:// instead of http://.\n";
+    let head = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close";
+    stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{text}", text.len()).as_bytes()).await?;
+    stream.shutdown().await?;
+    // Closing a socket with unread data would reset the connection, and discard the answer.
+    tokio::io::copy(&mut stream.take(BUFFER_BYTES_MAX as u64), &mut tokio::io::sink()).await?;
+    Err(io::Error::new(io::ErrorKind::InvalidData, "the client sent plain HTTP"))
 }
 
 async fn serve_connection(

@@ -70,7 +70,7 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     let tls = certificate.as_ref().map(PublicCertificate::config);
     let reloading = async {
         if let Some(certificate) = certificate {
-            certificate.follow(&gateway.seams.clock, || expiry.lock().failures += 1).await;
+            certificate.follow(&gateway.seams.clock, &gateway.seams.metrics, || expiry.lock().failures += 1).await;
         }
     };
     let shutdown = &gateway.seams.shutdown;

@@ -255,6 +255,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'dbfs_certificate_expiry_timestamp_seconds{cluster="c18", node="a1"}', values: '86400x70'}
+      - {series: 'dbfs_certificate_expiry_timestamp_seconds{cluster="c18", node="g1"}', values: '8640000x70'}
+      - {series: 'dbfs_public_certificate_expiry_timestamp_seconds{cluster="c18", node="g1"}', values: '86400x70'}
     alert_rule_test:
       - {eval_time: 0m, alertname: DbfsCertificateExpiring}
       - eval_time: 61m
@@ -262,6 +264,8 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: 'c18', node: 'a1', severity: 'warning'}
             exp_annotations: {summary: "The certificate of a1 expires in 22h 59m 0s", runbook_url: docs/operate/alerts.md#dbfscertificateexpiring}
+          - exp_labels: {cluster: 'c18', node: 'g1', severity: 'warning'}
+            exp_annotations: {summary: "The certificate of g1 expires in 22h 59m 0s", runbook_url: docs/operate/alerts.md#dbfscertificateexpiring}
   - name: DbfsAuditRecordsDropped
     interval: 1m
     input_series:

@@ -163,7 +163,9 @@ spec:
             summary: "The clock on {{ $labels.node }} is off by {{ $value | humanizeDuration }}"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsclockskew"
         - alert: DbfsCertificateExpiring
-          expr: dbfs_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+          expr: |
+            dbfs_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+            or dbfs_public_certificate_expiry_timestamp_seconds - time() < 14 * 86400
           for: 1h
           labels: {severity: warning}
           annotations:

@@ -32,6 +32,7 @@ pub fn sections() -> Vec<Section> {
         section::<ConnectionMetrics>(),
         section::<LoopMetrics>(),
         section::<CertificateMetrics>(),
+        section::<PublicCertificateMetrics>(),
     ]
 }
 
@@ -156,6 +157,14 @@ crate::metrics! {
         expires: ReadGauge = "dbfs_certificate_expiry_timestamp_seconds",
         /// Failed attempts to load a changed identity. The process keeps its previous identity.
         failures: ReadCounter = "dbfs_certificate_reload_failures_total",
+    }
+}
+
+crate::metrics! {
+    /// Certificates for browsers, S3 and Redis clients
+    pub struct PublicCertificateMetrics {
+        /// When the certificate that these clients see expires, in seconds since 1970.
+        expires: ReadGauge = "dbfs_public_certificate_expiry_timestamp_seconds",
     }
 }
 

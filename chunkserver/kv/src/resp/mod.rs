@@ -70,8 +70,9 @@ pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
     let logins = Admission::shared(LOGINS_MAX, LOGINS_WAITING_MAX, LOGIN_WAIT_MAX, clock.clone());
     let tls = certificate.as_ref().map(PublicCertificate::config);
     if let Some(certificate) = certificate {
-        let (clock, shutdown) = (clock.clone(), shutdown.clone());
-        task::spawn(async move { shutdown.guard(certificate.follow(&clock, || ())).await });
+        let seams = node.seams.clone();
+        let shutdown = shutdown.clone();
+        task::spawn(async move { shutdown.guard(certificate.follow(&seams.clock, &seams.metrics, || ())).await });
     }
     let (closing, mut connections, mut id) = (Mutex::new(shutdown.child()), JoinSet::new(), 0);
     let accepting = async {
