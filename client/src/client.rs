@@ -40,14 +40,21 @@ impl Client {
     /// `Unreachable` if none answers, `Tls` if the CA certificate is invalid, `Protocol` if the protocol versions are
     /// incompatible.
     pub async fn connect(settings: Settings) -> Result<Self, Error> {
-        let router = Router::new(settings)?;
+        let router = Arc::new(Router::new(settings)?);
         router.ensure_discovered().await?;
-        Ok(Self(Arc::new(router)))
+        router.follow_members();
+        Ok(Self(router))
     }
 
     /// The control addresses of all known supernodes, the leader first.
     pub fn supernodes(&self) -> Vec<String> {
         self.0.supernodes().order(true)
+    }
+
+    /// Calls `listener` with the result of [`Client::supernodes`] whenever the client learns of a new supernode, which
+    /// it checks every 5 s. Store the addresses for the program's next start. `listener` must not block.
+    pub fn on_new_supernodes(&self, listener: impl Fn(Vec<String>) + Send + Sync + 'static) {
+        self.0.set_members_listener(Arc::new(listener));
     }
 
     /// Replaces the token of this client and its clones, for example after a new login by another process. The client

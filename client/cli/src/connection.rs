@@ -5,6 +5,7 @@
 //! automatically. With any other profile, the user must log in. An access key in the environment overrides every other
 //! login, even if the key is refused, and is never stored.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::path::RemotePath;
@@ -150,6 +151,7 @@ impl Context {
         };
         let (client, console) = (Client::connect(settings).await?, self.console.clone());
         client.on_wait(move |reason| console.note_above_bar(reason));
+        self.remember_supernodes(&client, target);
         Ok(client)
     }
 
@@ -199,7 +201,6 @@ impl Context {
         // A command uses only one profile, so a second call would set the same value.
         let _ = self.login_again.set(login_hint(profile));
         let client = self.connect(&target, profile.token.clone()).await?;
-        self.remember_supernodes(&client, name, profile);
         match self.renew_login(&client, name, profile).await {
             Ok(()) => {}
             Err(failure) if without_quorum && failure.retryable && profile.token.is_some() => {
@@ -227,25 +228,37 @@ impl Context {
         Ok(client.login(user, &password.text).await?)
     }
 
-    /// Saves newly discovered supernodes in the profile, so that the profile still works after the original supernodes
-    /// are replaced. Skips the profile of `dbfs up`, which that command maintains itself.
-    fn remember_supernodes(&self, client: &Client, name: &str, profile: &Profile) {
-        let mut known = client.supernodes();
-        known.truncate(SUPERNODES_MAX);
-        let has_news = known.iter().any(|address| !profile.supernodes.contains(address));
-        if !has_news || profile.data_dir.is_some() || !self.options.endpoints.is_empty() {
+    /// Saves newly discovered supernodes in the profile for as long as `client` lives, so that the profile still works
+    /// after the original supernodes are replaced. `dbfs up` and `dbfs server` maintain their profiles themselves.
+    fn remember_supernodes(&self, client: &Client, target: &Target) {
+        let Some((name, profile)) = target.profile.clone() else { return };
+        let Ok(store) = self.environment.profiles() else { return };
+        if profile.data_dir.is_some() || !self.options.endpoints.is_empty() {
             return;
         }
-        // The nodes of the home cluster keep their place before the supernodes.
-        let home = profile.supernodes.iter().filter(|address| client.home().is_some() && !known.contains(address));
-        let known = home.chain(&known).cloned().collect();
-        let change = |profiles: &mut Profiles| {
-            if let Some(stored) = profiles.profiles.get_mut(name).filter(|stored| *stored == profile) {
-                stored.supernodes = known;
+        let has_home = client.home().is_some();
+        let save = Arc::new(move |mut known: Vec<String>| {
+            known.truncate(SUPERNODES_MAX);
+            if known.iter().all(|address| profile.supernodes.contains(address)) {
+                return;
             }
-        };
-        // If the write fails, the old addresses remain usable.
-        let _ = self.environment.profiles().and_then(|store| Ok(store.update(change)?));
+            // The nodes of the home cluster keep their place before the supernodes.
+            let home = profile.supernodes.iter().filter(|address| has_home && !known.contains(address));
+            let known = home.chain(&known).cloned().collect();
+            let change = |profiles: &mut Profiles| {
+                // The name may belong to another installation by now.
+                if let Some(stored) = profiles.profiles.get_mut(&name).filter(|it| it.ca_pem == profile.ca_pem) {
+                    stored.supernodes = known;
+                }
+            };
+            // If the write fails, the old addresses remain usable.
+            let _ = store.update(change);
+        });
+        save(client.supernodes());
+        client.on_new_supernodes(move |known| {
+            let save = Arc::clone(&save);
+            tokio::task::spawn_blocking(move || save(known));
+        });
     }
 
     /// Logs in again if the profile's token is no longer valid and its password is known.

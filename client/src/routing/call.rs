@@ -189,13 +189,17 @@ impl Router {
         self.hello_with(None).await
     }
 
-    /// Like [`Router::hello`], but `observer` sends each attempt.
-    pub(super) async fn hello_with<'a>(&'a self, observer: Option<&'a Observer<'a>>) -> Result<ClusterTime, Error> {
-        let request = names::HelloRequest {
+    pub(super) fn hello_request(&self) -> names::HelloRequest {
+        names::HelloRequest {
             protocol_version_min: PROTOCOL_VERSION_MIN,
             protocol_version_max: PROTOCOL_VERSION,
             agent: self.settings.agent.clone(),
-        };
+        }
+    }
+
+    /// Like [`Router::hello`], but `observer` sends each attempt.
+    pub(super) async fn hello_with<'a>(&'a self, observer: Option<&'a Observer<'a>>) -> Result<ClusterTime, Error> {
+        let request = self.hello_request();
         let call = Call::new(CallSpec::member("hello", self.supernodes()), request.clone()).with_observer(observer);
         let reply = decode::<names::HelloRequest>(self.call(call)).await?;
         let reply = self.current_greeting(&request, reply).await;
@@ -206,8 +210,7 @@ impl Router {
                 reply.protocol_version
             )));
         }
-        self.supernodes().learn(&reply.supernodes);
-        *self.entry.supernodes.lock() = reply.supernodes.iter().map(|member| member.control.clone()).collect();
+        self.learn_members(&reply);
         self.set_small_file_bytes_max(reply.inline_file_bytes_max);
         *self.chunk_bytes_min.lock() = reply.chunk_bytes_min;
         self.queues.takes_batches.store(reply.takes_batches, Ordering::Relaxed);

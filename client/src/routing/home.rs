@@ -1,9 +1,13 @@
 //! The home cluster: the cluster of the chunkserver that a client first connected to.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use proto::names::v1 as names;
+
+/// Receives the addresses of all known supernodes.
+pub(crate) type MembersListener = Arc<dyn Fn(Vec<String>) + Send + Sync>;
 
 /// Whether the first `Hello` has succeeded, and the home cluster, if any. A gateway's routers share this state.
 #[derive(Default)]
@@ -12,6 +16,7 @@ pub(super) struct DiscoveryState {
     pub(super) home: Mutex<Option<Home>>,
     /// The control addresses in the latest reply to `Hello`.
     pub(super) supernodes: Mutex<Vec<String>>,
+    pub(super) listener: Mutex<Option<MembersListener>>,
 }
 
 /// The home cluster, and the host and zone of the node that the client contacted first. The client treats that host and

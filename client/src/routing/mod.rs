@@ -16,6 +16,7 @@ mod home;
 mod key_login;
 pub(crate) mod levels;
 mod login_pools;
+mod members;
 mod node_health;
 mod reachability;
 mod report_cache_use;
