@@ -164,13 +164,18 @@ impl From<RpcError> for Status {
     }
 }
 
+/// The advice for a client that was given the address of the console or of S3.
+pub const GATEWAY_PORT_HINT: &str =
+    "this port is for browsers or S3 clients: name the port of a supernode, which is 7001 by default";
+
 /// Returns the error for a connection attempt that failed because of the peer's certificate.
 fn untrusted_peer_error(status: &Status) -> Option<RpcError> {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
         if let Some(untrusted) = error.downcast_ref::<UntrustedPeer>() {
-            let hint = "another installation or an impostor answers at this address: compare the output of `dbfs cert \
-                        fingerprint` on a server before you log in again";
+            let impostor = "another installation or an impostor answers at this address: compare the output of `dbfs \
+                            cert fingerprint` on a server before you log in again";
+            let hint = if untrusted.is_gateway { GATEWAY_PORT_HINT } else { impostor };
             return Some(RpcError::new(Kind::Denied, ErrorCode::Untrusted, untrusted.to_string()).hint(hint));
         }
         source = error.source();

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use common::tls::{ALPN_CONTROL, Role, expected_name, to_pem};
-use proto::error::ErrorCode;
+use proto::error::{ErrorCode, GATEWAY_PORT_HINT};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -66,6 +66,10 @@ pub(crate) async fn fetch_ca(seams: &Seams, address: &str) -> Result<String, Fai
             _ if is_greeting(&error) => unreachable("it does not speak TLS; it may still be starting".to_owned()),
             _ => unreachable(error.to_string()),
         })?;
+    // A gateway takes part in no negotiation of the protocol.
+    if tls.get_ref().1.alpn_protocol() != Some(ALPN_CONTROL) {
+        return Err(Failure::usage(format!("{address} is not a supernode or a node")).hint(GATEWAY_PORT_HINT));
+    }
     let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
     // The chain may also contain the issuers of the installation's CA. Those issuers must not be pinned.
     match common::tls::own_authorities(chain.get(1..).unwrap_or_default()).last() {

@@ -31,6 +31,8 @@ pub(crate) struct UntrustedPeer {
     address: String,
     name: String,
     reason: String,
+    /// The certificate is that of a gateway.
+    pub(crate) is_gateway: bool,
 }
 
 /// Timeout for the TCP connection and the TLS handshake together.
@@ -170,6 +172,7 @@ impl PeerConnector {
             Err(error) => tls::untrusted_peer(error),
         };
         let other_role = outcome.as_ref().err().and_then(tls::presented_role);
+        let is_gateway = other_role == Some(Role::Gateway);
         // A client may be given the address of a chunkserver instead of a supernode as its entry point. That is normal,
         // so it is not logged as a warning.
         let is_entry = self.role == Role::Supernode && matches!(other_role, Some(Role::Chunkserver(_)));
@@ -179,7 +182,7 @@ impl PeerConnector {
             self.handshakes.completed.fetch_add(u64::from(outcome.is_ok()), Ordering::Relaxed);
             return outcome.map_err(explain_wrong_port);
         };
-        let error = UntrustedPeer { address: self.address, name, reason };
+        let error = UntrustedPeer { address: self.address, name, reason, is_gateway };
         if !was_untrusted && !is_entry {
             tracing::warn!(%error, "a process is not trusted");
         }
