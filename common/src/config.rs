@@ -8,6 +8,7 @@
 //! The product parses YAML only through this module. It uses `serde-saphyr`, which is maintained and reports the line
 //! and column of an error. `serde_yaml` is archived.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -123,6 +124,25 @@ pub fn apply<T: Serialize + DeserializeOwned>(config: T, overrides: &[(String, S
         current = serde_json::from_value(tree).map_err(|error| fail(error.to_string()))?;
     }
     Ok(current)
+}
+
+/// Every key of `config` with its value, in the form that [`apply`] takes.
+pub fn flatten<T: Serialize>(config: &T) -> BTreeMap<String, String> {
+    let mut pairs = BTreeMap::new();
+    add_leaves(&mut pairs, "", serde_json::to_value(config).unwrap_or_default());
+    pairs
+}
+
+fn add_leaves(pairs: &mut BTreeMap<String, String>, path: &str, value: serde_json::Value) {
+    match value {
+        serde_json::Value::Object(section) => {
+            for (key, value) in section {
+                add_leaves(pairs, &if path.is_empty() { key } else { format!("{path}.{key}") }, value);
+            }
+        }
+        serde_json::Value::String(text) => drop(pairs.insert(path.to_owned(), text)),
+        other => drop(pairs.insert(path.to_owned(), other.to_string())),
+    }
 }
 
 /// Parses `text` as JSON (numbers, booleans, lists). Keeps it as a string if the old value is a string or `text` is

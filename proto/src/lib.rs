@@ -133,10 +133,7 @@ pub mod gateway {
     generated!(pub, "gateway");
 }
 
-/// Machine -> supernode: invitations, joining and certificates.
-pub mod machines {
-    generated!(pub, "machines");
-}
+pub mod machines;
 
 pub mod buckets;
 

@@ -298,6 +298,32 @@ const PASSWORD_CHECKS_MAX: u32 = 64;
 const INLINE_FILE_BYTES_LIMIT: ByteCount = ByteCount::new(32 << 10);
 
 impl Config {
+    /// The keys and values that decide who may log in and how long data is kept. Whichever supernode leads applies its
+    /// own, so they should be equal on all.
+    pub(crate) fn policy_settings(&self) -> Vec<(String, String)> {
+        const SECTIONS: [&str; 10] = [
+            "public_read",
+            "sso",
+            "backup",
+            "timings.token_lifetime",
+            "timings.trash_keep",
+            "timings.multipart_keep",
+            "timings.change_feed_keep",
+            "limits.entries_per_user_max",
+            "limits.buckets_per_user_max",
+            "limits.audit_bytes_max",
+        ];
+        let mut pairs = Vec::new();
+        for (key, value) in common::config::flatten(self) {
+            if SECTIONS.iter().any(|section| proto::machines::is_in_section(&key, section)) {
+                // A path may differ between machines, but not whether there is one.
+                let is_path = proto::machines::is_local_setting(&key) && !value.is_empty();
+                pairs.push((format!("supernode.{key}"), if is_path { "a path".to_owned() } else { value }));
+            }
+        }
+        pairs
+    }
+
     /// Checks the constraints that the types cannot express.
     /// Errors: the first invalid key, and how to correct it.
     pub fn validate(&self) -> Result<(), Invalid> {

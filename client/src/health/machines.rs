@@ -110,6 +110,20 @@ pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
     found.splice(..0, report.machines.iter().flat_map(|machine| problems_of(report, machine)));
 }
 
+/// Only a refused change degrades the installation, because a rolling restart waits for a healthy one between its
+/// steps.
+pub(super) fn check_settings(report: &Report, found: &mut Vec<Problem>) {
+    for (machine, notice) in &report.settings_notices {
+        let text = format!("machine {machine}: {}", notice.text).replace(char::is_control, " ");
+        let health = if notice.is_failure { Health::Degraded } else { Health::Healthy };
+        found.push(Problem::new(health, text, "`dbfs config get` shows the settings; `set` and `unset` correct them"));
+    }
+    for text in &report.settings_differences {
+        let fix = "give all supernodes the same value; with `dbfs server`, use `dbfs config set`";
+        found.push(Problem::new(Health::Healthy, text.clone(), fix));
+    }
+}
+
 fn problems_of(report: &Report, machine: &Machine) -> Vec<Problem> {
     let name = &machine.name;
     let absent = |state: &str| {

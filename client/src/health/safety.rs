@@ -41,6 +41,7 @@ impl Report {
                 .map(|text| Problem::new(Health::Degraded, text.replace(char::is_control, " "), remedy)),
         );
         super::machines::check(self, &mut found);
+        super::machines::check_settings(self, &mut found);
         found
     }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 use common::tls::Authority;
 use proto::machines::v1 as wire;
 
-use super::messages::{CheckIn, CheckedIn, Invitation, JoinRequest, MachineKey, Membership, ServerRole};
+use super::messages::{
+    CheckIn, CheckedIn, Invitation, JoinRequest, MachineKey, Membership, OpenInvitation, ServerRole,
+};
 use super::token::JoinToken;
 use crate::client::Client;
 use crate::error::Error;
@@ -64,10 +66,29 @@ impl Client {
         Ok(Invitation { token: JoinToken { ca_pin, secret }, expires_in, roles, cluster: cluster.to_owned() })
     }
 
+    /// Admin: the invitations that can still be used, the earliest expiry first.
+    ///
+    /// # Errors
+    /// `Denied`.
+    pub async fn open_invitations(&self) -> Result<Vec<OpenInvitation>, Error> {
+        let spec = CallSpec::leader("list invitations", self.0.supernodes());
+        let reply = self.0.ask(spec, wire::ListInvitationsRequest {}).await?;
+        Ok(reply.invitations.into_iter().map(OpenInvitation::from).collect())
+    }
+
+    /// Admin: makes the token of the invitation `id` unusable.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`; `E_JOIN_TOKEN` if a machine has used it.
+    pub async fn withdraw_invitation(&self, id: &str) -> Result<(), Error> {
+        self.change("withdraw an invitation", wire::WithdrawInvitationRequest { id: id.to_owned() }).await.map(drop)
+    }
+
     /// Uses `token`. Needs no login, and can be repeated with the same key.
     ///
     /// # Errors
-    /// `E_JOIN_TOKEN`, `E_CLOCK`, `E_ADDRESS`, `E_LIMIT`, `E_PORT_CLOSED`. None of them uses up the token.
+    /// `E_JOIN_TOKEN`, `E_CLOCK`, `E_ADDRESS`, `E_LIMIT`, `E_PORT_CLOSED`, `E_MACHINE_RUNNING`. None of them uses up
+    /// the token.
     pub async fn join_machine(&self, token: &JoinToken, request: &JoinRequest) -> Result<Membership, Error> {
         let request = wire::JoinMachineRequest {
             ca_pin: token.ca_pin.to_vec().into(),
@@ -87,16 +108,30 @@ impl Client {
     /// Reports a machine's state and renews its certificates. Needs no login.
     ///
     /// # Errors
-    /// `E_MACHINE_UNKNOWN`; `Denied` for a role that the machine lacks.
+    /// `E_MACHINE_UNKNOWN`, `E_MACHINE_RUNNING`; `Denied` for a role that the machine lacks.
     pub async fn check_in(&self, report: &CheckIn) -> Result<CheckedIn, Error> {
+        Ok(self.check_in_with_settings(report, None).await?.0)
+    }
+
+    /// Like [`Client::check_in`], but also reports the machine's `configuration`, and returns the installation's
+    /// settings. Those are `None` below feature level 21.
+    ///
+    /// # Errors
+    /// The same as for [`Client::check_in`].
+    pub async fn check_in_with_settings(
+        &self,
+        report: &CheckIn,
+        configuration: Option<wire::Configuration>,
+    ) -> Result<(CheckedIn, Option<wire::SharedSettings>), Error> {
         let spec = CallSpec::leader("check in", self.0.supernodes());
-        let reply = self.0.ask(spec, wire::CheckInRequest::from(report)).await?;
+        let reply = self.0.ask(spec, wire::CheckInRequest { configuration, ..report.into() }).await?;
         let membership = reply.membership.filter(|_| reply.chains.len() == report.certificates.len());
-        Ok(CheckedIn {
+        let checked_in = CheckedIn {
             membership: membership.ok_or_else(|| Error::protocol("an incomplete reply to a check-in"))?.into(),
             chains: reply.chains.into_iter().map(|chain| Some(chain).filter(|it| !it.is_empty())).collect(),
             refused_hosts: reply.refused_hosts,
-        })
+        };
+        Ok((checked_in, reply.shared))
     }
 
     /// Like [`Client::login`], as the first enabled administrator.

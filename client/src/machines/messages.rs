@@ -63,6 +63,27 @@ pub struct Invitation {
     pub cluster: String,
 }
 
+/// An invitation that no machine has used yet.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct OpenInvitation {
+    /// The result of [`JoinToken::id`].
+    pub id: String,
+    /// The roles that it grants.
+    pub roles: Vec<ServerRole>,
+    /// The cluster of the machine's nodes.
+    pub cluster: String,
+    /// How long it remains valid.
+    pub expires_in_millis: u64,
+}
+
+impl From<wire::OpenInvitation> for OpenInvitation {
+    fn from(wire: wire::OpenInvitation) -> Self {
+        let roles = wire.roles.into_iter().filter_map(ServerRole::from_wire).collect();
+        Self { id: wire.id, roles, cluster: wire.cluster, expires_in_millis: wire.expires_in_millis }
+    }
+}
+
 /// The credentials that a machine has chosen. Both are 32 to 64 random hexadecimal digits.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MachineKey {
@@ -231,6 +252,7 @@ impl From<&CheckIn> for wire::CheckInRequest {
             ca_pem,
             processes: processes.into_iter().map(process).collect(),
             certificates: certificates.into_iter().map(certificate).collect(),
+            configuration: None,
         }
     }
 }

@@ -26,6 +26,11 @@ impl JoinToken {
         common::tls::ca_pin(ca_pem).is_ok_and(|pin| pin == self.ca_pin)
     }
 
+    /// Names the token's invitation in lists and in the audit log. It is not secret.
+    pub fn id(&self) -> String {
+        proto::machines::invitation_id(blake3::hash(&self.secret).as_bytes())
+    }
+
     fn encode(&self) -> Vec<u8> {
         let mut bytes = [self.ca_pin, self.secret].concat();
         let checksum = blake3::hash(&bytes);

@@ -78,6 +78,10 @@ pub struct Report {
     pub erasure: Vec<ErasureStatus>,
     /// The machines that run `dbfs server`, in order of name.
     pub machines: Vec<Machine>,
+    /// Why a setting is not in effect on a machine, with the machine's name.
+    pub(crate) settings_notices: Vec<(String, wire::SettingsNotice)>,
+    /// Empty, unless the caller stores the result of [`Client::compare_supernode_settings`] here.
+    pub settings_differences: Vec<String>,
 }
 
 /// Details about the safety of one cluster's data. The fields that give reasons are empty for users who are not
@@ -197,8 +201,14 @@ impl From<Installation> for Report {
             webhooks: Vec::new(),
             erasure: Vec::new(),
             machines: Vec::new(),
+            settings_notices: Vec::new(),
+            settings_differences: Vec::new(),
         }
     }
+}
+
+fn notices_of(machine: &wire::MachineStatus) -> impl Iterator<Item = (String, wire::SettingsNotice)> {
+    machine.notices.iter().map(|notice| (machine.name.clone(), notice.clone()))
 }
 
 impl TryFrom<wire::StatusReply> for Report {
@@ -231,6 +241,8 @@ impl TryFrom<wire::StatusReply> for Report {
             dropped_stores: wire.dropped_stores,
             redis_tls_addresses,
             machines: wire.machines.iter().cloned().map(Machine::from).collect(),
+            settings_notices: wire.machines.iter().flat_map(notices_of).collect(),
+            settings_differences: Vec::new(),
             supernodes_spread_voters: wire.names.as_ref().is_some_and(|names| names.spreads_voters),
             supernodes_have_automatic_voters: wire.names.as_ref().is_some_and(|names| names.automatic_voters),
             broken_links: broken_links::confirmed(&wire),

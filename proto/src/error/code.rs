@@ -156,6 +156,7 @@ error_codes! {
     Locked = "E_LOCKED",
     Login = "E_LOGIN",
     LoginDelayed = "E_LOGIN_DELAYED",
+    MachineRunning = "E_MACHINE_RUNNING",
     MachineUnknown = "E_MACHINE_UNKNOWN",
     Malformed = "E_MALFORMED",
     ManifestHole = "E_MANIFEST_HOLE",

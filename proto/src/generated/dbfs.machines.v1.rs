@@ -127,6 +127,58 @@ pub struct CheckInRequest {
     pub processes: ::prost::alloc::vec::Vec<super::super::names::v1::MachineProcess>,
     #[prost(message, repeated, tag = "6")]
     pub certificates: ::prost::alloc::vec::Vec<CertificateRequest>,
+    /// Absent from machines of release 0.3.0.
+    #[prost(message, optional, tag = "7")]
+    pub configuration: ::core::option::Option<Configuration>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Setting {
+    /// A dotted key of config.yaml.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// As in a DBFS__ variable. Only a machine receives the value of a secret; other messages have a placeholder.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
+/// The settings that a machine's processes run with.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Configuration {
+    /// The digest of the installation's settings that work on this machine.
+    #[prost(string, tag = "1")]
+    pub applied_digest: ::prost::alloc::string::String,
+    /// The digest of those that it has tried and given up.
+    #[prost(string, optional, tag = "2")]
+    pub failed_digest: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why it has not applied a change of the installation's settings or of its file.
+    #[prost(string, tag = "3")]
+    pub problem: ::prost::alloc::string::String,
+    /// The settings of its file and its variables. At most 256.
+    #[prost(message, repeated, tag = "4")]
+    pub local: ::prost::alloc::vec::Vec<Setting>,
+    /// The metrics address of each process. At most 128.
+    #[prost(string, repeated, tag = "5")]
+    pub metrics_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The installation's settings for the roles of one machine.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SharedSettings {
+    #[prost(message, repeated, tag = "1")]
+    pub settings: ::prost::alloc::vec::Vec<Setting>,
+    /// Identifies `settings`. Empty if there are none.
+    #[prost(string, tag = "2")]
+    pub digest: ::prost::alloc::string::String,
+    /// It is this machine's turn to restart its processes.
+    #[prost(bool, tag = "3")]
+    pub may_restart: bool,
+    #[prost(message, repeated, tag = "4")]
+    pub metrics: ::prost::alloc::vec::Vec<MachineMetrics>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MachineMetrics {
+    #[prost(string, tag = "1")]
+    pub machine: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateRequest {
@@ -149,6 +201,9 @@ pub struct CheckInReply {
     /// The names that are malformed or belong to another machine. The certificates omit them.
     #[prost(string, repeated, tag = "3")]
     pub refused_hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Since feature level 21.
+    #[prost(message, optional, tag = "4")]
+    pub shared: ::core::option::Option<SharedSettings>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoginMachineRequest {
@@ -162,6 +217,110 @@ pub struct RemoveMachineRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveMachineReply {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListInvitationsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListInvitationsReply {
+    /// The earliest expiry first.
+    #[prost(message, repeated, tag = "1")]
+    pub invitations: ::prost::alloc::vec::Vec<OpenInvitation>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenInvitation {
+    /// The first 8 hexadecimal digits of the secret's digest, as in the audit log.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(enumeration = "super::super::names::v1::ServerKind", repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<i32>,
+    #[prost(string, tag = "3")]
+    pub cluster: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub expires_in_millis: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WithdrawInvitationRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WithdrawInvitationReply {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSettingsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSettingsReply {
+    /// Ordered by key.
+    #[prost(message, repeated, tag = "1")]
+    pub settings: ::prost::alloc::vec::Vec<Setting>,
+    #[prost(message, repeated, tag = "2")]
+    pub machines: ::prost::alloc::vec::Vec<MachineSettings>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MachineSettings {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "super::super::names::v1::ServerKind", repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<i32>,
+    #[prost(enumeration = "SettingsProgress", tag = "3")]
+    pub progress: i32,
+    /// As in Configuration.
+    #[prost(string, tag = "4")]
+    pub problem: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "5")]
+    pub local: ::prost::alloc::vec::Vec<Setting>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeSettingRequest {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// At most 4 KiB. Absent: remove the setting.
+    #[prost(string, optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeSettingReply {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOwnSettingsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetOwnSettingsReply {
+    #[prost(message, repeated, tag = "1")]
+    pub settings: ::prost::alloc::vec::Vec<Setting>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SettingsProgress {
+    /// The machine's release ignores the installation's settings, or it has not reported yet.
+    Unspecified = 0,
+    Applied = 1,
+    Waiting = 2,
+    Restarting = 3,
+    Failed = 4,
+}
+impl SettingsProgress {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SETTINGS_PROGRESS_UNSPECIFIED",
+            Self::Applied => "SETTINGS_PROGRESS_APPLIED",
+            Self::Waiting => "SETTINGS_PROGRESS_WAITING",
+            Self::Restarting => "SETTINGS_PROGRESS_RESTARTING",
+            Self::Failed => "SETTINGS_PROGRESS_FAILED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SETTINGS_PROGRESS_UNSPECIFIED" => Some(Self::Unspecified),
+            "SETTINGS_PROGRESS_APPLIED" => Some(Self::Applied),
+            "SETTINGS_PROGRESS_WAITING" => Some(Self::Waiting),
+            "SETTINGS_PROGRESS_RESTARTING" => Some(Self::Restarting),
+            "SETTINGS_PROGRESS_FAILED" => Some(Self::Failed),
+            _ => None,
+        }
+    }
+}
 crate::control::unary_service! {
     "dbfs.machines.v1.Machines", machines_client::MachinesClient, machines_server::{Machines, MachinesServer};
     set_authority "/dbfs.machines.v1.Machines/SetAuthority" (crate::machines::v1::SetAuthorityRequest) -> crate::machines::v1::SetAuthorityReply, is_idempotent: false;
@@ -171,4 +330,9 @@ crate::control::unary_service! {
     check_in "/dbfs.machines.v1.Machines/CheckIn" (crate::machines::v1::CheckInRequest) -> crate::machines::v1::CheckInReply, is_idempotent: true;
     login_machine "/dbfs.machines.v1.Machines/LoginMachine" (crate::machines::v1::LoginMachineRequest) -> crate::names::v1::LoginReply, is_idempotent: true;
     remove_machine "/dbfs.machines.v1.Machines/RemoveMachine" (crate::machines::v1::RemoveMachineRequest) -> crate::machines::v1::RemoveMachineReply, is_idempotent: false;
+    list_invitations "/dbfs.machines.v1.Machines/ListInvitations" (crate::machines::v1::ListInvitationsRequest) -> crate::machines::v1::ListInvitationsReply, is_idempotent: true;
+    withdraw_invitation "/dbfs.machines.v1.Machines/WithdrawInvitation" (crate::machines::v1::WithdrawInvitationRequest) -> crate::machines::v1::WithdrawInvitationReply, is_idempotent: false;
+    get_settings "/dbfs.machines.v1.Machines/GetSettings" (crate::machines::v1::GetSettingsRequest) -> crate::machines::v1::GetSettingsReply, is_idempotent: true;
+    change_setting "/dbfs.machines.v1.Machines/ChangeSetting" (crate::machines::v1::ChangeSettingRequest) -> crate::machines::v1::ChangeSettingReply, is_idempotent: false;
+    get_own_settings "/dbfs.machines.v1.Machines/GetOwnSettings" (crate::machines::v1::GetOwnSettingsRequest) -> crate::machines::v1::GetOwnSettingsReply, is_idempotent: true;
 }

@@ -875,6 +875,17 @@ pub struct MachineStatus {
     pub roles: ::prost::alloc::vec::Vec<i32>,
     #[prost(message, repeated, tag = "4")]
     pub processes: ::prost::alloc::vec::Vec<MachineProcess>,
+    /// Why a setting is not in effect on the machine. Only for administrators.
+    #[prost(message, repeated, tag = "5")]
+    pub notices: ::prost::alloc::vec::Vec<SettingsNotice>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SettingsNotice {
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    /// The machine has refused a change.
+    #[prost(bool, tag = "2")]
+    pub is_failure: bool,
 }
 /// A server process that a machine is meant to run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

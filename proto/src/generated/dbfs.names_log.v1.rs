@@ -1707,7 +1707,7 @@ pub struct ChangeMachines {
     /// If the change ends a machine's login: when all of its tokens and tickets have expired.
     #[prost(uint64, tag = "3")]
     pub login_expires_millis: u64,
-    #[prost(oneof = "change_machines::Change", tags = "10, 11, 12, 13, 14, 15")]
+    #[prost(oneof = "change_machines::Change", tags = "10, 11, 12, 13, 14, 15, 16, 17")]
     pub change: ::core::option::Option<change_machines::Change>,
 }
 /// Nested message and enum types in `ChangeMachines`.
@@ -1727,6 +1727,12 @@ pub mod change_machines {
         Remove(::prost::alloc::string::String),
         #[prost(message, tag = "15")]
         RevokeKeys(super::RevokeServerKeys),
+        /// Since feature level 21: the id of an invitation.
+        #[prost(string, tag = "16")]
+        Withdraw(::prost::alloc::string::String),
+        /// Since feature level 21.
+        #[prost(message, tag = "17")]
+        ChangeSetting(super::super::super::machines::v1::ChangeSettingRequest),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1802,6 +1808,12 @@ pub struct MachineReport {
     /// The digest of the latest ca.pem that the machine has trusted while all of its certificates were from that CA.
     #[prost(bytes = "bytes", tag = "4")]
     pub followed_ca: ::prost::bytes::Bytes,
+    /// Since feature level 21.
+    #[prost(message, optional, tag = "5")]
+    pub configuration: ::core::option::Option<super::super::machines::v1::Configuration>,
+    /// Since feature level 21: the machine may restart its processes to apply the installation's settings.
+    #[prost(bool, tag = "6")]
+    pub may_restart: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MachineLogin {

@@ -487,5 +487,15 @@ calls! {
             = "LoginMachine" enrollment::api::login::handle in clients, needs MACHINES;
         remove_machine(machines::RemoveMachineRequest) -> machines::RemoveMachineReply
             = "RemoveMachine" enrollment::api::admin::remove in clients, needs MACHINES, retry replayed;
+        list_invitations(machines::ListInvitationsRequest) -> machines::ListInvitationsReply
+            = "ListInvitations" enrollment::api::admin::list_invitations in clients, needs MACHINES;
+        withdraw_invitation(machines::WithdrawInvitationRequest) -> machines::WithdrawInvitationReply
+            = "WithdrawInvitation" enrollment::api::admin::withdraw in clients, needs WITHDRAWALS, retry replayed;
+        get_settings(machines::GetSettingsRequest) -> machines::GetSettingsReply
+            = "GetSettings" enrollment::api::settings::get in clients, needs SETTINGS;
+        change_setting(machines::ChangeSettingRequest) -> machines::ChangeSettingReply
+            = "ChangeSetting" enrollment::api::settings::change in clients, needs SETTINGS, retry replayed;
+        get_own_settings(machines::GetOwnSettingsRequest) -> machines::GetOwnSettingsReply
+            = "GetOwnSettings" enrollment::api::settings::get_own in clients;
     }
 }

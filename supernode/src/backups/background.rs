@@ -14,6 +14,7 @@ use service::backup::writer::{WriteError, Writer};
 use tier::bucket::Buckets;
 
 use crate::context::Context;
+use crate::enrollment;
 use crate::model::backups::backup;
 use crate::model::buckets::{tier_ownership, tier_table};
 use crate::model::counter::TIER_ADDED;
@@ -46,7 +47,10 @@ pub(crate) async fn write_if_due(context: Arc<Context>, _: Epoch) -> Result<Step
     // A new tier makes a backup due. Earlier backups do not contain the tier's key, so they cannot restore the files
     // that are moved there.
     let age = Duration::from_millis(context.now().as_millis().saturating_sub(latest));
-    let is_due = tier_added > latest || age >= schedule.interval.get() || context.is_due_for_key(age).await?;
+    // An installation of `dbfs server` gets its first backup once it is founded.
+    let is_first = latest == 0 && context.read_local(|tables| Ok(enrollment::tables::has_machines(tables)?)).await?;
+    let is_due =
+        is_first || tier_added > latest || age >= schedule.interval.get() || context.is_due_for_key(age).await?;
     // While a rebuild is unconfirmed, do not write or delete backups: the operator may want to restore another backup.
     if is_due
         && context.backup_status().await?.is_some_and(|status| status.unconfirmed.is_empty())

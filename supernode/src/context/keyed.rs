@@ -75,6 +75,9 @@ keyed! {
     proto::loss::v1::WriteOffRequest;
     proto::machines::v1::InviteRequest;
     proto::machines::v1::RemoveMachineRequest;
+    proto::machines::v1::WithdrawInvitationRequest;
+    // The table of settings has the value itself.
+    proto::machines::v1::ChangeSettingRequest;
     // A private key cannot be guessed from its digest.
     proto::machines::v1::SetAuthorityRequest;
     proto::mounts::v1::RegisterRequest;

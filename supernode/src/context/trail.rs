@@ -220,6 +220,10 @@ fn action(call: &str) -> String {
         "GetAuthority" => "ca.download",
         "Invite" => "machine.invite",
         "RemoveMachine" => "machine.remove",
+        "ListInvitations" => "machine.invitations",
+        "WithdrawInvitation" => "machine.withdraw",
+        "GetSettings" | "GetOwnSettings" => "config.get",
+        "ChangeSetting" => "config.set",
         other => other,
     };
     action.to_ascii_lowercase()

@@ -8,12 +8,14 @@ use common::ids::UserId;
 use common::time::ClusterTime;
 use common::tls::is_cluster_name;
 use proto::error::ErrorCode;
+use proto::machines::invitation_id;
 use proto::machines::v1::InviteRequest;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_machines::Change;
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
 use super::audit::role_names;
+use super::settings;
 use super::tables::{self, Invitation, Machine, StoredAuthority};
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
@@ -43,6 +45,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeMachines) -> Resu
         Change::Update(change) => update(at, command, change)?,
         Change::Remove(name) => remove(at, command, name)?,
         Change::RevokeKeys(keys) => revoke(at, keys)?,
+        Change::Withdraw(id) => withdraw(at, id)?,
+        Change::ChangeSetting(request) => settings::change(at.tables, request)?,
     };
     Ok(log::Worked { count: has_changed.into(), ..log::Worked::default() })
 }
@@ -103,6 +107,31 @@ fn invite(at: ApplyContext<'_>, terms: &InviteRequest, wall_millis: u64) -> Resu
     };
     invitation.insert(at.tables)?;
     Ok(true)
+}
+
+fn withdraw(at: ApplyContext<'_>, id: &str) -> Result<bool, ApplyError> {
+    let mut invitations = tables::invitations(at.tables)?;
+    invitations.retain(|invitation| invitation_id(&invitation.secret_digest) == id);
+    if invitations.is_empty() {
+        return Err(Refusal::new(Kind::NotFound, ErrorCode::NotFound, format!("there is no invitation '{id}'"))
+            .hint("`dbfs invite --list` shows the ids")
+            .into());
+    }
+    invitations.retain(|invitation| invitation.used_by.is_none());
+    if invitations.is_empty() {
+        return Err(Refusal::new(
+            Kind::Conflict,
+            ErrorCode::JoinToken,
+            format!("the invitation {id} was already used"),
+        )
+        .hint("`dbfs audit` names the machine, and `dbfs node decommission --host` removes it")
+        .into());
+    }
+    for invitation in &invitations {
+        let statement = "UPDATE invitations SET expires_millis = 0, expires_wall_millis = 0 WHERE secret_digest = ?1";
+        row::execute(at.tables, statement, [&invitation.secret_digest])?;
+    }
+    Ok(invitations.iter().any(|invitation| !invitation.is_withdrawn()))
 }
 
 fn join(at: ApplyContext<'_>, command: &log::ChangeMachines, join: &log::JoinMachine) -> Result<bool, ApplyError> {

@@ -1,6 +1,8 @@
 //! Describes the changes of machines for the audit log.
 
 use proto::audit::v1::{Record, Source};
+use proto::machines::invitation_id;
+use proto::machines::v1::Setting;
 use proto::names::v1::ServerKind;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_machines::Change;
@@ -28,6 +30,11 @@ pub(crate) fn describe(
             return Ok(Some(Record { source, user, ..record }));
         }
         Some(Change::Remove(name)) => event("machine.remove", "", &format!("machine:{name}"), ""),
+        Some(Change::Withdraw(id)) => event("machine.withdraw", "", &format!("invitation:{id}"), ""),
+        Some(Change::ChangeSetting(it)) => match &it.value {
+            Some(value) => event("config.set", "", &it.key, &Setting::without_secret(&it.key, value).value),
+            None => event("config.unset", "", &it.key, ""),
+        },
         Some(Change::Update(_) | Change::RevokeKeys(_)) | None => return Ok(None),
     };
     command.caller.map(|caller| add_caller(at, caller, source, record)).transpose()
@@ -38,8 +45,4 @@ pub(super) fn role_names(roles: &[i32]) -> Vec<&'static str> {
     let all =
         [(ServerKind::Supernode, "supernode"), (ServerKind::Node, "chunkserver"), (ServerKind::Gateway, "gateway")];
     all.into_iter().filter_map(|(kind, name)| roles.contains(&kind.into()).then_some(name)).collect()
-}
-
-fn invitation_id(digest: &[u8]) -> String {
-    format!("{:.8}", hex::encode(digest))
 }

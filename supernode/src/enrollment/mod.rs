@@ -1,4 +1,5 @@
-//! Lets the machines of `dbfs server` join, and issues their certificates from the stored CA.
+//! Lets the machines of `dbfs server` join, issues their certificates from the stored CA, and gives them the
+//! installation's settings.
 //!
 //! Invariants (P9): an invitation admits one machine. A certificate has only a role that the machine's invitation has
 //! granted, and no name that the machine has taken from another. The tables hold only digests of the secrets of
@@ -10,6 +11,8 @@ pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod audit;
 mod core;
+mod settings;
+pub(crate) mod status;
 pub(crate) mod tables;
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use common::error::Kind;
 use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::machines::v1::InviteRequest;
-use proto::names::v1::MachineStatus;
 use proto::names_log::v1 as log;
 use rusqlite::{Connection, Params};
 use service::row::{self, Encoded, FromRow, TableRow};
@@ -40,6 +39,18 @@ service::row! {
         pub(super) name: String,
         pub(super) secret_digest: Vec<u8>,
         pub(super) record: Encoded<log::MachineRecord>,
+    }
+}
+
+impl Invitation {
+    pub(super) const fn is_withdrawn(&self) -> bool {
+        self.expires_wall_millis == 0
+    }
+
+    /// 0 once it has expired by either clock.
+    pub(super) fn millis_left(&self, now: ClusterTime, wall_millis: u64) -> u64 {
+        let by_cluster_time = self.expires.as_millis().saturating_sub(now.as_millis());
+        by_cluster_time.min(self.expires_wall_millis.saturating_sub(wall_millis))
     }
 }
 
@@ -83,8 +94,16 @@ pub(super) fn invitation(tables: &Connection, digest: &[u8]) -> rusqlite::Result
     Ok(select(tables, "SELECT * FROM invitations WHERE secret_digest = ?1", [digest])?.pop())
 }
 
+pub(super) fn invitations(tables: &Connection) -> rusqlite::Result<Vec<Invitation>> {
+    select(tables, "SELECT * FROM invitations ORDER BY expires_millis, secret_digest", [])
+}
+
 pub(super) fn machines(tables: &Connection) -> rusqlite::Result<Vec<Machine>> {
     select(tables, "SELECT * FROM machines ORDER BY name COLLATE NOCASE", [])
+}
+
+pub(crate) fn has_machines(tables: &Connection) -> rusqlite::Result<bool> {
+    Ok(!machines(tables)?.is_empty())
 }
 
 pub(super) fn by_id(tables: &Connection, id: &str) -> rusqlite::Result<Option<Machine>> {
@@ -146,12 +165,12 @@ pub(super) fn plan_join(
     let invitation = invitation(tables, &join.invitation_digest)?;
     let invitation = invitation.ok_or_else(|| bad_token("is wrong: the installation has no such invitation"))?;
     let known = by_id(tables, &proof.id)?;
-    if let Some(user) = invitation.used_by {
-        let same = known.filter(|known| known.id == user && known.secret_digest == proof.secret_digest);
+    if let Some(user) = &invitation.used_by {
+        let same = known.filter(|known| known.id == *user && known.secret_digest == proof.secret_digest);
         return Ok(JoinPlan { machine: same.ok_or_else(|| bad_token("was already used"))?, is_retry: true });
     }
-    if now >= invitation.expires || wall_millis >= invitation.expires_wall_millis {
-        return Err(bad_token("has expired").into());
+    if invitation.millis_left(now, wall_millis) == 0 {
+        return Err(bad_token(if invitation.is_withdrawn() { "was withdrawn" } else { "has expired" }).into());
     }
     let InviteRequest { roles, cluster, .. } = invitation.terms.0;
     match known.map(|known| known.record.0.cluster) {
@@ -177,17 +196,4 @@ pub(super) fn plan_join(
         record: Encoded(record),
     };
     Ok(JoinPlan { machine, is_retry: false })
-}
-
-/// The machines in the installation's status. Only administrators see paths and problems.
-pub(crate) fn status(tables: &Connection, is_admin: bool) -> rusqlite::Result<Vec<MachineStatus>> {
-    let describe = |machine: Machine| {
-        let log::MachineReport { address, mut processes, .. } = machine.report();
-        for process in processes.iter_mut().filter(|_| !is_admin) {
-            process.location.clear();
-            process.problem.clear();
-        }
-        MachineStatus { name: machine.name, address, roles: machine.record.0.roles, processes }
-    };
-    Ok(machines(tables)?.into_iter().map(describe).collect())
 }

@@ -6,6 +6,7 @@ use proto::mounts::v1 as mounts;
 use proto::mounts::v1::change::Action as FileAction;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
+use proto::names_log::v1::change_machines::Change as MachineChange;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
@@ -70,9 +71,9 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {
             levels::CLUSTER_LINKS
         }
+        Command::ChangeMachines(command) => level_of_machines(command),
         Command::ForgetStores(_) => levels::KV_STORES,
         Command::StoreReply(_)
-        | Command::ChangeMachines(_)
         | Command::ChangeWebhook(_)
         | Command::AdvanceWebhook(_)
         | Command::ExpireStores(_)
@@ -116,6 +117,15 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         | Command::RetireCluster(_)
         | Command::SettleRetired(_)
         | Command::RotateSigningKey(_) => FeatureLevel::FIRST,
+    }
+}
+
+fn level_of_machines(command: &log::ChangeMachines) -> FeatureLevel {
+    let has_settings = |report: &log::MachineReport| report.configuration.is_some() || report.may_restart;
+    match &command.change {
+        Some(MachineChange::Withdraw(_) | MachineChange::ChangeSetting(_)) => levels::SETTINGS,
+        Some(MachineChange::Update(update)) if update.report.as_ref().is_some_and(has_settings) => levels::SETTINGS,
+        _ => levels::SAFEGUARDS,
     }
 }
 

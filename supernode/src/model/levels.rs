@@ -112,8 +112,11 @@ pub(crate) const ERASURE: FeatureLevel = FeatureLevel::new(19);
 /// Content and redundancy are given up only on complete evidence (P6, P15).
 pub(crate) const SAFEGUARDS: FeatureLevel = FeatureLevel::new(20);
 
+/// Settings for all machines, and withdrawn invitations.
+pub(crate) const SETTINGS: FeatureLevel = FeatureLevel::new(21);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = SAFEGUARDS;
+pub(crate) const LATEST: FeatureLevel = SETTINGS;
 
 pub(crate) fn metadata_limits(level: FeatureLevel) -> Limits {
     if level >= SAFEGUARDS { Limits::Size } else { Limits::CountAndSize }

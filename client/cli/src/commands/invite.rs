@@ -1,8 +1,10 @@
-//! `dbfs invite`: creates a join token, and prints the command for the next machine.
+//! `dbfs invite`: creates a join token and prints the command for the next machine, or lists or withdraws tokens.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use client::machines::ServerRole;
+use client::Client;
+use client::machines::{OpenInvitation, ServerRole};
 use client::names::{Installation, Member, Replication};
 use common::units::Span;
 use proto::error::ErrorCode;
@@ -22,7 +24,8 @@ The token in the command works once. Keep it secret: a machine with the supernod
 
 Examples:
   dbfs invite
-  dbfs invite --roles chunkserver --expires 1d > token")]
+  dbfs invite --roles chunkserver --expires 1d > token
+  dbfs invite --list")]
 pub struct Args {
     /// How long the token is valid, from 1s to 30d
     #[arg(long, value_name = "TIME", default_value = "1h")]
@@ -33,6 +36,12 @@ pub struct Args {
     /// The cluster for the machine's disks. Default: the only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
+    /// List the tokens that can still be used, by their ids
+    #[arg(long, conflicts_with_all = ["expires", "roles", "cluster"])]
+    list: bool,
+    /// Make the token with this id unusable
+    #[arg(long, value_name = "ID", conflicts_with_all = ["expires", "roles", "cluster", "list"])]
+    withdraw: Option<String>,
 }
 
 fn parse_role(text: &str) -> Result<ServerRole, &'static str> {
@@ -45,6 +54,13 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     console.check_stdout()?;
     let endpoints = context.target(None)?.supernodes;
     let client = context.connection(None).await?.client;
+    if args.list {
+        return list(context, &client).await;
+    }
+    if let Some(id) = args.withdraw.as_deref().map(str::trim) {
+        client.withdraw_invitation(id).await?;
+        return console.answer(&json!({ "id": id }), || format!("withdrew the token {id}"));
+    }
     let installation = client.status().await?;
     let cluster = choose_cluster(&installation, args.cluster.as_deref())?;
     let is_live = |member: &&Member| matches!(member.replication, Replication::UpToDate | Replication::CatchingUp);
@@ -57,6 +73,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let token = invitation.token.to_string();
     let command = format!("DBFS_JOIN_TOKEN={token} dbfs server --join {host}");
     let document = json!({
+        "id": invitation.token.id(),
         "token": token,
         "command": command,
         "expires_in_millis": args.expires.as_millis(),
@@ -66,13 +83,31 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     console.answer(&document, || command)?;
     console.flush()?;
     if !console.is_json() {
-        let roles = Vec::from_iter(invitation.roles.iter().map(ServerRole::to_string)).join(", ");
+        let roles = join_roles(&invitation.roles, ", ");
         console.note(&format!("The token works once, expires in {}, and grants these roles: {roles}.", args.expires));
+        console.note(&format!("`dbfs invite --withdraw {}` makes it unusable.", invitation.token.id()));
         console.note("Run the command on the new machine, with --disk DIR for each of its disks.");
         console.note("To keep the token out of the shell's history, save this output and pass --token-file FILE.");
         console.note(&format!("As a system service: sudo dbfs server --join {host} --token-file FILE --service"));
     }
     Ok(())
+}
+
+async fn list(context: &Context, client: &Client) -> Result<(), Failure> {
+    let invitations = client.open_invitations().await?;
+    if context.console.is_json() {
+        return invitations.iter().try_for_each(|invitation| context.console.object(invitation));
+    }
+    let row = |it: &OpenInvitation| {
+        let left = common::human::span(Duration::from_millis(it.expires_in_millis));
+        vec![it.id.clone(), join_roles(&it.roles, ","), it.cluster.clone(), left]
+    };
+    let rows = Vec::from_iter(invitations.iter().map(row));
+    context.console.table_with_header(&["ID", "ROLES", "CLUSTER", "EXPIRES IN"], &rows, &[false; 4])
+}
+
+fn join_roles(roles: &[ServerRole], separator: &str) -> String {
+    Vec::from_iter(roles.iter().map(ServerRole::to_string)).join(separator)
 }
 
 fn choose_cluster<'a>(installation: &'a Installation, wanted: Option<&str>) -> Result<&'a str, Failure> {

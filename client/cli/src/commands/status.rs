@@ -48,19 +48,23 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     loop {
         let mut status = connection.client.report().await;
         let mut mounts = None;
-        if let Ok(Report { installation, broken_links, .. }) = &mut status {
+        if let Ok(Report { installation, broken_links, settings_differences, .. }) = &mut status {
             // Certificates and keys are checked only once, because that needs a connection to every server.
             let checking = expiring.is_none().then(|| check_certificates_and_keys(context, installation));
+            let comparing =
+                has_admin_details(installation).then(|| connection.client.compare_supernode_settings(installation));
             // Each of these may wait for a silent server.
-            let (checked, own_links, listed) = tokio::join!(
+            let (checked, own_links, listed, differences) = tokio::join!(
                 OptionFuture::from(checking),
                 connection.client.find_own_broken_links(installation),
                 list_mounts(context, &connection.client, installation),
+                OptionFuture::from(comparing),
             );
             if let Some((warnings, summary)) = checked.transpose()? {
                 (expiring, keys) = (Some(warnings), summary);
             }
             broken_links.extend(own_links);
+            *settings_differences = differences.unwrap_or_default();
             mounts = listed;
         }
         let expiring = expiring.as_deref().unwrap_or_default();

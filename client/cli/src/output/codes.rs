@@ -247,6 +247,8 @@ codes! {
         user is disabled. Logins are delayed after several failures.",
         "check the name and the password, or the access key";
     LoginDelayed, Unavailable, "Too many wrong passwords were given for this account or from this address. The next login is delayed. On a machine where the account has logged in before, the delay is only seconds.", "run the command again later";
+    MachineRunning, Conflict, "This machine has a disk or a copy of the data directory of another machine, which is \
+        still running.", "use other disks; to move the machine, stop it at its old place first";
     MachineUnknown, Denied, "The supernodes do not know this machine's secret. The machine was removed or replaced, or it \
         joined after the backup that was restored.", "join it again with a token from `dbfs invite`";
     Malformed, Usage, "A server received data that is not a valid protocol message.", "check whether another \

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use common::error::Kind;
 use common::tls::{Authority, CertificateContent, Role, digest_of_key, key_of};
 use proto::error::{ErrorCode, RpcError};
-use proto::machines::v1 as wire;
+use proto::machines::{SETTING_KEY_BYTES_MAX, SETTING_VALUE_BYTES_MAX, v1 as wire};
 use proto::names::v1::{MachineProcess, ServerKind};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_machines::Change;
@@ -18,12 +18,14 @@ use crate::context::Context;
 use crate::context::call::Call;
 use crate::enrollment::audit::role_names;
 use crate::enrollment::core::hosts::{Hosts, canonical, host_of, is_loopback};
-use crate::enrollment::core::renewal;
+use crate::enrollment::core::{renewal, rollout};
+use crate::enrollment::settings;
 use crate::enrollment::tables::{self, Machine};
 
 const PROCESSES_MAX: usize = 128;
+const LOCAL_SETTINGS_MAX: usize = 256;
 /// Longer names, paths and problems are shortened, because they must not prevent a renewal.
-const TEXT_BYTES_MAX: usize = 300;
+const TEXT_BYTES_MAX: usize = 500;
 
 pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<wire::CheckInReply, RpcError> {
     let context = &call.context;
@@ -37,9 +39,14 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
     let authority = authority::load(context).await?;
     let members = Members::collect(context).await?;
     let mut hosts = Hosts::parse(&request.address, &request.hosts)?;
-    refuse_foreign_hosts(&call, &machine, &members, &mut hosts).await?;
-
     let earlier = machine.report();
+    if hosts.address != earlier.address {
+        members.check_stopped(&machine)?;
+    }
+    let table = context.read_local(|db| Ok(settings::all(db)?)).await?;
+    refuse_foreign_hosts(&call, &machine, &members, &table, &mut hosts).await?;
+
+    let has_settings = context.read_local(|db| Ok(settings::exist(db)?)).await?;
     let ca_pem = authority.certificate_pem();
     let is_from_ca = |it: &wire::CertificateRequest| authority.has_signed(&(&*it.certificate).into());
     let mut report = log::MachineReport {
@@ -47,7 +54,11 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
         hosts: hosts.accepted.into_iter().collect(),
         processes: request.processes.into_iter().map(limit_texts).collect(),
         followed_ca: earlier.followed_ca.clone(),
+        configuration: request.configuration.filter(|_| has_settings).map(limit_configuration),
+        may_restart: earlier.may_restart,
     };
+    let shared = share_settings(context, &machine, &report, &members, &table).await?;
+    report.may_restart = shared.may_restart;
     if request.ca_pem.trim_end() == ca_pem.trim_end() && wanted.iter().flatten().all(is_from_ca) {
         report.followed_ca = digest(ca_pem.as_bytes());
     }
@@ -64,7 +75,32 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
         membership: Some(members.membership(&machine, &authority)),
         chains,
         refused_hosts: hosts.refused,
+        shared: has_settings.then_some(shared),
     })
+}
+
+/// The settings for `machine`, which has just sent `report`.
+async fn share_settings(
+    context: &Context,
+    machine: &Machine,
+    report: &log::MachineReport,
+    members: &Members,
+    table: &[wire::Setting],
+) -> Result<wire::SharedSettings, RpcError> {
+    let mut progress = Vec::new();
+    let mut metrics = Vec::new();
+    for mut each in context.read_local(|db| Ok(tables::machines(db)?)).await? {
+        if each.id == machine.id {
+            each.record.0.report = Some(report.clone());
+        }
+        progress.push(settings::describe(&each, table));
+        let addresses = each.report().configuration.unwrap_or_default().metrics_addresses;
+        metrics.push(wire::MachineMetrics { machine: each.name, addresses });
+    }
+    let others_answer = !members.awaits_report && members.outside(machine).iter().all(|peer| peer.live);
+    let may_restart = rollout::may_restart(&machine.name, &progress, others_answer);
+    let settings = settings::select_for(machine, table);
+    Ok(wire::SharedSettings { digest: rollout::digest(&settings), settings, may_restart, metrics })
 }
 
 /// Returns the machine and `requests`, with `None` in place of those for a revoked key.
@@ -86,16 +122,19 @@ async fn authenticate(
 }
 
 /// Refuses the new names that another machine, member or gateway has. A machine never loses a name to a later claim.
+/// The names in the installation's settings belong to all machines with a gateway.
 async fn refuse_foreign_hosts(
     call: &Call,
     machine: &Machine,
     members: &Members,
+    table: &[wire::Setting],
     hosts: &mut Hosts,
 ) -> Result<(), RpcError> {
     let context = &call.context;
     let mut own = machine.report().hosts;
     own.extend_from_slice(&machine.record.0.granted_hosts);
     own.extend(host_of(call.peer_address()));
+    own.extend(settings::select_for(machine, table).iter().flat_map(hosts_in_setting));
     let new = Vec::from_iter(hosts.accepted.iter().filter(|host| !is_loopback(host) && !own.contains(host)).cloned());
     if new.is_empty() {
         return Ok(());
@@ -112,18 +151,48 @@ async fn refuse_foreign_hosts(
     let own_gateway = format!("{}-gateway", machine.name);
     for gateway in context.gateways.list(context.require_leader()?, context.clock.now()) {
         let urls = [Some(gateway.url), gateway.s3_url].into_iter().flatten().filter(|_| gateway.name != own_gateway);
-        taken.extend(urls.filter_map(|url| canonical(url::Url::parse(&url).ok()?.host_str()?)));
+        taken.extend(urls.filter_map(|url| host_of_url(&url)));
     }
     new.into_iter().filter(|host| taken.contains(host)).for_each(|host| hosts.refuse(host));
     Ok(())
 }
 
+fn hosts_in_setting(setting: &wire::Setting) -> Vec<String> {
+    match setting.key.as_str() {
+        "gateway.public_url" | "gateway.s3.public_url" => Vec::from_iter(host_of_url(&setting.value)),
+        // The value is a JSON list of host names, which need no escapes.
+        "gateway.allowed_hosts" => setting.value.split('"').skip(1).step_by(2).filter_map(canonical).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn host_of_url(url: &str) -> Option<String> {
+    canonical(url::Url::parse(url).ok()?.host_str()?)
+}
+
+fn limit_text(text: &mut String, bytes_max: usize) {
+    text.truncate(text.floor_char_boundary(bytes_max));
+    *text = text.replace(char::is_control, " ");
+}
+
 fn limit_texts(mut process: MachineProcess) -> MachineProcess {
     for text in [&mut process.name, &mut process.location, &mut process.problem] {
-        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-        *text = text.replace(char::is_control, " ");
+        limit_text(text, TEXT_BYTES_MAX);
     }
     process
+}
+
+fn limit_configuration(mut own: wire::Configuration) -> wire::Configuration {
+    own.local.truncate(LOCAL_SETTINGS_MAX);
+    own.metrics_addresses.truncate(PROCESSES_MAX);
+    for setting in &mut own.local {
+        *setting = wire::Setting::without_secret(&setting.key, &setting.value);
+        limit_text(&mut setting.key, SETTING_KEY_BYTES_MAX);
+        limit_text(&mut setting.value, SETTING_VALUE_BYTES_MAX);
+    }
+    let texts = [&mut own.applied_digest, &mut own.problem].into_iter().chain(&mut own.failed_digest);
+    texts.chain(&mut own.metrics_addresses).for_each(|text| limit_text(text, TEXT_BYTES_MAX));
+    own
 }
 
 struct Issuer<'a> {

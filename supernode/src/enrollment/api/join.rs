@@ -12,13 +12,13 @@ use rusqlite::Connection;
 use time::OffsetDateTime;
 
 use super::authority;
-use super::members::Members;
+use super::members::{Members, still_running};
 use super::request::{command, digest, proof_of};
 use crate::context::Context;
 use crate::context::call::Call;
 use crate::enrollment::core::admission;
 use crate::enrollment::core::hosts::Hosts;
-use crate::enrollment::tables::{self, JoinPlan};
+use crate::enrollment::tables::{self, JoinPlan, Machine};
 
 const CLOCK_SKEW_MILLIS_MAX: u64 = 5 * 60_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -62,6 +62,10 @@ async fn admit(call: &Call, request: &wire::JoinMachineRequest) -> Result<wire::
     if plan.is_retry {
         return Ok(membership);
     }
+    let id = proof.id.clone();
+    if let Some(known) = context.read_local(move |db| Ok(tables::by_id(db, &id)?)).await? {
+        check_replaceable(context, &members, &known)?;
+    }
     check_clock(request.wall_millis, context.clock.wall().as_millis())?;
     admission::check_address(&join.address, &request.ports, &members.outside(&plan.machine))?;
     admission::check_room(&membership, request.disks, consensus::Limits::default().members_max)?;
@@ -74,6 +78,17 @@ async fn admit(call: &Call, request: &wire::JoinMachineRequest) -> Result<wire::
     let machine = context.read_local(move |db| tables::authenticate(db, &proof)).await?;
     tracing::info!(machine = machine.name, from = call.peer_address(), "machine joined");
     Ok(members.membership(&machine, &authority))
+}
+
+/// A token lets a machine get a new secret under its old id, which must not lock out a machine that is running.
+fn check_replaceable(context: &Context, members: &Members, known: &Machine) -> Result<(), RpcError> {
+    members.check_stopped(known)?;
+    let own_gateway = format!("{}-gateway", known.name);
+    let gateways = context.gateways.list(context.require_leader()?, context.clock.now());
+    if gateways.iter().any(|gateway| gateway.name == own_gateway && gateway.live) {
+        return Err(still_running(known));
+    }
+    Ok(())
 }
 
 async fn check_token(

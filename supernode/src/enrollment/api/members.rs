@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use common::error::Kind;
 use common::tls::Authority;
 use consensus::Condition;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::machines::v1::{Membership, Peer};
 use proto::names::v1::{MemberState, NodeState, NodeStatus, ServerKind};
 use proto::names_log::v1 as log;
 
 use crate::context::Context;
+use crate::enrollment::core::hosts::host_of;
 use crate::enrollment::tables::Machine;
 use crate::model::clusters::cluster;
 
@@ -42,9 +44,21 @@ impl Members {
         Ok(members)
     }
 
+    fn all(&self) -> impl Iterator<Item = &Peer> {
+        self.supernodes.iter().chain(self.nodes.values().flatten())
+    }
+
     /// The members that do not run on `machine`.
     pub(super) fn outside(&self, machine: &Machine) -> Vec<&Peer> {
-        self.supernodes.iter().chain(self.nodes.values().flatten()).filter(|peer| peer.host != machine.name).collect()
+        self.all().filter(|peer| peer.host != machine.name).collect()
+    }
+
+    /// Fails if a member of `machine` answers at the machine's last reported address. Whoever else claims to be that
+    /// machine then has only a copy of its record.
+    pub(super) fn check_stopped(&self, machine: &Machine) -> Result<(), RpcError> {
+        let address = machine.report().address;
+        let is_own = |peer: &Peer| peer.host == machine.name && host_of(&peer.control).as_ref() == Some(&address);
+        if self.all().any(|peer| peer.live && is_own(peer)) { Err(still_running(machine)) } else { Ok(()) }
     }
 
     pub(super) fn membership(&self, machine: &Machine, authority: &Authority) -> Membership {
@@ -60,6 +74,13 @@ impl Members {
             peers,
         }
     }
+}
+
+pub(super) fn still_running(machine: &Machine) -> RpcError {
+    let name = &machine.name;
+    let message = format!("the record of this machine is that of {name}, which runs at {}", machine.report().address);
+    RpcError::new(Kind::Conflict, ErrorCode::MachineRunning, message)
+        .hint(format!("leave out the disks of {name}; to move that machine here, stop it there first"))
 }
 
 fn supernodes(context: &Context) -> Vec<Peer> {

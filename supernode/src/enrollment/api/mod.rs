@@ -8,3 +8,4 @@ pub(crate) mod login;
 mod members;
 mod request;
 pub(crate) mod revoke;
+pub(crate) mod settings;

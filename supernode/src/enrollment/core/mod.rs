@@ -3,3 +3,4 @@
 pub(super) mod admission;
 pub(super) mod hosts;
 pub(super) mod renewal;
+pub(crate) mod rollout;

@@ -18,8 +18,9 @@ use crate::model::{levels, schema};
 
 /// Tables that may be scanned, such as those with one row per cluster, store, signing key or counter. The inverted
 /// index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 16] = [
+const SMALL: [&str; 17] = [
     "authority",
+    "settings",
     "invitations",
     "machines",
     "sqlite_schema",

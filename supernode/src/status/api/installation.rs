@@ -110,7 +110,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         replication: facts.replication.map(|overview| replication::api::admin::status(context, &overview)),
         gateways: gateways::status(context, is_admin),
         links: context.read_local(|tables| Ok(cluster_link::all(tables)?)).await?,
-        machines: context.read_local(move |tables| Ok(enrollment::tables::status(tables, is_admin)?)).await?,
+        machines: context.read_local(move |tables| Ok(enrollment::status::read(tables, is_admin)?)).await?,
         answered_by: context.group.status().node_id.get(),
         tiers: facts.tiers.status(context),
         webhooks: if is_admin { crate::webhooks::status::read(context).await? } else { Vec::new() },

@@ -2,6 +2,7 @@
 
 mod certificates;
 mod joining;
+mod settings;
 
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -58,6 +58,10 @@ async fn change_machines(table: &mut Table) {
     join.key = new_key();
     join.wall_millis = Clock::real().wall().as_millis();
     table.as_root(join).await;
+    table.row(machines::ChangeSettingRequest { key: "log.filter".into(), value: Some("debug".into()) }).await;
+    table.as_root(invitation(b"other", names::ServerKind::Node)).await;
+    let id = proto::machines::invitation_id(blake3::hash(b"other").as_bytes());
+    table.row(machines::WithdrawInvitationRequest { id }).await;
     table.row(message!(machines::RemoveMachineRequest { name: "host" })).await;
 }
 
