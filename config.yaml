@@ -15,6 +15,8 @@ metrics:
   # Bearer token for GET /metrics; probes need none. Empty: no token. A file that sets it must be readable only by its
   # owner. Without a token, series that name users are served only on loopback.
   token: ""
+  # File for the HTTP service discovery of Prometheus, served at GET /targets. `dbfs server` writes one. Empty: none.
+  targets_file: ""
 
 # The TCP connections of this process.
 network:

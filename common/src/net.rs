@@ -342,7 +342,9 @@ impl Listen for TcpListen {
                     Ok((stream, from)) if self.leaves_reserve_free(stream.as_raw_fd(), self.reserved) => {
                         self.record_accept(stream.as_raw_fd());
                         self.tuning.tune(&stream)?;
-                        return Ok((Box::new(stream) as Connection, from.to_string()));
+                        // A socket for both address families reports an IPv4 peer as ::ffff:a.b.c.d.
+                        let peer = SocketAddr::new(from.ip().to_canonical(), from.port());
+                        return Ok((Box::new(stream) as Connection, peer.to_string()));
                     }
                     Ok((stream, _)) => {
                         drop(stream);

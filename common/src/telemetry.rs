@@ -50,6 +50,14 @@ where
     Ok(())
 }
 
+/// Checks the syntax of a log filter.
+///
+/// # Errors
+/// The reason why `filter` is invalid.
+pub fn check_filter(filter: &str) -> Result<(), String> {
+    EnvFilter::try_new(filter).map(drop).map_err(|error| error.to_string())
+}
+
 /// Builds the subscriber: the text log, and the exporter if there is one.
 fn subscriber<W>(filter: EnvFilter, writer: W, with_colours: bool, exporter: Option<Exporter>) -> Dispatch
 where

@@ -54,6 +54,7 @@ pub(crate) enum Command {
     Node(node::Args),
     Backup(backup::Args),
     Server(machine::args::Args),
+    Config(machine::config_command::Args),
     Up(local::up::Args),
     Down(local::down::Args),
     Demo(demo::Args),

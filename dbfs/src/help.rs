@@ -63,6 +63,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "up",
             "down",
             "invite",
+            "config",
             "supernode",
             "chunkserver",
             "gateway",

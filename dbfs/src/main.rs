@@ -191,6 +191,9 @@ async fn run(context: &Context, line: CommandLine, hurry: &Shutdown) -> Result<(
         Command::Chunkserver(args) => role::chunkserver(context, args).await,
         Command::Gateway(args) => role::gateway(context, args).await,
         Command::Server(args) => Box::pin(machine::command::run(context, args)).await,
+        Command::Config(args) => {
+            run_interruptible(context, grace, Box::pin(machine::config_command::run(context, args))).await
+        }
         Command::Up(args) => run_interruptible(context, grace, Box::pin(local::up::run(context, args))).await,
         Command::Down(args) => run_interruptible(context, grace, local::down::run(context, args)).await,
         Command::Demo(args) => run_interruptible(context, grace, demo::run(context, args)).await,

@@ -11,7 +11,8 @@ use server::metrics::{Description, Section, section};
 use service::encryption_metrics::EncryptionMetrics;
 use service::raft_metrics::RaftMetrics;
 
-use crate::local::layout::{Plan, installation_dir};
+use crate::local::layout::{InstallationDir, absolute, installation_dir};
+use crate::machine::local::LocalMachine;
 
 const HEADER: &str = "\
 # Metrics
@@ -33,14 +34,17 @@ pub(crate) struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Command {
-    /// Prints a Prometheus configuration for the local installation
+    /// Prints a Prometheus configuration for the installation of this machine
     Prometheus {
-        /// The installation's directory. Default: $XDG_DATA_HOME/dbfs/local
+        /// The directory of `dbfs up` or `dbfs server`. Default: that of `dbfs up` if it exists
         #[arg(long, value_name = "DIR")]
         data: Option<PathBuf>,
         /// The rules directory, `monitoring/rules` in the DBFS sources. Default: no rules
         #[arg(long, value_name = "DIR")]
         rules: Option<PathBuf>,
+        /// The file on the machine of Prometheus from which it reads metrics.token
+        #[arg(long, value_name = "FILE")]
+        token_file: Option<PathBuf>,
     },
     /// Prints every metric with its type, labels and description
     Metrics,
@@ -48,19 +52,20 @@ enum Command {
 
 pub(crate) fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (key, text) = match args.command {
-        Command::Prometheus { data, rules } => {
-            let home = installation_dir(context, data)?;
-            let Some(plan) = home.plan()? else {
-                let message = format!("there is no installation in {}", home.path().display());
-                return Err(Failure::of(ErrorCode::NotRunning, message).hint("pass its directory with --data"));
-            };
+        Command::Prometheus { data, rules, token_file } => {
+            let token_file = token_file.as_deref().map(absolute).transpose()?;
+            // Some versions of Prometheus have no default type for service discovery.
+            let authorization =
+                token_file.map(|file| format!("authorization: {{type: Bearer, credentials_file: {}}}", json!(file)));
+            let mut job = Vec::from_iter(authorization.clone());
+            job.extend(describe_targets(context, data, authorization.as_deref())?);
             let rules = match rules {
                 Some(rules) => {
                     Some(rules.canonicalize().map_err(|error| Failure::local("cannot read", &rules, &error))?)
                 }
                 None => None,
             };
-            ("config", prometheus_config(&plan, rules.as_ref().map(|rules| rules.display().to_string())))
+            ("config", prometheus_config(&job, rules.as_ref().map(|rules| rules.display().to_string())))
         }
         Command::Metrics => ("page", metrics_reference()),
     };
@@ -70,15 +75,37 @@ pub(crate) fn run(context: &Context, args: Args) -> Result<(), Failure> {
     context.console.raw(text.as_bytes())
 }
 
-/// The configuration of Prometheus for the processes of `plan`.
-fn prometheus_config(plan: &Plan, rules: Option<String>) -> String {
-    let processes = plan.processes();
-    let targets: Vec<&str> = processes.iter().map(|(process, _, _)| process.metrics.as_str()).collect();
+/// The lines of the job that name its targets. Every machine of `dbfs server` lists those of all machines, so
+/// Prometheus finds new ones for as long as one of today's machines runs.
+fn describe_targets(
+    context: &Context,
+    data: Option<PathBuf>,
+    authorization: Option<&str>,
+) -> Result<Vec<String>, Failure> {
+    let home = installation_dir(context, data.clone());
+    if let Some(plan) = home.as_ref().ok().map(InstallationDir::plan).transpose()?.flatten() {
+        let targets = Vec::from_iter(plan.processes().iter().map(|(process, ..)| format!("'{}'", process.metrics)));
+        return Ok(vec!["static_configs:".to_owned(), format!("  - targets: [{}]", targets.join(", "))]);
+    }
+    let Some(machine) = LocalMachine::find(context, data.as_deref()) else {
+        let message = format!("there is no installation in {}", home?.path().display());
+        return Err(Failure::of(ErrorCode::NotRunning, message)
+            .hint("pass its directory with --data; for the service of `dbfs server`, use sudo"));
+    };
+    let mut lines = vec!["http_sd_configs:".to_owned()];
+    for address in machine.discovery_addresses()? {
+        lines.push(format!("  - url: {}", json!(format!("http://{address}/targets"))));
+        lines.push("    refresh_interval: 15s".to_owned());
+        lines.extend(authorization.map(|line| format!("    {line}")));
+    }
+    Ok(lines)
+}
+
+fn prometheus_config(job: &[String], rules: Option<String>) -> String {
     let rules = rules.map_or_else(String::new, |rules| format!("rule_files: [{}]\n", json!(format!("{rules}/*.yml"))));
     format!(
-        "global: {{scrape_interval: 15s, evaluation_interval: 15s}}\n{rules}scrape_configs:\n  - job_name: dbfs\n    \
-         static_configs:\n      - targets: [{}]\n",
-        targets.iter().map(|target| format!("'{target}'")).collect::<Vec<_>>().join(", ")
+        "global: {{scrape_interval: 15s, evaluation_interval: 15s}}\n{rules}scrape_configs:\n  - job_name: dbfs\n    {}\n",
+        job.join("\n    ")
     )
 }
 

@@ -30,13 +30,22 @@ impl Server {
     ) -> Result<Vec<Self>, Failure> {
         let mut config = config::load(file, &context.environment, set)?;
         config.set_default_host();
+        Ok(Self::of_config(&config, groups))
+    }
+
+    /// Like [`Server::load`], for all members of a machine of `dbfs server`.
+    pub(crate) fn of_machine(configs: &[Config], groups: &[String]) -> Vec<Self> {
+        configs.iter().flat_map(|config| Self::of_config(config, groups)).collect()
+    }
+
+    fn of_config(config: &Config, groups: &[String]) -> Vec<Self> {
         let roles = [
             (proto::SUPERNODES, &config.supernode.data_dir),
             (config.chunkserver.cluster.as_str(), &config.chunkserver.data_dir),
         ];
         let configured = roles.into_iter().filter(|(group, data)| !group.is_empty() && !data.as_os_str().is_empty());
         let servers = configured.map(|(group, _)| Self { group: group.to_owned(), config: config.clone() });
-        Ok(servers.filter(|server| groups.is_empty() || groups.contains(&server.group)).collect())
+        servers.filter(|server| groups.is_empty() || groups.contains(&server.group)).collect()
     }
 
     /// Locks the server's data directory.

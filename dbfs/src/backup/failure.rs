@@ -4,7 +4,7 @@ use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use service::backup::stored::Error;
 
-pub(super) fn to_failure(error: Error) -> Failure {
+pub(crate) fn to_failure(error: Error) -> Failure {
     match &error {
         Error::Io { path, source } => Failure::local("cannot use", path, source),
         Error::Damaged { .. } => Failure::of(ErrorCode::Corrupt, error.to_string())

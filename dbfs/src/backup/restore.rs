@@ -19,14 +19,16 @@ use service::backup::stored::{self, Backup, Verified};
 use super::failure::to_failure;
 use super::restore_store::{self, Request};
 use crate::local::layout::{Kind, installation_dir};
+use crate::machine::local::{LocalMachine, StoppedMachine};
 use crate::stopped::{Server, group_failure};
 
 /// Rebuilds the groups that have lost their metadata, or restores the keys of a key-value store
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Stop all members of a lost group. Then run this on the machine of one member, as the user that runs the server. Without \
---config, it restores the installation of `dbfs up`. Nothing is reclaimed until `dbfs backup confirm`, and S3 tiers are \
-read-only until `dbfs tier take-over`. To check a backup without restoring it, use `dbfs backup test`.
+--config, it restores the installation of `dbfs up`, or else this machine's `dbfs server`. Nothing is reclaimed until \
+`dbfs backup confirm`, and S3 tiers are read-only until `dbfs tier take-over`. To check a backup without restoring it, \
+use `dbfs backup test`.
 
 With --kv, the installation must be running. The keys are written into an existing store, which may have any number \
 of shards. If that store has lost shards, only those are replaced and refilled.
@@ -41,7 +43,7 @@ pub(crate) struct Args {
     /// The configuration of a stopped server (repeatable). The first server of each group receives the backup
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
-    /// The directory of an installation of `dbfs up`
+    /// The directory of `dbfs up` or `dbfs server`
     #[arg(long, value_name = "DIR", conflicts_with = "config")]
     data: Option<PathBuf>,
     /// Restore only this group: `supernodes` or a cluster (repeatable)
@@ -94,7 +96,8 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             .hint("name a directory that `dbfs backup create` or the supernodes wrote to")
     })?;
     let backup = Backup::open(&latest).map_err(to_failure)?;
-    let plan = plan(context, &args, &backup).await?;
+    let machine = find_machine(context, &args)?;
+    let plan = plan(context, &args, &backup, machine.as_ref()).await?;
     let names =
         plan.iter().map(|one| format!("{} on {}", one.group, one.rebuild.name())).collect::<Vec<_>>().join(", ");
     let groups: Vec<_> = plan.iter().map(|one| json!({ "group": one.group, "node": one.rebuild.name() })).collect();
@@ -117,7 +120,24 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     console.answer(&json, || format!("{} {names}", if args.dry_run { "would restore" } else { "restored" }))
 }
 
-async fn plan(context: &Context, args: &Args, backup: &Backup) -> Result<Vec<GroupRestore>, Failure> {
+/// The machine of `dbfs server`, unless the arguments mean other servers.
+fn find_machine(context: &Context, args: &Args) -> Result<Option<StoppedMachine>, Failure> {
+    if !args.config.is_empty() || installation_dir(context, args.data.clone()).is_ok_and(|home| home.exists()) {
+        return Ok(None);
+    }
+    let machine = LocalMachine::find(context, args.data.as_deref());
+    if machine.is_some() && !args.set.is_empty() {
+        return Err(Failure::usage("--set does not apply to `dbfs server`").hint("use a DBFS__ variable"));
+    }
+    machine.map(|machine| machine.open_stopped(context)).transpose()
+}
+
+async fn plan(
+    context: &Context,
+    args: &Args,
+    backup: &Backup,
+    machine: Option<&StoppedMachine>,
+) -> Result<Vec<GroupRestore>, Failure> {
     let mut files: BTreeMap<&str, Verified> = BTreeMap::new();
     for group in backup.manifest.groups.iter().filter(|group| args.group.is_empty() || args.group.contains(&group.name))
     {
@@ -125,7 +145,7 @@ async fn plan(context: &Context, args: &Args, backup: &Backup) -> Result<Vec<Gro
     }
     let keys = args.key_file.as_deref().map(MasterKeys::read_file).transpose()?;
     let (mut plan, mut skipped) = (Vec::new(), Vec::new());
-    for (group, servers) in servers(context, args)? {
+    for (group, servers) in servers(context, args, machine)? {
         let mut followers = match open_lost(context, &servers, args.force).await? {
             Ok(members) => members,
             Err(reason) => {
@@ -183,10 +203,14 @@ async fn open_lost(
 }
 
 /// The selected servers, by group. No list is empty.
-fn servers(context: &Context, args: &Args) -> Result<BTreeMap<String, Vec<Server>>, Failure> {
-    let hint = "name the configuration of a server with --config, or an installation of `dbfs up` with --data";
+fn servers(
+    context: &Context,
+    args: &Args,
+    machine: Option<&StoppedMachine>,
+) -> Result<BTreeMap<String, Vec<Server>>, Failure> {
+    let hint = "name the configuration of a server with --config, or its directory with --data";
     let mut files = args.config.clone();
-    if files.is_empty() {
+    if files.is_empty() && machine.is_none() {
         let home = installation_dir(context, args.data.clone())?;
         let absent = || Failure::usage(format!("there is no installation in {}", home.path().display())).hint(hint);
         let plan = home.plan()?.ok_or_else(absent)?;
@@ -194,10 +218,12 @@ fn servers(context: &Context, args: &Args) -> Result<BTreeMap<String, Vec<Server
         files = members.map(|(process, ..)| home.config(&process.name)).collect();
     }
     let mut groups: BTreeMap<String, Vec<Server>> = BTreeMap::new();
+    let mut servers = machine.map(|machine| Server::of_machine(&machine.configs, &args.group)).unwrap_or_default();
     for file in files {
-        for server in Server::load(context, &file, &args.set, &args.group)? {
-            groups.entry(server.group.clone()).or_default().push(server);
-        }
+        servers.extend(Server::load(context, &file, &args.set, &args.group)?);
+    }
+    for server in servers {
+        groups.entry(server.group.clone()).or_default().push(server);
     }
     match args.group.iter().find(|group| !groups.contains_key(*group)) {
         Some(group) => Err(Failure::usage(format!("no configuration belongs to {group}")).hint(hint)),

@@ -15,7 +15,9 @@ use common::units::Span;
 use proto::error::ErrorCode;
 use serde_json::json;
 
+use crate::local::layout::installation_dir;
 use crate::local::provision::create_private;
+use crate::machine::local::LocalMachine;
 use identity::CaDirectory;
 
 /// Manages the CA and the server certificates.
@@ -52,9 +54,9 @@ enum Verb {
     Download(CaDirectory),
     /// Shows the fingerprint of a CA certificate, as `dbfs login` does
     Fingerprint {
-        /// The CA certificate
+        /// The CA certificate. Default: that of this machine's `dbfs server` or `dbfs up`
         #[arg(value_name = "FILE")]
-        file: PathBuf,
+        file: Option<PathBuf>,
     },
 }
 
@@ -141,12 +143,22 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             run_interruptible(context, Some(Duration::ZERO), stored::download(context, &ca.path)).await
         }
         Verb::Fingerprint { file } => {
+            let file = file.map_or_else(|| find_own_ca(context), Ok)?;
             let pem = common::text::read(&file);
             let pem = pem.map_err(|error| Failure::local("cannot read", &file, &error))?;
             let fingerprint = fingerprint(&pem)?;
             console.answer(&identity::ca_json(&file, &fingerprint), || fingerprint.clone())
         }
     }
+}
+
+/// Never uses a profile's CA, which is the one that the user wants to verify.
+fn find_own_ca(context: &Context) -> Result<PathBuf, Failure> {
+    let of_up = || Some(installation_dir(context, None).ok()?.ca().join("ca.pem")).filter(|file| file.exists());
+    LocalMachine::find(context, None).map(|machine| machine.ca_file()).or_else(of_up).ok_or_else(|| {
+        Failure::usage("cannot find a `dbfs server` or `dbfs up` of this user")
+            .hint("run it on a server, with sudo for a service; or name the ca.pem in a server's identity_dir")
+    })
 }
 
 fn renew(context: &Context, args: &RenewArgs) -> Result<(), Failure> {

@@ -58,7 +58,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "PORT")]
     #[arg(value_parser = clap::value_parser!(u16).range(1024..=i64::from(u16::MAX - RANGE)))]
     first_port: Option<u16>,
-    /// A configuration file with further settings, such as encryption or single sign-on
+    /// A file with this machine's own settings, such as its master key. It overrides `dbfs config`
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Run as the systemd service dbfs-server, now and after each boot (root)
@@ -105,6 +105,9 @@ impl Args {
             // The supernodes append a number to a name that is taken.
             return Err(Failure::usage(format!("this machine is called {}, and cannot be renamed", record.name)));
         }
+        if self.address.is_some() {
+            record.former_address.clear();
+        }
         match self.address.as_deref() {
             Some("auto") => record.is_address_fixed = false,
             Some(address) => {
@@ -148,17 +151,20 @@ impl Args {
 
     pub(super) fn token(&self, context: &Context) -> Result<Option<JoinToken>, Failure> {
         let text = match &self.token_file {
-            Some(file) => Some(read_token(file).map_err(|error| Failure::local("cannot read", file, &error))?),
+            Some(file) => Some(
+                read_start(file, TOKEN_FILE_BYTES_MAX).map_err(|error| Failure::local("cannot read", file, &error))?,
+            ),
             None => context.environment.get("DBFS_JOIN_TOKEN").map(str::to_owned),
         };
         Ok(text.map(|text| text.parse::<JoinToken>()).transpose()?)
     }
 }
 
-fn read_token(file: &Path) -> std::io::Result<String> {
+/// Reads at most `bytes_max` of `file`, or of stdin for `-`.
+pub(super) fn read_start(file: &Path, bytes_max: u64) -> std::io::Result<String> {
     let input: Box<dyn Read> =
         if file == Path::new("-") { Box::new(std::io::stdin()) } else { Box::new(std::fs::File::open(file)?) };
     let mut bytes = Vec::new();
-    input.take(TOKEN_FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    input.take(bytes_max).read_to_end(&mut bytes)?;
     common::text::decode(&bytes)
 }

@@ -1,5 +1,6 @@
-//! One exchange between a machine and the supernodes: the machine reports its state, and receives certificates and the
-//! addresses of its peers. A machine with a supernode also logs in and retires members that are no longer needed.
+//! One exchange between a machine and the supernodes: the machine reports its state, and receives certificates,
+//! settings and the addresses of its peers. A machine with a supernode also logs in and retires members that are no
+//! longer needed.
 
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use client::names::{Login, Report};
 use client::profile::Profile;
 use common::time::{Instant, WallTime};
 use proto::error::ErrorCode;
+use proto::machines::v1::{Configuration, SharedSettings};
 
 use super::setup::Machine;
 use super::{founding, join, profile, retire};
@@ -37,6 +39,8 @@ struct AdminLogin {
 pub(super) struct Outcome {
     pub(super) has_founded: bool,
     pub(super) reply: Option<CheckedIn>,
+    /// `None` below feature level 21.
+    pub(super) shared: Option<SharedSettings>,
     /// The status, if the machine is logged in.
     pub(super) status: Option<Report>,
     /// The processes of this machine that have left their groups.
@@ -45,9 +49,19 @@ pub(super) struct Outcome {
 }
 
 impl Session {
-    pub(super) async fn exchange(&mut self, context: &Context, machine: &Machine, report: &CheckIn) -> Outcome {
+    pub(super) fn client(&self) -> Option<&Client> {
+        self.connection.as_ref().map(|(_, client)| client)
+    }
+
+    pub(super) async fn exchange(
+        &mut self,
+        context: &Context,
+        machine: &Machine,
+        report: &CheckIn,
+        configuration: Configuration,
+    ) -> Outcome {
         let mut outcome = Outcome::default();
-        let steps = Box::pin(self.run_steps(context, machine, report, &mut outcome));
+        let steps = Box::pin(self.run_steps(context, machine, report, configuration, &mut outcome));
         let result = context.seams.clock.timeout(TIMEOUT, steps).await;
         let silence = || Err(Failure::of(ErrorCode::Start, "no majority of the supernodes answers"));
         outcome.failure = result.unwrap_or_else(silence).err();
@@ -59,16 +73,19 @@ impl Session {
         context: &Context,
         machine: &Machine,
         report: &CheckIn,
+        configuration: Configuration,
         outcome: &mut Outcome,
     ) -> Result<(), Failure> {
-        let Machine { data, record, key, settings } = machine;
+        let Machine { data, record, key, settings, .. } = machine;
         let client = self.connect(context, machine).await?;
         if record.is_founding {
             let request = join::request(record, settings, key);
             Box::pin(founding::complete(context, &client, data, settings, record, &request)).await?;
             outcome.has_founded = true;
         }
-        outcome.reply = Some(client.check_in(report).await?);
+        let (reply, shared) = client.check_in_with_settings(report, Some(configuration)).await?;
+        outcome.reply = Some(reply);
+        outcome.shared = shared;
         if !record.roles.contains(&ServerRole::Supernode) {
             return Ok(());
         }

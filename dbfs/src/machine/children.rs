@@ -31,6 +31,8 @@ pub(super) struct Children {
     started: BTreeMap<String, Started>,
     /// The processes that keep failing, with the reason.
     pub(super) failures: BTreeMap<String, String>,
+    /// Why each process has last exited by itself, since its last [`Children::restart`].
+    exits: BTreeMap<String, String>,
 }
 
 struct Started {
@@ -38,6 +40,8 @@ struct Started {
     address: String,
     /// The label of the disk.
     label: String,
+    /// When the process was asked to exit, so that it starts with another configuration.
+    stopped_at: Option<Instant>,
 }
 
 impl Children {
@@ -50,6 +54,7 @@ impl Children {
             restarts: Restarts::default(),
             started: BTreeMap::new(),
             failures: BTreeMap::new(),
+            exits: BTreeMap::new(),
         }
     }
 
@@ -62,7 +67,7 @@ impl Children {
                 let has_disk = inspector.of(process).is_some_and(|it| !it.is_missing && it.label == started.label);
                 started.address == record.address && (has_disk || process.role == ServerRole::Gateway)
             });
-            if !is_wanted {
+            if !is_wanted || started.stopped_at.is_some_and(|at| now.since(at) > GATEWAY_GRACE) {
                 self.processes.signal(name, Signal::KILL);
             }
             if !is_wanted || self.processes.is_running(name) && now.since(started.at) > RECOVERED_AFTER {
@@ -70,14 +75,43 @@ impl Children {
             }
             is_wanted
         });
-        for ended in self.processes.reap_exited().into_iter().filter(|ended| self.started.contains_key(&ended.name)) {
+        for ended in self.processes.reap_exited() {
+            let Some(started) = self.started.get(&ended.name) else { continue };
+            if started.stopped_at.is_some() {
+                self.started.remove(&ended.name);
+                continue;
+            }
+            let reason = ended.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+            self.exits.insert(ended.name.clone(), reason.clone());
             if self.restarts.record_exit(&ended.name, now) {
                 context.console.warn(&format!("{} ended ({}); starting it again", ended.name, ended.reason));
             } else {
-                let reason = ended.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
                 self.failures.insert(ended.name, reason);
             }
         }
+    }
+
+    /// Stops the process `name` gracefully. It then starts at once, with the machine's current settings.
+    pub(super) fn restart(&mut self, name: &str, now: Instant) {
+        self.exits.remove(name);
+        match self.started.get_mut(name).filter(|_| self.processes.is_running(name)) {
+            Some(started) if started.stopped_at.is_some() => {}
+            Some(started) => {
+                started.stopped_at = Some(now);
+                self.processes.signal(name, Signal::TERM);
+            }
+            None => drop(self.started.remove(name)),
+        }
+    }
+
+    /// When the process `name` was started, if it runs and is not being stopped.
+    pub(super) fn running_since(&self, name: &str) -> Option<Instant> {
+        let started = self.started.get(name).filter(|started| started.stopped_at.is_none());
+        started.filter(|_| self.processes.is_running(name)).map(|started| started.at)
+    }
+
+    pub(super) fn last_exit(&self, name: &str) -> Option<&String> {
+        self.exits.get(name)
     }
 
     /// Starts `process` if it has its disk and a certificate, and is not waiting for a restart.
@@ -90,7 +124,8 @@ impl Children {
         {
             return;
         }
-        let started = Started { at: now, address: machine.record.address.clone(), label: location.label.clone() };
+        let address = machine.record.address.clone();
+        let started = Started { at: now, address, label: location.label.clone(), stopped_at: None };
         self.started.insert(name.clone(), started);
         if let Err(failure) = self.start(machine, process) {
             self.restarts.record_start_failure(name.clone(), now);
@@ -101,7 +136,7 @@ impl Children {
     fn start(&mut self, machine: &Machine, process: &Process) -> Result<(), Failure> {
         let Machine { data, record, settings, .. } = machine;
         let file = data.home.config(&process.name);
-        let heading = "`dbfs server` rewrites this file. Put your own settings in the file of `dbfs server --config`.";
+        let heading = "`dbfs server` rewrites this file. Change settings with `dbfs config` or `dbfs server --config`.";
         create_private(common::disk::parent(&file))?;
         write_config(&file, heading, &settings.config_of(record, process))?;
         let founds = record.is_founding && record.of_role(process.role).next() == Some(process);

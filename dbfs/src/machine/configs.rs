@@ -1,71 +1,22 @@
-//! Derives the configuration of each process from the machine's record and the user's further settings.
+//! Derives the configuration of each process from the machine's record and its settings.
 
 use std::path::Path;
 
-use cli::context::Context;
 use cli::output::failure::Failure;
 use client::machines::ServerRole;
 use common::error::chain;
 use proto::error::ErrorCode;
 
 use super::address::{parse_host, to_bind};
-use super::data_dir::DataDir;
 use super::record::{Process, Record, without_duplicates};
+use super::settings::Settings;
 use crate::config::{self, Config};
-use crate::local::ready::ADMIN;
-
-/// The keys that `dbfs server` sets itself, by section.
-const MANAGED_KEYS: [(&str, &str); 4] = [
-    ("metrics", "listen"),
-    ("supernode", "name zone host data_dir identity_dir listen advertise found join"),
-    (
-        "chunkserver",
-        "cluster node zone host data_dir identity_dir listen advertise found join supernodes store.directories \
-         kv.listen kv.advertise",
-    ),
-    ("gateway", "name identity_dir supernodes"),
-];
-
-/// The user's settings for all processes of the machine.
-#[derive(Clone, Debug)]
-pub(super) struct Settings {
-    pub(super) base: Config,
-    data: DataDir,
-}
 
 impl Settings {
-    /// Reads the file that `record` names, and the environment.
-    pub(super) fn load(context: &Context, data: &DataDir, record: &Record) -> Result<Self, Failure> {
-        let environment = &context.environment;
-        let mut base = match &record.config {
-            Some(file) => config::load(file, environment, &[])?,
-            None => common::config::apply(Config::default(), &common::config::overrides_in(environment.pairs()))
-                .map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?,
-        };
-        check_unmanaged(&base)?;
-        let admin = &mut base.supernode.admin;
-        match (environment.value("DBFS_ADMIN_ACCESS_KEY_ID"), environment.value("DBFS_ADMIN_SECRET_ACCESS_KEY")) {
-            (None, None) => {}
-            (Some(id), Some(secret)) => {
-                proto::account::check_key_credentials(id, secret).map_err(|rule| {
-                    Failure::usage(format!("DBFS_ADMIN_ACCESS_KEY_ID or DBFS_ADMIN_SECRET_ACCESS_KEY: {rule}"))
-                })?;
-                id.clone_into(&mut admin.access_key_id);
-                secret.clone_into(&mut admin.secret_access_key);
-            }
-            _ => return Err(Failure::usage("set both DBFS_ADMIN_ACCESS_KEY_ID and DBFS_ADMIN_SECRET_ACCESS_KEY")),
-        }
-        if admin.user.is_empty() {
-            ADMIN.clone_into(&mut admin.user);
-        }
-        if admin.password_file.as_os_str().is_empty() {
-            admin.password_file = data.home.password_file();
-        }
-        Ok(Self { base, data: data.clone() })
-    }
-
     /// Validates the configurations of all processes, and returns the addresses that they bind.
     pub(super) fn validate(&self, record: &Record) -> Result<Vec<String>, Failure> {
+        common::telemetry::check_filter(&self.base.log.filter)
+            .map_err(|reason| Failure::of(ErrorCode::Config, format!("log.filter is not a valid filter: {reason}")))?;
         let mut bound = Vec::new();
         for process in &record.processes {
             let Config { metrics, supernode, chunkserver, gateway, .. } = self.config_of(record, process);
@@ -91,21 +42,13 @@ impl Settings {
         let Config { log, metrics, network, encryption, .. } = self.base.clone();
         let mut config = Config { log, metrics, network, encryption, ..Config::default() };
         let directory = record.directory_of(process, self.data.path());
-        let metrics_port = match process.role {
-            ServerRole::Supernode => {
-                config.supernode = self.supernode(record, process, &directory);
-                record.ports.supernode_metrics(process.slot)
-            }
-            ServerRole::Chunkserver => {
-                config.chunkserver = self.node(record, process, &directory);
-                record.ports.node_metrics(process.slot)
-            }
-            ServerRole::Gateway => {
-                config.gateway = self.gateway(record, process, &directory);
-                record.ports.gateway_metrics()
-            }
-        };
-        config.metrics.listen = to_bind(record, metrics_port);
+        match process.role {
+            ServerRole::Supernode => config.supernode = self.supernode(record, process, &directory),
+            ServerRole::Chunkserver => config.chunkserver = self.node(record, process, &directory),
+            ServerRole::Gateway => config.gateway = self.gateway(record, process, &directory),
+        }
+        config.metrics.listen = to_bind(record, record.metrics_port(process));
+        config.metrics.targets_file = self.data.targets_file();
         config
     }
 
@@ -121,11 +64,11 @@ impl Settings {
         own.advertise = record.endpoint(port);
         own.join = record.supernodes();
         own.join.retain(|address| *address != own.advertise);
-        if own.voters == supernode::Config::default().voters {
+        if !self.is_set("supernode.voters") {
             own.voters = consensus::VOTERS_AUTOMATIC as u32;
         }
         if own.backup.directory.as_os_str().is_empty() {
-            own.backup.directory = self.data.path().join("backups");
+            own.backup.directory = self.data.backups();
         }
         if !record.is_founding && own.admin.access_key_id.is_empty() {
             own.admin = supernode::Config::default().admin;
@@ -170,7 +113,7 @@ impl Settings {
             own.tls.enabled = false;
             own.tls.allow_plain_http = true;
         }
-        if own.listen == gateway::Config::default().listen {
+        if !self.is_set("gateway.listen") {
             own.listen = to_bind(record, record.ports.console());
         }
         if own.s3.listen.is_empty() {
@@ -199,19 +142,4 @@ impl Settings {
         hosts.extend(gateway.allowed_hosts.iter().cloned());
         without_duplicates(hosts.iter().filter_map(|host| parse_host(host).ok()))
     }
-}
-
-fn check_unmanaged(base: &Config) -> Result<(), Failure> {
-    let given = serde_json::to_value(base).unwrap_or_default();
-    let defaults = serde_json::to_value(Config::default()).unwrap_or_default();
-    for (section, keys) in MANAGED_KEYS {
-        for key in keys.split_whitespace() {
-            let pointer = format!("/{section}/{}", key.replace('.', "/"));
-            if given.pointer(&pointer) != defaults.pointer(&pointer) {
-                return Err(Failure::of(ErrorCode::Config, format!("`dbfs server` sets {section}.{key} itself"))
-                    .hint("remove the key; `dbfs server --help` lists the flags for names, addresses and disks"));
-            }
-        }
-    }
-    Ok(())
 }

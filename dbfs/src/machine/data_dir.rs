@@ -16,6 +16,7 @@ use crate::local::provision::{create_private, write_if_changed};
 
 /// The file with the id and the secret with which the machine authenticates itself to the supernodes.
 pub(super) const KEY_FILE: &str = "machine.key";
+pub(super) const SETTINGS_FILE: &str = "settings.json";
 const LOCK_FILE: &str = "server.lock";
 
 #[derive(Clone, Debug)]
@@ -25,6 +26,10 @@ pub(super) struct DataDir {
 }
 
 impl DataDir {
+    pub(super) fn at(path: PathBuf) -> Self {
+        Self { home: InstallationDir::new(path) }
+    }
+
     /// The directory that the user named, or the default one.
     pub(super) fn choose(context: &Context, named: Option<&Path>) -> Result<Self, Failure> {
         let environment = &context.environment;
@@ -33,7 +38,7 @@ impl DataDir {
         let path = named.or_else(default).ok_or_else(|| {
             Failure::of(ErrorCode::NoHome, "neither HOME nor XDG_DATA_HOME is set").hint("pass a directory with --data")
         })?;
-        Ok(Self { home: InstallationDir::new(absolute(&path)?) })
+        Ok(Self::at(absolute(&path)?))
     }
 
     /// The directory of this machine's existing server: the named or default one, that of the profile, or that of the
@@ -45,7 +50,7 @@ impl DataDir {
             candidates.push(SERVICE_DATA_DIR.into());
         }
         let found = candidates.into_iter().find(|path| path.join(record::FILE).exists());
-        found.map(|path| Self { home: InstallationDir::new(path) }).ok_or_else(|| {
+        found.map(Self::at).ok_or_else(|| {
             Failure::of(ErrorCode::NotRunning, "cannot find the data directory of a `dbfs server` on this machine")
                 .hint("run the command as the server's user or as root, or pass the directory with --data")
         })
@@ -53,6 +58,16 @@ impl DataDir {
 
     pub(super) fn path(&self) -> &Path {
         self.home.path()
+    }
+
+    /// The default directory of scheduled backups.
+    pub(super) fn backups(&self) -> PathBuf {
+        self.path().join("backups")
+    }
+
+    /// The metrics addresses of all machines, for Prometheus.
+    pub(super) fn targets_file(&self) -> PathBuf {
+        self.path().join("targets.json")
     }
 
     /// Creates the directory, and locks it against a second `dbfs server`.

@@ -58,12 +58,13 @@ impl<'a> MachineDisk<'a> {
 
     pub(crate) async fn replace(&self) -> Result<(), Failure> {
         let record = self.change(|record| {
+            let own = record.clone();
             let disk = self.find(record)?;
             if disks::is_present(disk).unwrap_or(false) {
                 return Err(Failure::of(ErrorCode::Exists, format!("{} is in use", self.path.display()))
                     .hint("mount the new disk there first; `dbfs node disk remove` drains a disk that works"));
             }
-            disks::check_blank(&disk.path)?;
+            disks::check_blank(&disk.path, &own)?;
             disk.label = disks::new_label(&self.context.seams.random);
             disk.is_leaving = false;
             self.initialize(disk)
@@ -90,6 +91,10 @@ impl<'a> MachineDisk<'a> {
                 record.processes.retain(|other| other != process);
                 Ok(())
             })?;
+        }
+        if let Err(failure) = disks::mark_removed(self.find(&mut record)?) {
+            // A failing disk must still be removable.
+            self.context.console.warn(&failure.message);
         }
         let removed = self.change(|record| {
             record.disks.retain(|disk| disk.number != number);

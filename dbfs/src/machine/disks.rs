@@ -10,12 +10,15 @@ use cli::output::failure::Failure;
 use common::random::Random;
 use proto::error::ErrorCode;
 
-use super::data_dir::random_id;
+use super::data_dir::{KEY_FILE, SETTINGS_FILE, random_id};
+use super::origin::{self, Content};
 use super::ports::DISKS_MAX;
 use super::record::{DISK_DIRECTORY, Disk, Record};
 use crate::local::provision::{create_for_server, write_if_changed};
 
 const LABEL_PREFIX: &str = "label-";
+/// Replaces the label of a disk that was drained.
+const REMOVED_LABEL: &str = "removed";
 
 pub(super) fn is_same_path(one: &Path, other: &Path) -> bool {
     one == other || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
@@ -52,7 +55,7 @@ pub(super) fn add(record: &mut Record, path: &Path, random: &Random) -> Result<D
     if let Some(outer) = record.disks.iter().find(|disk| path.starts_with(disk.directory())) {
         return Err(Failure::usage(format!("{} is inside the disk {}", path.display(), outer.path.display())));
     }
-    check_blank(path)?;
+    check_blank(path, record)?;
     let number = record.disks.iter().map(|disk| disk.number).max().unwrap_or(0).saturating_add(1);
     let disk = Disk { number, path: path.to_owned(), label: new_label(random), is_leaving: false };
     record.removed_disks.retain(|removed| !is_same_path(removed, path));
@@ -64,8 +67,31 @@ pub(super) fn new_label(random: &Random) -> String {
     format!("{LABEL_PREFIX}{}", random_id(random))
 }
 
-/// Checks that `path` can become a new disk. A label without other files is left from an interrupted attempt.
-pub(super) fn check_blank(path: &Path) -> Result<(), Failure> {
+/// Finds out whose data `path` holds. A label without other files is left from an interrupted attempt.
+pub(super) fn examine(path: &Path) -> Content {
+    let directory = path.join(DISK_DIRECTORY);
+    let names = std::fs::read_dir(&directory).and_then(|entries| entries.collect::<Result<Vec<_>, _>>());
+    let names = match names {
+        Ok(entries) => Vec::from_iter(entries.iter().map(|entry| entry.file_name().to_string_lossy().into_owned())),
+        // If not even the directory is visible, the first write to the disk reports the cause.
+        Err(_) => return if directory.exists() { Content::Unknown } else { Content::Blank },
+    };
+    if names.iter().all(|name| name.starts_with(LABEL_PREFIX)) {
+        return Content::Blank;
+    }
+    if names.iter().any(|name| name == REMOVED_LABEL) {
+        return Content::Removed;
+    }
+    let Ok(Some(record)) = Record::read(&directory) else { return Content::Unknown };
+    match record.disks.iter().find(|disk| names.contains(&disk.label)).map(|disk| disk.is_leaving) {
+        Some(false) => Content::InService(record),
+        Some(true) => Content::Leaving(record),
+        None => Content::Unknown,
+    }
+}
+
+/// Checks that `path` can become a new disk of the machine `own`.
+pub(super) fn check_blank(path: &Path, own: &Record) -> Result<(), Failure> {
     if path.to_str().is_none() {
         return Err(Failure::usage(format!("the path {} is not valid UTF-8", path.display())));
     }
@@ -74,18 +100,10 @@ pub(super) fn check_blank(path: &Path) -> Result<(), Failure> {
         let message = format!("{} is listed in /etc/fstab, but is not mounted", point.display());
         return Err(Failure::of(ErrorCode::DataDir, message).hint("mount the disk first"));
     }
-    let directory = path.join(DISK_DIRECTORY);
-    let mut entries = match std::fs::read_dir(&directory) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(Failure::local("cannot use the disk", path, &error)),
-    };
-    if entries.all(|entry| entry.is_ok_and(|entry| entry.file_name().to_string_lossy().starts_with(LABEL_PREFIX))) {
-        return Ok(());
+    match path.join(DISK_DIRECTORY).try_exists() {
+        Ok(_) => origin::refuse(path, &examine(path), Some(own)),
+        Err(error) => Err(Failure::local("cannot use the disk", path, &error)),
     }
-    let message = format!("{} has the data of another machine, or of a removed or replaced disk", path.display());
-    Err(Failure::of(ErrorCode::Exists, message)
-        .hint(format!("if that data is no longer needed, delete {}", directory.display())))
 }
 
 /// The mount point of `path` that `fstab` lists and `mounts` lacks.
@@ -102,6 +120,20 @@ fn find_unmounted(path: &Path, fstab: &str, mounts: &str) -> Option<PathBuf> {
 pub(super) fn initialize(disk: &Disk) -> Result<(), Failure> {
     create_for_server(&disk.directory())?;
     write_if_changed(&disk.directory().join(&disk.label), &[], 0o600)
+}
+
+/// Marks a drained disk, so that no machine takes its copy of the record for its own. Does nothing without the disk.
+pub(super) fn mark_removed(disk: &Disk) -> Result<(), Failure> {
+    if !is_present(disk).unwrap_or(false) {
+        return Ok(());
+    }
+    let directory = disk.directory();
+    for secrets in [KEY_FILE, SETTINGS_FILE] {
+        // The disk may not have the file.
+        let _ = std::fs::remove_file(directory.join(secrets));
+    }
+    common::disk::rename_durably(&directory.join(&disk.label), &directory.join(REMOVED_LABEL))
+        .map_err(|error| Failure::local("cannot change the label in", &directory, &error))
 }
 
 /// Undoes [`initialize`].
@@ -142,9 +174,23 @@ mod tests {
     fn disk_is_blank_until_it_has_more_than_a_label() {
         let root = tempfile::tempdir().unwrap();
         let record = machine(&[root.path().to_owned()]);
-        assert_eq!(check_blank(root.path()), Ok(()));
+        assert_eq!(check_blank(root.path(), &record), Ok(()));
         std::fs::create_dir(record.disks[0].directory().join("m-disk-1")).unwrap();
-        assert_eq!(check_blank(root.path()).unwrap_err().code, ErrorCode::Exists);
+        assert_eq!(check_blank(root.path(), &record).unwrap_err().code, ErrorCode::Exists);
+    }
+
+    #[test]
+    fn disk_says_whether_it_is_in_service() {
+        let root = tempfile::tempdir().unwrap();
+        let mut record = machine(&[root.path().to_owned()]);
+        let directory = record.disks[0].directory();
+        crate::machine::data_dir::write_record(&directory, &record).unwrap();
+        assert_eq!(examine(root.path()), Content::InService(record.clone()));
+        record.disks[0].is_leaving = true;
+        crate::machine::data_dir::write_record(&directory, &record).unwrap();
+        assert_eq!(examine(root.path()), Content::Leaving(record.clone()));
+        mark_removed(&record.disks[0]).unwrap();
+        assert_eq!(examine(root.path()), Content::Removed);
     }
 
     #[test]

@@ -16,9 +16,9 @@ use common::tls::Authority;
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use super::configs::Settings;
 use super::data_dir::DataDir;
 use super::record::Record;
+use super::settings::Settings;
 use crate::local::provision::{create_private, write_if_changed};
 
 const OWN_INVITATION_LIFETIME: Duration = Duration::from_secs(600);

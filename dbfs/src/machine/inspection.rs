@@ -1,4 +1,5 @@
-//! Checks each disk and the data directory, and maintains their copies of the record, keys and certificates.
+//! Checks each disk and the data directory, and maintains their copies of the record, settings, keys and
+//! certificates.
 //!
 //! Each location has its own thread, so that a disk that hangs does not stop the supervisor. Invariant: nothing is
 //! written to a disk whose label is missing.
@@ -15,9 +16,9 @@ use common::tls::{self, Authority, Role};
 use tokio::task::JoinHandle;
 
 use super::data_dir::{KEY_FILE, write_key, write_record};
-use super::disks;
 use super::record::{self, Disk, Process};
 use super::setup::Machine;
+use super::{disks, origin};
 use crate::local::provision::write_if_changed;
 
 /// How long the supervisor waits for the threads before it continues with their previous results.
@@ -87,7 +88,7 @@ fn inspect(machine: &Machine, disk: Option<&Disk>, issued: &[Issued]) -> Inspect
     let mut found = Inspection { label, ..Inspection::default() };
     match disk.map_or_else(|| data_dir.join(record::FILE).try_exists(), disks::is_present) {
         Ok(true) => {}
-        Ok(false) => return Inspection { is_missing: true, problem: Some(describe_missing(disk, data_dir)), ..found },
+        Ok(false) => return Inspection { is_missing: true, problem: Some(describe_missing(machine, disk)), ..found },
         Err(error) => {
             return Inspection { problem: Some(Failure::local("cannot read", &directory, &error).message), ..found };
         }
@@ -111,27 +112,36 @@ fn inspect(machine: &Machine, disk: Option<&Disk>, issued: &[Issued]) -> Inspect
     Inspection { problem: result.err().map(|failure| failure.message), ..found }
 }
 
-fn describe_missing(disk: Option<&Disk>, data_dir: &Path) -> String {
-    match disk {
-        Some(disk) => format!(
+fn describe_missing(machine: &Machine, disk: Option<&Disk>) -> String {
+    let Some(disk) = disk else {
+        return format!(
+            "the data directory {} is lost; restart `dbfs server` with --disk",
+            machine.data.path().display()
+        );
+    };
+    match origin::refuse(&disk.path, &disks::examine(&disk.path), Some(&machine.record)) {
+        Err(occupied) => format!("{}; {}", occupied.message, occupied.hint),
+        Ok(()) => format!(
             "the disk {path} is not mounted or has lost its data; mount it, or mount a new disk there and run \
              `dbfs node disk replace {path}`",
             path = disk.path.display()
         ),
-        None => format!("the data directory {} is lost; restart `dbfs server` with --disk", data_dir.display()),
     }
 }
 
 fn write_copies(machine: &Machine, location: Location, directory: &Path) -> Result<(), Failure> {
     let record = &machine.record;
     if location.is_none() {
+        machine.kept.write(directory)?;
         return write_if_changed(&directory.join("ca.pem"), record.ca_pem.as_bytes(), 0o644);
     }
     write_record(directory, record)?;
     // The machine's key obtains certificates for all its roles, so a disk with only a node must not have it.
     if record.of_role(ServerRole::Supernode).any(|process| process.disk == location) {
+        machine.kept.write(directory)?;
         return write_key(directory, &machine.key);
     }
+    machine.kept.without_secrets().write(directory)?;
     let key = directory.join(KEY_FILE);
     if key.exists() {
         std::fs::remove_file(&key).map_err(|error| Failure::local("cannot delete", &key, &error))?;

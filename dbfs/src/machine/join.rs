@@ -10,7 +10,8 @@ use cli::connection::Target;
 use cli::context::Context;
 use cli::output::failure::{Exit, Failure};
 use client::Client;
-use client::machines::{JoinRequest, JoinToken, MachineKey, Membership, ServerRole};
+use client::machines::{CheckIn, JoinRequest, JoinToken, MachineKey, Membership, ServerRole};
+use common::time::Instant;
 use common::tls;
 use futures::future::join_all;
 use futures::stream::{FuturesOrdered, StreamExt};
@@ -19,13 +20,15 @@ use proto::server::v1::InspectRequest;
 use proto::server::v1::server_client::ServerClient;
 
 use super::address::{self, parse_host};
-use super::configs::Settings;
 use super::ports::{Ports, SUPERNODE_SLOTS};
 use super::record::{Record, endpoint};
+use super::settings::Settings;
 
 /// How often the ports of other machines are tried. A machine that has just failed still counts as live.
 const PEER_ATTEMPTS: u32 = 3;
 const PEER_PAUSE: Duration = Duration::from_secs(2);
+/// By this time, the supernodes have noticed that the servers of a machine have stopped.
+const STOP_NOTICED_AFTER: Duration = Duration::from_secs(12);
 
 /// The machine that `--join` names.
 pub(super) struct Seed {
@@ -89,6 +92,54 @@ pub(super) fn request(record: &Record, settings: &Settings, key: &MachineKey) ->
     }
 }
 
+/// A report without processes and certificates.
+pub(super) fn bare_report(record: &Record, settings: &Settings, key: &MachineKey) -> CheckIn {
+    CheckIn {
+        key: key.clone(),
+        address: record.address.clone(),
+        hosts: settings.hosts(record),
+        ca_pem: record.ca_pem.clone(),
+        processes: Vec::new(),
+        certificates: Vec::new(),
+    }
+}
+
+/// Fails if the machine of `report` still runs at the address in its `stored` record, so that this is a copy of it.
+/// Supernodes that do not answer may be waiting for this machine, and do not prevent its start.
+pub(super) async fn check_not_running(context: &Context, report: &CheckIn, stored: &Record) -> Result<(), Failure> {
+    let mut supernodes = stored.supernodes();
+    let mut probes = Vec::new();
+    for address in &supernodes {
+        probes.push(address::probe(context, address));
+    }
+    let mut answers = join_all(probes).await.into_iter();
+    supernodes.retain(|_| answers.next().is_some_and(|answer| answer.is_ok()));
+    let target = Target { supernodes, ca_pem: stored.ca_pem.clone(), profile: None };
+    if target.supernodes.is_empty() {
+        return Ok(());
+    }
+    let Ok(client) = context.connect(&target, None).await else { return Ok(()) };
+    let began = context.seams.clock.now();
+    loop {
+        match client.check_in(report).await {
+            Err(error) if error.error_code() == ErrorCode::MachineRunning => {
+                wait_for_stop(context, began, error).await?
+            }
+            _ => return Ok(()),
+        }
+    }
+}
+
+/// Pauses if `error` may concern a machine that has just stopped, and otherwise returns it.
+async fn wait_for_stop(context: &Context, began: Instant, error: client::Error) -> Result<(), Failure> {
+    let clock = &context.seams.clock;
+    if error.error_code() != ErrorCode::MachineRunning || clock.now().since(began) > STOP_NOTICED_AFTER {
+        return Err(error.into());
+    }
+    clock.sleep(PEER_PAUSE).await;
+    Ok(())
+}
+
 /// A connection to the installation that issued a token.
 pub(super) struct Inviter {
     pub(super) client: Client,
@@ -132,8 +183,15 @@ impl Inviter {
     ) -> Result<(), Failure> {
         let request = JoinRequest { check_only: true, ..request };
         let mut attempts = 1;
+        let began = context.seams.clock.now();
         loop {
-            let membership = self.client.join_machine(&self.token, &request).await?;
+            let membership = match self.client.join_machine(&self.token, &request).await {
+                Ok(membership) => membership,
+                Err(error) => {
+                    wait_for_stop(context, began, error).await?;
+                    continue;
+                }
+            };
             let mut probes = Vec::new();
             for peer in membership.peers.iter().filter(|peer| peer.live) {
                 for address in [&peer.control, &peer.data].into_iter().filter(|address| !address.is_empty()) {

@@ -1,7 +1,7 @@
 //! `dbfs server`: runs every role that one machine of an installation needs, on the launcher of `dbfs up`.
 //!
 //! Owns the machine's record, the directories on its disks and the configurations of its processes. The supernodes own
-//! the CA and the list of machines, and the Raft groups choose their voters themselves.
+//! the CA, the list of machines and the shared settings, and the Raft groups choose their voters themselves.
 //!
 //! Read [`record`] first, then [`setup`], then [`supervisor`].
 
@@ -12,21 +12,27 @@ mod address;
 mod configs;
 mod data_dir;
 mod disks;
+mod origin;
 mod roles;
+mod settings;
 
 pub(crate) mod args;
 mod founding;
 mod join;
 mod setup;
 
+mod backups;
 mod check_in;
 mod children;
 mod inspection;
 mod profile;
+mod reconfigure;
 mod retire;
 mod summary;
 mod supervisor;
 
 pub(crate) mod command;
+pub(crate) mod config_command;
 pub(crate) mod disk_change;
+pub(crate) mod local;
 mod service;

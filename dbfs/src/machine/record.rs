@@ -36,6 +36,9 @@ pub(super) struct Record {
     pub(super) address: String,
     /// Whether the user chose the address. Otherwise it follows the machine's network.
     pub(super) is_address_fixed: bool,
+    /// The detected address that the machine has lost. It returns there once it has that address again.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) former_address: String,
     pub(super) ports: Ports,
     pub(super) plain_http: bool,
     /// The file with further settings.
@@ -140,6 +143,14 @@ impl Record {
     /// The directory with the identity and the data of `process`.
     pub(super) fn directory_of(&self, process: &Process, data_dir: &Path) -> PathBuf {
         self.disk_of(process).map_or_else(|| data_dir.to_owned(), Disk::directory).join(&process.name)
+    }
+
+    pub(super) const fn metrics_port(&self, process: &Process) -> u16 {
+        match process.role {
+            ServerRole::Supernode => self.ports.supernode_metrics(process.slot),
+            ServerRole::Chunkserver => self.ports.node_metrics(process.slot),
+            ServerRole::Gateway => self.ports.gateway_metrics(),
+        }
     }
 
     /// `host:port` at which others reach `port` of this machine.

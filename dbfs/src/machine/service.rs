@@ -17,6 +17,9 @@ use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use serde_json::Value;
 
+use super::disks;
+use super::record::{DISK_DIRECTORY, Record};
+use super::setup::check_unused;
 use crate::local::launch::own_program;
 use disk::{Disk, check_visible};
 
@@ -43,7 +46,16 @@ pub(super) async fn install(context: &Context, setup: &Setup) -> Result<(), Fail
         check_visible(Path::new(file), "/etc/dbfs")?;
     }
     let account = Account { user: account_id("-u").await?, group: account_id("-g").await? };
-    let disks: Vec<Disk> = setup.disks.iter().map(|path| Disk::check(path, account.user)).collect::<Result<_, _>>()?;
+    let records = find_records(&setup.disks);
+    let mut paths = setup.disks.clone();
+    // A reinstalled machine is given one of its disks, and the service needs all of them.
+    for disk in records.iter().flat_map(|record| &record.disks) {
+        let is_separate = disk.path != Path::new(SERVICE_DATA_DIR) && !paths.contains(&disk.path);
+        if is_separate && disks::is_present(disk).unwrap_or(false) {
+            paths.push(disk.path.clone());
+        }
+    }
+    let disks: Vec<Disk> = paths.iter().map(|path| Disk::check(path, account.user)).collect::<Result<_, _>>()?;
     for disk in &disks {
         disk.hand_over(account.user, account.group)?;
     }
@@ -54,6 +66,10 @@ pub(super) async fn install(context: &Context, setup: &Setup) -> Result<(), Fail
         context.console.note(&format!("restarting {UNIT}"));
         systemctl(&["stop", UNIT]).await?;
     }
+    records.iter().try_for_each(|record| check_unused(record, Path::new(SERVICE_DATA_DIR)))?;
+    for directory in disks.iter().filter_map(Disk::data).chain([SERVICE_DATA_DIR.into()]).filter(|it| it.exists()) {
+        hand_over_data(context, &directory, account).await;
+    }
     prepare(context, setup, account).await?;
     for disk in &disks {
         disk.write_drop_in(Path::new(DROP_INS))?;
@@ -62,6 +78,25 @@ pub(super) async fn install(context: &Context, setup: &Setup) -> Result<(), Fail
     systemctl(&["enable", "--now", UNIT]).await?;
     restart.is_armed = false;
     wait_until_ready(context, account).await
+}
+
+/// The record of the service, or else those on the `given` disks.
+fn find_records(given: &[PathBuf]) -> Vec<Record> {
+    if let Ok(Some(own)) = Record::read(Path::new(SERVICE_DATA_DIR)) {
+        return vec![own];
+    }
+    given.iter().filter_map(|path| Record::read(&path.join(DISK_DIRECTORY)).ok().flatten()).collect()
+}
+
+/// Gives existing files to the unit's user, whose id changes with a reinstallation. A failing disk must not keep the
+/// service from starting with the others.
+async fn hand_over_data(context: &Context, directory: &Path, account: Account) {
+    let mut command = Command::new("chown");
+    // It follows no symbolic link.
+    command.args(["-R", "-h", &format!("{}:{}", account.user, account.group)]).arg(directory);
+    if let Err(failure) = run(command).await.and_then(|output| check_status("chown", &output)) {
+        context.console.warn(&failure.message);
+    }
 }
 
 /// Starts the stopped unit again after a failure or Ctrl-C.

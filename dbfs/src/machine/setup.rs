@@ -2,25 +2,31 @@
 //!
 //! Invariants:
 //! - The record is written last. A failure before that leaves nothing that a later start would take for a machine.
-//! - A machine is new only if neither its data directory nor any of its disks has a record.
+//! - [`origin`] decides whether a machine is new. A machine that still runs elsewhere is not started again here.
 
 use std::fs::File;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use cli::context::Context;
-use cli::output::failure::Failure;
-use client::machines::{CheckIn, MachineKey, ServerRole};
+use cli::options::{SERVER_DATA, SERVICE_DATA_DIR};
+use cli::output::failure::{Exit, Failure};
+use client::machines::{MachineKey, ServerRole};
 use proto::error::ErrorCode;
 
 use super::args::Args;
-use super::configs::Settings;
 use super::data_dir::{DataDir, new_key, read_key, write_key};
 use super::founding::FirstStart;
 use super::join::{self, Inviter, Seed};
-use super::record::{DISK_DIRECTORY, Disk, Record};
+use super::origin::{self, Finding, Source};
+use super::record::{self, Disk, Record};
+use super::settings::{Kept, Settings};
 use super::{address, disks, roles};
 use crate::local::layout::cluster_name;
 use crate::local::process::is_locked;
+
+/// The directory below which the manual mounts disks.
+const USUAL_DISKS: &str = "/srv/dbfs";
 
 /// A machine that is ready to start.
 #[derive(Clone)]
@@ -29,6 +35,8 @@ pub(super) struct Machine {
     pub(super) record: Record,
     pub(super) key: MachineKey,
     pub(super) settings: Settings,
+    /// The latest settings that have worked. Those in `settings` may still be on trial.
+    pub(super) kept: Kept,
 }
 
 /// Returns the machine, and the lock of its data directory.
@@ -41,6 +49,9 @@ pub(super) async fn prepare(context: &Context, args: &Args) -> Result<(Machine, 
     if let Some(warning) = common::disk::ownership::root_warning(data.path()) {
         context.console.warn(&warning);
     }
+    if args.data.is_none() && context.environment.get(SERVER_DATA).is_none() {
+        check_no_service(&data)?;
+    }
     let seed = args.join.as_deref().map(Seed::parse).transpose()?;
     match find_record(context, &data, &args.disks()?)? {
         Some(record) => Box::pin(resume(context, args, data, record, seed)).await,
@@ -48,30 +59,61 @@ pub(super) async fn prepare(context: &Context, args: &Args) -> Result<(Machine, 
     }
 }
 
+/// Fails if a start in the default directory would create a second machine beside the system service.
+fn check_no_service(data: &DataDir) -> Result<(), Failure> {
+    if data.path().join(record::FILE).exists() || !Path::new(SERVICE_DATA_DIR).join(record::FILE).exists() {
+        return Ok(());
+    }
+    Err(Failure::of(ErrorCode::Exists, "this machine's server is the service dbfs-server")
+        .hint("add --service to change and restart it; a second, separate server needs --data"))
+}
+
 /// The newest copy of the record, with the current paths of the disks.
 fn find_record(context: &Context, data: &DataDir, given: &[PathBuf]) -> Result<Option<Record>, Failure> {
-    let own = Record::read(data.path());
-    let copy_at = |path: &PathBuf| Record::read(&path.join(DISK_DIRECTORY)).ok().flatten();
-    let mut paths = [given, &[data.path().to_owned()]].concat();
-    let Some(first) = own.clone().ok().flatten().or_else(|| paths.iter().find_map(copy_at)) else {
-        return own;
-    };
-    paths.extend(first.disks.iter().map(|disk| disk.path.clone()));
-    let newer = paths.iter().filter_map(copy_at).filter(|copy| copy.id == first.id && copy.revision > first.revision);
-    let mut record = newer.max_by_key(|copy| copy.revision).unwrap_or(first);
-    disks::follow_moves(&mut record, &paths);
-    if !matches!(own, Ok(Some(_))) {
-        check_unused(&record, data)?;
+    let read = Record::read(data.path());
+    let own = read.as_ref().ok().and_then(Option::as_ref);
+    let findings = examine_disks(data, own, given);
+    let Some(mut record) = origin::decide(own, &findings)? else { return read };
+    disks::follow_moves(&mut record, &Vec::from_iter(findings.into_iter().map(|finding| finding.path)));
+    let present = record.disks.iter().filter(|disk| disks::is_present(disk).unwrap_or(false));
+    present.map(Disk::directory).chain([data.path().to_owned()]).try_for_each(|it| check_owner(&it))?;
+    if own.is_none() {
+        check_unused(&record, data.path())?;
         let directory = data.path().display();
         context.console.warn(&format!("{directory} has no usable record of {}; using the disks' copy", record.name));
     }
     Ok(Some(record))
 }
 
-/// Fails if a server with another data directory runs on the disks.
-fn check_unused(record: &Record, data: &DataDir) -> Result<(), Failure> {
+fn examine_disks(data: &DataDir, own: Option<&Record>, given: &[PathBuf]) -> Vec<Finding> {
+    let examine = |source| move |path: PathBuf| Finding { content: disks::examine(&path), path, source };
+    let named = given.iter().cloned().chain([data.path().to_owned()]);
+    let mut findings = Vec::from_iter(named.map(examine(Source::Given)));
+    let known = own.or_else(|| findings.iter().find_map(Finding::record_in_service));
+    let listed = Vec::from_iter(known.iter().flat_map(|record| &record.disks).map(|disk| disk.path.clone()));
+    // If the service exists, the usual disks are its own.
+    let has_service = !matches!(Path::new(SERVICE_DATA_DIR).join(record::FILE).try_exists(), Ok(false));
+    if known.is_none() && given.is_empty() && !has_service {
+        let below = std::fs::read_dir(USUAL_DISKS).into_iter().flatten().flatten().map(|entry| entry.path());
+        findings.extend(below.chain([USUAL_DISKS.into()]).map(examine(Source::Nearby)));
+    }
+    findings.extend(listed.into_iter().map(examine(Source::Listed)));
+    findings
+}
+
+/// Fails if another user's server has written the record in `directory`. It could not read this user's files.
+fn check_owner(directory: &Path) -> Result<(), Failure> {
+    let owner = directory.join(record::FILE).metadata().map(|metadata| metadata.uid());
+    let Some(owner) = owner.ok().filter(|owner| *owner != rustix::process::geteuid().as_raw()) else { return Ok(()) };
+    let message = format!("{} belongs to the server of the user with id {owner}", directory.display());
+    Err(Failure::new(Exit::Denied, ErrorCode::LocalFile, message)
+        .hint("run the server as that user, or add --service; to keep this user, change the owner with `chown -R`"))
+}
+
+/// Fails if a server runs on the disks.
+pub(super) fn check_unused(record: &Record, data_dir: &Path) -> Result<(), Failure> {
     for node in record.of_role(ServerRole::Chunkserver) {
-        let chunks = record.directory_of(node, data.path()).join("chunks");
+        let chunks = record.directory_of(node, data_dir).join("chunks");
         if is_locked(&chunks) {
             let message = format!("another `dbfs server` uses {}", chunks.display());
             return Err(Failure::of(ErrorCode::DataDirInUse, message).hint("stop it first, or use other disks"));
@@ -107,9 +149,9 @@ async fn create(context: &Context, args: &Args, data: DataDir, seed: Option<Seed
     args.remember(&mut record)?;
     let given = Some(args.disks()?).filter(|paths| !paths.is_empty());
     add_new_disks(context, &mut record, &given.unwrap_or_else(|| vec![data.path().to_owned()]))?;
-    let settings = Settings::load(context, &data, &record)?;
+    let settings = Settings::load(context, &data, &record, Kept::default())?;
     settings.base.encryption.load(context).await?;
-    let mut machine = Machine { data, record, key, settings };
+    let mut machine = Machine { data, record, key, kept: settings.kept.clone(), settings };
     let created = match (seed, args.token(context)?) {
         (None, None) => found(context, &mut machine).await,
         (Some(seed), Some(token)) => join(context, &mut machine, &Inviter::connect(context, &seed, token).await?).await,
@@ -170,10 +212,12 @@ async fn resume(
     seed: Option<Seed>,
 ) -> Result<(Machine, File), Failure> {
     let lock = data.lock()?;
+    let mut stored_record = record.clone();
     let earlier = record.endpoint(record.ports.supernode(0));
     args.remember(&mut record)?;
     let has_new_endpoint = earlier != record.endpoint(record.ports.supernode(0));
-    record.address = address::current(&record);
+    let current = address::current(&record);
+    address::move_to(&mut record, &current);
     if has_new_endpoint {
         let _listener = address::listen(&[address::to_bind(&record, record.ports.supernode(0))])?;
         address::check_own(context, &record).await?;
@@ -187,7 +231,7 @@ async fn resume(
     if let Some(first) = supernodes.min_by_key(|process| process.slot) {
         first.slot = 0;
     }
-    let mut settings = Settings::load(context, &data, &record)?;
+    let mut settings = Settings::load(context, &data, &record, Kept::find(&data, &record))?;
     if record.is_founding {
         FirstStart::restore_access_key(&data, &mut settings);
     }
@@ -196,7 +240,12 @@ async fn resume(
     let stored = directories.filter_map(|directory| read_key(&directory)).find(|key| key.id == record.id);
     let has_key = stored.is_some();
     let key = stored.unwrap_or_else(|| MachineKey { id: record.id.clone(), ..new_key(&context.seams.random) });
-    let mut machine = Machine { data, record, key, settings };
+    let mut machine = Machine { data, record, key, kept: settings.kept.clone(), settings };
+    if has_key && machine.record.address != stored_record.address {
+        seed.iter().for_each(|seed| seed.add_to(&mut stored_record));
+        let report = join::bare_report(&machine.record, &machine.settings, &machine.key);
+        Box::pin(join::check_not_running(context, &report, &stored_record)).await?;
+    }
     match seed {
         Some(seed) => join_again(context, args, &mut machine, &seed, has_key).await?,
         None if has_key => {}
@@ -234,7 +283,7 @@ async fn join_again(
     let token = if has_key { args.token(context).ok().flatten() } else { args.token(context)? };
     let Some(token) = token.filter(|token| join::digest_of(token) != record.token_digest) else {
         seed.add_to(record);
-        record.address = address::current(record);
+        address::move_to(record, &address::current(record));
         return if has_key { Ok(()) } else { Err(lost_key()) };
     };
     if !token.pins(&record.ca_pem) {
@@ -246,14 +295,7 @@ async fn join_again(
         connected => connected?,
     };
     let request = join::request(record, &machine.settings, &machine.key);
-    let report = CheckIn {
-        key: machine.key.clone(),
-        address: record.address.clone(),
-        hosts: request.hosts.clone(),
-        ca_pem: record.ca_pem.clone(),
-        processes: Vec::new(),
-        certificates: Vec::new(),
-    };
+    let report = join::bare_report(record, &machine.settings, &machine.key);
     let is_unknown = |error: client::Error| error.error_code() == ErrorCode::MachineUnknown;
     if has_key && !inviter.client.check_in(&report).await.is_err_and(is_unknown) {
         return Ok(());

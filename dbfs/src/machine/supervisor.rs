@@ -14,15 +14,17 @@ use common::time::Instant;
 use proto::error::ErrorCode;
 use tokio::task::JoinHandle;
 
+use super::backups::Backups;
 use super::check_in::{Outcome, Session};
 use super::children::Children;
 use super::founding::FirstStart;
 use super::inspection::{Inspector, Issued};
+use super::reconfigure::{Contact, Parts, Reconfiguration};
 use super::record::{Process, Record};
 use super::retire::Group;
 use super::setup::Machine;
 use super::summary::{self, Summary};
-use super::{address, roles};
+use super::{address, join, local, roles};
 use crate::local::probe::check_ready;
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -33,6 +35,8 @@ const STARTING_PERIOD: Duration = Duration::from_millis(100);
 const START_TIME_MAX: Duration = Duration::from_secs(30);
 /// A failing check-in is reported after this time, which is longer than an election.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// The machine moves to another address only after this time, because a link may be down for a moment.
+const MOVE_DELAY: Duration = Duration::from_secs(10);
 
 /// A finished exchange with the supernodes.
 struct Exchange {
@@ -56,6 +60,12 @@ struct Supervisor<'a> {
     exchanged_at: Instant,
     checked_in_at: Option<Instant>,
     latest: Outcome,
+    /// When the exchange of `latest` began.
+    latest_began: Instant,
+    /// Since when the machine should have another address.
+    moving_since: Option<Instant>,
+    reconfiguration: Reconfiguration,
+    backups: Backups,
     /// The warnings that were printed and still hold.
     warnings: BTreeSet<String>,
 }
@@ -76,18 +86,23 @@ pub(super) async fn run(context: &Context, machine: Machine) {
         exchanged_at: clock.now(),
         checked_in_at: None,
         latest: Outcome::default(),
+        latest_began: clock.now(),
+        moving_since: None,
+        reconfiguration: Reconfiguration::default(),
+        backups: Backups::default(),
         warnings: BTreeSet::new(),
     };
     let mut reloads = context.reload.requests();
-    while context.shutdown.guard(supervisor.step()).await.is_some() {
+    while context.shutdown.guard(Box::pin(supervisor.step())).await.is_some() {
         tokio::select! {
             () = clock.sleep(if supervisor.is_starting() { STARTING_PERIOD } else { PERIOD }) => {}
-            _ = reloads.changed() => supervisor.children.reload(),
+            _ = reloads.changed() => supervisor.reload(),
             () = context.shutdown.triggered() => break,
         }
     }
     context.console.note("stopping");
     supervisor.exchange.iter().for_each(JoinHandle::abort);
+    supervisor.backups.stop();
     Summary::withdraw(&supervisor.machine.data);
     supervisor.children.stop(&supervisor.machine, clock).await;
 }
@@ -101,22 +116,30 @@ impl Supervisor<'_> {
         !self.is_ready && self.now().since(self.began) < START_TIME_MAX
     }
 
+    fn reload(&mut self) {
+        self.children.reload();
+        let parts = Parts { context: self.context, machine: &mut self.machine, children: &mut self.children };
+        self.reconfiguration.reload(parts);
+    }
+
     async fn step(&mut self) {
         if let Some(task) = self.exchange.take_if(|task| task.is_finished())
             && let Ok(exchange) = task.await
         {
-            self.finish_exchange(exchange);
+            self.finish_exchange(exchange).await;
         }
         let mut warnings = BTreeSet::from_iter(self.update_record());
         self.inspector.inspect_all(&self.machine, &self.context.seams.clock).await;
         self.children.stop_unwanted(self.context, &self.machine, &self.inspector);
+        self.advance_trial().await;
         let now = self.now();
         // The gateway waits for the first buckets, and for a certificate with the current address.
         let may_serve = self.checked_in_at.is_some() || !self.machine.record.is_founding && !self.is_starting();
         for process in self.machine.record.processes.iter().filter(|it| may_serve || it.role != ServerRole::Gateway) {
             self.children.start_if_due(&self.machine, &self.inspector, process, now);
         }
-        if self.exchange.is_none() && (self.is_starting() || now.since(self.exchanged_at) >= CHECK_IN_PERIOD) {
+        let is_in_a_hurry = self.is_starting() || self.reconfiguration.is_on_trial();
+        if self.exchange.is_none() && (is_in_a_hurry || now.since(self.exchanged_at) >= CHECK_IN_PERIOD) {
             self.start_exchange();
         }
         if !self.is_ready {
@@ -127,14 +150,34 @@ impl Supervisor<'_> {
         self.warnings = warnings;
     }
 
+    async fn advance_trial(&mut self) {
+        let reply = self.latest.reply.as_ref().filter(|_| self.latest.failure.is_none());
+        let contact = reply.map(|reply| Contact { began: self.latest_began, membership: &reply.membership });
+        let parts = Parts { context: self.context, machine: &mut self.machine, children: &mut self.children };
+        self.reconfiguration.advance(parts, contact).await;
+    }
+
+    /// The address that the machine should have now.
+    fn choose_address(&mut self) -> String {
+        let now = self.now();
+        let record = &self.machine.record;
+        let current = address::current(record);
+        self.moving_since = (current != record.address).then(|| self.moving_since.unwrap_or(now));
+        let is_unreachable = common::address::is_loopback(&record.endpoint(1));
+        match self.moving_since {
+            Some(since) if now.since(since) < MOVE_DELAY && !is_unreachable => record.address.clone(),
+            _ => current,
+        }
+    }
+
     /// Reads the changes of `dbfs node disk`, and stores those of the network and the latest check-in. If the record
     /// cannot be written, the changes apply in memory, and the result is a warning.
     fn update_record(&mut self) -> Option<String> {
         let before = self.machine.record.clone();
-        let current = address::current(&before);
+        let current = self.choose_address();
         let retired = std::mem::take(&mut self.latest.retired);
         let change = |record: &mut Record| {
-            record.address.clone_from(&current);
+            address::move_to(record, &current);
             record.is_founding &= !self.latest.has_founded;
             record.processes.retain(|process| !retired.contains(&process.name));
             if let Some(reply) = &self.latest.reply {
@@ -181,8 +224,17 @@ impl Supervisor<'_> {
         let record = &self.machine.record;
         let mut problems = Vec::from_iter(record.processes.iter().filter_map(|it| self.problem_of(it).cloned()));
         for host in self.latest.reply.iter().flat_map(|reply| &reply.refused_hosts) {
-            problems.push(format!("the certificates lack the name {host}, because another machine has it"));
+            problems.push(format!(
+                "the certificates lack the name {host}, because another machine has it; `dbfs config set \
+                 gateway.allowed_hosts {host}` gives it to all machines"
+            ));
         }
+        for key in self.machine.settings.ignored_addresses() {
+            problems
+                .push(format!("{key} is ignored: the servers listen on all interfaces, unless --address is loopback"));
+        }
+        problems.extend(self.reconfiguration.problem(&self.machine));
+        problems.extend(self.backups.problem.clone());
         let is_silent = self.now().since(self.checked_in_at.unwrap_or(self.began)) > SILENCE_MAX;
         match &self.latest.failure {
             Some(failure) if failure.code == ErrorCode::MachineUnknown => problems.push(
@@ -207,14 +259,8 @@ impl Supervisor<'_> {
     fn start_exchange(&mut self) {
         let machine = self.machine.clone();
         let record = &machine.record;
-        let mut report = CheckIn {
-            key: machine.key.clone(),
-            address: record.address.clone(),
-            hosts: machine.settings.hosts(record),
-            ca_pem: record.ca_pem.clone(),
-            processes: Vec::new(),
-            certificates: Vec::new(),
-        };
+        let mut report = join::bare_report(record, &machine.settings, &machine.key);
+        let configuration = self.reconfiguration.report(&machine);
         let mut names = Vec::new();
         for process in &record.processes {
             let location = self.inspector.of(process);
@@ -234,12 +280,12 @@ impl Supervisor<'_> {
         let mut session = std::mem::take(&mut self.session);
         self.exchanged_at = self.now();
         self.exchange = Some(task::spawn(async move {
-            let outcome = session.exchange(&context, &machine, &report).await;
+            let outcome = session.exchange(&context, &machine, &report, configuration).await;
             Exchange { session, report, names, outcome }
         }));
     }
 
-    fn finish_exchange(&mut self, exchange: Exchange) {
+    async fn finish_exchange(&mut self, exchange: Exchange) {
         if let Some(reply) = &exchange.outcome.reply {
             self.checked_in_at = Some(self.now());
             let requests = exchange.names.into_iter().zip(exchange.report.certificates);
@@ -248,8 +294,18 @@ impl Supervisor<'_> {
                 self.inspector.issued.extend(issued);
             }
         }
+        if let Some(shared) = &exchange.outcome.shared {
+            // Prometheus keeps its earlier list, and the failure of the data directory is reported elsewhere.
+            let _ = local::write_targets(&self.machine.data, &shared.metrics);
+            let parts = Parts { context: self.context, machine: &mut self.machine, children: &mut self.children };
+            self.reconfiguration.offer(parts, shared);
+        }
+        if let Some((client, status)) = exchange.session.client().zip(exchange.outcome.status.as_ref()) {
+            self.backups.advance(self.context, &self.machine, client, status).await;
+        }
         self.session = exchange.session;
         self.latest = exchange.outcome;
+        self.latest_began = self.exchanged_at;
     }
 
     /// Prints the summary once the machine is ready. Returns the reasons for a start that takes too long.

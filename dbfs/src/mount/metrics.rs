@@ -78,7 +78,7 @@ pub(crate) async fn serve(
     node: String,
 ) -> Result<supernode::Seams, Failure> {
     let seams = role::seams(context, None);
-    let config = probes::Config { listen: address.unwrap_or_default(), token: String::new() };
+    let config = probes::Config { listen: address.unwrap_or_default(), ..probes::Config::default() };
     let owner = probes::Owner { cluster: "mounts".to_owned(), node };
     probes::serve(&config, &owner, &supernode::Seams { shutdown: Shutdown::new(), ..seams.clone() })
         .await

@@ -1,4 +1,4 @@
-//! The metrics endpoint: `GET /metrics` in the Prometheus text format, and health probes.
+//! The metrics endpoint: `GET /metrics` in the Prometheus text format, `GET /targets`, and health probes.
 //!
 //! | path | answers 200 while | otherwise |
 //! |---|---|---|
@@ -13,6 +13,7 @@
 //! a user are served only to peers that present the token or, if no token is configured, to loopback peers (P9).
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::metrics::{MetricTable, ProcessMetrics, label, register_process_usage};
@@ -51,6 +52,8 @@ pub struct Config {
     /// The bearer token required for `/metrics`. Empty allows anonymous access, but only loopback peers then get the
     /// series that name users.
     pub token: String,
+    /// A file for Prometheus's HTTP service discovery, which is served at `/targets`. Empty disables that path.
+    pub targets_file: PathBuf,
 }
 
 /// Identifies the process. These labels are added to every series that does not set them itself.
@@ -95,13 +98,14 @@ pub async fn serve(config: &Config, owner: &Owner, seams: &Seams) -> Result<(), 
     ProcessMetrics::read_with(registry, &[], read)?;
     register_process_usage(registry)?;
     let labels = vec![label("cluster", &owner.cluster), label("node", &owner.node)];
-    let sources = Sources { registry: registry.clone(), readiness: readiness.clone(), token, labels };
+    let targets_file = config.targets_file.clone();
+    let sources = Sources { registry: registry.clone(), readiness: readiness.clone(), token, labels, targets_file };
     task::spawn(accept(listener, sources, seams.clock.clone(), shutdown.clone()));
     Ok(())
 }
 
 /// The data that the endpoint serves.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct Sources {
     registry: Registry,
     readiness: Readiness,
@@ -109,6 +113,7 @@ struct Sources {
     token: Option<blake3::Hash>,
     /// The `cluster` and `node` labels of the process.
     labels: Vec<LabelPair>,
+    targets_file: PathBuf,
 }
 
 async fn accept(mut listener: Box<dyn Listen>, sources: Sources, clock: Clock, shutdown: Shutdown) {
@@ -151,7 +156,7 @@ fn has_user_label(family: &MetricFamily) -> bool {
 
 fn answer<B>(request: &Request<B>, peer: &str, sources: &Sources) -> hyper::http::Result<Response<Full<Bytes>>> {
     let (status, text) = match (request.method(), request.uri().path()) {
-        (&Method::GET, "/metrics") if !may_read_metrics(request, sources.token) => {
+        (&Method::GET, "/metrics" | "/targets") if !may_read_metrics(request, sources.token) => {
             (StatusCode::UNAUTHORIZED, "send metrics.token as a bearer token\n".to_owned())
         }
         (&Method::GET, "/metrics") => {
@@ -164,6 +169,10 @@ fn answer<B>(request: &Request<B>, peer: &str, sources: &Sources) -> hyper::http
                 Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
             }
         }
+        (&Method::GET, "/targets") => match std::fs::read_to_string(&sources.targets_file) {
+            Ok(text) => return Response::builder().header(CONTENT_TYPE, "application/json").body(text.into()),
+            Err(_) => (StatusCode::NOT_FOUND, "this server has no list of targets\n".to_owned()),
+        },
         (&Method::GET | &Method::HEAD, "/livez" | "/healthz") => (StatusCode::OK, "ok\n".to_owned()),
         (&Method::GET | &Method::HEAD, "/readyz") => probe(sources.readiness.is_ready(), "the process is not ready\n"),
         (&Method::GET | &Method::HEAD, "/quorumz") => {
@@ -232,8 +241,8 @@ mod tests {
         let sources = Sources {
             registry: registry.clone(),
             readiness: readiness.clone(),
-            token: None,
             labels: vec![label("node", "a")],
+            ..Sources::default()
         };
         task::spawn(accept(listener, sources, seams.clock.clone(), Shutdown::new()));
         let mut silent = Vec::new();
@@ -277,7 +286,7 @@ mod tests {
     #[test]
     fn metrics_can_require_a_token_and_probes_do_not() {
         let token = Some(blake3::hash(b"sesame"));
-        let sources = Sources { registry: Registry::new(), readiness: Readiness::default(), token, labels: Vec::new() };
+        let sources = Sources { token, ..Sources::default() };
         let ask = |path: &str, authorization: &str| {
             let request = Request::get(path).header("authorization", authorization).body(()).unwrap();
             answer(&request, "127.0.0.1:1", &sources).unwrap().status().as_u16()
@@ -286,6 +295,7 @@ mod tests {
         for wrong in ["", "sesame", "Bearer ", "Bearer sesam", "Bearer sesame2"] {
             assert_eq!(ask("/metrics", wrong), 401, "{wrong}");
         }
+        assert_eq!([ask("/targets", ""), ask("/targets", "Bearer sesame")], [401, 404]);
         assert_eq!(ask("/livez", ""), 200);
     }
 
@@ -298,8 +308,7 @@ mod tests {
             registry.register(Box::new(gauge)).unwrap();
         }
         let shows_user = async |peer, token| {
-            let sources =
-                Sources { registry: registry.clone(), readiness: Readiness::default(), token, labels: Vec::new() };
+            let sources = Sources { registry: registry.clone(), token, ..Sources::default() };
             let request = Request::get("/metrics").header("authorization", "Bearer sesame").body(()).unwrap();
             let body = answer(&request, peer, &sources).unwrap().collect().await.unwrap().to_bytes();
             let text = String::from_utf8_lossy(&body);

@@ -370,6 +370,9 @@ impl Contract {
         let server = dbfs_tests::Foreground(command.arg("server").spawn().unwrap());
         dbfs_tests::until("the server", || self.run(&["server", "--check"]).code == 0);
         self.check_success("server", &["server", "--check"]);
+        self.check_success("config set", &["config", "set", "log.filter", "warn", "--profile=server"]);
+        let id = self.run(&["invite", "--profile=server"]).json()["id"].as_str().unwrap().to_owned();
+        self.check_success("invite --withdraw", &["invite", "--withdraw", &id, "--profile=server"]);
         drop(server);
     }
 

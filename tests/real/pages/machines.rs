@@ -47,6 +47,14 @@ fn one_command_per_machine_installs_three_machines() {
     site.wait_for("dbfs status", "... machine3-disk-3 live ...");
     site.run("test $(ls $MACHINES/3/etc/systemd/system/dbfs-server.service.d | wc -l) = 3");
     site.read_back("holiday.mp4");
+
+    site.refuse(2, "dbfs server --disk /srv/dbfs/disk3", "error[E_EXISTS]: this machine's server is the service ...");
+    // After a reinstallation, the disks belong to another user id, and the data directory is gone.
+    site.run(&on_machine(2, "systemctl stop dbfs-server.service"));
+    site.run(&on_machine(2, "rm -r /var/lib/dbfs/server/*; chown -R 1234 /srv/dbfs/disk?"));
+    site.refuse(2, "dbfs server --service", "error[E_EXISTS]: /srv/dbfs/disk... no --disk is given ...");
+    site.run(&on_machine(2, "dbfs server --service --disk /srv/dbfs/disk1"));
+    site.wait_for("dbfs status", "healthy ... machine2-disk-2 live ...");
 }
 
 /// Also switches one machine off, and does a rolling restart under load.

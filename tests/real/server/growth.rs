@@ -73,6 +73,8 @@ fn grow_and_replace(disks: u32, may_fail_at_first: &str) {
     let replacement = join(&second, 3, "m4", 1);
     replacement.retry("node decommission --host m1 --force --yes");
     replacement.wait_until_healthy("machine");
+    let targets = || third.shell("cat share/dbfs/server/targets.json").out;
+    within(PATIENCE, "the targets to follow", || targets().contains("\"m4\"") && !targets().contains("\"m1\""));
     second.destroy();
     files.verify(&replacement);
 }

@@ -31,7 +31,8 @@ fn shell(script: &str) -> Ran {
 }
 
 pub(super) struct Machine {
-    name: String,
+    pub(super) name: String,
+    address: String,
     /// The home and working directory. The disks are `d1`, `d2` and so on.
     pub(super) home: PathBuf,
     pub(super) environment: Vec<(&'static str, &'static str)>,
@@ -50,7 +51,9 @@ impl Machine {
              mkdir /run/{name}"
         ));
         let environment = vec![("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "6s")];
-        let machine = Self { name: name.to_owned(), home: format!("/run/{name}").into(), environment, server: None };
+        let address = format!("10.0.0.{number}");
+        let machine =
+            Self { name: name.to_owned(), address, home: format!("/run/{name}").into(), environment, server: None };
         (1..=disks).for_each(|disk| machine.mount_new_disk(&format!("d{disk}")));
         machine
     }
@@ -69,7 +72,7 @@ impl Machine {
         self.inside(Command::new("sh").args(["-ec", script])).output().unwrap().into()
     }
 
-    fn command(&self, words: &str) -> Command {
+    pub(super) fn command(&self, words: &str) -> Command {
         self.inside(Caller::new(&self.home).command().args(words.split_whitespace()))
     }
 
@@ -97,6 +100,36 @@ impl Machine {
             self.output().lines().any(|line| line == "ready")
         });
         self.server = Some(server);
+    }
+
+    /// Starts a machine with one disk, which joins `self`.
+    pub(super) fn add(&self, name: &str, number: u8) -> Self {
+        let mut machine = Self::new(name, number, 1);
+        self.invite(&machine, "");
+        machine.start(&format!("--name {name} --join {} --token-file token --disk d1", self.address));
+        machine
+    }
+
+    /// Runs a command that must fail, and returns its error.
+    #[track_caller]
+    pub(super) fn refuse(&self, words: &str, cause: &str) -> String {
+        let ran = self.run(words);
+        assert!(ran.code != 0 && ran.err.contains(cause), "{words}: {}{}", ran.out, ran.err);
+        ran.err
+    }
+
+    pub(super) fn reload(&self) {
+        signal(self.server.as_ref().unwrap().0.id(), "HUP");
+    }
+
+    #[track_caller]
+    pub(super) fn wait_for_output(&self, text: &str) {
+        within(PATIENCE, text, || self.output().contains(text));
+    }
+
+    #[track_caller]
+    pub(super) fn wait_for_problem(&self, text: &str) {
+        self.wait_for_status(text, |status| status["problems"].to_string().contains(text));
     }
 
     /// The output of the latest `dbfs server`.

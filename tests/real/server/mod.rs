@@ -2,8 +2,12 @@
 
 mod machine;
 
+mod addresses;
 mod certificates;
 mod disks;
 mod growth;
+mod identity;
 mod joining;
+mod recovery;
+mod settings;
 mod upgrade;

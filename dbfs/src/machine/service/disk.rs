@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use cli::output::failure::Failure;
 use common::disk::{create_directories, write_durably};
 
+use crate::machine::record::DISK_DIRECTORY;
+
 /// The directories that the unit's `ProtectHome` and `PrivateTmp` hide.
 const HIDDEN: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"];
 /// The directory in the unit's own `ReadWritePaths`.
@@ -31,14 +33,20 @@ impl Disk {
                 .hint("use a UTF-8 path without control characters"));
         }
         check_visible(given, WRITABLE)?;
-        if has_foreign_files(&path, user).map_err(unreadable)? {
+        let disk = Self { path };
+        if disk.data().is_none() && has_foreign_files(&disk.path, user).map_err(unreadable)? {
             return Err(Failure::usage(format!("{} is not empty, and belongs to another user", given.display()))
-                .hint(format!("name an empty or new directory, such as {}", given.join("dbfs-disk").display())));
+                .hint(format!("name an empty or new directory, such as {}", given.join("dbfs").display())));
         }
-        Ok(Self { path })
+        Ok(disk)
     }
 
-    /// Creates the directory if it is missing, and changes its owner.
+    /// The directory with the data of a machine, if the disk has one.
+    pub(super) fn data(&self) -> Option<PathBuf> {
+        Some(self.path.join(DISK_DIRECTORY)).filter(|path| path.symlink_metadata().is_ok_and(|it| it.is_dir()))
+    }
+
+    /// Creates the directory if it is missing, and changes its owner unless it has files of others.
     pub(super) fn hand_over(&self, user: u32, group: u32) -> Result<(), Failure> {
         let missing: Vec<&Path> = self.path.ancestors().take_while(|path| !path.exists()).collect();
         for path in missing.into_iter().rev() {
@@ -47,7 +55,8 @@ impl Disk {
                 .and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o755)))
                 .map_err(|error| Failure::local("cannot create", path, &error))?;
         }
-        if self.path.metadata().is_ok_and(|metadata| metadata.uid() == user) {
+        let is_own = self.path.metadata().is_ok_and(|metadata| metadata.uid() == user);
+        if is_own || has_foreign_files(&self.path, user).unwrap_or(true) {
             return Ok(());
         }
         lchown(&self.path, Some(user), Some(group))
@@ -102,7 +111,8 @@ fn has_foreign_files(path: &Path, user: u32) -> io::Result<bool> {
     if !path.try_exists()? || path.metadata()?.uid() == user {
         return Ok(false);
     }
-    Ok(path.read_dir()?.any(|entry| !entry.is_ok_and(|entry| entry.file_name() == "lost+found")))
+    let is_expected = |entry: fs::DirEntry| ["lost+found", DISK_DIRECTORY].iter().any(|it| entry.file_name() == *it);
+    Ok(path.read_dir()?.any(|entry| !entry.is_ok_and(is_expected)))
 }
 
 /// The unit that would mount `path`. See "String escaping" in systemd.unit(5).

@@ -1,0 +1,90 @@
+//! What other commands read from the data directory of this machine's server.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+use client::machines::ServerRole;
+use proto::error::ErrorCode;
+use proto::machines::v1::MachineMetrics;
+use serde::{Deserialize, Serialize};
+
+use super::data_dir::DataDir;
+use super::disks;
+use super::settings::{Kept, Settings};
+use crate::config::Config;
+use crate::local::provision::write_if_changed;
+
+/// One machine in the format of Prometheus's service discovery.
+#[derive(Serialize, Deserialize)]
+struct TargetGroup {
+    targets: Vec<String>,
+    labels: Labels,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Labels {
+    #[serde(rename = "__meta_dbfs_machine")]
+    machine: String,
+}
+
+pub(super) fn write_targets(data: &DataDir, machines: &[MachineMetrics]) -> Result<(), Failure> {
+    let group = |it: &MachineMetrics| TargetGroup {
+        targets: it.addresses.clone(),
+        labels: Labels { machine: it.machine.clone() },
+    };
+    let groups = Vec::from_iter(machines.iter().map(group));
+    write_if_changed(&data.targets_file(), &serde_json::to_vec_pretty(&groups).unwrap_or_default(), 0o644)
+}
+
+/// The server on this machine, which may be stopped.
+pub(crate) struct LocalMachine(DataDir);
+
+/// The supernodes and nodes of a machine, whose server cannot start while this value exists.
+pub(crate) struct StoppedMachine {
+    pub(crate) configs: Vec<Config>,
+    _lock: File,
+}
+
+impl LocalMachine {
+    /// Looks in `named`, or else in the usual directories.
+    pub(crate) fn find(context: &Context, named: Option<&Path>) -> Option<Self> {
+        DataDir::find(context, named).ok().map(Self)
+    }
+
+    pub(crate) fn ca_file(&self) -> PathBuf {
+        self.0.path().join("ca.pem")
+    }
+
+    /// For each machine of the installation, a metrics address that lists the targets of all machines.
+    pub(crate) fn discovery_addresses(&self) -> Result<Vec<String>, Failure> {
+        let stored = std::fs::read(self.0.targets_file()).ok();
+        let groups =
+            stored.and_then(|bytes| serde_json::from_slice::<Vec<TargetGroup>>(&bytes).ok()).unwrap_or_default();
+        let addresses = Vec::from_iter(groups.into_iter().filter_map(|group| group.targets.into_iter().next()));
+        if addresses.is_empty() {
+            return Err(Failure::of(ErrorCode::NotRunning, "the server has not received the list of machines yet")
+                .hint("start it, and upgrade every machine that has release 0.3.0"));
+        }
+        Ok(addresses)
+    }
+
+    /// Leaves out the members that have lost their disk or their identity. Those with a disk come first.
+    pub(crate) fn open_stopped(&self, context: &Context) -> Result<StoppedMachine, Failure> {
+        let data = &self.0;
+        let record = data.record()?;
+        crate::stopped::check_owner(data.path())
+            .map_err(|failure| failure.hint("run the command as the server's user, for example with `sudo -u dbfs`"))?;
+        let lock = data.lock().map_err(|failure| failure.hint("stop it first"))?;
+        let settings = Settings::load(context, data, &record, Kept::find(data, &record))?;
+        let mut members = Vec::from_iter(record.processes.iter().filter(|process| {
+            let has_disk = record.disk_of(process).is_none_or(|disk| disks::is_present(disk).unwrap_or(false));
+            let identity = record.directory_of(process, data.path()).join("identity");
+            process.role != ServerRole::Gateway && has_disk && common::tls::certificate_in(&identity).is_ok()
+        }));
+        members.sort_by_key(|process| process.disk.is_none());
+        let configs = members.into_iter().map(|process| settings.config_of(&record, process)).collect();
+        Ok(StoppedMachine { configs, _lock: lock })
+    }
+}
