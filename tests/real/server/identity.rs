@@ -68,7 +68,8 @@ fn removed_disk_does_not_become_its_machine() {
     }
     let mut first = Machine::new("m1", 1, 3);
     first.start("--name m1 --disk d1 --disk d2 --disk d3");
-    first.run("node disk remove d1").ok();
+    // The removal is refused until the member that takes over the vote has caught up.
+    first.retry("node disk remove d1");
     let mut second = Machine::new("m2", 2, 0);
     second.shell("mkdir d1; mount --move ../m1/d1 d1").ok();
     first.invite(&second, "");
