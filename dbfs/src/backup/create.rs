@@ -9,9 +9,9 @@ use proto::backup::v1::{ListBackupsReply, ListBackupsRequest, RecordBackupReques
 use proto::error::ErrorCode;
 use serde_json::json;
 use service::backup::stored::MissingStore;
-use service::backup::writer::{WriteError, Writer};
+use service::backup::writer::Writer;
 
-use super::failure::to_failure;
+use super::failure::{to_failure, write_failure};
 use super::keys;
 use crate::config::host;
 
@@ -54,11 +54,8 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             .message(&format!("Restoring this backup needs master key {}. Keep a copy of that key.", keys.current()));
     }
     let writer = Writer::open(&directory, keys, seams.clock.clone(), seams.random.clone()).await.map_err(to_failure)?;
-    let backup = match writer.write(clusters, stores, false, |request| client.read_snapshot(request)).await {
-        Ok(backup) => backup,
-        Err(WriteError::Fetch(error)) => return Err(error.into()),
-        Err(WriteError::Store(error)) => return Err(to_failure(error)),
-    };
+    let backup =
+        writer.write(clusters, stores, false, |request| client.read_snapshot(request)).await.map_err(write_failure)?;
     let record = backup.record(&host());
     if let Err(error) = client.record_backup(RecordBackupRequest { backup: Some(record.clone()) }).await {
         console.warn(&format!("the backup is written, but the supernodes have not recorded it: {error}"));

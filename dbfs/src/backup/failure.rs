@@ -3,6 +3,7 @@
 use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 use service::backup::stored::Error;
+use service::backup::writer::WriteError;
 
 pub(crate) fn to_failure(error: Error) -> Failure {
     match &error {
@@ -10,5 +11,12 @@ pub(crate) fn to_failure(error: Error) -> Failure {
         Error::Damaged { .. } => Failure::of(ErrorCode::Corrupt, error.to_string())
             .hint("use another backup; `dbfs backup list DIR` verifies them"),
         Error::Format { .. } => Failure::usage(error.to_string()).hint("use the release that wrote the backup"),
+    }
+}
+
+pub(crate) fn write_failure(error: WriteError<client::Error>) -> Failure {
+    match error {
+        WriteError::Fetch(error) => error.into(),
+        WriteError::Store(error) => to_failure(error),
     }
 }

@@ -19,7 +19,7 @@ use std::path::PathBuf;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
-pub(crate) use failure::to_failure;
+pub(crate) use failure::{to_failure, write_failure};
 pub(crate) use list::warn_of_key;
 
 /// Backs up and restores metadata and key-value stores (admin).

@@ -12,12 +12,12 @@ use common::task;
 use common::time::Instant;
 use proto::backup::v1::ListBackupsRequest;
 use service::backup::stored::{self, Backup};
-use service::backup::writer::{WriteError, Writer};
+use service::backup::writer::Writer;
 use tokio::task::JoinHandle;
 
 use super::settings::Settings;
 use super::setup::Machine;
-use crate::backup::to_failure;
+use crate::backup::{to_failure, write_failure};
 
 const CHECK_PERIOD: Duration = Duration::from_secs(30);
 /// The longest pause after a failure. Each attempt may copy gigabytes.
@@ -85,10 +85,7 @@ async fn write_if_due(context: Context, settings: Settings, client: Client, is_o
     let stores = client.stores_to_back_up().await?;
     let writer =
         Writer::open(&directory, keys, clock.clone(), context.seams.random.clone()).await.map_err(to_failure)?;
-    let backup = match writer.write(clusters, stores, true, |request| client.read_snapshot(request)).await {
-        Ok(backup) => backup,
-        Err(WriteError::Fetch(error)) => return Err(error.into()),
-        Err(WriteError::Store(error)) => return Err(to_failure(error)),
-    };
+    let backup =
+        writer.write(clusters, stores, true, |request| client.read_snapshot(request)).await.map_err(write_failure)?;
     writer.prune(backup, schedule.keep as usize).await.map(drop).map_err(to_failure)
 }

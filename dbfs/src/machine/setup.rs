@@ -213,9 +213,8 @@ async fn resume(
 ) -> Result<(Machine, File), Failure> {
     let lock = data.lock()?;
     let mut stored_record = record.clone();
-    let earlier = record.endpoint(record.ports.supernode(0));
     args.remember(&mut record)?;
-    let has_new_endpoint = earlier != record.endpoint(record.ports.supernode(0));
+    let has_new_endpoint = record.address != stored_record.address || record.ports != stored_record.ports;
     let current = address::current(&record);
     address::move_to(&mut record, &current);
     if has_new_endpoint {

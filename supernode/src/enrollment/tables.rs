@@ -59,6 +59,10 @@ impl Machine {
         self.record.0.report.clone().unwrap_or_default()
     }
 
+    pub(super) fn gateway_name(&self) -> String {
+        format!("{}-gateway", self.name)
+    }
+
     pub(super) fn delete(&self, tables: &Connection) -> rusqlite::Result<()> {
         row::execute(tables, "DELETE FROM machines WHERE machine_id = ?1", [&self.id])
     }

@@ -43,10 +43,9 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
     if hosts.address != earlier.address {
         members.check_stopped(&machine)?;
     }
-    let table = context.read_local(|db| Ok(settings::all(db)?)).await?;
+    let (has_settings, table) = context.read_local(|db| Ok((settings::exist(db)?, settings::all(db)?))).await?;
     refuse_foreign_hosts(&call, &machine, &members, &table, &mut hosts).await?;
 
-    let has_settings = context.read_local(|db| Ok(settings::exist(db)?)).await?;
     let ca_pem = authority.certificate_pem();
     let is_from_ca = |it: &wire::CertificateRequest| authority.has_signed(&(&*it.certificate).into());
     let mut report = log::MachineReport {
@@ -148,7 +147,7 @@ async fn refuse_foreign_hosts(
     for peer in members.outside(machine) {
         taken.extend([host_of(&peer.control), host_of(&peer.data), canonical(&peer.host)].into_iter().flatten());
     }
-    let own_gateway = format!("{}-gateway", machine.name);
+    let own_gateway = machine.gateway_name();
     for gateway in context.gateways.list(context.require_leader()?, context.clock.now()) {
         let urls = [Some(gateway.url), gateway.s3_url].into_iter().flatten().filter(|_| gateway.name != own_gateway);
         taken.extend(urls.filter_map(|url| host_of_url(&url)));

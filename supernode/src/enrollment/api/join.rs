@@ -83,7 +83,7 @@ async fn admit(call: &Call, request: &wire::JoinMachineRequest) -> Result<wire::
 /// A token lets a machine get a new secret under its old id, which must not lock out a machine that is running.
 fn check_replaceable(context: &Context, members: &Members, known: &Machine) -> Result<(), RpcError> {
     members.check_stopped(known)?;
-    let own_gateway = format!("{}-gateway", known.name);
+    let own_gateway = known.gateway_name();
     let gateways = context.gateways.list(context.require_leader()?, context.clock.now());
     if gateways.iter().any(|gateway| gateway.name == own_gateway && gateway.live) {
         return Err(still_running(known));

@@ -53,8 +53,8 @@ impl Members {
         self.all().filter(|peer| peer.host != machine.name).collect()
     }
 
-    /// Fails if a member of `machine` answers at the machine's last reported address. Whoever else claims to be that
-    /// machine then has only a copy of its record.
+    /// Fails if a member of `machine` answers at the machine's last reported address. A second server with the
+    /// machine's id then has only a copy of its record.
     pub(super) fn check_stopped(&self, machine: &Machine) -> Result<(), RpcError> {
         let address = machine.report().address;
         let is_own = |peer: &Peer| peer.host == machine.name && host_of(&peer.control).as_ref() == Some(&address);
