@@ -1,5 +1,6 @@
 //! Several nodes in one process that communicate over loopback and TLS, and a client for them.
 
+use std::io;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use chunkstore::Store;
 use chunkstore::config::{DirectoryConfig, StoreConfig};
 use common::digest::ChunkHasher;
 use common::ids::{AttemptId, ClusterId, ClusterUploadSeq, Digest, Epoch, KeyId, NodeId, UserId, VersionId};
-use common::net::Network;
+use common::net::{self, Listen, Network, Pending, Transport};
 use common::random::Random;
 use common::shutdown::Shutdown;
 use common::task;
@@ -36,6 +37,26 @@ use server::metrics::MetricTable;
 
 pub(crate) const CLUSTER: &str = "alpha";
 pub(crate) const CLUSTER_ID: ClusterId = ClusterId::new([0xc1; 16]);
+
+/// TCP whose clients have a receive buffer of 1 MiB. The kernel may otherwise grow the buffer until it holds a whole
+/// chunk, and a node would then finish a get that the test has stopped reading.
+struct SmallBuffers;
+
+impl Transport for SmallBuffers {
+    fn bind<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<Box<dyn Listen>>> {
+        Box::pin(async move { Network::tcp(None).bind(address).await })
+    }
+
+    fn connect<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<net::Connection>> {
+        Box::pin(async move {
+            let socket = tokio::net::TcpSocket::new_v4()?;
+            socket.set_recv_buffer_size(1 << 20)?;
+            let stream = socket.connect(address.parse().map_err(io::Error::other)?).await?;
+            stream.set_nodelay(true)?;
+            Ok(Box::new(stream) as net::Connection)
+        })
+    }
+}
 
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
@@ -101,7 +122,7 @@ impl Cluster {
     }
 
     async fn from_stores(directory: tempfile::TempDir, stores: Vec<Store>, settings: DataPlaneSettings) -> Self {
-        let network = Network::tcp(None);
+        let network = Network::from_transport(Arc::new(SmallBuffers));
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let clock = Clock::real();
         let key = DataPlaneKey::new(KeyId::new(1), &[7; 32]);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dbfs_chunkserver::node::HeartbeatUpdate;
 use common::error::Kind;
 use common::ids::{ClusterId, KeyId, NodeId};
 use common::time::Instant;
@@ -199,15 +200,23 @@ async fn expired_grant_ends_a_read_in_progress() {
     let mut connection = cluster.connect(0).await;
     put(&mut connection, &cluster.put_request(1, None), &sent).await.unwrap();
     let mut grant = cluster.grant(0, 1, Operation::Read);
-    grant.expires = cluster.nodes[0].context.now() + Duration::from_millis(200);
+    let context = &cluster.nodes[0].context;
+    grant.expires = context.now() + Duration::from_secs(100);
     let mut request = cluster.get_request(0, 1, 0, sent.len() as u64);
     request.grant = grant.seal(&cluster.key);
     let mut reading = connection.get(&request).await.unwrap();
     let mut buffer = vec![0; 1 << 20];
+    reading.next(&mut buffer).await.unwrap().unwrap();
+    context.learn(HeartbeatUpdate {
+        time: grant.expires,
+        epoch: context.epoch(),
+        keys: (*context.keys()).clone(),
+        peers: Default::default(),
+        unresponsive: Default::default(),
+    });
     let error = loop {
-        // Read so slowly that the grant expires.
         match reading.next(&mut buffer).await {
-            Ok(Some(_)) => cluster.clock.sleep(Duration::from_millis(60)).await,
+            Ok(Some(_)) => {}
             Ok(None) => panic!("the get completed although its grant had expired"),
             Err(error) => break error,
         }
