@@ -1,7 +1,7 @@
 //! Several nodes in one process that communicate over loopback and TLS, and a client for them.
 
-use std::io;
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use dbfs_chunkserver::node::HeartbeatUpdate;
 use common::error::Kind;
 use common::ids::{ClusterId, KeyId, NodeId};
 use common::time::Instant;
 use common::tls::{ALPN_BULK, Identity};
+use dbfs_chunkserver::node::HeartbeatUpdate;
 use dbfs_tests::eventually;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::error::Error;

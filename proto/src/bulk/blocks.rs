@@ -1,6 +1,8 @@
 //! Checksums of a run of blocks. The source computes them once; every hop verifies them (P3).
 
-use common::checksum::block_checksum;
+use std::sync::LazyLock;
+
+use common::checksum::{block_checksum, crc64};
 use common::ids::AttemptId;
 use common::units::BLOCK_BYTES;
 
@@ -15,6 +17,20 @@ pub struct CorruptBlock(
 /// How many blocks `length` bytes fill; the last block may be short.
 pub const fn count(length: usize) -> usize {
     length.div_ceil(BLOCK_BYTES)
+}
+
+static ZERO_BLOCK: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+
+/// Whether `bytes` are all zeros. Stops at the first other byte.
+pub fn is_zero(bytes: &[u8]) -> bool {
+    bytes.chunks(BLOCK_BYTES).all(|block| ZERO_BLOCK.starts_with(block))
+}
+
+/// The checksum that block `index` of `attempt` has if it is a whole block of zeros.
+pub fn checksum_of_zeros(attempt: AttemptId, index: u32) -> u64 {
+    // The position enters a checksum by XOR, so the content needs to be read only once.
+    static CONTENT: LazyLock<u64> = LazyLock::new(|| crc64(&ZERO_BLOCK) ^ crc64(&[]));
+    block_checksum(attempt, index, &[]) ^ *CONTENT
 }
 
 /// The checksums of `data`, which begins with block `first_block` of `attempt`.

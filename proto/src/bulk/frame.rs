@@ -14,7 +14,7 @@
 //! |---|---|
 //! | 1 | marker `0xdb` |
 //! | 1 | type |
-//! | 2 | flags, always 0 |
+//! | 2 | omitted blocks, one bit each; 0 except in `DATA` |
 //! | 4 | request number; 0 for `HELLO`, `GOODBYE` and `PROGRESS` |
 //! | 4 | body length, at most 16 KiB |
 //! | 4 | payload length, at most 1 MiB |
@@ -36,12 +36,14 @@
 //! | 34 | `FAILED` | server | `Failed` | The request failed; names the node and the remedy |
 //!
 //! The body of `DATA` is the index of its first block (4) and one checksum per block (8 each). Successive frames leave
-//! no gaps.
+//! no gaps. If the handshake has agreed on [`super::handshake::ZERO_BLOCKS`], the sender omits the whole blocks of
+//! zeros: bit N of the header stands for the frame's block N. The payload length and the checksums still include them.
 //!
 //! A bad marker, checksum, type, flag, length or body, or an unexpected frame, ends the connection with `GOODBYE`
 //! `E_MALFORMED`. A stream that ends inside a frame closes the connection silently.
 
 use common::checksum::crc64;
+use common::units::BLOCK_BYTES;
 
 use super::blocks;
 
@@ -190,6 +192,8 @@ pub struct Header {
     pub body_length: usize,
     /// Length of the data after the body, at most [`DATA_BYTES_MAX`].
     pub data_length: usize,
+    /// One bit for each block of the data that has only zeros, and is not in the stream.
+    pub zero_blocks: u16,
     body_checksum: u32,
 }
 
@@ -197,15 +201,23 @@ impl Header {
     /// The header for `body`, followed by `data_length` bytes of data.
     pub fn new(frame_type: FrameType, request: RequestNumber, body: &[u8], data_length: usize) -> Self {
         debug_assert!(body.len() <= BODY_BYTES_MAX && data_length <= DATA_BYTES_MAX, "limits");
-        Self { frame_type, request, body_length: body.len(), data_length, body_checksum: crc64(body) as u32 }
+        let body_checksum = crc64(body) as u32;
+        Self { frame_type, request, body_length: body.len(), data_length, zero_blocks: 0, body_checksum }
+    }
+
+    /// The same header, with [`Header::zero_blocks`] set.
+    #[must_use]
+    pub const fn omitting(self, zero_blocks: u16) -> Self {
+        Self { zero_blocks, ..self }
     }
 
     /// Encodes the header, big endian: marker, type, flags, request, body length, data length, checksum of the body,
     /// checksum of all of these (each checksum is the low 32 bits of a CRC-64/NVME).
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut out = [0; HEADER_BYTES];
+        let [flags_high, flags_low] = self.zero_blocks.to_be_bytes();
         let fields: [&[u8]; 5] = [
-            &[MARKER, self.frame_type.code(), 0, 0],
+            &[MARKER, self.frame_type.code(), flags_high, flags_low],
             &self.request.0.to_be_bytes(),
             &(self.body_length as u32).to_be_bytes(),
             &(self.data_length as u32).to_be_bytes(),
@@ -233,7 +245,8 @@ impl Header {
             return Err(Malformed::Header);
         }
         let flags = u16::from_be_bytes([flags_high, flags_low]);
-        if flags != 0 {
+        let whole_blocks = data_length / BLOCK_BYTES as u32;
+        if u16::BITS - flags.leading_zeros() > whole_blocks {
             return Err(Malformed::UnknownFlags(flags));
         }
         let frame_type = FrameType::from_code(code).ok_or(Malformed::UnknownType(code))?;
@@ -248,6 +261,7 @@ impl Header {
             request: RequestNumber(request),
             body_length: body_length as usize,
             data_length: data_length as usize,
+            zero_blocks: flags,
             body_checksum,
         };
         if header.lengths_agree() { Ok(header) } else { Err(Malformed::Lengths) }

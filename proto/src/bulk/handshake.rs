@@ -3,8 +3,7 @@
 //!
 //! The client sends the 8 bytes `DBFSBULK` and a `HELLO` frame. The server replies with `DBFSBULK` and its own `HELLO`,
 //! which names the node so that the client can detect a reassigned address. The connection uses the highest version
-//! that both sides support, and the features that they have in common. No features are defined yet. The server refuses
-//! a connection in three cases:
+//! that both sides support, and the features that they have in common. The server refuses a connection in three cases:
 //!
 //! - If the cluster is wrong (`E_WRONG_CLUSTER`) or there is no common version (`E_PROTOCOL_VERSION`), it sends
 //!   `GOODBYE` instead of `HELLO`.
@@ -18,6 +17,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::frame::{FrameType, Malformed, RequestNumber};
 use super::message::{CLIENT_VERSION_MIN, Goodbye, Hello, PROGRESS_VERSION, VERSION_MAX, VERSION_MIN};
 use super::transport::{self, FrameReader, FrameWriter};
+
+/// The feature bit for data frames that omit their blocks of zeros.
+pub const ZERO_BLOCKS: u64 = 1;
 
 /// The handshake failed.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +41,7 @@ impl From<Malformed> for Error {
 impl Hello {
     /// A hello for `cluster`, with the protocol versions that this build supports.
     pub fn of(cluster: common::ids::ClusterId, node: Option<common::ids::NodeId>) -> Self {
-        Self { version_min: VERSION_MIN, version_max: VERSION_MAX, cluster, features: 0, node }
+        Self { version_min: VERSION_MIN, version_max: VERSION_MAX, cluster, features: ZERO_BLOCKS, node }
     }
 
     /// The hello with which `node` answers a connection. Its version range also covers older clients.
@@ -66,7 +68,9 @@ pub async fn ask<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     writer.preface();
     writer.control(RequestNumber::CONNECTION, ours);
     writer.flush().await.map_err(transport::Error::from)?;
-    Ok(check_hello(ours, read_hello(reader).await?)?)
+    let theirs = check_hello(ours, read_hello(reader).await?)?;
+    agree_on_features(writer, ours, &theirs);
+    Ok(theirs)
 }
 
 /// The server side: waits for the client's hello and answers with `ours` or with a refusal.
@@ -81,12 +85,21 @@ pub async fn answer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     let outcome = read_hello(reader).await.and_then(|theirs| Ok(check_hello(ours, theirs)?));
     writer.preface();
     match &outcome {
-        Ok(_) => writer.control(RequestNumber::CONNECTION, ours),
+        Ok(theirs) => {
+            writer.control(RequestNumber::CONNECTION, ours);
+            agree_on_features(writer, ours, theirs);
+        }
         Err(Error::Refused(goodbye)) => writer.control(RequestNumber::CONNECTION, goodbye),
         Err(Error::Transport(_)) => return outcome,
     }
     writer.flush().await.map_err(transport::Error::from)?;
     outcome
+}
+
+fn agree_on_features<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, ours: &Hello, theirs: &Hello) {
+    if ours.features & theirs.features & ZERO_BLOCKS != 0 {
+        writer.omit_zero_blocks();
+    }
 }
 
 async fn read_hello<R: AsyncRead + Unpin>(reader: &mut FrameReader<R>) -> Result<Hello, Error> {
@@ -123,6 +136,7 @@ fn check_hello(ours: &Hello, theirs: Hello) -> Result<Hello, Goodbye> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bulk::activity::Activity;
     use common::ids::{ClusterId, NodeId};
 
     async fn run_handshake(client: Hello, server: Hello) -> (Result<Hello, Error>, Result<Hello, Error>) {
@@ -159,6 +173,32 @@ mod tests {
                     panic!("expected a refusal on both sides: {result:?}");
                 };
                 assert_eq!(goodbye.code, code);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn zeros_are_omitted_only_if_both_sides_know_the_feature() {
+        let earlier = Hello { features: 0, ..hello() };
+        for (client, server, omits) in
+            [(hello(), hello(), true), (earlier.clone(), hello(), false), (hello(), earlier, false)]
+        {
+            let (near, far) = tokio::io::duplex(4 << 20);
+            let mut sides = [near, far].map(|stream| {
+                let (reading, writing) = tokio::io::split(stream);
+                let activity = Activity::default();
+                (FrameReader::new(reading).counting(&activity), FrameWriter::new(writing), activity)
+            });
+            let [near, far] = &mut sides;
+            tokio::try_join!(ask(&mut near.0, &mut near.1, &client), answer(&mut far.0, &mut far.1, &server)).unwrap();
+            for (_, writer, _) in &mut sides {
+                writer.data(RequestNumber::new(1), 0, &[0; 16], &vec![0; 1 << 20]).await.unwrap();
+            }
+            for (reader, _, activity) in &mut sides {
+                let mut received = vec![1; reader.next().await.unwrap().unwrap().data_length];
+                reader.data(&mut received).await.unwrap();
+                assert_eq!(received, vec![0; 1 << 20]);
+                assert_eq!(activity.read() < 1000, omits);
             }
         }
     }

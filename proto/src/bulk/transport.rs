@@ -6,13 +6,16 @@
 
 use std::future::Future;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BytesMut};
 use common::net::Connection;
+use common::units::BLOCK_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 use super::activity::Activity;
+use super::blocks;
 use super::frame::{DataHead, FrameType, HEADER_BYTES, Header, Malformed, PREFACE, RequestNumber};
 use super::message::Body;
 
@@ -74,15 +77,26 @@ impl Frame {
 pub struct FrameReader<R> {
     inner: R,
     buffer: BytesMut,
-    /// Unread bytes of the last frame's data.
+    /// Unread bytes of the last frame's data in the stream.
     data_left: usize,
+    /// The unread range of the last frame's data, with the omitted blocks.
+    unread: Range<usize>,
+    /// See [`Header::zero_blocks`].
+    zero_blocks: u16,
     activity: Activity,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// A reader of the frames in `inner`.
     pub fn new(inner: R) -> Self {
-        Self { inner, buffer: BytesMut::with_capacity(READ_BUFFER_BYTES), data_left: 0, activity: Activity::default() }
+        Self {
+            inner,
+            buffer: BytesMut::with_capacity(READ_BUFFER_BYTES),
+            data_left: 0,
+            unread: 0..0,
+            zero_blocks: 0,
+            activity: Activity::default(),
+        }
     }
 
     /// Counts the received bytes in `activity`.
@@ -126,7 +140,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 if frame.frame_type == FrameType::Progress {
                     continue;
                 }
-                self.data_left = frame.data_length;
                 return Ok(Some(frame));
             }
             if self.fill().await? == 0 {
@@ -153,7 +166,30 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     ///
     /// # Errors
     /// The stream fails or ends, or the frame has less data.
-    pub async fn data(&mut self, into: &mut [u8]) -> Result<(), Error> {
+    pub async fn data(&mut self, mut into: &mut [u8]) -> Result<(), Error> {
+        if into.len() > self.unread.len() {
+            return Err(Malformed::Lengths.into());
+        }
+        while !into.is_empty() {
+            let block = self.unread.start / BLOCK_BYTES;
+            let following = u32::from(self.zero_blocks) >> block;
+            let is_omitted = following & 1 == 1;
+            let alike = if is_omitted { following.trailing_ones() } else { following.trailing_zeros() };
+            let length = into.len().min((block + alike as usize) * BLOCK_BYTES - self.unread.start);
+            let (run, rest) = into.split_at_mut(length);
+            if is_omitted {
+                run.fill(0);
+                self.activity.add_payload(length);
+            } else {
+                self.read_sent_data(run).await?;
+            }
+            self.unread.start += length;
+            into = rest;
+        }
+        Ok(())
+    }
+
+    async fn read_sent_data(&mut self, into: &mut [u8]) -> Result<(), Error> {
         self.data_left = self.data_left.checked_sub(into.len()).ok_or(Malformed::Lengths)?;
         let buffered = self.buffer.len().min(into.len());
         let (here, rest) = into.split_at_mut(buffered);
@@ -192,6 +228,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         header.check_body(body)?;
         let body = body.to_vec();
         self.buffer.advance(HEADER_BYTES + header.body_length);
+        self.unread = 0..header.data_length;
+        self.zero_blocks = header.zero_blocks;
+        self.data_left = header.data_length - header.zero_blocks.count_ones() as usize * BLOCK_BYTES;
         Ok(Some(Frame {
             frame_type: header.frame_type,
             request: header.request,
@@ -214,13 +253,19 @@ pub struct FrameWriter<W> {
     inner: W,
     /// Frames that are buffered until the next [`FrameWriter::flush`] or the next large data frame.
     gathered: Vec<u8>,
+    omits_zero_blocks: bool,
     activity: Activity,
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     /// A writer of frames to `inner`.
     pub fn new(inner: W) -> Self {
-        Self { inner, gathered: Vec::with_capacity(GATHERED_BYTES_MAX), activity: Activity::default() }
+        Self {
+            inner,
+            gathered: Vec::with_capacity(GATHERED_BYTES_MAX),
+            omits_zero_blocks: false,
+            activity: Activity::default(),
+        }
     }
 
     /// Counts the sent bytes in `activity`.
@@ -228,6 +273,11 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     pub fn counting(mut self, activity: &Activity) -> Self {
         self.activity = activity.clone();
         self
+    }
+
+    /// Leaves the blocks of zeros out of all later data frames. The peer must have offered that.
+    pub(super) const fn omit_zero_blocks(&mut self) {
+        self.omits_zero_blocks = true;
     }
 
     /// Returns the stream for other use. Buffered frames that were not written are lost.
@@ -271,7 +321,8 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     ) -> io::Result<()> {
         let mut body = Vec::with_capacity(4 + 8 * checksums.len());
         DataHead::encode(first_block, checksums, &mut body);
-        let header = Header::new(FrameType::Data, request, &body, data.len());
+        let zero_blocks = if self.omits_zero_blocks { find_zero_blocks(data) } else { 0 };
+        let header = Header::new(FrameType::Data, request, &body, data.len()).omitting(zero_blocks);
         self.gathered.extend_from_slice(&header.encode());
         self.gathered.extend_from_slice(&body);
         if data.len() <= GATHERED_BYTES_MAX {
@@ -281,7 +332,14 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
             }
             return Ok(());
         }
-        let done = write_both(&mut self.inner, &self.gathered, data, &self.activity).await;
+        let mut slices = vec![IoSlice::new(&self.gathered)];
+        if zero_blocks == 0 {
+            slices.push(IoSlice::new(data));
+        } else {
+            let sent = data.chunks(BLOCK_BYTES).enumerate().filter(|(index, _)| zero_blocks >> index & 1 == 0);
+            slices.extend(sent.map(|(_, block)| IoSlice::new(block)));
+        }
+        let done = write_slices(&mut self.inner, &mut slices, &self.activity).await;
         self.gathered.clear();
         done
     }
@@ -321,7 +379,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 
     async fn write_gathered(&mut self) -> io::Result<()> {
-        let done = write_both(&mut self.inner, &self.gathered, &[], &self.activity).await;
+        let done = write_slices(&mut self.inner, &mut [IoSlice::new(&self.gathered)], &self.activity).await;
         self.gathered.clear();
         done
     }
@@ -333,15 +391,18 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 }
 
-/// Writes `head` and then `data`, in as few calls as the stream allows.
-async fn write_both<W: AsyncWrite + Unpin>(
+/// One bit for each whole block of `data` that has only zeros.
+fn find_zero_blocks(data: &[u8]) -> u16 {
+    let whole = (0..u16::BITS).zip(data.chunks_exact(BLOCK_BYTES));
+    whole.filter(|(_, block)| blocks::is_zero(block)).map(|(index, _)| 1 << index).sum()
+}
+
+/// Writes the slices in as few calls as the stream allows.
+async fn write_slices<W: AsyncWrite + Unpin>(
     to: &mut W,
-    head: &[u8],
-    data: &[u8],
+    mut left: &mut [IoSlice<'_>],
     activity: &Activity,
 ) -> io::Result<()> {
-    let mut slices = [IoSlice::new(head), IoSlice::new(data)];
-    let mut left = &mut slices[..];
     IoSlice::advance_slices(&mut left, 0);
     while !left.is_empty() {
         let written = to.write_vectored(left).await?;
@@ -352,4 +413,53 @@ async fn write_both<W: AsyncWrite + Unpin>(
         IoSlice::advance_slices(&mut left, written);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use common::random::Random;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn omitted_blocks_are_restored_in_pieces_of_any_length_and_skipped_if_unread() {
+        let random = Random::seeded(1);
+        for _ in 0..50 {
+            let mut data = vec![0; 1 + random.below(1 << 20) as usize];
+            let mut sent_bytes = 0;
+            for block in data.chunks_mut(BLOCK_BYTES) {
+                if block.len() < BLOCK_BYTES || random.below(2) == 0 {
+                    block[random.below(block.len() as u64) as usize] = 7;
+                    sent_bytes += block.len();
+                }
+            }
+            let mut writer = FrameWriter::new(Vec::new());
+            writer.omit_zero_blocks();
+            for number in 1..=3 {
+                writer.data(RequestNumber::new(number), 0, &vec![0; blocks::count(data.len())], &data).await.unwrap();
+            }
+            writer.flush().await.unwrap();
+            let stream = writer.into_inner();
+            assert!((sent_bytes..sent_bytes + 200).contains(&(stream.len() / 3)));
+
+            let mut reader = FrameReader::new(stream.as_slice());
+            for length in [data.len(), random.below(data.len() as u64) as usize, data.len()] {
+                assert_eq!(reader.next().await.unwrap().unwrap().data_length, data.len());
+                let mut received = vec![1; length];
+                for piece in received.chunks_mut(1000 + random.below(300_000) as usize) {
+                    reader.data(piece).await.unwrap();
+                }
+                assert!(received == data[..length]);
+            }
+            assert!(matches!(reader.data(&mut [0]).await, Err(Error::Malformed(Malformed::Lengths))));
+            assert_eq!(reader.next().await.unwrap(), None);
+        }
+    }
+
+    #[test]
+    fn only_whole_blocks_of_a_frame_may_be_omitted() {
+        let header = Header::new(FrameType::Data, RequestNumber::new(1), &[0; 28], 2 * BLOCK_BYTES + 1);
+        assert_eq!(Header::decode(&header.omitting(0b11).encode()), Ok(header.omitting(0b11)));
+        assert_eq!(Header::decode(&header.omitting(0b100).encode()), Err(Malformed::UnknownFlags(0b100)));
+    }
 }

@@ -1,4 +1,5 @@
-//! Serves the block checksums of a chunk to a node whose replica has lost its own (P5).
+//! Serves the block checksums of a chunk: to a node whose replica has lost its own (P5), and to a reader that looks for
+//! holes.
 
 use std::ops::Range;
 

@@ -69,7 +69,7 @@ pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<A
         }
         Some((read, Some(_))) if !read.checksums_grant.is_empty() => {
             let grant = admit_stored(plane, peer, &read.checksums_grant, get, range.end)?.grant;
-            if grant.operation == Operation::Read || range != (0..BLOCK_BYTES as u64) {
+            if range != (0..BLOCK_BYTES as u64) {
                 return Err(failure::not_permitted(plane.me()));
             }
             Source::Cache(Box::new(StoredChecksums { plane: plane.clone(), grant }), Some(grant))

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::attributes::LINK_BYTES_MAX;
 use crate::error::Result;
+use crate::files::seek::Sought;
 use crate::filesystem::Filesystem;
 use crate::state::handles::{HandleId, OpenFile};
 use crate::state::node::NodeId;
@@ -21,6 +22,19 @@ impl Filesystem {
             self.names.prefetch_siblings(&mut self.context.state(), id).ok();
         }
         self.files.read_node(id, offset, length).await
+    }
+
+    /// `lseek` with `SEEK_DATA` or `SEEK_HOLE`.
+    pub(crate) async fn seek(&self, handle: HandleId, offset: u64, sought: Sought) -> Result<u64> {
+        let id = self.context.working_state()?.handles.file(handle)?.id;
+        self.context.working_state()?.tree.file(id)?.check_not_fenced()?;
+        // The kernel may hold pages that a program has changed through a mapping. It writes them before it drops them.
+        let may_map = |(_, open): (HandleId, OpenFile)| open.id == id && open.mode.reads && open.mode.writes;
+        let may_be_mapped = self.context.working_state()?.handles.files().any(may_map);
+        if may_be_mapped {
+            self.context.kernel().forget_content(id).await;
+        }
+        self.files.seek_node(id, offset, sought).await
     }
 
     pub async fn read_link(&self, id: NodeId) -> Result<Bytes> {

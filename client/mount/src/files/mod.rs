@@ -6,6 +6,7 @@ mod append;
 mod limits;
 mod read;
 mod room;
+pub(crate) mod seek;
 mod write;
 
 use std::sync::Arc;

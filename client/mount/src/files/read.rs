@@ -13,7 +13,7 @@ use crate::state::node::{Location, NodeId};
 
 impl OpenFiles {
     /// A view of `range`, once its bytes have their final offsets.
-    async fn view_placed(&self, id: NodeId, range: Range<u64>) -> Result<(View, Location)> {
+    pub(super) async fn view_placed(&self, id: NodeId, range: Range<u64>) -> Result<(View, Location)> {
         let mut placement = Placement::default();
         loop {
             {

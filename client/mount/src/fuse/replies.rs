@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use fuser::{
     FileHandle, FopenFlags, Generation, ReplyAttr, ReplyCreate, ReplyData, ReplyEmpty, ReplyEntry, ReplyLock,
-    ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr,
+    ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr,
 };
 
 use super::convert::{self, errno};
@@ -67,6 +67,10 @@ pub(super) fn opened(reply: ReplyOpen, flags: FopenFlags) -> impl FnOnce(Result<
 
 pub(super) fn data(reply: ReplyData) -> impl FnOnce(Result<Bytes>) {
     answer!(reply, |bytes| reply.data(&bytes))
+}
+
+pub(super) fn position(reply: ReplyLseek) -> impl FnOnce(Result<u64>) {
+    answer!(reply, |offset| reply.offset(offset.cast_signed()))
 }
 
 pub(super) fn written(reply: ReplyWrite, length: u32) -> impl FnOnce(Result<()>) {

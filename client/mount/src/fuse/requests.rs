@@ -10,8 +10,8 @@ use std::time::SystemTime;
 
 use fuser::{
     BsdFileFlags, FileHandle, FopenFlags, INodeNo, InitFlags, KernelConfig, LockOwner, OpenFlags, RenameFlags,
-    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen, ReplyStatfs,
-    ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
+    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen,
+    ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
 use rustix::fs::{FallocateFlags, OFlags, XattrFlags};
 
@@ -24,6 +24,7 @@ use crate::attributes::{AttributeChange, Kind, NewEntry};
 use crate::calls::write::{Allocation, WriteRequest};
 use crate::calls::xattrs::XattrMode;
 use crate::error::{Errno, Error, Result};
+use crate::files::seek::Sought;
 use crate::filesystem::Filesystem;
 use crate::locks::held::{Lock, LockKind};
 use crate::state::handles::{HandleId, OpenMode};
@@ -31,6 +32,7 @@ use crate::state::node::{EntryName, NodeId};
 
 const WRITE_BYTES_MAX: u32 = 1 << 20;
 const BACKGROUND_REQUESTS_MAX: u16 = 64;
+const SEEK_DATA: i32 = 3;
 
 /// Answers requests with `ENOSYS` as `fuser` would, but logs them. The parentheses list the unused parameters.
 macro_rules! unsupported {
@@ -326,6 +328,14 @@ impl fuser::Filesystem for Dispatcher {
         self.run(call, Patience::Read, work, replies::data(reply));
     }
 
+    /// The kernel sends only `SEEK_DATA` and `SEEK_HOLE`. A negative offset lies beyond the end of every file.
+    fn lseek(&self, request: &Request, node: INodeNo, handle: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
+        let call = self.begin(request, "lseek", node).with_range(offset.cast_unsigned(), 0);
+        let sought = if whence == SEEK_DATA { Sought::Data } else { Sought::Hole };
+        let work = |it: Filesystem| async move { it.seek(HandleId(handle.0), offset.cast_unsigned(), sought).await };
+        self.run(call, Patience::Write, work, replies::position(reply));
+    }
+
     fn write(
         &self,
         request: &Request,
@@ -553,7 +563,6 @@ impl fuser::Filesystem for Dispatcher {
         statx(Option<FileHandle>, u32, fuser::StatxMask) -> fuser::ReplyStatx;
         ioctl(FileHandle, fuser::IoctlFlags, u32, &[u8], u32) -> fuser::ReplyIoctl;
         poll(FileHandle, fuser::PollNotifier, fuser::PollEvents, fuser::PollFlags) -> fuser::ReplyPoll;
-        lseek(FileHandle, i64, i32) -> fuser::ReplyLseek;
         copy_file_range(FileHandle, u64, INodeNo, FileHandle, u64, u64, fuser::CopyFileRangeFlags) -> ReplyWrite;
         tmpfile(u32, u32, i32, bool, fuser::Owner) -> ReplyCreate;
         syncfs() -> ReplyEmpty;

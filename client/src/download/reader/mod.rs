@@ -4,6 +4,7 @@
 //! Invariant (P3): a reader returns only bytes of the version that it was opened with, verified block by block.
 
 mod cached;
+mod holes;
 mod layout;
 pub(super) mod ranges;
 mod read_ahead;
@@ -23,6 +24,7 @@ use crate::error::Error;
 use crate::model::Entry;
 use crate::routing::Router;
 use cached::CachedReads;
+use holes::Holes;
 use ranges::RangeReader;
 use read_ahead::ReadAhead;
 
@@ -33,6 +35,7 @@ use read_ahead::ReadAhead;
 pub struct Reader {
     ranges: Arc<RangeReader>,
     ahead: ReadAhead,
+    holes: Arc<Holes>,
 }
 
 impl Reader {
@@ -47,7 +50,7 @@ impl Reader {
     }
 
     fn new(version: Version) -> Self {
-        Self { ranges: Arc::new(RangeReader::new(version)), ahead: ReadAhead::default() }
+        Self { ranges: Arc::new(RangeReader::new(version)), ahead: ReadAhead::default(), holes: Arc::default() }
     }
 
     /// Opens a version that a lookup has already resolved.
@@ -96,6 +99,23 @@ impl Reader {
     /// The same as for [`Reader::read_at`].
     pub fn read_parts(&self, offset: u64, length: u64) -> BoxFuture<'_, Result<Vec<Bytes>, Error>> {
         self.ranges.read(self.extent(offset, length))
+    }
+
+    /// Returns the start of the first hole within `length` bytes from `offset`. A hole reads as zeros, but not every
+    /// range of zeros is reported as a hole.
+    ///
+    /// # Errors
+    /// The same as for [`Reader::read_at`].
+    pub fn find_hole(&self, offset: u64, length: u64) -> BoxFuture<'_, Result<Option<u64>, Error>> {
+        Box::pin(self.holes.find_hole(&self.ranges, self.extent(offset, length)))
+    }
+
+    /// Returns the first position within `length` bytes from `offset` that is not in a hole.
+    ///
+    /// # Errors
+    /// The same as for [`Reader::read_at`].
+    pub fn find_data(&self, offset: u64, length: u64) -> BoxFuture<'_, Result<Option<u64>, Error>> {
+        Box::pin(self.holes.find_data(&self.ranges, self.extent(offset, length)))
     }
 
     fn extent(&self, offset: u64, length: u64) -> Extent {

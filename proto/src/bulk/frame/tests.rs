@@ -115,6 +115,7 @@ fn lengths_above_their_limits_are_refused() {
         request: RequestNumber::new(1),
         body_length,
         data_length,
+        zero_blocks: 0,
         body_checksum: 0,
     };
     let decode = |header: Header| Header::decode(&header.encode());

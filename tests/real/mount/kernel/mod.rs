@@ -8,6 +8,7 @@ mod command;
 mod containers;
 mod disk_cache;
 mod faults;
+mod holes;
 mod in_place;
 mod links;
 mod meetings;
