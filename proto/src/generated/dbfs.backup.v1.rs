@@ -372,6 +372,9 @@ pub struct BackupStatus {
     /// The id of the leader's master key, if no complete backup was written with it.
     #[prost(string, optional, tag = "130")]
     pub key_without_backup: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why the leader's latest scheduled backup has failed; empty if it has not.
+    #[prost(string, tag = "131")]
+    pub problem: ::prost::alloc::string::String,
 }
 /// Identifies the entries that a group has applied up to one log index (`runtime/consensus/src/history/`). A persistent
 /// format: a new field needs a new feature level.

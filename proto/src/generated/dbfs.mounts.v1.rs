@@ -151,7 +151,7 @@ pub struct Space {
     /// The tightest quota that the caller may see, or else the logical capacity of the clusters.
     #[prost(uint64, tag = "1")]
     pub total_bytes: u64,
-    /// Trash that a write may purge counts as free.
+    /// The size of the new files that fit. Under a quota, trash that a write may purge counts as free.
     #[prost(uint64, tag = "2")]
     pub free_bytes: u64,
     /// The owner's limit on files and directories.

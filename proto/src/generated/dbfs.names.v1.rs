@@ -864,6 +864,9 @@ pub struct StatusReply {
     /// Only for administrators.
     #[prost(message, repeated, tag = "225")]
     pub webhooks: ::prost::alloc::vec::Vec<super::super::webhooks::v1::WebhookStatus>,
+    /// Absent if the caller may not write, and while no cluster has reported its disks.
+    #[prost(message, optional, tag = "240")]
+    pub space: ::core::option::Option<SpaceStatus>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MachineStatus {
@@ -1115,6 +1118,9 @@ pub struct GroupMember {
     /// The member runs: it calls the reporting member, which may be unable to call it back.
     #[prost(bool, tag = "22")]
     pub calls_leader: bool,
+    /// The member's metadata disk has less free space than its reserve.
+    #[prost(bool, tag = "23")]
+    pub disk_full: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Load {
@@ -1318,6 +1324,9 @@ pub struct ClusterStatus {
     /// The unconfirmed divergences of the cluster and of its key-value stores. Only in heartbeats.
     #[prost(message, repeated, tag = "30")]
     pub divergences: ::prost::alloc::vec::Vec<super::super::backup::v1::Divergence>,
+    /// Only in heartbeats.
+    #[prost(message, optional, tag = "80")]
+    pub space: ::core::option::Option<ClusterSpace>,
 }
 /// How evenly the disks of a cluster are filled.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1527,6 +1536,92 @@ pub struct ReplicationRoute {
     /// Why copies are not being made, or the error of a recent copy. Empty if there is no problem.
     #[prost(string, tag = "5")]
     pub problem: ::prost::alloc::string::String,
+}
+/// What a cluster keeps on its disks. The sizes of chunks include their holes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterSpace {
+    /// The chunks, each counted once.
+    #[prost(uint64, tag = "1")]
+    pub chunk_bytes: u64,
+    /// The replicas and fragments of these chunks.
+    #[prost(uint64, tag = "2")]
+    pub replica_bytes: u64,
+    /// The replicas and fragments that wait for the end of their undo window, or for their drop.
+    #[prost(uint64, tag = "3")]
+    pub reclaiming_bytes: u64,
+    /// The time from the release of a version until its space is free.
+    #[prost(uint64, tag = "4")]
+    pub reclaim_millis: u64,
+    /// The cluster's tables on all of its nodes.
+    #[prost(uint64, tag = "5")]
+    pub metadata_bytes: u64,
+}
+/// The room for new files, and what holds the space. `used_bytes` is the sum of the parts, minus `saved_bytes`.
+///
+/// For a caller who is not an administrator, the room and the capacity are rounded down, and the parts cover only the
+/// content of the caller's buckets.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SpaceStatus {
+    /// The size of the new files that fit now, with the default replication factor.
+    #[prost(uint64, tag = "1")]
+    pub room_bytes: u64,
+    /// The room that the disks would have without any chunk.
+    #[prost(uint64, tag = "2")]
+    pub capacity_bytes: u64,
+    /// The disk with the least free space. Only for administrators.
+    #[prost(message, optional, tag = "3")]
+    pub limit: ::core::option::Option<LimitingDisk>,
+    #[prost(uint64, tag = "4")]
+    pub used_bytes: u64,
+    #[prost(uint64, tag = "5")]
+    pub file_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub history_bytes: u64,
+    #[prost(uint64, tag = "7")]
+    pub trash_bytes: u64,
+    #[prost(uint64, tag = "8")]
+    pub snapshot_bytes: u64,
+    /// The parts of unfinished multipart uploads.
+    #[prost(uint64, tag = "9")]
+    pub part_bytes: u64,
+    /// Further replicas, parity, and copies in other clusters.
+    #[prost(uint64, tag = "10")]
+    pub redundancy_bytes: u64,
+    #[prost(uint64, tag = "11")]
+    pub reclaiming_bytes: u64,
+    #[prost(uint64, tag = "12")]
+    pub metadata_bytes: u64,
+    /// Content that takes no space on chunk disks: holes, shared content, small files and files in tiers.
+    #[prost(uint64, tag = "13")]
+    pub saved_bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LimitingDisk {
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub free_bytes: u64,
+}
+/// Ranges of bytes in a file.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ByteRanges {
+    /// The start and the end of each range, ascending.
+    #[prost(uint64, repeated, tag = "1")]
+    pub bounds: ::prost::alloc::vec::Vec<u64>,
+}
+/// The chunks that a new version has kept from its base.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeptContent {
+    /// The id under which the cluster stores the base.
+    #[prost(uint64, tag = "1")]
+    pub base: u64,
+    /// May omit some of the kept ranges.
+    #[prost(message, optional, tag = "2")]
+    pub ranges: ::core::option::Option<ByteRanges>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -602,6 +602,9 @@ pub struct PublishItem {
     /// Since feature level 20.
     #[prost(message, optional, tag = "6")]
     pub replica: ::core::option::Option<super::super::ticket::v1::ReplicaHint>,
+    /// Since feature level 21.
+    #[prost(message, optional, tag = "7")]
+    pub kept: ::core::option::Option<super::super::names::v1::KeptContent>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Publish {
@@ -790,6 +793,19 @@ pub struct Delete {
 pub struct ExpireTrash {
     #[prost(uint32, tag = "1")]
     pub limit: u32,
+    /// Purges the trash of one bucket, instead of releasing the expired items of all. Since feature level 21.
+    #[prost(message, optional, tag = "2")]
+    pub purge: ::core::option::Option<PurgeForDisks>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeForDisks {
+    #[prost(uint64, tag = "1")]
+    pub bucket_id: u64,
+    /// The purge ends once it has freed this much.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub wall_millis: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreTrash {

@@ -86,8 +86,8 @@ pub struct CacheRead {
     /// With `tier_grant`: the node reads the chunk from its fragments instead.
     #[prost(bool, tag = "5")]
     pub decode: bool,
-    /// A node's grant to copy a chunk. In place of the chunk, the get returns one block with the block checksums that the
-    /// asked node has stored for it: 8 bytes each, big-endian, then zeros. The other fields are then unused.
+    /// A grant to read or copy a chunk. In place of the chunk, the get returns one block with the block checksums that the
+    /// asked node has stored for it: 8 bytes each, big-endian, in any order, then zeros. The other fields are then unused.
     #[prost(bytes = "bytes", tag = "6")]
     pub checksums_grant: ::prost::bytes::Bytes,
     /// A read ticket whose ReplicaHint names the asked node, which serves its own replica. Replaces the other fields.

@@ -53,6 +53,9 @@ pub struct HeartbeatRequest {
     /// The cluster's current mark.
     #[prost(message, optional, tag = "31")]
     pub cluster_mark: ::core::option::Option<super::super::backup::v1::HistoryMark>,
+    /// The bytes of the chunks that uploads have asked to write since the last heartbeat, by bucket.
+    #[prost(map = "string, uint64", tag = "80")]
+    pub written_bytes: ::std::collections::HashMap<::prost::alloc::string::String, u64>,
 }
 /// An administrator's order to the cluster; repeated until the cluster reports the outcome.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -337,6 +340,9 @@ pub struct PublishItem {
     /// Only for a small version, and only if all nodes can serve it by its ticket.
     #[prost(message, optional, tag = "6")]
     pub replica: ::core::option::Option<super::super::ticket::v1::ReplicaHint>,
+    /// Only if the leader that sends the item has sealed the version.
+    #[prost(message, optional, tag = "7")]
+    pub kept: ::core::option::Option<super::super::names::v1::KeptContent>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishRequest {
