@@ -36,7 +36,7 @@ use crate::member::data_dir::{DataDir, refusal};
 use crate::member::order_execution;
 use crate::member::own_key::OwnKey;
 use crate::member::peer_requests::MemberRequests;
-use crate::member::space::MemberSpace;
+use crate::member::space::{MemberSpace, Voter};
 use crate::member::start::{self, StartedMember};
 use crate::membership::member_view::MemberView;
 use crate::membership::order_validation::MemberOrder;
@@ -46,6 +46,7 @@ use crate::propose::log_proposer::LogProposer;
 use crate::propose::read_index::{self, ReadIndexBatcher};
 use crate::settings::Settings;
 use crate::state::StateMachine;
+use crate::status::Condition;
 use crate::status::{GroupStatus, Member, MemberFaults, Reachability};
 use crate::timeline::Timeline;
 use crate::transport::{MESSAGE_BYTES_MAX, MessageFilter, Peers, RaftService};
@@ -232,7 +233,7 @@ impl<M: Machine> Group<M> {
         self.inner.plug.hold_during(proposing).await
     }
 
-    /// Checks whether the disks of the voters have room for a command that adds data. Only the leader knows how much
+    /// Checks whether a majority of the voters have room for a command that adds data. Only the leader knows how much
     /// free space the other voters have.
     ///
     /// # Errors
@@ -244,7 +245,11 @@ impl<M: Machine> Group<M> {
     fn check_space_for(&self, need: SpaceUse) -> Result<(), Error> {
         let member_view = &self.inner.proposer.member_view;
         let now = self.inner.settings.clock.now();
-        let short = self.inner.space.voter_short_of_space(need, now, || member_view.voter_ids());
+        let short = self.inner.space.blocking_voter(need, now, || {
+            let reach = member_view.reachability();
+            let responds = |node| reach.get(&NodeId::new(node)).is_none_or(|it| it.condition == Condition::UpToDate);
+            member_view.voter_ids().into_iter().map(|node| Voter { node, responds: responds(node) }).collect()
+        });
         short.map_or(Ok(()), |node| {
             let node = NodeId::new(node);
             let members = member_view.members();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use common::time::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, EmptyNode, EntryPayload, Instant as _};
@@ -47,9 +48,9 @@ pub(crate) async fn run(proposer: LogProposer, space: Arc<MemberSpace>) {
         leading_since = Some((leading.term, since));
         let mut view = collect_view(&proposer, now.since(since), None);
         view.unsteady = steadiness.observe(&view, &wanted, now.since(since));
-        // A voter with a full disk would stop the group's writes.
+        // A member with a full disk is about to fail, so it gets no vote.
         view.unsteady.extend(view.learners.iter().filter(|node| space.is_short(**node, now)));
-        let Some(step) = next_step(&view, &wanted) else {
+        let Some(step) = next_step(&view, &wanted).or_else(|| leave_full_disk(&view, &space, now)) else {
             continue;
         };
         match execute(&proposer, step).await {
@@ -60,6 +61,17 @@ pub(crate) async fn run(proposer: LogProposer, space: Arc<MemberSpace>) {
             Err(error) => tracing::debug!(?step, %error, "could not change the group's members; retrying"),
         }
     }
+}
+
+/// Hands the leadership to a voter with room before this member's disk is completely full.
+fn leave_full_disk(view: &View, space: &MemberSpace, now: Instant) -> Option<Step> {
+    if !space.is_short(view.us, now) {
+        return None;
+    }
+    let has_room = |node: &u64| view.silent.get(node).is_some_and(|it| *it < PERIOD) && !space.is_short(*node, now);
+    let view = View { caught_up: view.caught_up.iter().copied().filter(has_room).collect(), ..view.clone() };
+    let is_fit = |node: &u64| !view.unfit.contains(node) && !view.departures.leaving.contains(node);
+    membership::next_leader(&view).filter(is_fit).map(Step::HandOver)
 }
 
 /// Collects the inputs for a membership decision. If set, `changed` overrides the recorded vote policy of one member. A

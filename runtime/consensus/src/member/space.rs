@@ -1,8 +1,8 @@
 //! Tracks which members have little disk space left for their log (P11).
 //!
 //! Every member measures its own disk and reports the free space to the leader with each reply. A voter with a full
-//! disk fails, and a group that loses its voters one by one loses its quorum. The leader therefore refuses commands
-//! that add data while any reachable voter has less free space than its disk reserve.
+//! disk fails. The group survives that for a minority, as it survives the loss of their disks. The leader therefore
+//! refuses commands that add data only while its quorum depends on a voter with less free space than its disk reserve.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -83,41 +83,44 @@ impl MemberSpace {
         let Space { free_bytes, reserve_bytes } = space;
         match (before.is_some(), enough) {
             (true, true) => tracing::info!(node, free_bytes, "the metadata disk of a member has space again"),
-            (false, false) => tracing::error!(
-                node,
-                free_bytes,
-                reserve_bytes,
-                "the metadata disk of a member is nearly full: the group refuses commands that add data"
-            ),
+            (false, false) => {
+                tracing::error!(node, free_bytes, reserve_bytes, "the metadata disk of a member is nearly full")
+            }
             _ => {}
         }
     }
 
-    /// Whether `node` would block commands that add data if it were a voter.
+    /// Whether `node` has less free space than its reserve.
     pub(crate) fn is_short(&self, node: u64, now: Instant) -> bool {
-        self.voter_short_of_space(SpaceUse::Adds, now, || [node]).is_some()
+        self.any.load(Ordering::Relaxed) && self.lacks_room(node, SpaceUse::Adds, now)
     }
 
-    /// Returns the first of `voters` whose disk has no room for `need`. Calls `voters` only if some member's free space
-    /// is below its reserve.
-    pub(crate) fn voter_short_of_space<V>(
+    fn lacks_room(&self, node: u64, need: SpaceUse, now: Instant) -> bool {
+        self.short.lock().get(&node).is_some_and(|(space, at)| now.since(*at) < REPORT_AGE_MAX && !space.allows(need))
+    }
+
+    /// Returns a voter whose disk has no room for `need`, unless the responding voters with room are a majority. Calls
+    /// `voters` only if some member's free space is below its reserve.
+    pub(crate) fn blocking_voter(
         &self,
         need: SpaceUse,
         now: Instant,
-        voters: impl FnOnce() -> V,
-    ) -> Option<u64>
-    where
-        V: IntoIterator<Item = u64>,
-    {
+        voters: impl FnOnce() -> Vec<Voter>,
+    ) -> Option<u64> {
         if !self.any.load(Ordering::Relaxed) {
             return None;
         }
         let voters = voters();
-        let short = self.short.lock();
-        voters.into_iter().find(|node| {
-            short.get(node).is_some_and(|(space, at)| now.since(*at) < REPORT_AGE_MAX && !space.allows(need))
-        })
+        let (short, others): (Vec<&Voter>, Vec<_>) = voters.iter().partition(|it| self.lacks_room(it.node, need, now));
+        let able = others.iter().filter(|voter| voter.responds).count();
+        short.first().filter(|_| able <= voters.len() / 2).map(|voter| voter.node)
     }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Voter {
+    pub(crate) node: u64,
+    pub(crate) responds: bool,
 }
 
 #[cfg(test)]
@@ -134,27 +137,31 @@ mod tests {
     }
 
     #[test]
-    fn any_voter_short_of_space_blocks_commands_that_add_data() {
+    fn commands_are_blocked_only_if_the_quorum_needs_a_full_disk() {
         let time = ManualTime::default();
         let now = || time.clock().now();
         let board = MemberSpace::default();
         let space = |free_bytes| Space { free_bytes, reserve_bytes: 100 };
-        let way = |need| board.voter_short_of_space(need, now(), || [1, 2, 3]);
+        let without = |silent, need| {
+            board.blocking_voter(need, now(), || {
+                Vec::from([1, 2, 3].map(|node| Voter { node, responds: node != silent }))
+            })
+        };
+        let blocking = |need| without(0, need);
         board.record_own(1, space(100), now());
-        assert_eq!((board.local(), way(SpaceUse::Adds)), (Some(space(100)), None));
-        board.record(3, space(99), now());
-        assert_eq!(way(SpaceUse::Adds), Some(3));
-        board.record(3, space(50), now());
-        assert_eq!(way(SpaceUse::Adds), Some(3));
-        assert_eq!((way(SpaceUse::Concludes), way(SpaceUse::Frees)), (None, None));
-        board.record(3, space(49), now());
-        assert_eq!((way(SpaceUse::Concludes), way(SpaceUse::Frees)), (Some(3), None));
-        // The disk of a learner blocks no command.
-        assert_eq!(board.voter_short_of_space(SpaceUse::Adds, now(), || [1, 2]), None);
+        assert_eq!((board.local(), blocking(SpaceUse::Adds)), (Some(space(100)), None));
+        board.record(3, space(0), now());
+        board.record(4, space(0), now());
+        assert_eq!(blocking(SpaceUse::Adds), None, "a minority and a learner block nothing");
+        assert_eq!(without(2, SpaceUse::Adds), Some(3));
+        board.record(2, space(50), now());
+        assert_eq!(blocking(SpaceUse::Adds), Some(2));
+        assert_eq!((blocking(SpaceUse::Concludes), blocking(SpaceUse::Frees)), (None, None));
+        board.record(2, space(49), now());
+        assert_eq!((blocking(SpaceUse::Concludes), blocking(SpaceUse::Frees)), (Some(2), None));
+        board.record(2, space(200), now());
+        assert_eq!(blocking(SpaceUse::Adds), None);
         time.advance(REPORT_AGE_MAX);
-        assert_eq!(way(SpaceUse::Adds), None, "its report has expired");
-        board.record(3, space(10), now());
-        board.record(3, space(200), now());
-        assert_eq!(way(SpaceUse::Adds), None);
+        assert_eq!(without(2, SpaceUse::Adds), None, "the report has expired");
     }
 }

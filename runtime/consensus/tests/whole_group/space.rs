@@ -1,8 +1,9 @@
-//! Tests that a member returns the disk space of deleted rows.
+//! Members whose disks are nearly full.
 
 use dbfs_tests::eventually;
+use futures::future::OptionFuture;
 
-use crate::support::{Set, cluster, leader, times};
+use crate::support::{Node, Set, cluster, leader, times};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_shrink_when_space_is_tight() {
@@ -21,4 +22,31 @@ async fn files_shrink_when_space_is_tight() {
     nodes[0].start().await;
     eventually("both files are small", async || length("state-1.db").max(length("log.db")) < 3 << 19).await;
     assert_eq!(times(nodes[0].group(), "key-59").await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_full_disk_of_three_blocks_nothing_until_the_quorum_needs_it() {
+    let (_installation, mut nodes) = cluster(3, |_| {}).await;
+    let full = leader(&nodes).await;
+    let id = nodes[full].group().status().node_id;
+    nodes[full].stop().await;
+    nodes[full].settings.limits.disk_reserve_bytes = u64::MAX;
+    nodes[full].start().await;
+    let leads_and_knows = |node: &Node| node.group().epoch().is_some() && node.group().is_short_of_space(id);
+    let set = || Set { key: "key".to_owned(), value: Vec::new() };
+    eventually("a leader with room commits", async || {
+        let found = nodes.iter().find(|node| leads_and_knows(node) && node.group().status().node_id != id);
+        OptionFuture::from(found.map(|node| node.group().propose(set()))).await.is_some_and(|reply| reply.is_ok())
+    })
+    .await;
+
+    let leading = leader(&nodes).await;
+    let other = (0..3).find(|node| ![full, leading].contains(node)).unwrap();
+    nodes[other].stop().await;
+    eventually("the full disk blocks new data", async || {
+        [full, leading]
+            .iter()
+            .any(|node| nodes[*node].group().epoch().is_some() && nodes[*node].group().check_space().is_err())
+    })
+    .await;
 }
