@@ -28,6 +28,8 @@ pub struct BackupStatus {
     pub unconfirmed: Vec<String>,
     /// The id of the supernodes' current master key, if no complete backup was written with it.
     pub key_without_backup: Option<String>,
+    /// Why the latest scheduled backup could not be stored.
+    pub problem: Option<String>,
 }
 
 /// A contradiction in the metadata of a Raft group, for example after a server was rolled back.
@@ -76,6 +78,7 @@ impl From<wire::BackupStatus> for BackupStatus {
             overdue: wire.overdue,
             unconfirmed: wire.unconfirmed,
             key_without_backup: wire.key_without_backup,
+            problem: Some(wire.problem).filter(|problem| !problem.is_empty()),
         }
     }
 }

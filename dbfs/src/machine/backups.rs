@@ -85,6 +85,7 @@ async fn write_if_due(context: Context, settings: Settings, client: Client, is_o
     let stores = client.stores_to_back_up().await?;
     let writer =
         Writer::open(&directory, keys, clock.clone(), context.seams.random.clone()).await.map_err(to_failure)?;
+    let writer = writer.beside(&directory, settings.base.supernode.limits.disk_reserve_bytes);
     let backup =
         writer.write(clusters, stores, true, |request| client.read_snapshot(request)).await.map_err(write_failure)?;
     writer.prune(backup, schedule.keep as usize).await.map(drop).map_err(to_failure)

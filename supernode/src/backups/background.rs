@@ -74,7 +74,17 @@ async fn write(context: &Context) -> Result<(), RpcError> {
     let keys = context.group.master_keys().cloned();
     let writer =
         Writer::open(&schedule.directory, keys, context.clock.clone(), context.random.clone()).await.map_err(local)?;
-    let backup = match writer.write(clusters, stores, true, |request| context.read_snapshot(request)).await {
+    let writer = writer.beside(&context.config.data_dir, context.config.limits.disk_reserve_bytes);
+    let written = writer.write(clusters, stores, true, |request| context.read_snapshot(request)).await;
+    for displaced in writer.take_displaced() {
+        context.commit_recovery(None, ForgetBackup(displaced.record(host))).await?;
+    }
+    // Other failures pass by themselves, and show once the backup is overdue.
+    *context.backups.problem.lock() = match &written {
+        Err(WriteError::Store(error)) => chain(error),
+        Ok(_) | Err(WriteError::Fetch(_)) => String::new(),
+    };
+    let backup = match written {
         Ok(backup) => backup,
         Err(WriteError::Fetch(error)) => return Err(error),
         Err(WriteError::Store(error)) => return Err(local(error)),

@@ -47,6 +47,7 @@ impl Context {
         let interval_millis = self.config.backup.is_scheduled().then(|| self.config.backup.interval.as_millis());
         let overdue = interval_millis.is_some_and(|interval| age / 2 > interval);
         let (age_millis, key_without_backup) = ((latest > 0).then_some(age), self.key_without_backup().await?);
-        Ok(Some(BackupStatus { age_millis, interval_millis, overdue, unconfirmed, key_without_backup }))
+        let problem = self.backups.problem.lock().clone();
+        Ok(Some(BackupStatus { age_millis, interval_millis, overdue, unconfirmed, key_without_backup, problem }))
     }
 }

@@ -2,6 +2,7 @@
 //! writes the copies to disk ([`writer`]). [`stored`] defines the format.
 
 pub mod exports;
+mod room;
 pub mod stored;
 pub mod writer;
 

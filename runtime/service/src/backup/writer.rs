@@ -7,24 +7,29 @@
 //!   backup was running.
 //! - A backup has all shards of a key-value store or none. A store that cannot be copied is listed as missing, and does
 //!   not fail the backup. Pruning keeps the latest backup that still contains the missing store.
+//! - A scheduled backup leaves the reserve of its disk free (P11). Older scheduled backups give way to it, except the
+//!   latest, and those that alone have a store or a master key.
 
 use std::fmt::Display;
 use std::fs::{File, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use common::disk::{create_directories, rename_durably, sync_file, write_durably};
+use common::disk::{create_directories, rename_durably, space_at, sync_file, write_durably};
 use common::encryption::object::Sealer;
 use common::encryption::{DataKey, MasterKeys};
 use common::error::chain;
 use common::ids::ClusterId;
 use common::random::Random;
 use common::time::Clock;
+use common::units::ByteCount;
+use parking_lot::Mutex;
 use proto::backup::v1::{ReadSnapshotRequest, SnapshotPiece};
 
+use super::room;
 use super::stored::{
     self, Backup, Error, FORMAT, FORMAT_UNENCRYPTED, FORMAT_WITHOUT_STORES, GroupCopy, MANIFEST, Manifest,
     MissingStore, PREFIX, StoreCopy, database_path, shard_group,
@@ -45,6 +50,12 @@ impl<E> From<Error> for WriteError<E> {
     }
 }
 
+#[derive(Clone, Copy)]
+struct CopyOptions<'a> {
+    key: Option<&'a DataKey>,
+    scheduled: bool,
+}
+
 /// The only writer of a directory of backups.
 #[derive(Debug)]
 pub struct Writer {
@@ -53,6 +64,12 @@ pub struct Writer {
     clock: Clock,
     random: Random,
     keys: Option<MasterKeys>,
+    /// The space that a scheduled backup leaves free.
+    reserve_bytes: u64,
+    /// The id of the supernodes' group, which is copied first.
+    installation: OnceLock<String>,
+    /// Guards the backups that were deleted to make room.
+    displaced: Arc<Mutex<Vec<Backup>>>,
     _lock: File,
 }
 
@@ -75,7 +92,33 @@ impl Writer {
         }
         let partial = directory.join(".dbfs-partial");
         blocking(&partial, remove_tree).await?;
-        Ok(Self { directory, partial, clock, random, keys, _lock: lock })
+        Ok(Self {
+            directory,
+            partial,
+            clock,
+            random,
+            keys,
+            reserve_bytes: 0,
+            installation: OnceLock::new(),
+            displaced: Arc::default(),
+            _lock: lock,
+        })
+    }
+
+    /// Keeps scheduled backups out of the `reserve` of a server whose `data_dir` may be on the same file system. They
+    /// leave twice the reserve, which is where the server's alert begins.
+    #[must_use]
+    pub fn beside(mut self, data_dir: &Path, reserve: ByteCount) -> Self {
+        let file_system = |path| space_at(path).ok().and_then(|space| space.file_system);
+        if file_system(data_dir) == file_system(&self.directory) {
+            self.reserve_bytes = reserve.get().saturating_mul(2);
+        }
+        self
+    }
+
+    /// Returns the backups that were deleted to make room, also by a write that has failed.
+    pub fn take_displaced(&self) -> Vec<Backup> {
+        std::mem::take(&mut self.displaced.lock())
     }
 
     /// Writes a backup of the supernodes, `clusters` and `stores`. Each store is given as its name and number of
@@ -90,9 +133,11 @@ impl Writer {
         let created_wall_millis = self.clock.wall().as_millis();
         blocking(&self.partial, |partial| create_directories(partial, 0o700)).await?;
         let key = self.keys.as_ref().map(|_| DataKey::generate());
-        let (key, mut groups) = (key.as_ref(), Vec::new());
+        let key = key.as_ref();
+        let options = CopyOptions { key, scheduled };
+        let mut groups = Vec::new();
         for name in std::iter::once(proto::SUPERNODES.to_owned()).chain(clusters) {
-            groups.push(self.copy_group(name, key, &fetch).await?);
+            groups.push(self.copy_group(name, options, &fetch).await?);
             common::fail::point("backup.copied");
         }
         let mut manifest = Manifest {
@@ -110,7 +155,7 @@ impl Writer {
             blake3: String::new(),
         };
         for (name, shards) in stores {
-            match self.copy_store(&name, shards, key, &fetch).await? {
+            match self.copy_store(&name, shards, options, &fetch).await? {
                 Ok(shards) => manifest.stores.push(StoreCopy { name, shards }),
                 Err(reason) => manifest.missing_stores.push(MissingStore { name, reason }),
             }
@@ -130,15 +175,15 @@ impl Writer {
         &self,
         store: &str,
         shards: u32,
-        key: Option<&DataKey>,
+        options: CopyOptions<'_>,
         fetch: &impl Fn(ReadSnapshotRequest) -> F,
     ) -> Result<Result<Vec<GroupCopy>, String>, Error> {
         let mut copies = Vec::new();
         for name in (0..shards).map(|shard| shard_group(store, shard)) {
-            let mut copied = self.copy_group(name.clone(), key, fetch).await;
+            let mut copied = self.copy_group(name.clone(), options, fetch).await;
             // A change of the shard's leader ends a copy in progress, so retry the copy once.
             if matches!(copied, Err(WriteError::Fetch(_))) && self.discard(&name).await? > 0 {
-                copied = self.copy_group(name.clone(), key, fetch).await;
+                copied = self.copy_group(name.clone(), options, fetch).await;
             }
             let reason = match copied {
                 Ok(copy) => {
@@ -168,17 +213,24 @@ impl Writer {
     async fn copy_group<E, F: Future<Output = Result<SnapshotPiece, E>>>(
         &self,
         name: String,
-        key: Option<&DataKey>,
+        options: CopyOptions<'_>,
         fetch: &impl Fn(ReadSnapshotRequest) -> F,
     ) -> Result<GroupCopy, WriteError<E>> {
         let path = database_path(&self.partial, &name)?;
         let file = Arc::new(blocking(&path, create_private).await?);
         let (snapshot_id, mut hasher) = (self.random.number(), Box::new(blake3::Hasher::new()));
         // `hasher` covers the received bytes, and `stored` covers the bytes in the file.
-        let (mut sealer, mut stored) = (key.map(|key| Sealer::new(key, &name)), Box::new(blake3::Hasher::new()));
+        let (mut sealer, mut stored) =
+            (options.key.map(|key| Sealer::new(key, &name)), Box::new(blake3::Hasher::new()));
         let last = loop {
             let request = ReadSnapshotRequest { group: name.clone(), snapshot_id, offset: hasher.count() };
             let piece = fetch(request).await.map_err(WriteError::Fetch)?;
+            if let Ok(id) = ClusterId::try_from(piece.group_id.as_ref()) {
+                self.installation.get_or_init(|| id.to_string());
+            }
+            if options.scheduled {
+                self.make_room(piece.length.saturating_sub(hasher.count())).await?;
+            }
             hasher.update(&piece.data);
             let is_last = piece.length > 0 && hasher.count() >= piece.length;
             let mut data = sealer.as_mut().map_or_else(|| piece.data.to_vec(), |sealer| sealer.push(&piece.data));
@@ -196,6 +248,32 @@ impl Writer {
         blocking(&path, move |_| sync_file(&file)).await?;
         let id = ClusterId::try_from(last.group_id.as_ref()).map_err(|error| Error::damaged(&path, error))?;
         Ok(GroupCopy { name, id: id.to_string(), bytes: stored.count(), blake3: stored.finalize().to_string() })
+    }
+
+    /// Ensures that `bytes` more fit on the disk.
+    async fn make_room(&self, bytes: u64) -> Result<(), Error> {
+        let need = room::Need { bytes, reserve_bytes: self.reserve_bytes };
+        let installation = self.installation.get().cloned().unwrap_or_default();
+        let displaced = Arc::clone(&self.displaced);
+        // An interrupted deletion leaves its rest in the partial backup, which the next writer removes.
+        let doomed = self.partial.join("displaced");
+        blocking(&self.directory, move |directory| {
+            let available = space_at(directory)?.available.get();
+            if need.fits_in(available) {
+                return Ok(());
+            }
+            let found = stored::find(directory).map_err(io::Error::other)?;
+            let found = found.iter().filter_map(|path| Backup::open(path).ok()).collect();
+            let plan = room::plan(found, &installation, available, need);
+            for backup in plan.displaced {
+                tracing::warn!(path = %backup.path.display(), "deleting an old backup, because its disk is nearly full");
+                rename_durably(&backup.path, &doomed)?;
+                displaced.lock().push(backup);
+                remove_tree(&doomed)?;
+            }
+            plan.refusal.map_or(Ok(()), |message| Err(io::Error::new(io::ErrorKind::StorageFull, message)))
+        })
+        .await
     }
 
     /// Deletes all but the newest `keep` scheduled backups, and returns the deleted ones. Considers only backups of the

@@ -18,6 +18,8 @@ pub(crate) struct BackupState {
     pub(crate) clusters: Mutex<BTreeMap<ClusterId, Arc<RemoteGroup>>>,
     /// Caches the last known leader of each shard, by store id and index.
     pub(crate) shards: Mutex<BTreeMap<(u64, u32), Arc<RemoteGroup>>>,
+    /// Guards why the last scheduled backup could not be stored; empty if it could.
+    pub(crate) problem: Mutex<String>,
     /// Why the last backup could not be copied to its tier, if the copy failed.
     pub(crate) tier_problem: Mutex<Option<String>>,
     /// Guards, for the metrics, whether each key-value store is stranded.

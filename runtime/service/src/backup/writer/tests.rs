@@ -1,3 +1,5 @@
+//! Writing, pruning and displacing backups.
+
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
@@ -79,4 +81,43 @@ async fn last_backup_of_an_earlier_key_survives_pruning_until_that_key_is_remove
         writer.prune(backup, 1).await.unwrap();
         assert_eq!(stored::find(directory.path()).unwrap().len(), kept);
     }
+}
+
+#[tokio::test]
+async fn old_backups_give_way_only_if_that_helps_and_a_later_one_covers_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let writer = open(directory.path()).await;
+    let mut found = Vec::new();
+    for stores in [&["a"][..], &[], &[], &[]] {
+        found.push(write(&writer, stores, |_| false).await);
+    }
+    let installation = found[0].manifest.groups[0].id.as_str();
+    // Each backup without a store has 10 bytes.
+    let plan = |installation, available, bytes| {
+        let plan = room::plan(found.clone(), installation, available, room::Need { bytes, reserve_bytes: 100 });
+        let index = |backup: &Backup| found.iter().position(|it| it.path == backup.path).unwrap();
+        (Vec::from_iter(plan.displaced.iter().map(index)), plan.refusal.is_none())
+    };
+    assert_eq!(plan(installation, 100, 10), (vec![1], true));
+    assert_eq!(plan(installation, 100, 20), (vec![1, 2], true));
+    assert_eq!(plan(installation, 100, 21), (vec![], false));
+    assert_eq!(plan(installation, 90, 21), (vec![1], false), "the reserve is freed");
+    assert_eq!(plan(installation, 79, 1), (vec![], false));
+    assert_eq!(plan("another", 100, 10), (vec![], false));
+}
+
+#[tokio::test]
+async fn only_scheduled_backups_keep_out_of_the_reserve_and_the_refusal_names_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let writer = open(directory.path()).await;
+    let earlier = write(&writer, &[], |_| false).await;
+    let writer = writer.beside(directory.path(), ByteCount::new(1 << 60));
+    writer.clock.sleep(Duration::from_millis(2)).await;
+    let fetch = |request| std::future::ready(Ok::<_, String>(piece(&request)));
+    let Err(WriteError::Store(error)) = writer.write(Vec::new(), Vec::new(), true, fetch).await else {
+        panic!("the backup has used the reserve");
+    };
+    assert!(chain(&error).ends_with("earlier backups take 10 B"), "{}", chain(&error));
+    assert_eq!(stored::find(directory.path()).unwrap(), [earlier.path]);
+    writer.write(Vec::new(), Vec::new(), false, fetch).await.unwrap();
 }
