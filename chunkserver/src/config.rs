@@ -160,9 +160,9 @@ common::settings! {
         pub control_threads: u32 = 2,
         /// Threads for the data plane.
         pub data_threads: u32 = 2,
-        /// Space kept free under `data_dir`, so that deletions can still be recorded when the disk is full. If any
-        /// voter has less free space, the cluster accepts no uploads. A chunk directory on the same file system adds
-        /// this amount to its own reserve.
+        /// Space kept free under `data_dir`, so that deletions can still be recorded when the disk is full. Unless a
+        /// majority of the voters has this much, the cluster accepts no uploads. A chunk directory on the same file
+        /// system adds this amount to its own reserve.
         pub disk_reserve_bytes: ByteCount = ByteCount::mib(256),
     }
 }

@@ -28,6 +28,7 @@ use super::core::write_quota::QuotaLimits;
 use super::nodes::Nodes;
 use super::publish::unpublished::PublishQueue;
 use super::repair::repairs::Repairs;
+use super::space::SpaceDemand;
 use super::tier_health::TierHealth;
 use super::uploads::Uploads;
 
@@ -47,6 +48,7 @@ pub(crate) struct Leadership {
     pub(crate) nodes: Nodes,
     pub(crate) uploads: Uploads,
     pub(crate) repairs: Repairs,
+    pub(crate) space: SpaceDemand,
     /// Guards the outcomes of the recent administrator orders. The last one is reported to the supernodes.
     pub(crate) recent_orders: Mutex<VecDeque<OrderOutcome>>,
     /// Guards the state of the cluster, as last reported to the supernodes.
@@ -93,6 +95,7 @@ impl Leadership {
             nodes: Nodes::default(),
             uploads: Uploads::new(epoch, rows_up_to, write_terms),
             repairs: Repairs::default(),
+            space: SpaceDemand::default(),
             recent_orders: Mutex::default(),
             last_status: Mutex::default(),
             strays: Mutex::default(),

@@ -23,6 +23,7 @@ mod kv_stores;
 mod leadership;
 mod nodes;
 mod query_cache;
+mod space;
 mod supernodes;
 pub(crate) mod tier_health;
 mod tiers;

@@ -20,6 +20,7 @@ use common::ids::{UserId, VersionId};
 use proto::CHUNKS_PER_VERSION_MAX;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
+use proto::names::v1::{ByteRanges, KeptContent};
 use proto::ticket::Purpose;
 use proto::ticket::v1::Upload as UploadTicket;
 use rusqlite::Connection;
@@ -116,4 +117,19 @@ fn to_kept_chunk(topology: &ClusterTopology, PlacedChunk { chunk, replicas, stri
         None => topology.copies(replicas).into_iter().filter(is_live).map(|copy| copy.node).collect(),
     };
     KeptChunk { attempt: chunk.attempt, length: chunk.length, digest: chunk.digest, nodes }
+}
+
+/// Describes the `kept` chunks of `base` for the supernodes, which charge them only once.
+pub(super) fn describe(base: u64, kept: &BTreeMap<u32, KeptChunk>, chunk_bytes: u64) -> KeptContent {
+    const RANGES_MAX: usize = 128;
+    let mut bounds: Vec<u64> = Vec::new();
+    for (index, chunk) in kept {
+        let start = u64::from(*index) * chunk_bytes;
+        if bounds.pop_if(|end| *end == start).is_none() {
+            bounds.push(start);
+        }
+        bounds.push(start + chunk.length);
+    }
+    bounds.truncate(2 * RANGES_MAX);
+    KeptContent { base, ranges: Some(ByteRanges { bounds }) }
 }

@@ -7,6 +7,7 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::{Epoch, NodeId, UploadId, UserId};
@@ -37,6 +38,7 @@ pub(crate) const AVOID_NODES_MAX: usize = 64;
 /// For a user without a quota, the total bytes of retried attempts are limited to the free space divided by this value.
 /// Each attempt has up to two copies, so at least half of the space remains for other users.
 const REPEATED_SHARE: u64 = 4;
+const SPACE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a held upload may be silent.
 const HOLD_MILLIS: u64 = 7 * 24 * 3600 * 1000;
 
@@ -67,6 +69,8 @@ pub(crate) async fn plan_chunks(
             free_bytes: candidates.iter().map(|node| node.free_bytes).fold(0, u64::saturating_add),
             candidates,
             upload,
+            // Folds and copies have only a path.
+            bucket: Some(ticket.bucket.as_str()).filter(|it| !it.is_empty()).or(ticket.path_hint.split('/').nth(1)),
             size_max: ticket.size_max,
             charged_to: ticket.charged_to.map_or(principal.user, UserId::new),
             copies: ticket.copies,
@@ -185,6 +189,7 @@ struct Planner<'a> {
     /// Free space of all candidates at the beginning of the request.
     free_bytes: u64,
     upload: UploadId,
+    bucket: Option<&'a str>,
     /// The quota available to the upload; `None` means no limit.
     size_max: Option<u64>,
     /// The user whose quota is charged. All writers to a bucket share the allowance of the bucket's owner.
@@ -229,7 +234,17 @@ impl Planner<'_> {
             room: self.size_max.unwrap_or(self.free_bytes / REPEATED_SHARE),
             has_quota: self.size_max.is_some(),
         };
-        let planned = self.assign_attempt(&wanted, &avoid)?;
+        let space = &self.leadership.space;
+        let assigned = self.assign_attempt(&wanted, &avoid);
+        let is_full = assigned.as_ref().is_err_and(|error| error.kind == Kind::Full);
+        if let Some(bucket) = self.bucket.filter(|_| assigned.is_ok() || is_full) {
+            space.record_write(bucket, length);
+        }
+        if is_full && space.should_wait(self.cluster.clock.now()) {
+            return Err(busy("the disks are full, and their space is being reclaimed").retry_after(SPACE_RETRY_PAUSE));
+        }
+        let planned = assigned?;
+        space.record_room();
         for node in planned.place.nodes() {
             self.reserve(node, length);
         }
@@ -347,6 +362,6 @@ fn placement_error(refusal: Refusal) -> RpcError {
             "start more chunkservers, or allow one copy with `durability: reduced`; `dbfs status` shows the nodes",
         ),
         Refusal::NoSpace { .. } => RpcError::new(Kind::Full, ErrorCode::NoSpace, message)
-            .hint("add disks or nodes, or delete files and empty the trash"),
+            .hint("add disks or nodes, or delete files; `dbfs status` shows what holds the space"),
     }
 }

@@ -150,6 +150,7 @@ async fn try_seal(
         false => cluster.copies_min(&topology).min(copies as usize),
     };
     let modified_wall_millis = cluster.clock.wall().as_millis();
+    let kept_content = request.kept.as_ref().map(|it| kept_chunks::describe(it.version, &kept, open.chunk_bytes));
     let (chunks, kept_chunks) = (request.receipts.len() + kept.len(), Arc::clone(&kept));
     let work = move || {
         let terms = SealRequirements {
@@ -184,6 +185,9 @@ async fn try_seal(
     match cluster.commit(leadership.epoch, log::command::Command::Seal(command)).await? {
         Reply::Sealed(sealed) if sealed.result() == Sealed::Now => {
             cluster.metrics.sealed.inc();
+            if let Some(kept_content) = kept_content {
+                leadership.unpublished.remember_kept(content.sealed.version, kept_content);
+            }
             let kept_bytes = kept.values().map(|chunk| chunk.length).sum();
             cluster.metrics.kept_bytes.inc_by(kept_bytes);
             // The bucket's replication factor may have been raised since the update's base version was written. A

@@ -103,6 +103,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         tiers: tiers::report(cluster, leadership, &counted.tiering),
         stores: kv_stores::status(cluster, leadership, &topology),
         divergences: divergences::list(cluster, leadership, &topology),
+        space: None,
     };
     Ok(if cluster.expects_single_copies(&topology) { without_second_copies(status) } else { status })
 }
@@ -282,6 +283,7 @@ fn nodes(
             needed_because: String::new(),
             unreachable_members: faults.unreachable.iter().map(|node| node.get()).collect(),
             disk_stalled: faults.disk_stalled,
+            disk_full: cluster.group.is_short_of_space(node),
             calls_leader: faults.is_calling,
         };
         wire::NodeStatus {

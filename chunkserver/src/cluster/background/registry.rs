@@ -11,6 +11,7 @@ use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::command::Command as C;
 use proto::cluster_log::v1::reply::Reply;
 use proto::error::RpcError;
+use proto::names::v1::{ClusterSpace, ClusterStatus};
 use proto::registry::v1 as wire;
 use proto::trace::TraceParent;
 use proto::trace_span;
@@ -23,7 +24,7 @@ use crate::cluster::api::status;
 use crate::cluster::divergences;
 use crate::cluster::kv_stores;
 use crate::cluster::leadership::Leadership;
-use crate::cluster::store::upload;
+use crate::cluster::store::{space, upload};
 use crate::cluster::tiers;
 use crate::cluster::{Cluster, Leader};
 
@@ -59,7 +60,8 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         foreign_supernodes: cluster.supernodes.foreign(),
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
         epoch: leadership.epoch.get(),
-        status: Some(status),
+        status: Some(ClusterStatus { space: Some(read_space(&cluster, &leadership).await?), ..status }),
+        written_bytes: leadership.space.take_writes().into_iter().collect(),
         feature_level: cluster.group.level().get(),
         releases_recorded,
         stores_dropped,
@@ -92,6 +94,17 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         .await?;
     tiers::commit_definitions(&cluster, &leadership, reply.tiers).await?;
     Ok(if released || ordered { Step::More } else { pause })
+}
+
+async fn read_space(cluster: &Cluster, leadership: &Leadership) -> Result<ClusterSpace, RpcError> {
+    let space = cluster.read_local(space::read).await?;
+    leadership.space.set_reclaiming(space.reclaiming_bytes > 0);
+    let timings = &cluster.config.timings;
+    Ok(ClusterSpace {
+        reclaim_millis: timings.mark_undo_window.as_millis().saturating_add(timings.drop_delay.as_millis()),
+        metadata_bytes: space.metadata_bytes * cluster.group.status().members.len() as u64,
+        ..space
+    })
 }
 
 async fn commit_releases(

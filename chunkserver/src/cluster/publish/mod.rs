@@ -238,6 +238,7 @@ async fn request_publish(
         modified_wall_millis: row.modified.as_millis(),
         trace_parent: row.trace.map(|trace| trace.to_string()).unwrap_or_default(),
         replica: row.replica.filter(|_| serves_hints).map(Into::into),
+        kept: leadership.unpublished.kept_by(row.version),
     });
     let request = wire::PublishRequest {
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::ids::{AttemptId, Digest, NodeId, VersionId};
 use common::time::{Instant, WallTime};
 use parking_lot::Mutex;
+use proto::names::v1::KeptContent;
 use proto::ticket::v1::ReplicaHint;
 use proto::trace::TraceParent;
 use tokio::sync::Notify;
@@ -18,6 +19,8 @@ use crate::cluster::store::version::VersionRow;
 
 /// Limit on versions, and on outcomes, in these lists.
 const KEPT_MAX: usize = 10_000;
+/// Limit on updates whose kept chunks are remembered.
+const UPDATES_MAX: usize = 1000;
 
 /// A sealed version, as sent to the names group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -79,9 +82,24 @@ struct Lists {
     recorded: BTreeSet<VersionId>,
     /// The seals of this leader whose versions have not been passed to [`PublishQueue::finish`] yet.
     seals: BTreeMap<VersionId, SealedVersion>,
+    /// The chunks that the latest updates have kept.
+    kept: BTreeMap<VersionId, KeptContent>,
 }
 
 impl PublishQueue {
+    /// Call this only after the seal of `version` with these chunks is committed, because quotas rely on it.
+    pub(crate) fn remember_kept(&self, version: VersionId, content: KeptContent) {
+        let kept = &mut self.lists.lock().kept;
+        if kept.len() >= UPDATES_MAX {
+            kept.pop_first();
+        }
+        kept.insert(version, content);
+    }
+
+    pub(crate) fn kept_by(&self, version: VersionId) -> Option<KeptContent> {
+        self.lists.lock().kept.get(&version).cloned()
+    }
+
     /// Saves the fields of a seal that its row lacks. Call this before committing the seal, because a table scan may
     /// find the version before the seal's handler adds the version to the list.
     pub(crate) fn remember_seal(&self, sealed: &SealedVersion) {

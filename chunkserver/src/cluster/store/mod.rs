@@ -29,6 +29,7 @@ pub(crate) mod remaining;
 pub(crate) mod replica;
 pub(crate) mod replica_range;
 pub(crate) mod safeguard;
+pub(crate) mod space;
 pub(crate) mod stripe;
 pub(crate) mod tiering;
 pub(crate) mod tolerance;
