@@ -159,7 +159,7 @@ supernode:
     tier: ""
   # Choice of the cluster for new files.
   placement:
-    # A cluster gets no new files once its disk usage exceeds this percentage.
+    # A cluster gets no new files once its chunks take this percentage of the space that they could use.
     high_water_percent: 90
     # A cluster without a heartbeat for this time gets no new files. Overloaded supernodes wait longer.
     cluster_silence_max: 5s
@@ -214,8 +214,8 @@ supernode:
     # Smaller files get smaller chunks, down to this size: a power of two from 1 MiB to 64 MiB. Raise it to save
     # metadata, at the cost of larger updates. It has no effect if chunk_bytes is lower.
     chunk_bytes_min: 1 MiB
-    # Free space to keep under data_dir, so that deletions can be persisted when the disk is full. If any voting
-    # supernode has less, the group refuses all commands that add data.
+    # Free space to keep under data_dir, so that deletions can be persisted when the disk is full. Unless a majority
+    # of the voting supernodes has this much, the group refuses all commands that add data.
     disk_reserve_bytes: 256 MiB
 
 # A chunkserver: dbfs chunkserver --config FILE
@@ -445,9 +445,9 @@ chunkserver:
     control_threads: 2
     # Threads for the data plane.
     data_threads: 2
-    # Free space to keep under data_dir, so that deletions can be persisted when the disk is full. If any voting node
-    # has less, the cluster refuses uploads. Chunk directories on the same file system keep this much free in
-    # addition.
+    # Free space to keep under data_dir, so that deletions can be persisted when the disk is full. Unless a majority
+    # of the voting nodes has this much, the cluster refuses uploads. Chunk directories on the same file system keep
+    # this much free in addition.
     disk_reserve_bytes: 256 MiB
 
 # A web gateway: dbfs gateway --config FILE

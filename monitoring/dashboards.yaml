@@ -831,6 +831,19 @@
           unit: bytes
           queries:
             bytes: max(dbfs_file_bytes{@})
+        - title: Room for new files
+          type: stat
+          description: The size of the new files that fit now, with two replicas. See the runbook of DbfsRoomLow.
+          unit: bytes
+          queries:
+            room: max(dbfs_room_bytes{@})
+        - title: What holds the space
+          description: >-
+            The parts of the used space, as in `dbfs status`. Holes, shared content, small files and tiers take less
+            than their parts show.
+          unit: bytes
+          queries:
+            '{{part}}': max by (part) (dbfs_space_bytes{@})
     - row: Largest users (needs metrics.token, except on loopback)
       panels:
         - title: Stored

@@ -70,7 +70,8 @@ const START_OR_RETIRE: &str = "start it, or retire it if it is lost: `dbfs node 
 const START_MAJORITY: &str = "start a majority of its voters, and check that they reach each other";
 const CHECK_SERVER: &str = "if this persists, check the server's process and log, and run `dbfs doctor --config` there";
 const CHECK_CLUSTER: &str = "start a majority of its voters, and check that they reach the supernodes";
-const FREE_METADATA: &str = "free some space under its `data_dir`, or delete files and empty the trash";
+const FREE_METADATA: &str =
+    "free some space under its `data_dir`, for example by moving old backups away, or delete files and empty the trash";
 const ADD_VOTERS: &str = "start or add members, or lower `voters` in the configuration";
 const AWAIT_DRAIN: &str = "wait for the drain to finish with `dbfs node drain --wait`";
 const END_DRAIN: &str = "return it to service with `dbfs node undrain`, or retire it with `dbfs node decommission`";

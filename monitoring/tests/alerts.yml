@@ -133,6 +133,18 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: 'c8', disk: '/d', node: 'a1', severity: 'warning'}
             exp_annotations: {summary: "Disk /d on a1 has only 5% free space", runbook_url: docs/operate/alerts.md#dbfsdisknearfull}
+  - name: DbfsRoomLow
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_room_bytes{cluster="supernodes", node="s1"}', values: '25x20 15x20'}
+      - {series: 'dbfs_room_capacity_bytes{cluster="supernodes", node="s1"}', values: '100x41'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: DbfsRoomLow}
+      - eval_time: 35m
+        alertname: DbfsRoomLow
+        exp_alerts:
+          - exp_labels: {cluster: 'supernodes', severity: 'warning'}
+            exp_annotations: {summary: "Only 15% of the room for new files is left", runbook_url: docs/operate/alerts.md#dbfsroomlow}
   - name: DbfsCopiesMissing
     interval: 1m
     input_series:

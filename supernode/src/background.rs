@@ -16,7 +16,7 @@ use crate::status::background::{caller_links, census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
 use crate::{
     audit, backups, changes, clusters, delegations, folds, losses, mounts, objects, replication, search, snapshots,
-    stores, tiers, trash, webhooks,
+    space, stores, tiers, trash, webhooks,
 };
 
 /// Starts every loop with its name, period, additional trigger and step function.
@@ -67,6 +67,10 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(snapshots_due, |it| {
         since(levels::SNAPSHOTS, it, |it| run_as_leader(it, snapshots::background::maintain))
     });
+    let space_purge = every(tidy, "space_purge").or_on_notify(&context.purge_due);
+    loops.start(space_purge, |it| run_as_leader(it, space::background::purge));
+    let thinning = every(context.config.timings.lifecycle_period.get(), "thinning");
+    loops.start(thinning, |it| run_as_leader(it, space::background::thin));
     let trash_expiry = every(tidy, "trash_expiry").or_on_notify(&context.trash_due);
     loops.start(trash_expiry, |it| run_as_leader(it, trash::background::expire));
     loops

@@ -225,7 +225,7 @@ common::settings! {
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct Placement {
-        /// A cluster that uses more than this percentage of its disk space receives no new files.
+        /// A cluster gets no new files once its chunks take this percentage of the space that they could use.
         pub high_water_percent: u32 = 90,
         /// A cluster whose last report is older than this receives no new files.
         pub cluster_silence_max: Span = Span::seconds(5),
@@ -283,8 +283,8 @@ common::settings! {
         pub chunk_bytes: ByteCount = ByteCount::new(CHUNK_BYTES_MAX),
         /// Smallest chunk size that clients choose for a file of known size, unless `chunk_bytes` is lower.
         pub chunk_bytes_min: ByteCount = ByteCount::new(ASKED_CHUNK_BYTES_MIN),
-        /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. While any voter has
-        /// less free space than this, the group refuses commands that add data.
+        /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. Unless a majority of
+        /// the voters has this much free space, the group refuses commands that add data.
         pub disk_reserve_bytes: ByteCount = ByteCount::mib(256),
     }
 }

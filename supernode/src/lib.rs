@@ -52,6 +52,7 @@ mod objects;
 mod replication;
 mod search;
 mod snapshots;
+mod space;
 mod sso;
 mod status;
 mod stores;

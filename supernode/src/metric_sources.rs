@@ -81,7 +81,7 @@ fn set_cluster_metrics(metrics: &ClusterMetrics, context: &Context) {
         metrics.capacity.set(name, load.capacity_bytes as f64);
         metrics.used.set(name, load.used_bytes as f64);
         metrics.free.set(name, load.free_bytes as f64);
-        metrics.reserve.set(name, policy.reserve_bytes(load.capacity_bytes) as f64);
+        metrics.reserve.set(name, policy.reserve_bytes(&load) as f64);
         metrics.in_flight.set(name, load.in_flight_bytes as f64);
     }
 }
@@ -109,6 +109,22 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
         metrics.public_grants.set([], access.public_grants as f64);
         metrics.access_keys.set([], access.access_keys as f64);
         metrics.audit_bytes.set([], access.audit_bytes as f64);
+    }
+    if let Some(space) = &census.space {
+        metrics.room.set([], space.room_bytes as f64);
+        metrics.room_capacity.set([], space.capacity_bytes as f64);
+        for (part, bytes) in [
+            ("files", space.file_bytes),
+            ("versions", space.history_bytes),
+            ("trash", space.trash_bytes),
+            ("snapshots", space.snapshot_bytes),
+            ("uploads", space.part_bytes),
+            ("redundancy", space.redundancy_bytes),
+            ("reclaiming", space.reclaiming_bytes),
+            ("metadata", space.metadata_bytes),
+        ] {
+            metrics.space.set([part], bytes as f64);
+        }
     }
     if let Some(status) = &census.snapshots {
         metrics.snapshots.set([], status.snapshots as f64);

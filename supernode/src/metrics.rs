@@ -40,6 +40,8 @@ server::metrics! {
         anonymous_denials: IntCounter = "dbfs_anonymous_denials_total",
         /// Audit records of logins, reads and denials that were lost, because the queue or a metadata disk was full.
         audit_dropped: IntCounter = "dbfs_audit_records_dropped_total",
+        /// Bytes of trash that this process purged as leader, because the disks were filling up.
+        purged_bytes: IntCounter = "dbfs_trash_purged_bytes_total",
         /// Versions that this process released from the trash as leader.
         versions_released: IntCounter = "dbfs_versions_released_total",
         /// Versions and delete markers that this process removed as leader, by history limits or lifecycle rules.
@@ -97,6 +99,13 @@ server::metrics! {
         files: ReadGauge = "dbfs_files",
         /// Logical bytes of all files, including the trash. Replicas are not counted.
         file_bytes: ReadGauge = "dbfs_file_bytes",
+        /// The size of the new files that fit now, with two replicas.
+        room: ReadGauge = "dbfs_room_bytes",
+        /// The room that the disks would have without any chunk.
+        room_capacity: ReadGauge = "dbfs_room_capacity_bytes",
+        /// What holds the space: `files`, `versions`, `trash`, `snapshots`, `uploads`, `redundancy`, `reclaiming` or
+        /// `metadata`.
+        space: ReadGauge = "dbfs_space_bytes" ["part"],
         /// Bytes of small files stored inline on the supernodes, including the trash.
         inline_bytes: ReadGauge = "dbfs_inline_bytes",
         /// Space that the change feeds take on each supernode.

@@ -166,6 +166,8 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
     Context {
         keyring: Keyring::default(),
         reports: ClusterReports::new(clock.clone()),
+        pressure: Default::default(),
+        purge_due: Arc::default(),
         cluster_orders: ClusterOrders::default(),
         running_requests: RunningRequests::default(),
         fold_waits: Default::default(),

@@ -78,6 +78,7 @@ mod signals;
 mod small_reads;
 mod snapshot_commands;
 mod snapshots;
+mod space;
 mod start_up;
 mod supernodes;
 mod sync;

@@ -28,24 +28,22 @@ fn ten_clients_at_once_use_both_clusters() {
 
 #[test]
 #[ignore = "soak"]
-fn cluster_above_the_mark_gets_no_new_files_and_full_installation_refuses_uploads() {
-    // Each disk has a 256 MiB reserve that chunks never use. The test later limits each disk's capacity to twice the
-    // reserve. Even an empty disk then counts as 50 % full, which exceeds this high-water mark of 40 %.
-    let marked = [("DBFS__SUPERNODE__PLACEMENT__HIGH_WATER_PERCENT", "40")];
-    let mut installation = Installation::with_one_supernode(Shape::FULL, &marked);
+fn full_cluster_gets_no_new_files_and_full_installation_refuses_uploads() {
+    // Each disk has a 256 MiB reserve that chunks never use, so a capacity of 300 MiB leaves no room for a chunk.
+    let mut installation = Installation::with_one_supernode(Shape::FULL, &[]);
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 2);
     let source = source.to_str().unwrap().to_owned();
     installation.run(["upload", &source, "/admin/early"]).ok();
 
-    limit_capacity(&mut installation, "alpha", "512MiB");
+    limit_capacity(&mut installation, "alpha", "300MiB");
     for at in 0..5 {
         let path = format!("/admin/file {at}");
         let receipt = installation.run(["upload", "--json", &source, &path]).ok().json();
         assert_eq!(receipt["cluster"], "beta");
     }
 
-    limit_capacity(&mut installation, "beta", "512MiB");
+    limit_capacity(&mut installation, "beta", "300MiB");
     let ran = installation.run(["upload", &source, "/admin/refused"]);
     assert_eq!(ran.code, 7, "{}", ran.err);
     assert_eq!(installation.run(["stat", "/admin/refused"]).code, 3);
@@ -84,7 +82,7 @@ fn limit_capacity(installation: &mut Installation, cluster: &str, limit: &str) {
     for name in names {
         set_capacity(installation, &name, limit);
     }
-    let small = limit == "512MiB";
+    let small = limit == "300MiB";
     until(&format!("{cluster} to report its new capacity"), || {
         let status = installation.status()?;
         let row = status["clusters"].as_array()?.iter().find(|row| row["name"] == cluster)?;

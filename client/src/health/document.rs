@@ -31,6 +31,7 @@ impl Report {
             "losses": self.losses,
             "snapshots": self.snapshots,
             "patches": self.patches,
+            "space": self.space,
             "replication": self.replication,
             "broken_links": self.broken_links,
             "gateways": self.gateways,

@@ -27,6 +27,18 @@ impl Report {
             let fix = "conversion continues once the cause is removed: see `dbfs erasure status`";
             found.push(Problem::new(Health::Healthy, text, fix));
         }
+        for server in &self.full_servers {
+            let text = format!("the metadata disk of {server} is nearly full, and the server stops once it is full");
+            found.push(Problem::new(Health::Degraded, text, super::FREE_METADATA));
+        }
+        if let Some(problem) = self.backup.as_ref().and_then(|backup| backup.problem.as_deref()) {
+            let fix = "free some space there, or set `supernode.backup.directory` to a directory on another disk";
+            found.push(Problem::new(
+                Health::Healthy,
+                format!("the latest scheduled backup has failed: {problem}"),
+                fix,
+            ));
+        }
         if let Some(key) = self.backup.as_ref().and_then(|backup| backup.key_without_backup.as_deref()) {
             // The servers work, and a rolling restart waits for a healthy installation between its steps.
             let fix = "run `dbfs backup create`, and keep the earlier keys until it has succeeded";

@@ -27,7 +27,9 @@ pub use crate::model::{
     ClusterState, DiskInfo, DiskMoves, Durability, Entry, EntryKind, Evenness, GroupState, Installation, Load, Member,
     NodeInfo, NodeState, Repair, RepairStep, Replication, VotePolicy,
 };
-pub use crate::status::{BrokenLink, LinkPort, PatchStatus, ProcessKind, Report, Safety, SnapshotStatus};
+pub use crate::status::{
+    BrokenLink, LimitingDisk, LinkPort, PatchStatus, ProcessKind, Report, Safety, SnapshotStatus, SpaceStatus,
+};
 pub use browse::{BrowseOptions, DetailedEntry, EntryDetails, ListOrder, SearchOptions};
 pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};

@@ -118,16 +118,17 @@ fn cluster_of(end: &wire::LinkEnd) -> Option<String> {
     (end.kind() == wire::ServerKind::Node).then(|| end.cluster.clone())
 }
 
-pub(super) fn stalled_servers(reply: &wire::StatusReply) -> Vec<String> {
-    let supernodes = reply.names.iter().flat_map(|names| &names.members).filter(|member| member.disk_stalled);
-    let mut stalled = Vec::from_iter(supernodes.map(|member| ProcessKind::Supernode.describe(&member.name, None)));
+/// Describes the servers that have a fault.
+pub(super) fn servers_with(reply: &wire::StatusReply, has_fault: fn(&wire::GroupMember) -> bool) -> Vec<String> {
+    let supernodes = reply.names.iter().flat_map(|names| &names.members).filter(|member| has_fault(member));
+    let mut found = Vec::from_iter(supernodes.map(|member| ProcessKind::Supernode.describe(&member.name, None)));
     for cluster in &reply.clusters {
         if cluster.report_age_millis.is_some_and(|age| Duration::from_millis(age) <= REPORT_AGE_MAX) {
-            let nodes = cluster.nodes.iter().flat_map(|node| &node.member).filter(|member| member.disk_stalled);
-            stalled.extend(nodes.map(|member| ProcessKind::Node.describe(&member.name, Some(&cluster.name))));
+            let nodes = cluster.nodes.iter().flat_map(|node| &node.member).filter(|member| has_fault(member));
+            found.extend(nodes.map(|member| ProcessKind::Node.describe(&member.name, Some(&cluster.name))));
         }
     }
-    stalled
+    found
 }
 
 /// The members of the group that `end` belongs to.

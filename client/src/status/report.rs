@@ -8,6 +8,7 @@ use proto::names::v1 as wire;
 use super::broken_links::{self, BrokenLink};
 use super::servers::REPORT_AGE_MAX;
 use super::shard_spread::{ShardVoters, count_misplaced_shards, list_shard_voters};
+use super::space::SpaceStatus;
 use crate::access::AccessStatus;
 use crate::backup::{BackupStatus, Divergence};
 use crate::client::Client;
@@ -54,12 +55,16 @@ pub struct Report {
     pub snapshots: Option<SnapshotStatus>,
     /// `None` if the caller is not an administrator, or until all supernodes support patches.
     pub patches: Option<PatchStatus>,
+    /// `None` if the caller may not write, if the servers are too old, and until a cluster has reported its disks.
+    pub space: Option<SpaceStatus>,
     /// The registered gateways, in order of name. Empty while the supernodes have no leader.
     pub gateways: Vec<GatewayStatus>,
     /// The directions in which a running server cannot be reached.
     pub broken_links: Vec<BrokenLink>,
     /// The servers whose metadata disk hangs, for example `supernode s1`.
     pub(crate) stalled_servers: Vec<String>,
+    /// The servers whose metadata disk has less free space than its reserve.
+    pub(crate) full_servers: Vec<String>,
     /// While there is no leader: the supernodes that answered this client. Empty if they are too old to say.
     pub answering_supernodes: Vec<NodeId>,
     /// The key-value stores, in order of name. Empty if the caller is not an administrator.
@@ -185,6 +190,7 @@ impl From<Installation> for Report {
             losses: None,
             snapshots: None,
             patches: None,
+            space: None,
             group_conflicts: Vec::new(),
             retired_clusters: Vec::new(),
             access: None,
@@ -192,6 +198,7 @@ impl From<Installation> for Report {
             gateways: Vec::new(),
             broken_links: Vec::new(),
             stalled_servers: Vec::new(),
+            full_servers: Vec::new(),
             answering_supernodes: Vec::new(),
             stores: Vec::new(),
             dropped_stores: 0,
@@ -246,7 +253,9 @@ impl TryFrom<wire::StatusReply> for Report {
             supernodes_spread_voters: wire.names.as_ref().is_some_and(|names| names.spreads_voters),
             supernodes_have_automatic_voters: wire.names.as_ref().is_some_and(|names| names.automatic_voters),
             broken_links: broken_links::confirmed(&wire),
-            stalled_servers: broken_links::stalled_servers(&wire),
+            stalled_servers: broken_links::servers_with(&wire, |member| member.disk_stalled),
+            full_servers: broken_links::servers_with(&wire, |member| member.disk_full),
+            space: wire.space.take().map(SpaceStatus::from),
             answering_supernodes: Vec::new(),
             divergences: wire.divergences.drain(..).map(Divergence::from).collect(),
             patches: wire.patches.map(PatchStatus::from),

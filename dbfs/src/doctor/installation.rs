@@ -161,7 +161,7 @@ fn check_disk(node: &str, disk: &DiskInfo) -> Option<Finding> {
         let text = format!("{name} takes {} to make data durable", human::span(sync));
         return Some(Finding::hint(text, "check the disk and other load on it"));
     }
-    let is_nearly_full = disk.capacity.get() > 0 && disk.free.get() < disk.capacity.get() / 10;
+    let is_nearly_full = disk.capacity.get() > 0 && disk.free.get() < disk.capacity.get() / 5;
     is_nearly_full
         .then(|| Finding::hint(format!("{name} has only {} left", disk.free), "add disks or nodes, or delete files"))
 }

@@ -54,6 +54,21 @@ scenario("the cluster graph shows links, caches, and unreachable and unlinked cl
   await checkAccessibility(page);
 });
 
+scenario("the chart of the space shows each part in proportion, and the disk that limits the room", async (page) => {
+  const status = await (await api(page, "GET", "status")).json();
+  await page.route("**/api/v1/status", (route) => route.fulfill({ json: status }));
+  for (const name of Object.keys(status.space)) status.space[name] = 0;
+  const limit = { cluster: "alpha", node: "alpha-2", path: "/<b>/disk", free_bytes: 2 ** 20 };
+  const sizes = { used_bytes: 2 ** 32, file_bytes: 2 ** 30, trash_bytes: 2 ** 30, redundancy_bytes: 2 ** 31 };
+  Object.assign(status.space, sizes, { limit });
+  await visit(page, "cluster");
+  const card = page.locator("section", { has: page.getByRole("heading", { name: "Space: 4 GiB used" }) });
+  await see(card, "limited by /<b>/disk on alpha-2, with 1 MiB free");
+  assert.deepEqual(await card.locator("li").allTextContents(), ["Files 1 GiB", "Trash 1 GiB", "Redundancy 2 GiB"]);
+  const widths = await card.locator("rect").evaluateAll((all) => all.map((rect) => rect.getAttribute("width")));
+  assert.deepEqual(widths, ["25", "25", "50"]);
+});
+
 scenario("the table of erasure coding shows each cluster's saving and follows its state", async (page) => {
   const status = await (await api(page, "GET", "status")).json();
   await page.route("**/api/v1/status", (route) => route.fulfill({ json: status }));

@@ -32,6 +32,34 @@ pub(super) struct Status {
     tiers: Vec<Tier>,
     /// The clusters that use erasure coding. Empty for users who are not administrators.
     erasure: Vec<ErasureStatus>,
+    space: Option<SpaceStatus>,
+}
+
+/// The room for new files, and what holds the space. The parts, minus `saved_bytes`, add up to `used_bytes`.
+#[derive(ToSchema)]
+struct SpaceStatus {
+    room_bytes: u64,
+    capacity_bytes: u64,
+    /// Only for administrators.
+    limit: Option<LimitingDisk>,
+    used_bytes: u64,
+    file_bytes: u64,
+    history_bytes: u64,
+    trash_bytes: u64,
+    snapshot_bytes: u64,
+    part_bytes: u64,
+    redundancy_bytes: u64,
+    reclaiming_bytes: u64,
+    metadata_bytes: u64,
+    saved_bytes: u64,
+}
+
+#[derive(ToSchema)]
+struct LimitingDisk {
+    cluster: String,
+    node: String,
+    path: String,
+    free_bytes: u64,
 }
 
 #[derive(ToSchema)]

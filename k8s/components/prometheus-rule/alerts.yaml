@@ -78,12 +78,19 @@ spec:
             summary: "Disk {{ $labels.disk }} on {{ $labels.node }} is out of service"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsdiskoutofservice"
         - alert: DbfsDiskNearFull
-          expr: dbfs_disk_free_bytes / (dbfs_disk_capacity_bytes > 0) < 0.1
+          expr: dbfs_disk_free_bytes / (dbfs_disk_capacity_bytes > 0) < 0.2
           for: 10m
           labels: {severity: warning}
           annotations:
             summary: "Disk {{ $labels.disk }} on {{ $labels.node }} has only {{ $value | humanizePercentage }} free space"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsdisknearfull"
+        - alert: DbfsRoomLow
+          expr: max by (namespace, cluster) (last_over_time(dbfs_room_bytes[1m]) / (last_over_time(dbfs_room_capacity_bytes[1m]) > 0)) < 0.2
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "Only {{ $value | humanizePercentage }} of the room for new files is left"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsroomlow"
         - alert: DbfsCopiesMissing
           expr: max by (namespace, cluster) (last_over_time(dbfs_chunks_short[1m])) > 0
           for: 10m

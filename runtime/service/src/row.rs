@@ -306,6 +306,12 @@ pub fn execute(connection: &Connection, statement: &str, parameters: impl Params
     connection.prepare_cached(statement)?.execute(parameters).map(drop)
 }
 
+/// The size of the database, with its free pages.
+pub fn database_bytes(connection: &Connection) -> rusqlite::Result<u64> {
+    let pragma = |name| one::<u64>(connection, name, []);
+    Ok(pragma("PRAGMA page_count")? * pragma("PRAGMA page_size")?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -17,8 +17,11 @@ pub(super) fn downgrade(command: &mut Command, level: FeatureLevel) {
             delete.permanent = false;
         }
         Command::EmptyTrash(empty) if level < levels::TRASH_PARTS => empty.parts = false,
-        Command::Publish(publish) if level < levels::SAFEGUARDS => {
-            publish.items.iter_mut().for_each(|item| item.replica = None);
+        Command::Publish(publish) => {
+            for item in &mut publish.items {
+                item.replica.take_if(|_| level < levels::SAFEGUARDS);
+                item.kept.take_if(|_| level < levels::SPACE_RULES);
+            }
         }
         Command::Recovery(log::Recovery { step: Some(step), .. }) => match step {
             Step::RecordBackup(record) | Step::ForgetBackup(record) if level < levels::BACKUP_KEYS => {
@@ -46,7 +49,11 @@ mod tests {
     fn command_fits_every_level_since_its_first_and_changes_only_if_it_must() {
         let record = BackupRecord { key_id: Some("key".into()), lacks_stores: true, ..Default::default() };
         let backup = log::Recovery { step: Some(Step::RecordBackup(record)), ..Default::default() };
-        let hinted = log::PublishItem { replica: Some(Default::default()), ..Default::default() };
+        let hinted = log::PublishItem {
+            replica: Some(Default::default()),
+            kept: Some(Default::default()),
+            ..Default::default()
+        };
         let commands = [
             (FeatureLevel::FIRST, permanent_deletion()),
             (FeatureLevel::FIRST, Command::EmptyTrash(log::EmptyTrash { parts: true, ..Default::default() })),

@@ -62,6 +62,8 @@ use crate::context::memory::running_requests::RunningRequests;
 use crate::context::memory::watch_state::WatchState;
 use crate::context::names_group::NamesGroup;
 use crate::core::placement::Policy;
+use crate::core::pressure::Pressure;
+use crate::core::room::{Redundancy, Room};
 use crate::metrics::Metrics;
 use crate::model::access::key;
 use crate::model::buckets::tolerance::ToleranceSearch;
@@ -82,6 +84,10 @@ pub(crate) struct Context {
     pub(crate) keyring: Keyring,
     /// The last report of every cluster.
     pub(crate) reports: ClusterReports,
+    /// Guards the recent writes of the buckets, and the trash that they must purge.
+    pub(crate) pressure: Mutex<Pressure>,
+    /// Wakes the loop that purges trash for the disks.
+    pub(crate) purge_due: Arc<tokio::sync::Notify>,
     pub(crate) cluster_orders: ClusterOrders,
     pub(crate) running_requests: RunningRequests,
     pub(crate) copies: CopyProgress,
@@ -186,6 +192,12 @@ impl Context {
             silence_max: self.config.placement.cluster_silence_max.get() + self.group.delay_allowance(),
             high_water_permille: self.config.placement.high_water_percent * 10,
         }
+    }
+
+    /// The room for new files. Only the leader knows it.
+    pub(crate) fn room(&self, redundancy: Redundancy) -> Option<Room> {
+        let room = self.reports.room(redundancy, self.policy())?;
+        Some(if self.group.check_space().is_ok() { room } else { Room { now: 0, ..room } })
     }
 
     /// The largest file that this group stores inline; 0 while inline storage is unavailable.

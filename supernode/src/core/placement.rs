@@ -12,6 +12,7 @@ use common::error::Kind;
 use common::random::Random;
 use common::units::ByteCount;
 use proto::error::ErrorCode;
+use proto::names::v1::Load;
 
 use crate::core::refusal::Refusal;
 
@@ -45,6 +46,8 @@ pub(crate) struct Candidate<Id> {
     pub(crate) capacity_bytes: u64,
     /// Disk space left for new data.
     pub(crate) free_bytes: u64,
+    /// The size of the new files that fit.
+    pub(crate) room_bytes: u64,
     /// Bytes in flight to the cluster: the bytes that it reports, plus assigned files that it does not know about yet.
     pub(crate) in_flight_bytes: u64,
     /// The part of `in_flight_bytes` that comes from known sizes. Only this part needs free space, so that an assumed
@@ -62,9 +65,10 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    /// The space above the high-water mark.
-    pub(crate) fn reserve_bytes(self, capacity_bytes: u64) -> u128 {
-        u128::from(capacity_bytes) * u128::from(1000_u32.saturating_sub(self.high_water_permille)) / 1000
+    /// The space above the high-water mark. The files of other programs shrink the disks, and do not count as usage.
+    pub(crate) fn reserve_bytes(self, load: &Load) -> u64 {
+        let usable = u128::from(load.used_bytes) + u128::from(load.free_bytes);
+        (usable * u128::from(1000_u32.saturating_sub(self.high_water_permille)) / 1000) as u64
     }
 }
 
@@ -82,7 +86,7 @@ pub(crate) fn choose<Id: Copy>(
     if usable.is_empty() && !candidates.iter().any(is_full) {
         return Err(Refusal::no_available_cluster());
     }
-    usable.retain(|candidate| candidate.has_room(size_hint, policy));
+    usable.retain(|candidate| candidate.has_room(size_hint));
     let (first, second) = draw_two(&usable, random).ok_or_else(|| no_space(size_hint))?;
     let bytes = load_bytes(size_hint);
     Ok(if second.load(bytes) < first.load(bytes) { second.id } else { first.id })
@@ -100,7 +104,7 @@ pub(crate) fn refusal_reason<Id>(candidate: &Candidate<Id>, policy: Policy) -> O
     if candidate.capacity_bytes == 0 {
         return Some("its nodes have not reported their disks yet".to_owned());
     }
-    let full = !candidate.has_room(Some(FILE_BYTES_MIN), policy);
+    let full = !candidate.has_room(Some(FILE_BYTES_MIN));
     full.then(|| {
         let reserved = 1000_u32.saturating_sub(policy.high_water_permille) / 10;
         format!("its disks are full; only the reserve of {reserved} % is left")
@@ -119,7 +123,7 @@ fn no_space(size_hint: Option<u64>) -> Refusal {
         Some(size) => ByteCount::new(size).to_string(),
     };
     Refusal::new(Kind::Full, ErrorCode::NoSpace, format!("no cluster has room for {what}"))
-        .hint("add disks or a cluster, or empty the trash: `dbfs trash empty`")
+        .hint("delete files, or add disks or a cluster; `dbfs status` shows what holds the space")
 }
 
 /// Draws two candidates, which differ if there are at least two.
@@ -134,7 +138,7 @@ fn draw_two<'a, T>(from: &[&'a T], random: &Random) -> Option<(&'a T, &'a T)> {
 impl<Id> Candidate<Id> {
     /// Whether the cluster is available and has room for a file of `size_hint` bytes.
     pub(crate) fn can_take(&self, size_hint: Option<u64>, policy: Policy) -> bool {
-        self.is_available(policy) && self.has_room(size_hint, policy)
+        self.is_available(policy) && self.has_room(size_hint)
     }
 
     /// A cluster with no known disks is still starting. It counts as unavailable, not as full.
@@ -142,11 +146,9 @@ impl<Id> Candidate<Id> {
         self.accepts_files && self.silent_for <= policy.silence_max && self.capacity_bytes > 0
     }
 
-    /// Whether the file and the known bytes in flight fit below the high-water mark. Both are counted twice, because
-    /// every byte is stored at least twice.
-    fn has_room(&self, size_hint: Option<u64>, policy: Policy) -> bool {
-        let wanted = (u128::from(self.known_in_flight_bytes) + u128::from(size_hint.unwrap_or(0))) * 2;
-        u128::from(self.free_bytes) > policy.reserve_bytes(self.capacity_bytes) + wanted
+    /// Whether the file and the known bytes in flight fit.
+    fn has_room(&self, size_hint: Option<u64>) -> bool {
+        self.room_bytes > self.known_in_flight_bytes.saturating_add(size_hint.unwrap_or(0))
     }
 
     /// The cluster's strength, between [`STRENGTH_MIN`] and 1.

@@ -34,6 +34,29 @@ impl Usage {
             purgeable: self.purgeable.saturating_add(other.purgeable),
         }
     }
+
+    /// Lists what holds the space, for a refusal. Refusals are stored, so the text must not change (P12).
+    pub(crate) fn describe(self) -> String {
+        let held =
+            Vec::from_iter(self.holders().map(|(bytes, name, _)| format!("{} of {name}", ByteCount::new(bytes))));
+        if held.is_empty() { "nothing".to_owned() } else { held.join(", ") }
+    }
+
+    pub(crate) fn remedies(self) -> impl Iterator<Item = &'static str> {
+        self.holders().map(|(.., remedy)| remedy).filter(|remedy| !remedy.is_empty())
+    }
+
+    fn holders(self) -> impl Iterator<Item = (u64, &'static str, &'static str)> {
+        let holders = [
+            (self.files, "current files", "delete files"),
+            (self.history, "earlier versions", "limit the history with `dbfs bucket set NAME --keep-versions N`"),
+            (self.trash.saturating_sub(self.purgeable), "trash that writes cannot purge", "run `dbfs trash empty`"),
+            (self.purgeable, "trash that is too small to make room", ""),
+            (self.parts, "parts of unfinished uploads", "abort multipart uploads"),
+            (self.snapshots, "files that only snapshots have", "delete snapshots"),
+        ];
+        holders.into_iter().filter(|(bytes, ..)| *bytes > 0)
+    }
 }
 
 /// The holder of a quota.
@@ -158,26 +181,14 @@ impl Quota {
             let hint = "ask the bucket's owner to free space; `dbfs bucket list` shows them what holds it";
             return Refusal::new(Kind::Full, ErrorCode::Quota, message).hint(hint);
         };
-        let holders = [
-            (usage.files, "current files", "delete files"),
-            (usage.history, "earlier versions", "limit the history with `dbfs bucket set NAME --keep-versions N`"),
-            (usage.trash.saturating_sub(usage.purgeable), "trash that writes cannot purge", "run `dbfs trash empty`"),
-            (usage.purgeable, "trash that is too small to make room", ""),
-            (usage.parts, "parts of unfinished uploads", "abort multipart uploads"),
-            (usage.snapshots, "files that only snapshots have", "delete snapshots"),
-        ];
-        let holders = holders.into_iter().filter(|(bytes, ..)| *bytes > 0);
-        let held: Vec<_> =
-            holders.clone().map(|(bytes, name, _)| format!("{} of {name}", ByteCount::new(bytes))).collect();
-        let held = if held.is_empty() { "nothing".to_owned() } else { held.join(", ") };
+        let held = usage.describe();
         let subject = match scope {
             Scope::Bucket => "the bucket holds",
             Scope::Owner => "the owner's buckets hold",
         };
         let reserved = self.reservation_note();
         let message = format!("{size} do not fit: {room} of the quota of {limit} are left; {subject} {held}{reserved}");
-        let remedies = holders.map(|(.., remedy)| remedy).filter(|remedy| !remedy.is_empty());
-        let remedies: Vec<_> = remedies.chain(["ask an administrator for a larger quota"]).collect();
+        let remedies: Vec<_> = usage.remedies().chain(["ask an administrator for a larger quota"]).collect();
         Refusal::new(Kind::Full, ErrorCode::Quota, message).hint(remedies.join(", or "))
     }
 }

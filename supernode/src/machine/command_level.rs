@@ -21,6 +21,8 @@ use crate::model::levels;
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(crate) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        Command::ExpireTrash(it) if it.purge.is_some() => levels::SPACE_RULES,
+        Command::Publish(it) if it.items.iter().any(|item| item.kept.is_some()) => levels::SPACE_RULES,
         _ if uploads(command).flat_map(|upload| &upload.write).any(write_needs_safeguards) => levels::SAFEGUARDS,
         Command::ChangeObjects(it) if it.changes.iter().any(|change| !change.version_id.is_empty()) => {
             levels::SAFEGUARDS

@@ -196,6 +196,7 @@ impl TestGroup {
                 modified_wall_millis: self.now,
                 opening: None,
                 replica: None,
+                kept: None,
             }],
             outcomes_recorded: Vec::new(),
             trash_keep_millis: KEEP_MILLIS,
@@ -315,7 +316,8 @@ impl TestGroup {
     pub(crate) fn expire(&mut self, limit: u32) -> (u64, u32) {
         let (mut released, mut commands) = (0, 0);
         loop {
-            let Ok(Reply::Worked(worked)) = self.run(Command::ExpireTrash(log::ExpireTrash { limit })) else {
+            let Ok(Reply::Worked(worked)) = self.run(Command::ExpireTrash(log::ExpireTrash { limit, purge: None }))
+            else {
                 panic!("expiry was refused");
             };
             released += worked.count;
@@ -339,7 +341,8 @@ impl TestGroup {
         self.create_object_views();
         let wrong = self.number(
             "SELECT (SELECT count(*) FROM users u WHERE
-                   used_bytes != (SELECT coalesce(sum(size_bytes), 0) FROM versions v JOIN buckets b USING (bucket_id)
+                   used_bytes != (SELECT coalesce(sum(size_bytes - coalesce(shared_bytes, 0)), 0)
+                                  FROM versions v JOIN buckets b USING (bucket_id) LEFT JOIN shared USING (version_id)
                                   WHERE b.owner = u.user_id AND version_id NOT IN retained)
                 OR reserved_bytes != (SELECT coalesce(sum(reserved_bytes), 0) FROM uploads
                                       WHERE state = 1 AND charged_to = u.user_id)
@@ -373,7 +376,8 @@ impl TestGroup {
         self.check_rows();
         if level_of_tables(&self.tables).unwrap() >= levels::TRASH_RULES {
             let wrong = "bucket_usage u WHERE
-                history_bytes != (SELECT coalesce(sum(size_bytes), 0) FROM history h JOIN versions USING (version_id)
+                history_bytes != (SELECT coalesce(sum(size_bytes - coalesce(shared_bytes, 0)), 0)
+                                  FROM history h JOIN versions USING (version_id) LEFT JOIN shared USING (version_id)
                                   WHERE h.bucket_id = u.bucket_id)
                 OR part_bytes != (SELECT coalesce(sum(size_bytes), 0) FROM multiparts m
                                   JOIN extents e ON e.version_id = multipart_id JOIN versions v ON v.version_id = blob_id
@@ -386,6 +390,9 @@ impl TestGroup {
         if level_of_tables(&self.tables).unwrap() >= levels::SNAPSHOTS {
             crate::snapshots::tests::check_tables(self);
         }
+        if level_of_tables(&self.tables).unwrap() >= levels::SPACE_RULES {
+            self.check_edited_versions();
+        }
         if level_of_tables(&self.tables).unwrap() >= levels::BROWSING {
             let wrong = "directories d LEFT JOIN marker_totals USING (directory_id) WHERE coalesce(markers, 0) !=
                 (SELECT coalesce(sum(markers), 0) FROM directories JOIN marker_totals USING (directory_id)
@@ -393,6 +400,22 @@ impl TestGroup {
                 + (SELECT count(*) FROM aliases JOIN files USING (directory_id, name) JOIN versions USING (version_id)
                    WHERE directory_id = d.directory_id AND rest = '' AND size_bytes = 0)";
             assert_eq!(self.count(wrong), 0, "the totals of markers are inconsistent");
+        }
+    }
+
+    fn check_edited_versions(&self) {
+        for wrong in [
+            "edited_versions WHERE version_id IN (SELECT version_id FROM files) OR version_id IN retained
+             OR successor_id IN retained OR successor_id NOT IN (SELECT version_id FROM versions)
+             OR version_id NOT IN (SELECT version_id FROM versions)",
+            "held_versions h JOIN versions v USING (version_id) LEFT JOIN shared USING (version_id)
+             WHERE h.size_bytes != v.size_bytes - coalesce(shared_bytes, 0)",
+            "spare_trash s JOIN versions v USING (trash_id) LEFT JOIN shared USING (version_id)
+             WHERE cost_bytes != size_bytes - coalesce(shared_bytes, 0)",
+            "bucket_usage u
+             WHERE spare_bytes != (SELECT coalesce(sum(cost_bytes), 0) FROM spare_trash WHERE bucket_id = u.bucket_id)",
+        ] {
+            assert_eq!(self.count(wrong), 0, "{wrong}");
         }
     }
 
@@ -409,6 +432,7 @@ impl TestGroup {
                 "SELECT version_id FROM retained_versions UNION ALL SELECT version_id FROM history WHERE NOT marker
                  UNION ALL SELECT blob_id FROM extents JOIN multiparts ON multipart_id = version_id",
             ),
+            ("shared", "version_id, shared_bytes", "SELECT version_id, shared_bytes FROM edited_versions"),
             (
                 "other_entries",
                 "bucket_id",
@@ -416,6 +440,9 @@ impl TestGroup {
             ),
         ] {
             let mut query = if has_tables { query } else { "SELECT 0 WHERE false" }.to_owned();
+            if view == "shared" && level_of_tables(&self.tables).unwrap() < levels::SPACE_RULES {
+                "SELECT 0, 0 WHERE false".clone_into(&mut query);
+            }
             if view == "unnamed" && level_of_tables(&self.tables).unwrap() >= levels::SNAPSHOTS {
                 query += " UNION ALL SELECT version_id FROM held_versions";
             }

@@ -97,8 +97,15 @@ impl LargestNumber {
         self.observe(None, &[*generation]);
         for item in items {
             // `publish.rs` checks the integer fields of each item.
-            let log::PublishItem { upload_id: _, size: _, digest: _, modified_wall_millis: _, replica: _, opening } =
-                item;
+            let log::PublishItem {
+                upload_id: _,
+                size: _,
+                digest: _,
+                modified_wall_millis: _,
+                replica: _,
+                kept: _,
+                opening,
+            } = item;
             self.visit_opening(opening.as_ref());
         }
     }
@@ -204,6 +211,10 @@ impl LargestNumber {
             Command::SsoLogin(it) => self.observe(None, &[it.quota_bytes.unwrap_or(0), it.wall_millis]),
             Command::RequireEncryption(log::RequireEncryption { required: _ }) => self.observe(None, &[]),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.observe(None, store_ids),
+            Command::ExpireTrash(log::ExpireTrash { limit: _, purge }) => {
+                let log::PurgeForDisks { bucket_id, bytes: _, wall_millis } = purge.unwrap_or_default();
+                self.observe(None, &[bucket_id, wall_millis]);
+            }
             Command::ExpireStores(log::ExpireStores { window_millis: _ }) | Command::StoreReply(log::Done {}) => {}
             // `change_replication.rs` checks the limit, and `location.rs` checks the ids of damaged files.
             Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.observe(*caller, &[]),
@@ -216,7 +227,6 @@ impl LargestNumber {
             | Command::TrimAudit(log::TrimAudit { bytes_max: _ })
             | Command::ExpireSessions(log::ExpireSessions { idle_millis: _, limit: _, reserving_millis: _ })
             | Command::BeginMoves(log::BeginMoves { cluster_id: _, kept_bytes_max: _, lease_millis: _ })
-            | Command::ExpireTrash(log::ExpireTrash { limit: _ })
             | Command::SettleRetired(log::SettleRetired { limit: _ })
             | Command::AbandonedUploads(log::AbandonedUploads {
                 cluster_id: _,

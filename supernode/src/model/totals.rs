@@ -64,6 +64,7 @@ pub(crate) struct UsageStats {
     pub(crate) access: Option<AccessTotals>,
     pub(crate) snapshots: Option<SnapshotStatus>,
     pub(crate) patches: PatchStatus,
+    pub(crate) space: Option<proto::names::v1::SpaceStatus>,
     /// The names of the clusters that are not retired.
     pub(crate) clusters: Vec<String>,
 }

@@ -31,12 +31,13 @@ pub(crate) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
     let (mut files, mut bytes) = (0_u64, 0_u64);
     while more {
         before(VersionEvent::Release.transition());
-        let command = log::ExpireTrash { limit: ROWS_PER_STEP };
+        let command = log::ExpireTrash { limit: ROWS_PER_STEP, purge: None };
         let Reply::Worked(worked) = context.propose_in(epoch, Command::ExpireTrash(command)).await? else {
             break;
         };
         after(VersionEvent::Release.transition());
         context.metrics.versions_released.inc_by(worked.count);
+        context.pressure.lock().record_release(worked.bytes, context.clock.now());
         files = files.saturating_add(worked.count);
         bytes = bytes.saturating_add(worked.bytes);
         more = worked.more;

@@ -659,7 +659,9 @@ async fn full_or_unavailable_cluster_is_reported_with_its_reason() {
     let (_installation, supernode, root, mut alpha) = small().await;
     let opening = root.opening("/root/x").await;
     let first = root.open_upload(opening.clone()).await.unwrap();
-    alpha.status.load.as_mut().unwrap().free_bytes = 1 << 30;
+    let load = alpha.status.load.as_mut().unwrap();
+    load.used_bytes = 1 << 39;
+    load.free_bytes = 1 << 30;
     alpha.beat().await;
     let another = root.opening("/root/y").await;
     let full = root.open_upload(another.clone()).await.unwrap_err();

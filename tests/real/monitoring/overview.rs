@@ -60,7 +60,10 @@ pub(super) fn check_healthy(installation: &Installation, prometheus: &Prometheus
     assert!(wait_for_positive(prometheus, "Certificate expiry", "earliest") > 30.0);
     assert!(wait_for_positive(prometheus, "Space used", "alpha") < 1.0);
     wait_for_positive(prometheus, BACKUP, "backup");
-    for fact in ["dbfs_cluster_silent == 0", "round(dbfs_cluster_capacity_bytes / dbfs_cluster_reserve_bytes) == 10"] {
+    for fact in [
+        "dbfs_cluster_silent == 0",
+        "round((dbfs_cluster_used_bytes + dbfs_cluster_free_bytes) / dbfs_cluster_reserve_bytes) == 10",
+    ] {
         until(fact, || !prometheus.query(fact).is_empty());
     }
 }

@@ -8,7 +8,7 @@ use crate::clients::connect;
 use crate::placement::set_capacity;
 
 #[test]
-fn single_node_offers_its_whole_capacity() {
+fn single_node_offers_its_capacity_for_one_replica() {
     let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
     set_capacity(&mut installation, "alpha-1", "512MiB");
     let client = block_on(connect(&installation));
@@ -18,5 +18,6 @@ fn single_node_offers_its_whole_capacity() {
         let space = block_on(client.mounts().space(bucket.number)).ok()?;
         (space.total_bytes <= 512 << 20).then_some(space.total_bytes)
     });
-    assert_eq!(total_bytes, 512 << 20);
+    // The disk keeps a reserve of 256 MiB, and room for one chunk.
+    assert_eq!(total_bytes, (512 - 256 - 64) << 20);
 }

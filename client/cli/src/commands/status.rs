@@ -1,5 +1,7 @@
 //! `dbfs status`: shows the state of the whole installation.
 
+mod space;
+
 use std::time::Duration;
 
 use common::units::ByteCount;
@@ -169,6 +171,10 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
     for cluster in &installation.clusters {
         lines.push(String::new());
         lines.extend(cluster_lines(console, cluster, report.safety_of(&cluster.name).misplaced_chunks));
+    }
+    if let Some(status) = &report.space {
+        lines.push(String::new());
+        lines.extend(space::lines(console, status));
     }
     let overlay = super::cluster_links::status_lines(console, report);
     if !overlay.is_empty() {
@@ -354,7 +360,7 @@ fn cluster_lines(console: &Console, cluster: &ClusterState, misplaced_chunks: Op
     let misplaced =
         misplaced_chunks.map_or_else(|| "placement not checked yet".to_owned(), |chunks| format!("{chunks} misplaced"));
     let space = format!(
-        "{} used of {}, {} free; {}, {} under-replicated, {misplaced}; ",
+        "{} used of {}, {} free on its disks; {}, {} under-replicated, {misplaced}; ",
         cluster.load.used,
         cluster.load.capacity,
         cluster.load.free,

@@ -271,6 +271,12 @@ export interface components {
             keep_versions_for_millis?: number | null;
             versioning?: components["schemas"]["Versioning"] | null;
         };
+        LimitingDisk: {
+            cluster: string;
+            free_bytes: number;
+            node: string;
+            path: string;
+        };
         LinkInfo: {
             content_type?: string | null;
             downloads_left?: number | null;
@@ -761,6 +767,21 @@ export interface components {
             undo_snapshot: string;
             waits_for: string | null;
         };
+        SpaceStatus: {
+            capacity_bytes: number;
+            file_bytes: number;
+            history_bytes: number;
+            limit?: components["schemas"]["LimitingDisk"] | null;
+            metadata_bytes: number;
+            part_bytes: number;
+            reclaiming_bytes: number;
+            redundancy_bytes: number;
+            room_bytes: number;
+            saved_bytes: number;
+            snapshot_bytes: number;
+            trash_bytes: number;
+            used_bytes: number;
+        };
         Sso: {
             provider?: string | null;
         };
@@ -780,6 +801,7 @@ export interface components {
             overlay: components["schemas"]["Overlay"];
             problems: string[];
             replication?: components["schemas"]["Replication"] | null;
+            space?: components["schemas"]["SpaceStatus"] | null;
             supernodes: components["schemas"]["StorageNode"][];
             tiers: components["schemas"]["Tier"][];
             uploads_open: number;
@@ -921,6 +943,7 @@ export type Group = components['schemas']['Group'];
 export type Health = components['schemas']['Health'];
 export type History = components['schemas']['History'];
 export type HistoryChange = components['schemas']['HistoryChange'];
+export type LimitingDisk = components['schemas']['LimitingDisk'];
 export type LinkInfo = components['schemas']['LinkInfo'];
 export type Load = components['schemas']['Load'];
 export type Lock = components['schemas']['Lock'];
@@ -976,6 +999,7 @@ export type Snapshot = components['schemas']['Snapshot'];
 export type SnapshotList = components['schemas']['SnapshotList'];
 export type SnapshotLock = components['schemas']['SnapshotLock'];
 export type SnapshotRestore = components['schemas']['SnapshotRestore'];
+export type SpaceStatus = components['schemas']['SpaceStatus'];
 export type Sso = components['schemas']['Sso'];
 export type Status = components['schemas']['Status'];
 export type StorageNode = components['schemas']['StorageNode'];

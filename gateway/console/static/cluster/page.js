@@ -11,7 +11,8 @@ import { serverMap } from "./map.js";
 import { fetchStatus, healthBadge, TONES } from "./monitor.js";
 import { openNode } from "./node.js";
 import { replicationProgress } from "./progress.js";
-import { expireStatus, hasRecentReport } from "./staleness.js";
+import { spaceChart } from "./space.js";
+import { expireStatus } from "./staleness.js";
 import { Throughput } from "./throughput.js";
 import { tierTable } from "./tiers.js";
 
@@ -38,6 +39,7 @@ export function clusterPage({ isAdmin, signal }, onStatus) {
       figures(status, isAdmin),
       ...serverMap(status, isAdmin),
       clusterGraph(status),
+      status.space && spaceChart(status.space, isAdmin),
       status.tiers.length > 0 && tierTable(status.tiers),
       status.erasure.length > 0 && erasureTable(status.erasure),
       isAdmin && throughput.charts(),
@@ -97,13 +99,12 @@ function figures(status, isAdmin) {
   /** @param {string} label @param {string} value */
   const figure = (label, value) => h("div", "card padded", h("small", {}, label), h("strong", {}, value));
   const nodes = status.clusters.flatMap((cluster) => cluster.nodes);
-  const free = status.clusters.reduce((sum, cluster) => sum + cluster.load.free_bytes, 0);
   return h(
     "div",
     "figures",
     figure(isAdmin ? "Files" : "Your files", status.files.toLocaleString()),
     figure("Stored", bytes(status.logical_bytes)),
-    isAdmin && figure("Free on disks", status.clusters.every(hasRecentReport) ? bytes(free) : "Unknown"),
+    figure("Room for new files", status.space ? bytes(status.space.room_bytes) : "Unknown"),
     figure("Live nodes", `${nodes.filter((node) => node.state === "live").length} of ${nodes.length}`),
   );
 }

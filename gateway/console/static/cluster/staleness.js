@@ -24,6 +24,7 @@ export function expireStatus(status) {
     replication: null,
     tiers: [],
     erasure: [],
+    space: null,
   };
 }
 

@@ -29,6 +29,7 @@ use service::witness::Witness;
 use crate::core::part_placement::{self, Choice, Part};
 use crate::core::placement::{Candidate, Policy, choose, load_bytes, refusal_reason};
 use crate::core::refusal::Refusal;
+use crate::core::room::{self, Offer, Redundancy, Room};
 use crate::model::clusters::cluster::Cluster;
 
 #[derive(Debug)]
@@ -201,7 +202,8 @@ impl ClusterReports {
     ) -> Result<ClusterId, Refusal> {
         let now = self.clock.now();
         let mut current = self.lock_for_epoch(ours);
-        let candidates: Vec<_> = current.reports.iter().map(|(id, report)| report.candidate(*id, now)).collect();
+        let candidates: Vec<_> =
+            current.reports.iter().map(|(id, report)| report.candidate(*id, now, policy)).collect();
         let home = candidates.iter().find(|one| Some(one.id) == home && one.can_take(size_hint, policy));
         let chosen = home.map_or_else(|| choose(&candidates, size_hint, policy, random), |home| Ok(home.id));
         let chosen = chosen.map_err(|refusal| current.add_full_disk_hint(refusal))?;
@@ -221,7 +223,8 @@ impl ClusterReports {
     ) -> Result<ClusterId, Refusal> {
         let now = self.clock.now();
         let mut current = self.lock_for_epoch(ours);
-        let candidates: Vec<_> = current.reports.iter().map(|(id, report)| report.candidate(*id, now)).collect();
+        let candidates: Vec<_> =
+            current.reports.iter().map(|(id, report)| report.candidate(*id, now, policy)).collect();
         let is_new_leader = now.since(current.since) <= policy.silence_max;
         let unreported = multipart.clusters.iter().filter(|id| is_new_leader && !current.reports.contains_key(*id));
         let pausing = current.reports.iter().filter(|(_, report)| {
@@ -253,8 +256,24 @@ impl ClusterReports {
 
     /// Whether the cluster `id` has reported recently, accepts files and has free space.
     pub(crate) fn accepts_files(&self, id: ClusterId, policy: Policy) -> bool {
-        let candidate = self.received.lock().reports.get(&id).map(|report| report.candidate(id, self.clock.now()));
+        let candidate =
+            self.received.lock().reports.get(&id).map(|report| report.candidate(id, self.clock.now(), policy));
         candidate.is_some_and(|candidate| refusal_reason(&candidate, policy).is_none())
+    }
+
+    /// The room in all clusters. `None` until one of them has reported its disks.
+    pub(crate) fn room(&self, redundancy: Redundancy, policy: Policy) -> Option<Room> {
+        let now = self.clock.now();
+        let received = self.received.lock();
+        let with_disks =
+            received.reports.values().filter(|it| it.status.load.is_some_and(|load| load.capacity_bytes > 0));
+        let offers = Vec::from_iter(with_disks.map(|report| {
+            let reason = report.status.refuses_because.as_str();
+            let is_pausing = report.refuses_briefly(now, policy) && !no_space::is_reason(reason);
+            let is_willing = report.status.accepts_files || is_pausing || reason == no_space::CHUNK_DISKS;
+            Offer { status: &report.status, is_open: is_willing && now.since(report.received) <= policy.silence_max }
+        }));
+        (!offers.is_empty()).then(|| Room::of(&offers, redundancy, policy))
     }
 
     /// The row of a cluster that has reported in our epoch `ours`.
@@ -270,14 +289,14 @@ impl ClusterReports {
     pub(crate) fn all(&self, policy: Policy) -> BTreeMap<ClusterId, ReportView> {
         let now = self.clock.now();
         let view = |(id, report): (&ClusterId, &Report)| {
-            let reason = refusal_reason(&report.candidate(*id, now), policy);
+            let reason = refusal_reason(&report.candidate(*id, now, policy), policy);
             let own = report.status.refuses_because.as_str();
             // The cluster's own reason is more specific, unless its report is outdated.
             let use_own = !own.is_empty() && now.since(report.received) <= policy.silence_max;
             let shown = ReportView {
                 level: report.level,
                 refuses_briefly: report.refuses_briefly(now, policy),
-                strength: report.candidate(*id, now).strength(),
+                strength: report.candidate(*id, now, policy).strength(),
                 status: Arc::clone(&report.status),
                 age: now.since(report.received),
                 reporting_for: now.since(report.first_received),
@@ -358,7 +377,7 @@ impl Report {
         !self.status.accepts_files && now.since(self.accepted) <= policy.silence_max
     }
 
-    fn candidate(&self, id: ClusterId, now: Instant) -> Candidate<ClusterId> {
+    fn candidate(&self, id: ClusterId, now: Instant, policy: Policy) -> Candidate<ClusterId> {
         let load = self.status.load.unwrap_or_default();
         Candidate {
             id,
@@ -369,6 +388,7 @@ impl Report {
             memory_permille: load.memory_permille,
             capacity_bytes: load.capacity_bytes,
             free_bytes: load.free_bytes,
+            room_bytes: room::in_cluster(&self.status, proto::COPIES_DEFAULT, 0, policy),
             in_flight_bytes: load
                 .in_flight_bytes
                 .saturating_add(self.assigned_before.load)

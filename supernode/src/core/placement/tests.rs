@@ -13,6 +13,7 @@ fn idle(id: usize) -> Candidate<usize> {
         memory_permille: 0,
         capacity_bytes: 1000 * GIB,
         free_bytes: 800 * GIB,
+        room_bytes: 350 * GIB,
         in_flight_bytes: 0,
         known_in_flight_bytes: 0,
     }
@@ -65,11 +66,10 @@ fn clusters_that_are_silent_or_full_are_left_out() {
     all[0].silent_for = Duration::from_secs(6);
     all[1].silent_for = Duration::MAX;
     all[2].accepts_files = false;
-    all[3].free_bytes = 100 * GIB;
+    all[3].room_bytes = 0;
     for _ in 0..100 {
         assert_eq!(choose(&all, Some(GIB), POLICY, &random), Ok(4));
     }
-    // The high-water mark reserves 100 GiB of the 800 GiB that are free. The rest holds two copies of up to 350 GiB.
     assert_eq!(choose(&all, Some(349 * GIB), POLICY, &random), Ok(4));
     let too_large = choose(&all, Some(351 * GIB), POLICY, &random).unwrap_err();
     assert_eq!((too_large.kind(), too_large.code()), (Kind::Full, "E_NO_SPACE"));
@@ -96,7 +96,7 @@ fn a_single_cluster_is_chosen() {
 fn ineligible_cluster_has_a_refusal_reason() {
     let mut cluster = idle(0);
     assert_eq!(refusal_reason(&cluster, POLICY), None);
-    cluster.free_bytes = 100 * GIB;
+    cluster.room_bytes = 0;
     assert!(refusal_reason(&cluster, POLICY).is_some_and(|reason| reason.contains("full") && !reason.contains("iB")));
     cluster.accepts_files = false;
     assert!(refusal_reason(&cluster, POLICY).is_some_and(|reason| reason.contains("without giving a reason")));

@@ -26,9 +26,9 @@ use crate::model::names::entry::stat;
 use crate::model::names::walk::Budget;
 use crate::model::names::{history, subtree_totals};
 use crate::model::totals::installation;
-use crate::model::trash::{deadline, purge, reschedule, trash_item};
+use crate::model::trash::{deadline, purge, reschedule, spare, trash_item};
 use crate::model::uploads::{lost, moves, session};
-use crate::model::versions::{content, extents, multipart, version};
+use crate::model::versions::{content, edited, extents, multipart, version};
 use crate::model::{counter, requests};
 use crate::objects::tests::objects::change;
 use crate::replication::tests::World;
@@ -173,6 +173,10 @@ fn read_object_tables(tables: &Connection) -> rusqlite::Result<()> {
     for one in bucket::all(tables, 100)? {
         settings::configuration(tables, one.id)?;
         usage::of_bucket(tables, &one)?;
+        spare::bytes(tables, one.id)?;
+    }
+    for id in ids(tables, "SELECT version_id FROM edited_versions") {
+        edited::by_id(tables, VersionId::new(id))?;
     }
     purge::next(tables)?;
     reschedule::next(tables)?;
@@ -336,6 +340,9 @@ fn assert_damage_fails_read(bench: &TestGroup, table: &str, column: &str, value:
 #[test]
 fn damaged_rows_fail_their_readers() {
     let bench = populated_group();
+    let edited = "INSERT INTO edited_versions VALUES (1 << 40, 1, 1, x'', 0, 1, 1);
+                  INSERT INTO spare_trash VALUES (1 << 40, 1, 1, 0)";
+    bench.tables.execute_batch(edited).unwrap();
     read_everything(&bench.tables).unwrap();
     let blobs = columns(&bench.tables, "BLOB");
     assert!(blobs.len() >= 9, "{blobs:?}");
@@ -364,6 +371,8 @@ fn damaged_rows_fail_their_readers() {
             ("held_versions", "after_id"),
             ("held_versions", "last_id"),
             ("held_versions", "size_bytes"),
+            ("spare_trash", "turn"),
+            ("spare_trash", "cost_bytes"),
         ]
         .contains(&(&table, &column));
         // Times before 1970 are valid.

@@ -39,7 +39,10 @@ const SMALL: [&str; 17] = [
 ];
 /// Statements for status reports, metrics and limits. They read a bounded number of rows per user or group, which is
 /// acceptable because only administrators create users and groups.
-const OF_ALL_USERS: [&str; 15] = [
+const OF_ALL_USERS: [&str; 18] = [
+    "SELECT coalesce(sum(bytes_below), 0) FROM buckets CROSS JOIN directories USING (directory_id)",
+    "SELECT coalesce(sum(history_bytes), 0) FROM bucket_usage",
+    "SELECT coalesce(sum(part_bytes), 0) FROM bucket_usage",
     "SELECT * FROM change_feeds ORDER BY bucket_id",
     "SELECT count(name) FROM snapshots",
     "SELECT coalesce(sum(snapshot_bytes), 0) FROM bucket_usage",
@@ -190,7 +193,7 @@ fn costs(mut bench: TestGroup) -> Vec<(&'static str, u64)> {
         "empty trash",
         Command::EmptyTrash(log::EmptyTrash { parts: false, caller: Some(ada), path: "/ada".to_owned(), trash_ids }),
     );
-    measure("expire trash", Command::ExpireTrash(log::ExpireTrash { limit: 3 }));
+    measure("expire trash", Command::ExpireTrash(log::ExpireTrash { limit: 3, purge: None }));
     measure(
         "restore",
         Command::RestoreTrash(log::RestoreTrash { caller: Some(ada), trash_id: 10, ..log::RestoreTrash::default() }),

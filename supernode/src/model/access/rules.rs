@@ -55,7 +55,7 @@ impl Permit {
         let mut of_owner = owner.quota(own_reservation);
         let mut of_bucket = Quota::new(details.quota_bytes, details.used_bytes, 0);
         if of_owner.is_limited() && level_of_tables(tables)? >= levels::TRASH_RULES {
-            of_owner = of_owner.with_usage(Scope::Owner, usage::of_owner(tables, owner.id)?);
+            of_owner = of_owner.with_usage(Scope::Owner, usage::of_owner_for(tables, &self.bucket)?);
         }
         if of_bucket.is_limited() && level_of_tables(tables)? >= levels::TRASH_RULES {
             of_bucket = of_bucket.with_usage(Scope::Bucket, usage::of_bucket(tables, &self.bucket)?);

@@ -4,6 +4,7 @@
 //! the remainder, and includes expired items that are not yet released.
 
 use common::ids::{BucketId, UserId};
+use consensus::level_of_tables;
 use proto::objects::v1::BucketSettings;
 use rusqlite::Connection;
 use service::row::{self, sql};
@@ -11,10 +12,11 @@ use service::row::{self, sql};
 use crate::core::quota::Usage;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::settings;
+use crate::model::levels;
 use crate::model::names::subtree_totals;
 use crate::model::safeguard::{self, Target};
 use crate::model::snapshots::{held, snapshot};
-use crate::model::trash::trash_item;
+use crate::model::trash::spare;
 
 pub(crate) fn of_bucket(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Usage> {
     let query = "SELECT history_bytes, part_bytes FROM bucket_usage WHERE bucket_id = ?1";
@@ -23,8 +25,45 @@ pub(crate) fn of_bucket(tables: &Connection, bucket: &Bucket) -> rusqlite::Resul
     let used = bucket::details(tables, bucket.id)?.unwrap_or_default().used_bytes;
     let snapshots = held::bytes(tables, bucket.id)?;
     let trash = [files, history, parts, snapshots].into_iter().fold(used, u64::saturating_sub);
-    let is_purgeable = trash > 0 && may_purge(tables, bucket.id, &settings::of_bucket(tables, bucket.id)?)?;
-    Ok(Usage { files, history, parts, snapshots, trash, purgeable: if is_purgeable { trash } else { 0 } })
+    let purgeable = match trash > 0 && may_purge_some(tables, bucket.id, &settings::of_bucket(tables, bucket.id)?)? {
+        true if snapshot::exists_in(tables, bucket.id)? => spare::bytes(tables, bucket.id)?.min(trash),
+        true => trash,
+        false => 0,
+    };
+    Ok(Usage { files, history, parts, snapshots, trash, purgeable })
+}
+
+/// The usage of the owner of `bucket`, as it limits a write to that bucket. A write purges only its own bucket, so that
+/// nobody can empty the trash of another.
+pub(crate) fn of_owner_for(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Usage> {
+    let all = of_owner(tables, bucket.owner)?;
+    if all.purgeable == 0 || level_of_tables(tables)? < levels::SPACE_RULES {
+        return Ok(all);
+    }
+    Ok(Usage { purgeable: of_bucket(tables, bucket)?.purgeable, ..all })
+}
+
+/// The usage of `bucket`, as it limits a write for which the disks have no room.
+pub(crate) fn on_disks(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Option<Usage>> {
+    (level_of_tables(tables)? >= levels::SPACE_RULES).then(|| of_bucket(tables, bucket)).transpose()
+}
+
+/// The usage of all buckets, or of those of `owner`. Leaves `purgeable` at 0. `None` below level `SNAPSHOTS`.
+pub(crate) fn total(tables: &Connection, owner: Option<UserId>) -> rusqlite::Result<Option<Usage>> {
+    if level_of_tables(tables)? < levels::SNAPSHOTS {
+        return Ok(None);
+    }
+    if let Some(owner) = owner {
+        return Ok(Some(Usage { purgeable: 0, ..of_owner(tables, owner)? }));
+    }
+    let sum = |query: &str| row::one::<u64>(tables, query, []);
+    let files = sum("SELECT coalesce(sum(bytes_below), 0) FROM buckets CROSS JOIN directories USING (directory_id)")?;
+    let history = sum("SELECT coalesce(sum(history_bytes), 0) FROM bucket_usage")?;
+    let parts = sum("SELECT coalesce(sum(part_bytes), 0) FROM bucket_usage")?;
+    let snapshots = sum("SELECT coalesce(sum(snapshot_bytes), 0) FROM bucket_usage")?;
+    let used = sum("SELECT coalesce(sum(used_bytes), 0) FROM users")?;
+    let trash = [files, history, parts, snapshots].into_iter().fold(used, u64::saturating_sub);
+    Ok(Some(Usage { files, history, parts, snapshots, trash, purgeable: 0 }))
 }
 
 pub(crate) fn of_owner(tables: &Connection, owner: UserId) -> rusqlite::Result<Usage> {
@@ -32,13 +71,24 @@ pub(crate) fn of_owner(tables: &Connection, owner: UserId) -> rusqlite::Result<U
     buckets.iter().try_fold(Usage::default(), |sum, bucket| Ok(sum.plus(of_bucket(tables, bucket)?)))
 }
 
-/// Whether a write may purge the trash of a bucket with `settings`. If the trash is off, it holds only expired items.
-/// A purge begins with the oldest item, which may be held (P6). With snapshots, a purge may free no space.
+/// Whether a write may purge all of the trash of a bucket with `settings`. With snapshots, a purge may free no space.
 /// Works at every feature level.
-pub(crate) fn may_purge(tables: &Connection, bucket: BucketId, settings: &BucketSettings) -> rusqlite::Result<bool> {
+pub(crate) fn may_purge_all(
+    tables: &Connection,
+    bucket: BucketId,
+    settings: &BucketSettings,
+) -> rusqlite::Result<bool> {
+    Ok(!snapshot::exists_in(tables, bucket)? && may_purge_some(tables, bucket, settings)?)
+}
+
+/// Whether a purge may begin. If the trash is off, it holds only expired items. The first item may be held (P6).
+pub(crate) fn may_purge_some(
+    tables: &Connection,
+    bucket: BucketId,
+    settings: &BucketSettings,
+) -> rusqlite::Result<bool> {
     Ok((settings.purges_trash || settings.trash_millis == Some(0))
         && safeguard::allows(tables, Target::Deleted)?
-        && !snapshot::exists_in(tables, bucket)?
-        && trash_item::oldest_after(tables, bucket, 0)?
+        && spare::next_to_purge(tables, bucket)?
             .map_or(Ok(true), |item| safeguard::allows(tables, Target::TrashItem(&item)))?)
 }

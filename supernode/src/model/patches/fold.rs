@@ -6,10 +6,11 @@
 use common::error::Kind;
 use common::ids::{Digest, UploadId, VersionId};
 use common::lifecycle::Version as State;
+use common::units::CHUNK_BYTES_MAX;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
-use service::row::{self, Encoded, TableRow, sql};
+use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
 use super::base::{self, Base};
 use super::chain::{self, Position, TABLES};
@@ -17,6 +18,7 @@ use super::layers::Layers;
 use super::member::{self, Member};
 use super::ranges::Span;
 use super::trim;
+use crate::core::difference::Changed;
 use crate::core::next_step::ClusterPolicy;
 use crate::core::refusal::Refusal;
 use crate::model::access::user;
@@ -30,7 +32,7 @@ use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::uploads::session::UploadSession;
 use crate::model::versions::version::{self, Version};
-use crate::model::versions::{content, extents};
+use crate::model::versions::{content, edited, extents};
 
 service::row! {
     /// A chain has at most one fold at a time.
@@ -130,7 +132,12 @@ pub(crate) fn add_base(at: ApplyContext<'_>, position: Position, blob: Version) 
     let end = earlier.end(tables)?;
     let folded = Base { chain: position.chain, sequence: position.sequence, version: blob.id, due: None };
     folded.insert(tables)?;
-    for member in member::live(tables, position.chain, position.sequence..end, u32::MAX)? {
+    let moved = member::live(tables, position.chain, position.sequence..end, u32::MAX)?;
+    // A fold rewrites whole chunks, whose size only the cluster knows.
+    let span = Span { chain: position.chain, after: earlier.sequence, last: position.sequence };
+    let written = Changed::of(span.written(tables, 0..NUMBER_MAX)?.into_iter().map(|(range, _)| range));
+    edited::separate(tables, &moved.iter().map(|it| it.version).collect(), &written.widened_to(CHUNK_BYTES_MAX))?;
+    for member in moved {
         extents::replace(tables, member.version, blob.id)?;
         if member.sequence == position.sequence {
             version::set_digest(tables, member.version, blob.digest)?;

@@ -15,6 +15,7 @@ use crate::model::levels;
 use crate::model::snapshots::saved::{self, Saved};
 use crate::model::snapshots::snapshot::{self, Snapshot};
 use crate::model::trash::trash_item;
+use crate::model::versions::edited;
 use crate::model::versions::version::{self, Version};
 
 const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
@@ -26,7 +27,8 @@ pub(crate) fn hold(tables: &Connection, row: &Version) -> rusqlite::Result<bool>
     let last = saved::last_of_version(tables, row.id)?.unwrap_or(first).snapshot;
     let statement =
         "INSERT INTO held_versions (version_id, bucket_id, after_id, last_id, size_bytes) VALUES (?1, ?2, ?3, ?4, ?5)";
-    row::execute(tables, statement, (sql(row.id), sql(row.bucket), sql(after), sql(last), sql(row.size_bytes)))?;
+    let cost = edited::cost(tables, row)?;
+    row::execute(tables, statement, (sql(row.id), sql(row.bucket), sql(after), sql(last), sql(cost)))?;
     version::set_trash_id(tables, row.id, 0).map(|()| true)
 }
 

@@ -15,6 +15,10 @@ const ROWS_PER_COMMAND_MAX: u32 = 1000;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireTrash) -> Result<log::Worked, ApplyError> {
     let mut work = Work::new(command.limit.clamp(1, ROWS_PER_COMMAND_MAX));
+    if let Some(order) = &command.purge {
+        let bytes = purge::free_disks(at, order, &mut work)?;
+        return Ok(log::Worked { count: work.released, more: work.left == 0, bytes });
+    }
     grace::end_if_due(at.tables, at.now)?;
     reschedule::resume(at, &mut work)?;
     purge::resume(at, &mut work)?;

@@ -4,6 +4,7 @@ pub(crate) mod deadline;
 pub(crate) mod expire_trash;
 pub(crate) mod purge;
 pub(crate) mod reschedule;
+pub(crate) mod spare;
 pub(crate) mod trash_item;
 pub(crate) mod trash_merge;
 pub(crate) mod trash_part;

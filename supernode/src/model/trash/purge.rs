@@ -1,33 +1,35 @@
-//! Purges the oldest trash when a write has exceeded a quota.
+//! Purges a bucket's trash when a write to it has exceeded a quota or the limit on entries, or when the disks fill up.
 //!
 //! The quota check admits a write that fits once the trash is purged. The same command then purges a bounded number of
 //! rows, and leaves the rest to `ExpireTrash`. Refusing the write until then would stop programs that delete many small
 //! files.
 //!
-//! Invariants: a refused write purges nothing. Expired items are released before any other item is purged. A deleted
-//! directory is purged as a whole, so that a restore never returns an incomplete tree. A purge stops at an item that
-//! the safeguard holds, which leaves the quota exceeded by one write.
+//! Invariants: a write that a quota refuses purges nothing. Expired items are released before any other item is purged.
+//! A deleted directory is purged as a whole, so that a restore never returns an incomplete tree. A purge stops at an
+//! item that the safeguard holds, which leaves the quota exceeded by one write.
 
 use common::ids::{BucketId, UserId};
+use consensus::level_of_tables;
 use proto::audit::v1::Source;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
+use proto::ticket::Principal;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
 use crate::core::node::Content;
-use crate::core::quota::Scope;
 use crate::model::access::rules::Permit;
 use crate::model::access::user;
 use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record::{add_caller, event, store};
 use crate::model::buckets::bucket::{self, Bucket};
-use crate::model::buckets::usage;
+use crate::model::buckets::{settings, usage};
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::names::subtree_totals;
 use crate::model::safeguard::{self, Target};
+use crate::model::trash::spare;
 use crate::model::trash::trash_item::{self, Item};
 use crate::model::trash::work::Work;
 use crate::model::versions::version;
@@ -36,6 +38,20 @@ const TABLES: AddedAt = AddedAt(levels::TRASH_RULES);
 
 /// Maximum number of rows that one write purges.
 const ROWS_PER_WRITE_MAX: u32 = if cfg!(test) { 8 } else { 100 };
+
+/// The most entries by which a write may exceed their limit.
+const EXCESS_ENTRIES_MAX: u64 = 1000;
+
+#[derive(Clone, Copy)]
+enum Limit {
+    BucketQuota,
+    OwnerQuota,
+    Entries,
+    /// The disks are short of room until the bucket uses no more than this.
+    Disks {
+        used_bytes_max: u64,
+    },
+}
 
 service::row! {
     /// A write that may have exceeded a quota.
@@ -53,6 +69,17 @@ pub(crate) fn make_room(at: ApplyContext<'_>, bucket: &Bucket, user: UserId, wal
         return Ok(());
     }
     run(at, Purge { bucket: bucket.id, user, wall_millis }, bucket, &mut Work::new(ROWS_PER_WRITE_MAX))
+}
+
+/// Call this after `user` has created directories in `bucket`.
+pub(crate) fn make_room_for_entries(
+    at: ApplyContext<'_>,
+    bucket: &Bucket,
+    user: UserId,
+    wall_millis: u64,
+) -> rusqlite::Result<()> {
+    let purge = Purge { bucket: bucket.id, user, wall_millis };
+    purge_to(at, purge, bucket, Limit::Entries, &mut Work::new(ROWS_PER_WRITE_MAX)).map(drop)
 }
 
 pub(super) fn resume(at: ApplyContext<'_>, work: &mut Work) -> rusqlite::Result<()> {
@@ -91,51 +118,97 @@ pub(crate) fn admit_restore(at: ApplyContext<'_>, bucket: &Bucket, content: Cont
     Ok(())
 }
 
+/// Whether the trash of `bucket` can make room for `more` entries of its owner.
+pub(crate) fn can_free_entries(at: ApplyContext<'_>, bucket: &Bucket, more: usize) -> rusqlite::Result<bool> {
+    let entries = user::by_id(at.tables, bucket.owner)?.map_or(0, |owner| owner.entries);
+    let excess = entries.saturating_add(more as u64).saturating_sub(at.entries_max);
+    Ok(excess <= EXCESS_ENTRIES_MAX
+        && spare::count_purgeable(at.tables, bucket.id, excess)? == excess
+        && may_purge(at.tables, bucket)?)
+}
+
+/// Purges for the disks. Returns the bytes that this has freed.
+pub(super) fn free_disks(at: ApplyContext<'_>, order: &log::PurgeForDisks, work: &mut Work) -> rusqlite::Result<u64> {
+    let Some(bucket) = bucket::by_id(at.tables, BucketId::new(order.bucket_id))? else { return Ok(0) };
+    let used = || Ok::<_, rusqlite::Error>(bucket::details(at.tables, bucket.id)?.unwrap_or_default().used_bytes);
+    let before = used()?;
+    let purge = Purge { bucket: bucket.id, user: Principal::NOBODY.user, wall_millis: order.wall_millis };
+    purge_to(at, purge, &bucket, Limit::Disks { used_bytes_max: before.saturating_sub(order.bytes) }, work)?;
+    Ok(before.saturating_sub(used()?))
+}
+
 fn run(at: ApplyContext<'_>, purge: Purge, bucket: &Bucket, work: &mut Work) -> rusqlite::Result<()> {
     // The bucket's quota comes first, because the trash that it needs also makes room for the owner.
-    for scope in [Scope::Bucket, Scope::Owner] {
-        let sources = sources(at.tables, bucket, scope)?;
-        while !sources.is_empty()
-            && excess(at.tables, bucket, scope)? > 0
-            && let Some(mut item) = next_item(at, &sources)?
-            && safeguard::allows(at.tables, Target::TrashItem(&item))?
-        {
-            if work.left == 0 {
-                remove(at.tables, purge.bucket)?;
-                return purge.insert(at.tables);
-            }
-            if item.due > at.now {
-                record(at, purge, &item, scope)?;
-                trash_item::set_due(at.tables, item.id, at.now)?;
-                item.due = at.now;
-            }
-            work.release_item(at, &item)?;
+    for limit in [Limit::BucketQuota, Limit::OwnerQuota, Limit::Entries] {
+        if !purge_to(at, purge, bucket, limit, work)? {
+            remove(at.tables, purge.bucket)?;
+            return purge.insert(at.tables);
         }
     }
     Ok(())
+}
+
+/// Returns false if `work` ends before the purge does.
+fn purge_to(
+    at: ApplyContext<'_>,
+    purge: Purge,
+    bucket: &Bucket,
+    limit: Limit,
+    work: &mut Work,
+) -> rusqlite::Result<bool> {
+    let sources = sources(at, bucket, limit)?;
+    while !sources.is_empty()
+        && excess(at, bucket, limit)? > 0
+        && let Some(mut item) = next_item(at, &sources)?
+        && safeguard::allows(at.tables, Target::TrashItem(&item))?
+    {
+        if work.left == 0 {
+            return Ok(false);
+        }
+        if item.due > at.now {
+            if !spare::is_leftover(at.tables, &item)? {
+                record(at, purge, &item, limit)?;
+            }
+            trash_item::set_due(at.tables, item.id, at.now)?;
+            item.due = at.now;
+        }
+        work.release_item(at, &item)?;
+    }
+    Ok(true)
 }
 
 fn remove(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
     row::execute(tables, "DELETE FROM trash_purges WHERE bucket_id = ?1", [sql(bucket)])
 }
 
-/// The bytes by which the quota of `scope` is exceeded.
-fn excess(tables: &Connection, bucket: &Bucket, scope: Scope) -> rusqlite::Result<u64> {
-    let found = match scope {
-        Scope::Bucket => bucket::details(tables, bucket.id)?.map(|it| (it.used_bytes, it.quota_bytes)),
-        Scope::Owner => user::by_id(tables, bucket.owner)?.map(|it| (it.used_bytes, it.quota_bytes)),
+/// The bytes or entries by which `limit` is exceeded.
+fn excess(at: ApplyContext<'_>, bucket: &Bucket, limit: Limit) -> rusqlite::Result<u64> {
+    let details = || bucket::details(at.tables, bucket.id);
+    let owner = || user::by_id(at.tables, bucket.owner);
+    let found = match limit {
+        Limit::BucketQuota => details()?.map(|it| (it.used_bytes, it.quota_bytes)),
+        Limit::OwnerQuota => owner()?.map(|it| (it.used_bytes, it.quota_bytes)),
+        Limit::Entries => owner()?.map(|it| (it.entries, Some(at.entries_max))),
+        Limit::Disks { used_bytes_max } => details()?.map(|it| (it.used_bytes, Some(used_bytes_max))),
     };
     Ok(found.map_or(0, |(used, limit)| used.saturating_sub(limit.unwrap_or(u64::MAX))))
 }
 
-/// The buckets whose trash can make room in the quota of `scope`. Empty if the quota is not exceeded, or if all of that
-/// trash is not enough.
-fn sources(tables: &Connection, bucket: &Bucket, scope: Scope) -> rusqlite::Result<Vec<BucketId>> {
-    let mut missing = excess(tables, bucket, scope)?;
-    let buckets = match scope {
+fn may_purge(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<bool> {
+    Ok(level_of_tables(tables)? >= levels::SPACE_RULES
+        && usage::may_purge_some(tables, bucket.id, &settings::of_bucket(tables, bucket.id)?)?)
+}
+
+/// The buckets whose trash can make room. Empty if `limit` is not exceeded, or if that trash cannot satisfy it.
+fn sources(at: ApplyContext<'_>, bucket: &Bucket, limit: Limit) -> rusqlite::Result<Vec<BucketId>> {
+    let tables = at.tables;
+    let mut missing = excess(at, bucket, limit)?;
+    let buckets = match limit {
         _ if missing == 0 => Vec::new(),
-        Scope::Bucket => vec![bucket.clone()],
-        Scope::Owner => bucket::of_owner(tables, bucket.owner)?,
+        Limit::Entries => return Ok(Vec::from_iter(can_free_entries(at, bucket, 0)?.then_some(bucket.id))),
+        Limit::Disks { .. } => return Ok(Vec::from_iter(may_purge(tables, bucket)?.then_some(bucket.id))),
+        Limit::OwnerQuota if level_of_tables(tables)? < levels::SPACE_RULES => bucket::of_owner(tables, bucket.owner)?,
+        Limit::BucketQuota | Limit::OwnerQuota => vec![bucket.clone()],
     };
     let mut sources = Vec::new();
     for bucket in buckets {
@@ -146,16 +219,16 @@ fn sources(tables: &Connection, bucket: &Bucket, scope: Scope) -> rusqlite::Resu
     Ok(if missing == 0 { sources } else { Vec::new() })
 }
 
-/// An expired item of `buckets`, or else their oldest item.
+/// An expired item of `buckets`, or else the oldest of the items that they would purge next.
 fn next_item(at: ApplyContext<'_>, buckets: &[BucketId]) -> rusqlite::Result<Option<Item>> {
-    let mut oldest = Vec::new();
+    let mut next = Vec::new();
     for bucket in buckets {
         if let Some(item) = trash_item::due_in(at.tables, *bucket, at.now)? {
             return Ok(Some(item));
         }
-        oldest.extend(trash_item::oldest_after(at.tables, *bucket, 0)?);
+        next.extend(spare::next_to_purge(at.tables, *bucket)?);
     }
-    Ok(oldest.into_iter().min_by_key(|item| item.id))
+    Ok(next.into_iter().min_by_key(|item| item.id))
 }
 
 fn size_of_content(tables: &Connection, content: Content) -> rusqlite::Result<u64> {
@@ -165,12 +238,14 @@ fn size_of_content(tables: &Connection, content: Content) -> rusqlite::Result<u6
     }
 }
 
-fn record(at: ApplyContext<'_>, purge: Purge, item: &Item, scope: Scope) -> rusqlite::Result<()> {
-    let quota = match scope {
-        Scope::Bucket => "bucket",
-        Scope::Owner => "owner",
+fn record(at: ApplyContext<'_>, purge: Purge, item: &Item, limit: Limit) -> rusqlite::Result<()> {
+    let cause = match limit {
+        Limit::BucketQuota => "quota=bucket",
+        Limit::OwnerQuota => "quota=owner",
+        Limit::Entries => "limit=entries",
+        Limit::Disks { .. } => "limit=disks",
     };
-    let detail = format!("size={} quota={quota}", size_of_content(at.tables, item.content()?)?);
+    let detail = format!("size={} {cause}", size_of_content(at.tables, item.content()?)?);
     let caller = log::Caller { user_id: purge.user.get(), ..log::Caller::default() };
     let source = Some(Source { wall_millis: purge.wall_millis, ..Source::default() });
     store(at, add_caller(at, caller, source, event("trash.purge", &item.path, "", &detail))?, None)

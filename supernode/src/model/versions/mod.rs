@@ -1,6 +1,7 @@
 //! Versions, their inline content and extents, their loss and their release.
 
 pub(crate) mod content;
+pub(crate) mod edited;
 pub(crate) mod extents;
 pub(crate) mod locate;
 pub(crate) mod loss;

@@ -13,7 +13,7 @@ use crate::model::patches::trim;
 use crate::model::snapshots::held;
 use crate::model::uploads::moves;
 use crate::model::versions::version::referenced;
-use crate::model::versions::{content, extents};
+use crate::model::versions::{content, edited, extents};
 
 /// Releases a version from the trash and deletes its row. Inline content is deleted too. Otherwise, each cluster that
 /// stores the version gets a release, which stays in the outbox until that cluster has recorded it. A release cannot be
@@ -25,11 +25,13 @@ pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Resul
     let version = referenced(connection, id)?;
     version.state.next(VersionEvent::Release).map_err(unreadable)?;
     if extents::is_shared(connection, id)? {
+        edited::unlink(connection, id)?;
         return extents::retain(connection, &version).map(|()| version.size_bytes);
     }
     if held::hold(connection, &version)? {
         return Ok(version.size_bytes);
     }
+    edited::unlink(connection, id)?;
     row::execute(connection, "DELETE FROM versions WHERE version_id = ?1", [sql(id)])?;
     if version.extent_count() > 0 {
         extents::release(connection, id)?;

@@ -9,10 +9,12 @@ use proto::names_log::v1::demand::Reach;
 use proto::objects::v1::{Origin, VersioningState};
 
 use crate::core::attributes;
+use crate::core::difference::Difference;
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::mounts::lease::{self, Expired, Leases};
 use crate::model::names::slot::Slot;
+use crate::model::trash::purge;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::writer::Writer;
 
@@ -51,6 +53,8 @@ pub(crate) struct Editor<'a> {
     exemptions: &'static [Exemption],
     expired: Expired,
     pub(super) disposal: Disposal,
+    /// Set if the new version is an edit of the current one.
+    pub(super) difference: Option<Difference>,
     /// The origin of the version or delete marker that the editor imports.
     pub(super) origin: Option<Box<Origin>>,
     /// For the change feed.
@@ -73,6 +77,7 @@ impl<'a> Writer<'a> {
             exemptions,
             expired,
             disposal: Disposal::default(),
+            difference: None,
             origin: None,
             cause: Cause::Unspecified,
         })
@@ -117,6 +122,11 @@ impl Editor<'_> {
     /// Ends the expired leases that conflict with the write. Each operation does so after its last check.
     pub(crate) fn end_leases(&self) -> rusqlite::Result<()> {
         self.expired.end(self.at.tables)
+    }
+
+    /// Purges trash if the owner has more entries than allowed.
+    pub(super) fn make_room_for_entries(&self) -> rusqlite::Result<()> {
+        purge::make_room_for_entries(self.at, &self.bucket, self.user, self.wall_millis)
     }
 
     /// Checks that the version may be deleted or moved.

@@ -35,6 +35,7 @@ impl Editor<'_> {
         let id = tree::create_directory(tables, &self.bucket, place, self.wall_millis, &metadata)?;
         inode::insert_directory(tables, id, inode)?;
         self.record_directory(ChangeKind::Created, id)?;
+        self.make_room_for_entries()?;
         Ok(self.end_leases()?)
     }
 
@@ -84,6 +85,7 @@ impl Editor<'_> {
                 tree::parent_of(at.tables, id)
             })?;
         }
+        self.make_room_for_entries()?;
         Ok(self.end_leases()?)
     }
 }

@@ -29,6 +29,7 @@
 
 pub(crate) mod author;
 pub(crate) mod editor;
+pub(crate) mod edits;
 pub(crate) mod writer;
 
 pub(crate) mod assemble;

@@ -25,6 +25,7 @@ use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::{Disposal, Editor};
+use crate::model::write::edits::Basis;
 use crate::model::write::import::Import;
 use crate::model::write::other_names::{OtherNames, Replacement};
 
@@ -56,6 +57,7 @@ pub(crate) struct NewVersion<'a> {
     pub(crate) disposal: Disposal,
     /// Applies to the versions at the file's other names.
     pub(crate) replacement: Option<Replacement<'a>>,
+    pub(crate) basis: Basis<'a>,
 }
 
 /// A new version that meets the bucket's restrictions, and still needs a place.
@@ -74,8 +76,8 @@ pub(crate) struct Admitted<'a> {
     others: OtherNames<'a>,
     /// Whether the writer may see the version that this one replaces.
     pub(super) sees_replaced: bool,
-    /// Whether the bucket or its owner has a quota.
-    has_quota: bool,
+    /// Whether the version may exceed a quota or the limit on entries.
+    may_need_room: bool,
 }
 
 impl<'a> Authorized<'a> {
@@ -130,7 +132,7 @@ impl<'a> Candidate<'a, '_> {
             destination: Destination::Part(Box::new(upload), write.part_number),
             others,
             sees_replaced: false,
-            has_quota: self.quota.is_limited(),
+            may_need_room: self.may_need_room(),
         })
     }
 
@@ -147,7 +149,7 @@ impl<'a> Candidate<'a, '_> {
             destination: Destination::File(slot),
             others,
             sees_replaced: self.target.permit.sees_entry,
-            has_quota: self.quota.is_limited(),
+            may_need_room: self.may_need_room(),
         })
     }
 
@@ -161,7 +163,7 @@ impl<'a> Candidate<'a, '_> {
             destination: Destination::File(slot),
             others,
             sees_replaced: self.target.permit.sees_entry,
-            has_quota: self.quota.is_limited(),
+            may_need_room: self.may_need_room(),
         })
     }
 
@@ -180,23 +182,33 @@ impl<'a> Candidate<'a, '_> {
             destination: Destination::Import(slot, Box::new(import)),
             others,
             sees_replaced: true,
-            has_quota: self.quota.is_limited(),
+            may_need_room: self.may_need_room(),
         })
     }
 
     fn check(&self, replaced: Target, new_entries: usize, others: &OtherNames<'_>) -> Result<Editor<'a>, ApplyError> {
-        let NewVersion { size_bytes, condition, credit, disposal, .. } = self.new;
+        let NewVersion { size_bytes, condition, credit, disposal, replacement, basis } = self.new;
         let path = self.target.path.as_str();
-        let editor = self.target.admit_entry()?.with_disposal(disposal);
-        let quota = self.target.quota_without(others.quota_without(self.quota)?, &replaced, disposal)?;
+        let mut editor = self.target.admit_entry()?.with_disposal(disposal);
+        if let Target::File(id) = replaced {
+            editor.difference = basis.compare(editor.at.tables, id, replacement.map(|it| it.target))?;
+        }
+        let difference = editor.difference.as_ref();
+        let quota = others.quota_without(self.quota, difference)?;
+        let quota = self.target.quota_without(quota, &replaced, disposal, difference)?;
         if !self.target.permit.sees_entry {
             check_blind_condition(path, condition, &replaced)?;
         }
         let size_bytes = if matches!(credit, Credit::Parts) { 0 } else { size_bytes };
         let size_bytes = size_bytes.saturating_mul(1 + others.count() as u64);
         check_publication(&Publication { path, target: replaced, condition, size_bytes, quota })?;
-        check_more_entries(editor.at, self.entries, new_entries + others.count())?;
+        let more = new_entries + others.count();
+        editor.allow_purge_of_entries(check_more_entries(editor.at, self.entries, more), more)?;
         Ok(editor)
+    }
+
+    fn may_need_room(&self) -> bool {
+        self.quota.is_limited() || self.entries >= self.target.at.entries_max / 2
     }
 }
 
@@ -238,9 +250,9 @@ impl Admitted<'_> {
         self.editor.disposal.discarded.is_some()
     }
 
-    /// Stores `row` as the current version of its names, or as a part. Purges trash if it has exceeded a quota.
+    /// Stores `row` as the current version of its names, or as a part. Purges trash if it has exceeded a limit.
     pub(crate) fn store(self, row: &Version) -> rusqlite::Result<()> {
-        let Self { editor, destination, others, has_quota, .. } = self;
+        let Self { editor, destination, others, may_need_room, .. } = self;
         match destination {
             Destination::File(slot) => {
                 editor.insert(row)?;
@@ -252,7 +264,7 @@ impl Admitted<'_> {
                 upload.add_part(editor.at.tables, number, row.id, editor.at.now)?;
             }
         }
-        if has_quota {
+        if may_need_room {
             purge::make_room(editor.at, &editor.bucket, editor.user, editor.wall_millis)?;
         }
         Ok(())

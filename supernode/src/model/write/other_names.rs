@@ -12,6 +12,7 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::{TableRow, unreadable};
 
+use crate::core::difference::Difference;
 use crate::core::node::NameIn;
 use crate::core::publication::Target;
 use crate::core::quota::Quota;
@@ -142,9 +143,9 @@ impl OtherNames<'_> {
     }
 
     /// Like `Authorized::quota_without`, for the versions at these names.
-    pub(crate) fn quota_without(&self, quota: Quota) -> rusqlite::Result<Quota> {
+    pub(crate) fn quota_without(&self, quota: Quota, edit: Option<&Difference>) -> rusqlite::Result<Quota> {
         self.live.iter().try_fold(quota, |quota, other| {
-            other.target.quota_without(quota, &Target::File(other.current.id), other.editor.disposal)
+            other.target.quota_without(quota, &Target::File(other.current.id), other.editor.disposal, edit)
         })
     }
 
@@ -152,6 +153,7 @@ impl OtherNames<'_> {
     pub(super) fn replace_versions(self, editor: &Editor<'_>, slot: &Slot, row: &Version) -> rusqlite::Result<()> {
         let tables = editor.at.tables;
         let cause = editor.cause;
+        let difference = editor.difference.as_ref();
         self.separate_deleted(tables)?;
         for OtherName { editor, slot, current, .. } in &self.live {
             let mut copy = Version { id: counter::next_upload_id(tables)?.version(), ..row.clone() };
@@ -161,10 +163,12 @@ impl OtherNames<'_> {
             copy.metadata.0.inode = Some(inode::of_version(row));
             let copy = extents::share(tables, row, copy)?;
             editor.insert(&copy)?;
+            difference.map(|it| editor.record_edit(current.id, copy.id, it)).transpose()?;
             arrival::record_file(tables, &copy, slot.current, editor.wall_millis)?;
             slot.link(tables, editor.vacate(slot)?, copy.id)?;
             editor.clone().with_cause(cause).record_write(slot, copy.id)?;
         }
+        slot.current.zip(difference).map(|(old, it)| editor.record_edit(old, row.id, it)).transpose()?;
         // The other names have no rows at this point, so this one keeps its number.
         editor.link(slot, row)?;
         self.live.iter().try_for_each(|other| other.name.insert(tables))

@@ -10,6 +10,7 @@ use crate::core::refusal::Refusal;
 use crate::model::access::by_key;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
+use crate::model::fields::check_entries;
 use crate::model::fields::{exists, parse_path};
 use crate::model::names::slot::{self, Slot};
 use crate::model::names::tree::{self, PathLookup};
@@ -18,7 +19,7 @@ use crate::model::trash::trash_item::{self, Item};
 use crate::model::trash::trash_merge::{self, Merge};
 use crate::model::trash::trash_part::Part;
 use crate::model::trash::{purge, trashed_keys};
-use crate::model::versions::version;
+use crate::model::versions::{edited, version};
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Editor;
 
@@ -54,7 +55,10 @@ impl Editor<'_> {
         if matches!(content, Content::Version(_)) && slot.current.is_some() {
             return Err(already_exists(&parse_path(&slot.path())?));
         }
-        self.check_entries(slot.parents.len())?;
+        // The trash does not give way, because the purge could reach the item itself.
+        if !slot.parents.is_empty() {
+            check_entries(self.at, self.bucket.owner, slot.parents.len())?;
+        }
 
         if matches!(content, Content::Directory(_)) {
             self.at.demand_link_counts(&self.bucket)?;
@@ -71,6 +75,7 @@ impl Editor<'_> {
                     Some(part) => tree::unlink(tables, part.parent, &part.name)?,
                     None => version::transition(tables, id, VersionEvent::Restore, 0)?,
                 }
+                edited::revive(tables, id)?;
                 arrival::record_file(tables, &version::referenced(tables, id)?, None, self.wall_millis)?;
                 inode::revive(self.at, id, None, self.wall_millis)?;
                 slot.link(tables, parent, id)?;

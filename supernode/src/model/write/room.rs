@@ -2,6 +2,7 @@
 
 use proto::objects::v1::{VersioningState, Write};
 
+use crate::core::difference::Difference;
 use crate::core::node::Content;
 use crate::core::publication::Target;
 use crate::core::quota::Quota;
@@ -34,12 +35,21 @@ impl Authorized<'_> {
             Some(write) if write.multipart_id.is_some() => Target::Nothing,
             Some(write) => Slot::of_key(self.at.tables, &self.bucket, &write.key)?.target(),
         };
-        self.quota_without(quota, &replaced, Disposal::default())
+        let is_update = quota.is_limited() && write.is_some_and(Write::is_update);
+        let edit = if is_update { self.foresee_edit(true, None)? } else { None };
+        self.quota_without(quota, &replaced, Disposal::default(), edit.as_ref())
     }
 
-    /// Stops counting the `replaced` version if it is released at once, or moves to a trash that may be purged. A
-    /// caller who may not see that version gets no such room, because the room would reveal its size (P9).
-    pub(crate) fn quota_without(&self, quota: Quota, replaced: &Target, disposal: Disposal) -> rusqlite::Result<Quota> {
+    /// Stops counting the `replaced` version if it is released at once, or moves to a trash that may be purged.
+    /// Otherwise stops counting the bytes that it shares with its edit. A caller who may not see that version gets no
+    /// such room, because the room would reveal its size (P9).
+    pub(crate) fn quota_without(
+        &self,
+        quota: Quota,
+        replaced: &Target,
+        disposal: Disposal,
+        edit: Option<&Difference>,
+    ) -> rusqlite::Result<Quota> {
         let tables = self.at.tables;
         let replaced = match replaced {
             Target::File(id) if quota.is_limited() && self.permit.sees_entry => version::referenced(tables, *id)?,
@@ -51,8 +61,9 @@ impl Authorized<'_> {
             VersioningState::Enabled => false,
         };
         let is_released = disposal.released() == Some(replaced.id) && !snapshot::exists_in(tables, self.bucket.id)?;
-        let is_freed = is_released || (goes_to_trash && usage::may_purge(tables, self.bucket.id, &self.settings)?);
-        Ok(if is_freed { quota.without(replaced.size_bytes) } else { quota })
+        let is_freed = is_released || (goes_to_trash && usage::may_purge_all(tables, self.bucket.id, &self.settings)?);
+        let shared_bytes = edit.map_or(0, |edit| edit.changed.shared_bytes(replaced.size_bytes));
+        Ok(quota.without(if is_freed { replaced.size_bytes } else { shared_bytes }))
     }
 
     /// Checks the limits in advance for a copy of `content` that later steps write to this unused path.

@@ -26,9 +26,9 @@ use crate::model::names::slot::{self, Slot};
 use crate::model::names::{arrival, below, inode, tree};
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
-use crate::model::trash::trashed_keys;
+use crate::model::trash::{spare, trashed_keys};
 use crate::model::versions::version::{self, Version};
-use crate::model::versions::{extents, release};
+use crate::model::versions::{edited, extents, release};
 use crate::model::write::editor::Editor;
 use crate::model::{counter, levels};
 
@@ -169,6 +169,7 @@ impl Editor<'_> {
         };
         if was_latest && let Some(next) = history::newest(tables, self.bucket.id, &slot.key)?.filter(|it| !it.marker) {
             history::remove(tables, &next)?;
+            edited::revive(tables, next.version)?;
             let replaced = if let SelectedVersion::Current(row) = selected { Some(row) } else { None };
             arrival::record_file(tables, &version::referenced(tables, next.version)?, slot.current, self.wall_millis)?;
             inode::revive(self.at, next.version, replaced, self.wall_millis)?;
@@ -287,6 +288,10 @@ impl Editor<'_> {
         let origin = Origin { bucket: self.bucket.id, directory, name: &slot.name, path: &path };
         let tables = self.at.tables;
         let mut trash = self.trash;
+        let edited = edited::by_id(tables, id)?;
+        if let Some(due) = edited.as_ref().and_then(|edited| edited.due) {
+            trash.keep = trash.keep.min(due.since(trash.now));
+        }
         if self.disposal.is_open {
             trash.keep = if self.disposal.discarded == Some(id) { OPEN_KEEP } else { trash.keep.max(OPEN_KEEP) };
         } else if self.disposal.is_shared && self.disposal.discarded == Some(id) {
@@ -297,9 +302,11 @@ impl Editor<'_> {
                 // A directory marker has no content to restore.
                 let keep = if below::is_marker(tables, &slot.key, id)? { Duration::ZERO } else { trash.keep };
                 trash_item::put_version(tables, id, &origin, TrashRetention { keep, ..trash })?;
-                trashed_keys::insert(tables, id, rest)
+                trashed_keys::insert(tables, id, rest)?;
             }
-            _ => trash_item::put_version(tables, id, &origin, trash),
+            _ => trash_item::put_version(tables, id, &origin, trash)?,
         }
+        let is_leftover = self.disposal.discarded == Some(id) || edited.is_some_and(|edited| edited.is_leftover());
+        spare::offer(tables, self.bucket.id, id, is_leftover && !self.disposal.is_open)
     }
 }

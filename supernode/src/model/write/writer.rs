@@ -20,6 +20,7 @@ use crate::model::fields::check_entries;
 use crate::model::levels;
 use crate::model::names::history;
 use crate::model::names::slot::Slot;
+use crate::model::trash::purge;
 use crate::model::trash::trash_item::TrashRetention;
 
 /// The times that the leader has put into a command. A check that writes nothing uses the default.
@@ -94,7 +95,22 @@ impl<'a> Writer<'a> {
 
     /// Checks that the bucket's owner may have `more` files and directories.
     pub(super) fn check_entries(&self, more: usize) -> Result<(), ApplyError> {
-        if more == 0 { Ok(()) } else { check_entries(self.at, self.bucket.owner, more) }
+        if more == 0 {
+            return Ok(());
+        }
+        self.allow_purge_of_entries(check_entries(self.at, self.bucket.owner, more), more)
+    }
+
+    /// Lifts the refusal of `more` entries if the bucket's trash can give way. The next purge removes the excess.
+    pub(super) fn allow_purge_of_entries(
+        &self,
+        checked: Result<(), ApplyError>,
+        more: usize,
+    ) -> Result<(), ApplyError> {
+        match checked {
+            Err(ApplyError::Refused(_)) if purge::can_free_entries(self.at, &self.bucket, more)? => Ok(()),
+            checked => checked,
+        }
     }
 
     pub(crate) fn restrictions(&self) -> rusqlite::Result<Restrictions> {

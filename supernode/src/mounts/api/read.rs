@@ -6,7 +6,6 @@ use proto::mounts::v1 as wire;
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
-use crate::context::memory::cluster_reports::count_storage_nodes;
 use crate::files::api::resolve;
 use crate::model::apply_context::ApplyContext;
 use crate::model::names::walk::Budget;
@@ -47,20 +46,15 @@ pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<
     let session = LoginSession::authenticate(&call).await?;
     let context = &call.context;
     let (number, entries_max) = (request.directory, context.entries_per_user_max);
-    let (space, copies) =
+    let allowance =
         call.read(move |tables| space::of_directory(tables, session.caller(tables)?, number, entries_max)).await?;
-    let Some(copies) = copies.map(u64::from) else { return Ok(space) };
+    let Some(redundancy) = allowance.redundancy else { return Ok(allowance.space) };
     // Only the leader has the reports of the clusters.
     context.require_leader()?;
-    let (mut total_bytes, mut free_bytes) = (0_u64, 0_u64);
-    for report in context.reports.all(context.policy()).into_values() {
-        let Some(load) = report.status.load else { continue };
-        // A node holds at most one replica of a chunk.
-        let copies = copies.min(count_storage_nodes(&report.status) as u64).max(1);
-        total_bytes = total_bytes.saturating_add(load.capacity_bytes / copies);
-        free_bytes = free_bytes.saturating_add(load.free_bytes / copies);
-    }
-    Ok(if total_bytes == 0 { space } else { wire::Space { total_bytes, free_bytes, ..space } })
+    Ok(match context.room(redundancy) {
+        Some(room) => allowance.within(room),
+        None => allowance.space,
+    })
 }
 
 pub(crate) async fn mounts(call: Call, request: wire::ListMountsRequest) -> Result<wire::ListMountsReply, RpcError> {

@@ -19,6 +19,7 @@ use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::mounts::registration;
 use crate::model::versions::content::{self, InlineStorage};
+use crate::model::write::edits::Basis;
 use crate::uploads::apply::mount_target::{self, NewFile};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<ChangeFilesReply, ApplyError> {
@@ -77,6 +78,7 @@ fn put(request: Request<'_>, put: &Put) -> Result<Applied, ApplyError> {
         digest: put.digest.as_ref().try_into().map_err(|error| Refusal::invalid(ErrorCode::Digest, error))?,
         changed_nanos: time_nanos,
         session: None,
+        basis: Basis::Nothing,
     };
     let (plan, outcome) = mount_target::plan(request.author(), put.target.as_ref(), new)?;
     if size_bytes > command.inline_file_bytes_max {

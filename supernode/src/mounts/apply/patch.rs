@@ -17,6 +17,7 @@ use crate::model::names::inode;
 use crate::model::versions::loss;
 use crate::model::versions::version::Version;
 use crate::model::write::author::{Address, Authorized};
+use crate::model::write::edits::Basis;
 use crate::model::write::growth::Derivation;
 use crate::model::write::new_version::NewVersion;
 use crate::model::write::other_names::Replacement;
@@ -53,7 +54,13 @@ pub(super) fn apply(request: Request<'_>, asked: &wire::Patch) -> Result<Applied
     let derivation = if edit.only_appends { Derivation::AppendingPatch } else { Derivation::OtherPatch };
     let disposal = file.disposal_for(target, derivation)?;
     let replacement = Some(Replacement { target, derivation });
-    let new = NewVersion { size_bytes: edit.size_bytes, disposal, replacement, ..NewVersion::default() };
+    let new = NewVersion {
+        size_bytes: edit.size_bytes,
+        disposal,
+        replacement,
+        basis: Basis::Patch(&edit),
+        ..NewVersion::default()
+    };
     let admitted = file.offer(new)?.admit_at_path()?;
     patch.check_space(tables, request.command.patch_bytes_max)?;
     let mut metadata = admitted.metadata_of_mount(entries, target, patch.digest)?;

@@ -1,7 +1,7 @@
 //! The space that writes to a directory may use.
 //!
 //! Invariant (P9): only a bucket's owner and administrators learn its usage. An access key of the owner does if it may
-//! list everything that the figure counts.
+//! list everything that the figure counts. Only administrators learn the exact room on the disks.
 
 use proto::mounts::v1::Space;
 use proto::rights::Rights;
@@ -9,21 +9,44 @@ use rusqlite::Connection;
 
 use crate::core::permission::Caller;
 use crate::core::quota::{Quota, Scope};
+use crate::core::room::{Redundancy, Room};
 use crate::model::access::{rules, user};
 use crate::model::buckets::{bucket, usage};
+use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 use crate::model::mounts::place::Directory;
 
-/// The size that is shown to a caller who sees neither a quota nor the capacity.
+/// The size that is shown to a caller who sees neither a quota nor the room on the disks.
 const NOMINAL_BYTES: u64 = 1 << 50;
 
-/// Also returns the replication factor, if no quota applies and the caller may see the capacity of the clusters.
+/// The space according to the tables.
+pub(crate) struct Allowance {
+    pub(crate) space: Space,
+    has_quota: bool,
+    /// The copies of a new file. `None` if the caller may not write.
+    pub(crate) redundancy: Option<Redundancy>,
+    is_exact: bool,
+}
+
+impl Allowance {
+    /// Limits the space to the `room` on the disks.
+    pub(crate) fn within(self, room: Room) -> Space {
+        let room = if self.is_exact { room } else { room.coarse() };
+        let free_bytes = self.space.free_bytes.min(room.now);
+        let total_bytes = match self.has_quota {
+            true => self.space.total_bytes - (self.space.free_bytes - free_bytes),
+            false => room.capacity,
+        };
+        Space { total_bytes, free_bytes, ..self.space }
+    }
+}
+
 pub(crate) fn of_directory(
     tables: &Connection,
     caller: Caller,
     number: u64,
     entries_max: u64,
-) -> Result<(Space, Option<u32>), ApplyError> {
+) -> Result<Allowance, ApplyError> {
     let path = Directory::find(tables, caller, number)?.path;
     let bucket = bucket::resolve(tables, &path)?;
     let owner = bucket.as_ref().map_or(caller.id, |bucket| bucket.owner);
@@ -33,7 +56,9 @@ pub(crate) fn of_directory(
     if let Some(owner) = user::by_id(tables, owner)?.filter(|_| is_owner && scope.is_root()) {
         (used, entries) = (owner.used_bytes, owner.entries);
         if owner.quota_bytes.is_some() {
-            quota = owner.quota(0).with_usage(Scope::Owner, usage::of_owner(tables, owner.id)?);
+            let usage =
+                bucket.as_ref().map_or_else(|| usage::of_owner(tables, owner.id), |it| usage::of_owner_for(tables, it));
+            quota = owner.quota(0).with_usage(Scope::Owner, usage?);
         }
     }
     if let Some(bucket) = bucket.as_ref().filter(|_| is_owner && scope.components().count() <= 1) {
@@ -48,6 +73,10 @@ pub(crate) fn of_directory(
         total_entries: entries_max,
         free_entries: entries_max.saturating_sub(entries),
     };
-    let sees_capacity = !quota.is_limited() && caller.admin && caller.key.is_none();
-    Ok((space, sees_capacity.then(|| bucket.map_or(proto::COPIES_DEFAULT, |bucket| bucket.copies))))
+    let redundancy = match bucket {
+        Some(bucket) => Redundancy { copies: bucket.copies, clusters: policy::of(tables, bucket.id)?.clusters },
+        None => Redundancy::DEFAULT,
+    };
+    let redundancy = rights.contains(Rights::WRITE).then_some(redundancy);
+    Ok(Allowance { space, has_quota: quota.is_limited(), redundancy, is_exact: caller.admin && caller.key.is_none() })
 }

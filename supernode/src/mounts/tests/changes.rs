@@ -6,6 +6,7 @@ use proto::rights::Rights;
 
 use super::*;
 use crate::access::tests::shares::link;
+use crate::core::room::Room;
 use crate::model::audit::audit_log;
 use crate::model::levels;
 use crate::model::names::walk::Budget;
@@ -245,8 +246,27 @@ fn space_shows_only_the_quotas_that_the_caller_may_see() {
     for (user, expected) in
         [("ada", (500, 400)), (&all, (500, 400)), (&bucket, (700, 600)), (&part, hidden), ("bob", hidden)]
     {
-        let (space, copies) =
-            space::of_directory(&group.tables, group.as_caller(user), group.inode("/ada/d").number, 9).unwrap();
-        assert_eq!(((space.total_bytes, space.free_bytes), copies), (expected, None), "{user}");
+        let space = allowance(&group, user).space;
+        assert_eq!((space.total_bytes, space.free_bytes), expected, "{user}");
     }
+}
+
+fn allowance(group: &TestGroup, user: &str) -> space::Allowance {
+    space::of_directory(&group.tables, group.as_caller(user), group.inode("/ada/d").number, 9).unwrap()
+}
+
+#[test]
+fn every_writer_sees_the_room_on_the_disks_but_only_an_administrator_exactly() {
+    let mut group = TestGroup::new();
+    group.put("ada", "/ada/d/f");
+    let writing = group.create_key("ada", "/ada/d", Rights::ALL).unwrap();
+    let reading = group.create_key("ada", "/ada/d", Rights::ALL.without(Rights::WRITE)).unwrap();
+    assert_eq!(allowance(&group, &reading).redundancy, None);
+    let shown = |group: &TestGroup, user| {
+        let space = allowance(group, user).within(Room { now: 1030, later: 2000, capacity: 4100 });
+        (space.total_bytes, space.free_bytes)
+    };
+    assert_eq!(["root", "ada", &writing].map(|user| shown(&group, user)), [(4100, 1030), (4096, 1024), (4096, 1024)]);
+    group.tables.execute_batch("UPDATE users SET quota_bytes = 5000").unwrap();
+    assert_eq!(shown(&group, "ada"), (1124, 1024), "the used space stays that of the quota");
 }

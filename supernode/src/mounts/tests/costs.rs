@@ -142,14 +142,14 @@ fn changes_of_a_mount_stay_within_their_statements_and_pages() {
         ("unlock", Action::SetLock(lock(LockMode::None)), 15, 8),
         ("rename", Action::Rename(rename), 54, 12),
         ("link", Action::Link(link), 80, 19),
-        ("unlink", remove("existing", false), 48, 16),
+        ("unlink", remove("existing", false), 50, 16),
     ] {
         meter.change(vec![action]).assert_at_most(name, statements_max, pages_max);
     }
     let creations = (1..=64).map(|index| create(&index.to_string(), CHOSEN + index));
     meter.change(creations.collect()).assert_at_most("64 creations", 64 * 45, 38);
     let removals = (1..=64).map(|index: u64| remove(&index.to_string(), false));
-    meter.change(removals.collect()).assert_at_most("64 removals", 64 * 37, 20);
+    meter.change(removals.collect()).assert_at_most("64 removals", 64 * 39, 20);
 }
 
 #[test]

@@ -32,6 +32,7 @@ use crate::model::patches::chain;
 use crate::model::totals::{AccessTotals, Total, UPLOADS_COUNTED_MAX, access_totals, installation};
 use crate::model::uploads::session::open_count;
 use crate::replication;
+use crate::space::view;
 use crate::status::broken_links;
 use crate::stores::stranded;
 use crate::tiers::tier_status;
@@ -56,6 +57,7 @@ struct StatusRows {
     erasure: Option<Policies>,
     /// Only for administrators.
     patches: Option<wire::PatchStatus>,
+    space: Option<view::Rows>,
 }
 
 pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
@@ -98,6 +100,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         dropped_stores: if is_admin { dropped_stores } else { 0 },
         losses: if is_admin { crate::losses::status::read(context).await? } else { None },
         snapshots: facts.snapshots,
+        space: facts.space.and_then(|rows| rows.status(context)),
         patches: facts.patches.map(|status| wire::PatchStatus { bytes_max: context.patch_bytes_max(), ..status }),
         broken_links: broken_links::collect(context, &names, is_admin),
         names: Some(names),
@@ -159,6 +162,7 @@ async fn resolve_moved_version_ids(
 fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64) -> Result<StatusRows, ApplyError> {
     let (user, caller) = session.user(tables)?;
     let clusters = cluster::all(tables)?;
+    let space = view::Rows::read(tables, caller)?;
     if check(caller, Action::Administer("see the usage of other users")).is_ok() {
         return Ok(StatusRows {
             clusters,
@@ -171,6 +175,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64
             snapshots: crate::snapshots::read::status(tables, wall_millis)?,
             erasure: Some(Policies::read(tables)?),
             patches: chain::status(tables)?,
+            space,
         });
     }
     let (mut total, mut buckets_with_one_copy) = (Total::default(), 0);
@@ -193,6 +198,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64
         snapshots: None,
         erasure: None,
         patches: None,
+        space,
     })
 }
 
@@ -207,6 +213,7 @@ fn cluster_status(
     let mut status = wire::ClusterStatus::clone(&report.status);
     (status.report_age_millis, status.tiers) = (Some(millis(report.age)), None);
     status.divergences.clear();
+    status.space = None;
     status.accepts_files = report.refuses_because.is_none();
     status.refuses_because = report.refuses_because.unwrap_or_default();
     if !sees_all {
@@ -269,6 +276,7 @@ pub(crate) fn group_status(context: &Context) -> wire::GroupStatus {
             needed_because: if is_to_vote { String::new() } else { shutdown_blocker(context, member.node_id) },
             unreachable_members: faults.unreachable.iter().map(|node| node.get()).collect(),
             disk_stalled: faults.disk_stalled,
+            disk_full: context.group.is_short_of_space(member.node_id),
             calls_leader: faults.is_calling,
         }
     };

@@ -9,6 +9,7 @@ use server::background::Step;
 use crate::context::Context;
 use crate::model::mounts::registration;
 use crate::model::{delegations, totals};
+use crate::space::view;
 
 pub(crate) async fn count(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let mut census = context.scan_local(|tables| Ok(totals::usage_stats(tables)?)).await?;
@@ -20,6 +21,7 @@ pub(crate) async fn count(context: Arc<Context>, epoch: Epoch) -> Result<Step, R
     let wall_millis = context.clock.wall().as_millis();
     census.snapshots =
         context.scan_local(move |tables| Ok(crate::snapshots::read::status(tables, wall_millis)?)).await?;
+    census.space = context.scan_local(|tables| Ok(view::Rows::of_installation(tables)?)).await?.status(&context);
     census.clusters = context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
     *context.census.lock() = Some(census);
     Ok(Step::Idle)

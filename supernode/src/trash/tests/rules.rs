@@ -13,6 +13,7 @@ use service::row::{self, sql};
 use super::trash_parts::restore;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
 use crate::model::audit::audit_log;
+use crate::model::buckets::bucket;
 use crate::model::levels;
 
 macro_rules! only {
@@ -96,7 +97,7 @@ fn every_kind_of_write_purges_only_the_oldest_trash_that_it_needs() {
 }
 
 #[test]
-fn owner_quota_purges_across_buckets_but_never_strict_trash() {
+fn owner_quota_purges_only_the_written_bucket_and_never_strict_trash() {
     let mut group = TestGroup::at_level(levels::BUCKET_CONFIG);
     assert_eq!(configure(&mut group, "ada", "ada", only!(trash_strict: false), false), "E_FEATURE_LEVEL");
     group.migrate(levels::LATEST);
@@ -106,11 +107,66 @@ fn owner_quota_purges_across_buckets_but_never_strict_trash() {
     for path in ["/ada/old", "/two/x", "/one/y"] {
         put_and_delete(&mut group, path, 100);
     }
-    assert_eq!(group.try_put("ada", "/ada/new", 201), "E_QUOTA");
+    assert_eq!([group.try_put("ada", "/ada/new", 1), group.try_put("ada", "/one/new", 101)], ["E_QUOTA"; 2]);
     assert_eq!(group.try_put("ada", "/one/new", 1), "ok");
-    assert_eq!(trash(&group), ["/ada/old", "/one/y"]);
-    assert_eq!(purges(&group), ["ada /two/x size=100 quota=owner"]);
+    assert_eq!(trash(&group), ["/ada/old", "/two/x"]);
+    assert_eq!(purges(&group), ["ada /one/y size=100 quota=owner"]);
     group.check_accounts();
+}
+
+#[test]
+fn trash_that_no_snapshot_has_gives_way() {
+    let mut group = with_quota(300);
+    group.put("ada", "/ada/saved");
+    group.snapshot("s");
+    group.delete("ada", "/ada/saved", false);
+    (0..5).for_each(|_| assert_eq!(group.try_put("ada", "/ada/object", 100), "ok"));
+    assert_eq!(trash(&group), ["/ada/saved", "/ada/object"]);
+    assert_eq!(group.try_put("ada", "/ada/large", 101), "E_QUOTA");
+    group.check_accounts();
+}
+
+#[test]
+fn purge_for_the_disks_frees_what_is_asked_from_one_bucket_unless_it_is_strict() {
+    let mut group = TestGroup::new();
+    group.put("bob", "/bob/other");
+    group.delete("bob", "/bob/other", false);
+    ["a", "b", "c"].iter().for_each(|name| put_and_delete(&mut group, &format!("/ada/{name}"), 100));
+    let purge = |group: &mut TestGroup, bytes| {
+        let bucket_id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id.get();
+        let purge = Some(log::PurgeForDisks { bucket_id, bytes, wall_millis: 1 });
+        let Ok(Reply::Worked(worked)) = group.run(Command::ExpireTrash(log::ExpireTrash { limit: 10, purge })) else {
+            panic!("refused");
+        };
+        worked.bytes
+    };
+    assert_eq!(purge(&mut group, 101), 200);
+    assert_eq!(purges(&group), ["a", "b"].map(|name| format!(" /ada/{name} size=100 limit=disks")));
+    set(&mut group, only!(trash_strict: true));
+    assert_eq!(purge(&mut group, 1000), 0);
+    assert_eq!(trash(&group), ["/bob/other", "/ada/c"]);
+    group.check_accounts();
+}
+
+#[test]
+fn trash_gives_way_to_the_limit_on_entries() {
+    let mut group = TestGroup::new();
+    ["a", "b"].iter().for_each(|name| put_and_delete(&mut group, &format!("/ada/{name}"), 1));
+    let entries_per_user_max = Some(group.user("ada").entries);
+    let run = |group: &mut TestGroup, body| {
+        let command = log::Command { body: Some(body), entries_per_user_max, ..log::Command::default() };
+        group.apply(command).refusal.map_or("ok".to_owned(), |refusal| refusal.code)
+    };
+    let put = |group: &mut TestGroup, path| {
+        let command = group.put_command("ada", path, b"x");
+        run(group, Command::PutFile(command))
+    };
+    assert_eq!(put(&mut group, "/ada/file"), "ok");
+    assert_eq!(trash(&group), ["/ada/b"]);
+    let making = log::MakeDirectory { caller: Some(group.caller("ada")), path: "/ada/d".into(), ..Default::default() };
+    assert_eq!(run(&mut group, Command::MakeDirectory(making)), "ok");
+    assert_eq!(put(&mut group, "/ada/more"), "E_TOO_MANY_ENTRIES");
+    assert_eq!((trash(&group).len(), Some(group.user("ada").entries)), (0, entries_per_user_max));
 }
 
 #[test]

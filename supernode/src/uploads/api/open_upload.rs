@@ -39,6 +39,7 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_key;
 use crate::model::uploads::session::{self, UploadTerms};
+use crate::space::shortage;
 use crate::uploads::api::status;
 use crate::uploads::apply::mount_target;
 use crate::uploads::apply::open_upload::{precheck as precheck_upload, reply as describe_session};
@@ -80,7 +81,7 @@ pub(crate) async fn open(
         return reply(context, epoch, session, known.reply(), chunk_bytes).await;
     }
     session.check(context).await?;
-    if let Some(chosen) = choose_cluster(context, epoch, user, key, &placement).await? {
+    if let Some(chosen) = choose_cluster(context, epoch, session, &command, &placement).await? {
         command.cluster_id = chosen.bytes().to_vec().into();
     }
     let opened = propose(call, session, command, Command::OpenUpload).await?;
@@ -164,20 +165,24 @@ async fn open_in_memory(
     context.sessions.open(context, epoch, opening, context.clock.now()).await.map(Some)
 }
 
-/// Chooses the cluster for a new session. If no cluster can be chosen, returns `None` when `key` already has a session,
-/// and an error otherwise.
+/// Chooses the cluster for a new session. If no cluster can be chosen, returns `None` when the upload already has a
+/// session, and an error otherwise.
 async fn choose_cluster(
     context: &Context,
     epoch: Epoch,
-    user: UserId,
-    key: IdempotencyKey,
+    login: LoginSession,
+    upload: &log::OpenUpload,
     placement: &Placement,
 ) -> Result<Option<ClusterId>, RpcError> {
     match placement.assign(context, epoch) {
         Ok(cluster) => Ok(Some(cluster)),
         Err(refusal) => {
-            let known = context.read_local(move |tables| Ok(session::by_key(tables, user, key)?.is_some())).await?;
-            if known { Ok(None) } else { Err(refusal.into()) }
+            let key = parse_key(&upload.idempotency_key)?;
+            if context.read_local(move |tables| Ok(session::by_key(tables, login.user_id(), key)?.is_some())).await? {
+                return Ok(None);
+            }
+            let path = convert::parse_path(&upload.path)?;
+            Err(shortage::refuse_upload(context, login, path, upload.size_hint, refusal).await)
         }
     }
 }

@@ -120,6 +120,7 @@ fn to_log_items(
             modified_wall_millis: item.modified_wall_millis,
             opening: session.map(|session| session.opening.clone()),
             replica: item.replica.filter(|hint| AttemptId::try_from(hint.attempt.as_ref()).is_ok()),
+            kept: item.kept,
         }
     };
     items.into_iter().map(item).collect()

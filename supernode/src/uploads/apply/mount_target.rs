@@ -22,6 +22,7 @@ use crate::model::names::inode;
 use crate::model::uploads::session::UploadSession;
 use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::editor::Disposal;
+use crate::model::write::edits::Basis;
 use crate::model::write::growth::Derivation;
 use crate::model::write::new_version::{Credit, NewVersion};
 use crate::model::write::other_names::Replacement;
@@ -35,6 +36,7 @@ pub(crate) struct NewFile<'a> {
     /// Applies if the target's inode has no time.
     pub(crate) changed_nanos: i64,
     pub(crate) session: Option<&'a UploadSession>,
+    pub(crate) basis: Basis<'a>,
 }
 
 /// Checks the fields of `target` that do not depend on the tables.
@@ -78,6 +80,7 @@ pub(crate) fn plan<'a>(
         credit: new.session.map_or(Credit::Nothing, Credit::Reserved),
         disposal: if is_conflict { Disposal::default() } else { chosen.disposal_for(target, Derivation::Whole)? },
         replacement: Some(Replacement { target, derivation: Derivation::Whole }),
+        basis: new.basis,
     };
     let admitted = chosen.offer(version)?.admit_at_path()?;
     let mut metadata = match is_conflict {

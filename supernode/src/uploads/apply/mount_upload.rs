@@ -2,6 +2,7 @@
 
 use common::ids::Digest;
 use proto::mounts::v1::{MountWrite, Place, SizeLimits};
+use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
 use crate::core::permission::Caller;
@@ -11,6 +12,7 @@ use crate::model::error::{ApplyError, split_refusal};
 use crate::model::mounts::registration;
 use crate::model::uploads::session::UploadSession;
 use crate::model::write::author::{Address, Author, Authorized};
+use crate::model::write::edits::Basis;
 use crate::model::write::growth::Derivation;
 use crate::model::write::other_names::Replacement;
 use crate::model::write::writer::Timing;
@@ -34,8 +36,9 @@ pub(super) fn admit(opened: &Authorized<'_>, write: &MountWrite, quota: Quota) -
     }
     let disposal = write.target.as_ref().map(|asked| target.disposal_for(asked, Derivation::Whole)).transpose()?;
     let replacement = write.target.as_ref().map(|target| Replacement { target, derivation: Derivation::Whole });
-    let quota = target.admit_other_names(replacement)?.quota_without(quota)?;
-    Ok(target.quota_without(quota, &target.lookup()?.target(), disposal.unwrap_or_default())?)
+    let edit = target.foresee_edit(false, write.target.as_ref())?;
+    let quota = target.admit_other_names(replacement)?.quota_without(quota, edit.as_ref())?;
+    Ok(target.quota_without(quota, &target.lookup()?.target(), disposal.unwrap_or_default(), edit.as_ref())?)
 }
 
 /// The sizes up to which `write` could be published at `place`. Reveals no more than the ticket of an upload (P9).
@@ -67,17 +70,18 @@ pub(super) fn plan<'a>(
     author: Author<'a>,
     session: &UploadSession,
     write: &MountWrite,
-    size_bytes: u64,
+    item: &log::PublishItem,
     digest: Digest,
 ) -> Result<Plan<'a>, ApplyError> {
     let at =
         registration::enter(author.at, author.caller, write.mount_id, write.exclusive)?.with_in_place(write.in_place);
     let new = NewFile {
         entries: session.metadata.0.entries.clone(),
-        size_bytes,
+        size_bytes: item.size,
         digest,
         changed_nanos: proto::mounts::nanos(author.timing.wall_millis),
         session: Some(session),
+        basis: Basis::of_upload(item.kept.as_ref()),
     };
     Ok(mount_target::plan(Author { at, ..author }, write.target.as_ref(), new)?.0)
 }

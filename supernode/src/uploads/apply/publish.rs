@@ -33,6 +33,7 @@ use crate::model::uploads::lost;
 use crate::model::uploads::session::{self, End, UploadSession};
 use crate::model::versions::version;
 use crate::model::write::author::{Address, Author};
+use crate::model::write::edits::Basis;
 use crate::model::write::new_version::{Credit, NewVersion};
 use crate::model::write::writer::Timing;
 use crate::uploads::apply::mount_upload;
@@ -250,12 +251,14 @@ pub(super) fn plan<'a>(
     let author = Author { at, caller, timing: Timing { wall_millis: item.modified_wall_millis, trash_keep_millis } };
     let write = session.metadata.0.write.as_ref();
     if let Some(write) = mount_write(write) {
-        return mount_upload::plan(author, session, write, item.size, digest);
+        return mount_upload::plan(author, session, write, item, digest);
     }
     let new = NewVersion {
         size_bytes: item.size,
         condition: session.condition(),
         credit: Credit::Reserved(session),
+        // An import may place its version anywhere in the history.
+        basis: Basis::of_upload(item.kept.as_ref().filter(|_| write.is_none_or(|write| write.origin().is_none()))),
         ..NewVersion::default()
     };
     let admitted = author.authorize(Address::Path(&path), Rights::WRITE)?.offer(new)?.admit_upload(write)?;

@@ -39,6 +39,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log:
         modified_wall_millis: command.modified_wall_millis,
         opening: None,
         replica: None,
+        kept: None,
     };
     let plan = plan(at, &session, &item, command.trash_keep_millis)?;
     let Bucket { copies, owner, .. } = *plan.bucket();

@@ -441,6 +441,7 @@ impl Cluster {
             modified_wall_millis: 1_000,
             trace_parent: String::new(),
             replica: None,
+            kept: None,
         };
         registry::PublishRequest {
             cluster_id: self.id.to_vec().into(),

@@ -1,7 +1,9 @@
 //! Tests of patches, and a names group with a simulated cluster that folds them.
 
+mod charges;
 mod folds;
 mod model;
+mod week;
 mod writes;
 
 use std::collections::BTreeMap;

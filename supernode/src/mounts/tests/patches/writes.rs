@@ -65,7 +65,7 @@ fn appends_leave_one_earlier_version_and_superseded_ones_stay_readable_until_the
         assert_eq!(site.read(LOG, None).unwrap(), b"0123456789abc");
         assert_eq!(site.read(LOG, Some(superseded)).unwrap(), b"0123456789a");
         assert_eq!(site.group.count("trash") + site.group.count("history"), 1);
-        assert_eq!(site.group.user("ada").used_bytes, 10 + 13);
+        assert_eq!(site.group.user("ada").used_bytes, 13, "the earlier version shares all of its bytes");
 
         let version = (site.group.count("history") > 0).then_some(last);
         site.group.change_object("ada", change("log", version, Action::Delete(Default::default()))).unwrap();

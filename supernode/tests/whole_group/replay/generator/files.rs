@@ -90,7 +90,7 @@ pub fn restore(draw: &Draw) -> Body {
 
 pub fn purge(draw: &Draw) -> Body {
     if draw.chance(50) {
-        return Body::ExpireTrash(log::ExpireTrash { limit: draw.one_of([2, 1000]) });
+        return Body::ExpireTrash(log::ExpireTrash { limit: draw.one_of([2, 1000]), purge: None });
     }
     let (id, path) = trash_item(draw);
     Body::EmptyTrash(log::EmptyTrash {

@@ -110,6 +110,7 @@ pub fn publish(draw: &Draw) -> Body {
             modified_wall_millis: draw.wall_millis(),
             opening,
             replica: None,
+            kept: None,
         }
     };
     Body::Publish(log::Publish {

@@ -1,0 +1,36 @@
+//! The section of `dbfs status` on the room for new files, and on what holds the space.
+
+use client::names::SpaceStatus;
+use common::units::ByteCount;
+
+use crate::output::console::{Colour, Console};
+use crate::output::human;
+
+pub(super) fn lines(console: &Console, space: &SpaceStatus) -> Vec<String> {
+    let [room, capacity] = [space.room_bytes, space.capacity_bytes].map(ByteCount::new);
+    let mut lines =
+        vec![format!("{}  room for {room} of new files, of {capacity}", console.paint_out(Colour::Bold, "space"))];
+    if let Some(disk) = &space.limit {
+        let free = ByteCount::new(disk.free_bytes);
+        lines.push(format!("  limited by {} on {}, with {free} free", console.name(&disk.path), disk.node));
+    }
+    let parts = [
+        ("files", space.file_bytes),
+        ("earlier versions", space.history_bytes),
+        ("trash", space.trash_bytes),
+        ("snapshots", space.snapshot_bytes),
+        ("unfinished uploads", space.part_bytes),
+        ("redundancy", space.redundancy_bytes),
+        ("being reclaimed", space.reclaiming_bytes),
+        ("metadata", space.metadata_bytes),
+    ];
+    let row = |name: &str, sign: &str, bytes| vec![format!("  {name}"), format!("{sign}{}", ByteCount::new(bytes))];
+    let mut rows =
+        Vec::from_iter(parts.into_iter().filter(|(_, bytes)| *bytes > 0).map(|(name, bytes)| row(name, "", bytes)));
+    rows.extend(
+        (space.saved_bytes > 0).then(|| row("holes, shared, small and tiered content", "-", space.saved_bytes)),
+    );
+    rows.extend((rows.len() > 1).then(|| row("total", "", space.used_bytes)));
+    lines.extend(human::table(&rows, &[false, true]));
+    lines
+}

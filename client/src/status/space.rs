@@ -1,0 +1,77 @@
+//! The room for new files, and what holds the space.
+
+use proto::names::v1 as wire;
+use serde::Serialize;
+
+/// The parts, minus `saved_bytes`, add up to `used_bytes`. A user who is not an administrator sees only the content of
+/// their own buckets, and the room is rounded down by up to 6 %.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct SpaceStatus {
+    /// The size of the new files that fit now, with two replicas.
+    pub room_bytes: u64,
+    /// The room that the disks would have without any chunk.
+    pub capacity_bytes: u64,
+    /// The disk with the least free space. Only for administrators.
+    pub limit: Option<LimitingDisk>,
+    /// The space that the parts take together.
+    pub used_bytes: u64,
+    /// Current files.
+    pub file_bytes: u64,
+    /// Earlier versions in the history.
+    pub history_bytes: u64,
+    /// Deleted and replaced files in the trash.
+    pub trash_bytes: u64,
+    /// Versions that only snapshots hold.
+    pub snapshot_bytes: u64,
+    /// The parts of unfinished multipart uploads.
+    pub part_bytes: u64,
+    /// Further replicas, parity, and copies in other clusters.
+    pub redundancy_bytes: u64,
+    /// Deleted chunks that wait for the end of their undo window.
+    pub reclaiming_bytes: u64,
+    /// The databases of the supernodes and the clusters.
+    pub metadata_bytes: u64,
+    /// Content that takes no space on chunk disks: holes, shared content, small files and files in tiers.
+    pub saved_bytes: u64,
+}
+
+/// The disk that limits the room.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct LimitingDisk {
+    /// The name of its cluster.
+    pub cluster: String,
+    /// The name of its node.
+    pub node: String,
+    /// Its directory on the node.
+    pub path: String,
+    /// Its free space, without the reserves.
+    pub free_bytes: u64,
+}
+
+impl From<wire::SpaceStatus> for SpaceStatus {
+    fn from(wire: wire::SpaceStatus) -> Self {
+        let limit = wire.limit.map(|wire::LimitingDisk { cluster, node, path, free_bytes }| LimitingDisk {
+            cluster,
+            node,
+            path,
+            free_bytes,
+        });
+        Self {
+            room_bytes: wire.room_bytes,
+            capacity_bytes: wire.capacity_bytes,
+            limit,
+            used_bytes: wire.used_bytes,
+            file_bytes: wire.file_bytes,
+            history_bytes: wire.history_bytes,
+            trash_bytes: wire.trash_bytes,
+            snapshot_bytes: wire.snapshot_bytes,
+            part_bytes: wire.part_bytes,
+            redundancy_bytes: wire.redundancy_bytes,
+            reclaiming_bytes: wire.reclaiming_bytes,
+            metadata_bytes: wire.metadata_bytes,
+            saved_bytes: wire.saved_bytes,
+        }
+    }
+}

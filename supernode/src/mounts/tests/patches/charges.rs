@@ -1,0 +1,157 @@
+//! What the versions cost that edits leave behind, and when they go.
+
+use proto::names::v1::{ByteRanges, KeptContent};
+use proto::objects::v1::VersioningState;
+use proto::objects::v1::change::Action as ObjectAction;
+
+use super::*;
+use crate::machine::fixture::KEEP_MILLIS;
+use crate::space::background::plan_thinning;
+use crate::trash::tests::trash_parts::restore;
+
+const DATABASE: &str = "/ada/db";
+const SIZE: u64 = 100_000;
+const WEEK_MILLIS: u64 = 7 * 24 * HOUR_MILLIS;
+
+impl Site {
+    fn with_database() -> Self {
+        let mut site = Self::new(TestGroup::new());
+        site.upload(DATABASE, &vec![0; SIZE as usize]);
+        site
+    }
+
+    /// Overwrites 100 bytes. The mount discards the replaced version only if `discards`.
+    fn commit(&mut self, offset: u64, discards: bool) {
+        let mut patch = self.patch(DATABASE, vec![range(offset, &[1; 100])]);
+        patch.target.as_mut().unwrap().replaced.take_if(|_| !discards);
+        let command = self.group.files_command(("ada", 1, false), vec![Action::Patch(patch)]);
+        let command = log::ChangeFiles { patch_bytes_max: self.bytes_max, trash_keep_millis: WEEK_MILLIS, ..command };
+        self.group.run_files(command).remove(0).unwrap();
+    }
+
+    fn used(&self) -> u64 {
+        self.group.check_accounts();
+        self.group.user("ada").used_bytes
+    }
+
+    fn set_quota(&self, bytes: u64) {
+        self.group.tables.execute(&format!("UPDATE users SET quota_bytes = {bytes}"), []).unwrap();
+    }
+
+    fn thin(&mut self) {
+        let mut after = None;
+        loop {
+            let (commands, last) = plan_thinning(&self.group.tables, self.group.time(), after.as_ref()).unwrap();
+            for command in commands {
+                let command = log::ExpireObjects { trash_keep_millis: WEEK_MILLIS, ..command };
+                self.group.run(Command::ExpireObjects(command)).unwrap();
+            }
+            after = last;
+            if after.is_none() {
+                break;
+            }
+        }
+        self.group.expire(1000);
+    }
+}
+
+#[test]
+fn small_commits_cost_their_own_bytes_in_the_trash_the_history_and_snapshots() {
+    for (versioning, has_snapshot) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut site = Site::with_database();
+        if versioning {
+            site.group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+        }
+        site.group.put("ada", "/ada/deleted");
+        site.group.delete("ada", "/ada/deleted", false);
+        site.set_quota(SIZE + 5000);
+        for number in 0..40 {
+            if has_snapshot && number == 3 {
+                site.group.snapshot("s");
+            }
+            site.commit(number * 1000, false);
+        }
+        assert_eq!(site.used(), SIZE + 100 + 40 * 100);
+        site.group.now += 2 * WEEK_MILLIS;
+        site.thin();
+        // The snapshot's version differs in 37 places, and the history keeps the first version.
+        let expected = match (versioning, has_snapshot) {
+            (true, _) => 100 + 40 * 100,
+            (false, true) => 37 * 100,
+            (false, false) => 0,
+        };
+        assert_eq!(site.used(), SIZE + expected);
+    }
+}
+
+#[test]
+fn kept_version_pays_once_for_the_bytes_that_discarded_versions_have_changed() {
+    let mut site = Site::with_database();
+    site.commit(0, false);
+    (0..20).for_each(|number| site.commit(number % 2 * 5000, true));
+    assert_eq!(site.used(), SIZE + 200);
+}
+
+#[test]
+fn version_costs_its_whole_size_once_nothing_later_pays_for_it() {
+    let mut site = Site::with_database();
+    site.commit(0, false);
+    site.commit(1000, false);
+    site.group.delete("ada", DATABASE, false);
+    site.group.now += KEEP_MILLIS;
+    site.group.expire(10);
+    assert_eq!((site.group.count("trash"), site.used()), (2, SIZE + 100));
+    assert_eq!(restore(&mut site.group, 1, "", ""), "ok");
+    assert_eq!(site.used(), 2 * SIZE);
+}
+
+#[test]
+fn fold_charges_the_chunks_that_it_rewrites_and_leftovers_go_before_deleted_files() {
+    let mut site = Site::with_database();
+    site.group.put("ada", "/ada/deleted");
+    site.group.delete("ada", "/ada/deleted", false);
+    site.set_quota(2 * SIZE + 500);
+    for number in 0..5 {
+        site.commit(number * 1000, false);
+        site.poll(Planner { fold_after: Duration::ZERO, ..site.planner(None) });
+        site.finish_folds();
+        assert!(site.used() >= 2 * SIZE, "the earlier version has a chunk of its own");
+    }
+    site.commit(0, false);
+    assert!(site.used() <= 2 * SIZE + 500);
+    assert_eq!(site.group.count("trash WHERE path = '/ada/deleted'"), 1);
+}
+
+#[test]
+fn leftovers_are_thinned_to_one_per_hour_and_then_one_per_day() {
+    for versioning in [false, true] {
+        let mut site = Site::with_database();
+        if versioning {
+            site.group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+        }
+        for _ in 0..3 * 24 * 3 {
+            site.commit(0, false);
+            site.group.now += HOUR_MILLIS / 3;
+            site.thin();
+        }
+        // The first of each day, of each of the last 23 hours, and the others of the last hour.
+        assert_eq!(site.group.count(if versioning { "history" } else { "trash" }), 3 + 23 + 2);
+        assert_eq!(site.used(), SIZE + 28 * 100);
+    }
+}
+
+#[test]
+fn update_shares_the_chunks_that_it_has_kept_from_the_replaced_file_only() {
+    let mut site = Site::with_database();
+    let other = site.group.put("ada", "/ada/other");
+    let mut update = |base: Option<VersionId>| {
+        let base = base.map_or(site.group.entry(DATABASE).version, VersionId::get);
+        let upload = site.group.open("ada", DATABASE);
+        let mut command = site.group.publish_command(upload, SIZE);
+        command.items[0].kept = Some(KeptContent { base, ranges: Some(ByteRanges { bounds: vec![1000, SIZE] }) });
+        assert_eq!(site.group.run_publish(command), "ok");
+        site.used() - 100
+    };
+    assert_eq!(update(None), SIZE + 1000);
+    assert_eq!(update(Some(other)), 2 * SIZE + 1000);
+}

@@ -1,0 +1,102 @@
+//! Reports the room for new files, and what holds the space.
+//!
+//! Invariants: the parts add up to the used space. Only administrators get exact figures of the disks (P9).
+
+use proto::names::v1::{ClusterStatus, LimitingDisk, SpaceStatus};
+use proto::rights::Rights;
+use rusqlite::Connection;
+use service::row;
+
+use crate::context::Context;
+use crate::core::permission::{Action, Caller, check};
+use crate::core::quota::Usage;
+use crate::core::room::{self, Redundancy, Room};
+use crate::model::access::rules;
+use crate::model::buckets::usage;
+
+/// The part of the view that comes from the tables.
+#[derive(Clone, Copy)]
+pub(crate) struct Rows {
+    usage: Usage,
+    /// The size of one supernode's tables. Only for administrators.
+    database_bytes: Option<u64>,
+}
+
+impl Rows {
+    /// Returns `None` if `caller` may not write.
+    pub(crate) fn read(tables: &Connection, caller: Caller) -> rusqlite::Result<Option<Self>> {
+        if check(caller, Action::Administer("see the usage of other users")).is_ok() {
+            return Self::of_installation(tables).map(Some);
+        }
+        // A caller with an access key sees no usage.
+        let own = if caller.controls(caller.id) { usage::total(tables, Some(caller.id))? } else { None };
+        let may_write = rules::key_scope(tables, caller)?.1.contains(Rights::WRITE);
+        Ok(may_write.then_some(Self { usage: own.unwrap_or_default(), database_bytes: None }))
+    }
+
+    pub(crate) fn of_installation(tables: &Connection) -> rusqlite::Result<Self> {
+        let usage = usage::total(tables, None)?.unwrap_or_default();
+        Ok(Self { usage, database_bytes: Some(row::database_bytes(tables)?) })
+    }
+
+    pub(crate) fn status(self, context: &Context) -> Option<SpaceStatus> {
+        let room = context.room(Redundancy::DEFAULT)?;
+        let reports = context.reports.all(context.policy());
+        let clusters = Vec::from_iter(reports.values().map(|report| &*report.status));
+        Some(self.build(room, &clusters, context.group.status().members.len() as u64))
+    }
+
+    pub(crate) fn build(self, room: Room, clusters: &[&ClusterStatus], supernodes: u64) -> SpaceStatus {
+        let Usage { files, history, parts, snapshots, trash, .. } = self.usage;
+        let content = [files, history, parts, snapshots, trash].into_iter().fold(0, u64::saturating_add);
+        let room = if self.database_bytes.is_some() { room } else { room.coarse() };
+        let own = SpaceStatus {
+            room_bytes: room.now,
+            capacity_bytes: room.capacity,
+            used_bytes: content,
+            file_bytes: files,
+            history_bytes: history,
+            trash_bytes: trash,
+            snapshot_bytes: snapshots,
+            part_bytes: parts,
+            ..SpaceStatus::default()
+        };
+        let Some(database_bytes) = self.database_bytes else { return own };
+        let sum = |of: fn(&ClusterStatus) -> u64| clusters.iter().map(|it| of(it)).fold(0, u64::saturating_add);
+        let on_disks = sum(room::used_bytes);
+        let reclaiming_bytes = sum(room::reclaiming_bytes);
+        let first_copies = sum(first_copies).min(content);
+        let metadata_bytes =
+            sum(|it| it.space.unwrap_or_default().metadata_bytes).saturating_add(database_bytes * supernodes);
+        SpaceStatus {
+            limit: limiting_disk(clusters),
+            used_bytes: on_disks.saturating_add(metadata_bytes),
+            redundancy_bytes: (on_disks - reclaiming_bytes).saturating_sub(first_copies),
+            reclaiming_bytes,
+            metadata_bytes,
+            saved_bytes: content - first_copies,
+            ..own
+        }
+    }
+}
+
+/// The space that one copy of each live chunk takes. Holes are assumed to shrink all copies alike.
+fn first_copies(cluster: &ClusterStatus) -> u64 {
+    let live = room::used_bytes(cluster) - room::reclaiming_bytes(cluster);
+    let space = cluster.space.unwrap_or_default();
+    let share = u128::from(live) * u128::from(space.chunk_bytes) / u128::from(space.replica_bytes.max(1));
+    share.min(live.into()) as u64
+}
+
+fn limiting_disk(clusters: &[&ClusterStatus]) -> Option<LimitingDisk> {
+    let nodes = clusters.iter().flat_map(|cluster| room::storage_nodes(cluster).map(move |node| (cluster, node)));
+    let disks = nodes.flat_map(|(cluster, node)| {
+        node.disks.iter().filter(|disk| disk.capacity_bytes > 0 && !disk.draining).map(move |disk| LimitingDisk {
+            cluster: cluster.name.clone(),
+            node: node.member.as_ref().map(|member| member.name.clone()).unwrap_or_default(),
+            path: disk.path.clone(),
+            free_bytes: room::free_on(disk),
+        })
+    });
+    disks.min_by_key(|disk| disk.free_bytes)
+}

@@ -1,0 +1,73 @@
+//! Disks of very different sizes fill up: the trash gives way, and the reported room can be used (P8).
+
+use dbfs_tests::{Installation, Shape, until, write_generated};
+use serde_json::Value;
+
+use crate::placement::set_capacity;
+use crate::tenant::Tenant;
+
+const FILE_BYTES: u64 = 2 << 20;
+const QUICK_RECLAIM: [(&str, &str); 5] = [
+    ("DBFS__CHUNKSERVER__STORE__RESERVE_BYTES", "16MiB"),
+    ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "4s"),
+    ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "4s"),
+    ("DBFS__CHUNKSERVER__TIMINGS__MARK_UNDO_WINDOW", "1s"),
+    ("DBFS__CHUNKSERVER__TIMINGS__RECLAIM_PERIOD", "500ms"),
+];
+
+fn bytes(space: &Value, name: &str) -> u64 {
+    space[format!("{name}_bytes")].as_u64().unwrap()
+}
+
+#[test]
+fn overwrites_never_fill_small_disks_and_the_reported_room_fits() {
+    let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 3 }, &QUICK_RECLAIM);
+    for node in ["alpha-2", "alpha-3"] {
+        set_capacity(&mut installation, node, "96MiB");
+        installation.wait_until_healthy();
+    }
+    let space = || installation.status().map(|status| status["space"].clone()).filter(Value::is_object);
+    let empty = until("the room of the small disks", || space().filter(|it| bytes(it, "room") >> 20 == 30));
+    assert_ne!(empty["limit"]["node"], "alpha-1");
+    let source = installation.scratch().join("source");
+    write_generated(&source, FILE_BYTES, 1);
+    let upload = |path: &str| installation.run(["upload", source.to_str().unwrap(), path]);
+    installation.run(["bucket", "create", "other"]).ok();
+    upload("/other/deleted").ok();
+    installation.run(["delete", "/other/deleted"]).ok();
+
+    (0..30).for_each(|_| drop(upload("/admin/object").ok()));
+    assert!(installation.run(["trash", "list", "/other"]).ok().out.contains("/other/deleted"));
+
+    installation.run(["trash", "empty", "--yes", "/admin"]).ok();
+    let settled = until("the trash to be reclaimed", || {
+        space().filter(|it| bytes(it, "trash") == FILE_BYTES && bytes(it, "room") > 25 << 20)
+    });
+    let parts = ["file", "history", "trash", "snapshot", "part", "redundancy", "reclaiming", "metadata"];
+    let sum: u64 = parts.iter().map(|part| bytes(&settled, part)).sum();
+    assert_eq!(sum - bytes(&settled, "saved"), bytes(&settled, "used"));
+    assert!(bytes(&settled, "redundancy").abs_diff(2 * FILE_BYTES) < FILE_BYTES / 2, "{settled}");
+
+    let (count, refusal) =
+        (0..).map(|number| (number, upload(&format!("/admin/{number}")))).find(|it| it.1.code != 0).unwrap();
+    assert!(refusal.code == 7 && refusal.err.contains("of current files"), "{}", refusal.err);
+    assert!(bytes(&settled, "room").abs_diff(count * FILE_BYTES) <= bytes(&settled, "room") / 10, "{count}: {settled}");
+}
+
+#[test]
+fn update_is_charged_for_the_chunks_that_it_replaces() {
+    let tenant = Tenant::new("update-charge");
+    let source = tenant.scratch().join("source");
+    write_generated(&source, 16 << 20, 1);
+    let path = "/update-charge/file".to_owned();
+    tenant.run(["upload", source.to_str().unwrap(), &path]).ok();
+    let mut content = std::fs::read(&source).unwrap();
+    content[5] ^= 1;
+    std::fs::write(&source, content).unwrap();
+    tenant.run(["update", source.to_str().unwrap(), &path]).ok();
+    let chunk_bytes = tenant.run(["placement", "--json", &path]).ok().json()["chunks"][0]["size"].as_u64().unwrap();
+    let space = &tenant.run(["status", "--json"]).ok().json()["space"];
+    assert!(chunk_bytes < 16 << 20);
+    assert_eq!([bytes(space, "file"), bytes(space, "trash")], [16 << 20, chunk_bytes]);
+    assert!(space["limit"].is_null() && bytes(space, "room") > 0, "{space}");
+}
