@@ -21,7 +21,7 @@ fn bytes(space: &Value, name: &str) -> u64 {
 
 #[test]
 fn overwrites_never_fill_small_disks_and_the_reported_room_fits() {
-    let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 3 }, &QUICK_RECLAIM);
+    let mut installation = Installation::start_with(Shape { supernodes: 3, clusters: 1, nodes: 3 }, &QUICK_RECLAIM);
     for node in ["alpha-2", "alpha-3"] {
         set_capacity(&mut installation, node, "96MiB");
         installation.wait_until_healthy();

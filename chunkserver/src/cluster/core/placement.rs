@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use common::ids::NodeId;
 use common::random::Random;
+use common::units::CHUNK_BYTES_MAX;
 
 use super::copy_sets::{CopySets, Domain, closeness};
 use super::data_paths::DataPaths;
@@ -186,7 +187,9 @@ fn choose<'a>(candidates: &[&'a Candidate], random: &Random) -> Option<&'a Candi
 
 fn weight(candidate: &Candidate, most_free: u64, slow_from: Duration) -> f64 {
     let share = |permille: u32| (1.0 - f64::from(permille.min(1000)) / 1000.0).max(HEADROOM_MIN);
-    let space = (candidate.free_bytes as f64 / most_free.max(1) as f64).max(HEADROOM_MIN);
+    // A disk takes no new files once it lacks room for the largest chunk. All disks should get there together.
+    let usable = |free_bytes: u64| free_bytes.saturating_sub(CHUNK_BYTES_MAX) as f64;
+    let space = (usable(candidate.free_bytes) / usable(most_free).max(1.0)).max(HEADROOM_MIN);
     let flight = IN_FLIGHT_HALF_BYTES / (IN_FLIGHT_HALF_BYTES + candidate.in_flight_bytes as f64);
     let disk = if candidate.disk_latency >= slow_from { SLOW_WEIGHT } else { 1.0 };
     disk * space * share(candidate.cpu_permille) * share(candidate.memory_permille).sqrt() * flight

@@ -54,16 +54,17 @@ impl Week {
         Room::of(&[Offer { status: &self.status(), is_open: true }], Redundancy::DEFAULT, POLICY)
     }
 
-    /// Chooses two nodes at random, weighted by their free space. `None` if the cluster is full.
+    /// Chooses two nodes at random, weighted by their usable space. `None` if the cluster is full.
     fn place(&mut self, bytes: u64) -> Option<Blob> {
         let mut roomy = Vec::from_iter((0..self.disks.len()).filter(|node| self.disks[*node].free >= CHUNK_BYTES_MAX));
         let free: u64 = self.disks.iter().map(|disk| disk.free).sum();
         if roomy.len() < 2 || free < 2 * bytes + self.disks.iter().map(|disk| disk.used + disk.free).sum::<u64>() / 10 {
             return None;
         }
+        let weight = |node: &usize| self.disks[*node].free - CHUNK_BYTES_MAX + 1;
         let nodes = [(); 2].map(|()| {
-            let mut point = self.random.below(roomy.iter().map(|node| self.disks[*node].free).sum());
-            let is_hit = |node: &usize| point.checked_sub(self.disks[*node].free).map(|rest| point = rest).is_none();
+            let mut point = self.random.below(roomy.iter().map(weight).sum());
+            let is_hit = |node: &usize| point.checked_sub(weight(node)).map(|rest| point = rest).is_none();
             roomy.remove(roomy.iter().position(is_hit).unwrap())
         });
         for node in nodes {
