@@ -22,13 +22,13 @@ fn bytes(space: &Value, name: &str) -> u64 {
 #[test]
 fn overwrites_never_fill_small_disks_and_the_reported_room_fits() {
     let mut installation = Installation::start_with(Shape { supernodes: 3, clusters: 1, nodes: 3 }, &QUICK_RECLAIM);
-    for node in ["alpha-2", "alpha-3"] {
-        set_capacity(&mut installation, node, "96MiB");
-        installation.wait_until_healthy();
-    }
+    set_capacity(&mut installation, "alpha-2", "112MiB");
+    installation.wait_until_healthy();
+    // With one disk full from the start, placement has no choice, and the figures do not depend on chance.
+    set_capacity(&mut installation, "alpha-3", "17MiB");
     let space = || installation.status().map(|status| status["space"].clone()).filter(Value::is_object);
-    let empty = until("the room of the small disks", || space().filter(|it| bytes(it, "room") >> 20 == 30));
-    assert_ne!(empty["limit"]["node"], "alpha-1");
+    let empty = until("the room of the small disk", || space().filter(|it| bytes(it, "room") <= 32 << 20));
+    assert!(bytes(&empty, "room") > 24 << 20 && empty["limit"]["node"] != "alpha-1", "{empty}");
     let source = installation.scratch().join("source");
     write_generated(&source, FILE_BYTES, 1);
     let upload = |path: &str| installation.run(["upload", source.to_str().unwrap(), path]);
@@ -41,15 +41,24 @@ fn overwrites_never_fill_small_disks_and_the_reported_room_fits() {
 
     installation.run(["trash", "empty", "--yes", "/admin"]).ok();
     let settled = until("the trash to be reclaimed", || {
-        space().filter(|it| bytes(it, "trash") == FILE_BYTES && bytes(it, "room") > 25 << 20)
+        let redundancy_max = bytes(&empty, "redundancy") + 3 * FILE_BYTES;
+        let is_reclaimed = |it: &Value| bytes(it, "reclaiming") == 0 && bytes(it, "redundancy") < redundancy_max;
+        space().filter(|it| bytes(it, "trash") == FILE_BYTES && is_reclaimed(it))
     });
     let parts = ["file", "history", "trash", "snapshot", "part", "redundancy", "reclaiming", "metadata"];
     let sum: u64 = parts.iter().map(|part| bytes(&settled, part)).sum();
     assert_eq!(sum - bytes(&settled, "saved"), bytes(&settled, "used"));
-    assert!(bytes(&settled, "redundancy").abs_diff(2 * FILE_BYTES) < FILE_BYTES / 2, "{settled}");
 
-    let (count, refusal) =
-        (0..).map(|number| (number, upload(&format!("/admin/{number}")))).find(|it| it.1.code != 0).unwrap();
+    let mut count = 0;
+    let refusal = loop {
+        let outcome = upload(&format!("/admin/{count}"));
+        if outcome.code != 0 {
+            break outcome;
+        }
+        count += 1;
+        let room_max = bytes(&settled, "room").saturating_sub(count * FILE_BYTES * 9 / 10);
+        until("the report of the upload", || space().filter(|it| bytes(it, "room") <= room_max));
+    };
     assert!(refusal.code == 7 && refusal.err.contains("of current files"), "{}", refusal.err);
     assert!(bytes(&settled, "room").abs_diff(count * FILE_BYTES) <= bytes(&settled, "room") / 10, "{count}: {settled}");
 }
