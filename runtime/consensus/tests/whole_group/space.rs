@@ -44,9 +44,8 @@ async fn one_full_disk_of_three_blocks_nothing_until_the_quorum_needs_it() {
     let other = (0..3).find(|node| ![full, leading].contains(node)).unwrap();
     nodes[other].stop().await;
     eventually("the full disk blocks new data", async || {
-        [full, leading]
-            .iter()
-            .any(|node| nodes[*node].group().epoch().is_some() && nodes[*node].group().check_space().is_err())
+        let mut running = (0..3).filter(|node| *node != other).map(|node| nodes[node].group());
+        running.any(|group| group.epoch().is_some() && group.check_space().is_err())
     })
     .await;
 }
