@@ -213,7 +213,11 @@ impl Table {
         let connect = |address: &String| Cluster::new(&self.installation, address, name, number);
         let links = Vec::from_iter(self.addresses.iter().map(connect));
         let mut report = HeartbeatRequest { feature_level: 10, ..links[0].report() };
-        report.status.as_mut().unwrap().nodes.iter_mut().for_each(|node| node.set_state(names::NodeState::Live));
+        for node in &mut report.status.as_mut().unwrap().nodes {
+            node.set_state(names::NodeState::Live);
+            node.load.as_mut().unwrap().free_bytes = 1 << 37;
+            node.disks[0].free_bytes = 1 << 37;
+        }
         let (registered, mut is_registered) = tokio::sync::watch::channel(false);
         self.clusters.spawn(task::boxed(async move {
             let mut plans = BTreeMap::new();
