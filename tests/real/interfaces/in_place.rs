@@ -120,6 +120,9 @@ impl Bucket {
         let links = self.model.links.clone();
         let history = block_on(self.client.versions_below(&self.path(""), None).all()).unwrap();
         for name in &names {
+            if file.is_edited() {
+                self.model.sharing.extend(self.model.current(name).unwrap().version);
+            }
             let old = self.model.current(name).unwrap();
             // Only a version that has grown may be superseded. Whether it is also depends on its age.
             if old.has_grown && file.has_grown && history.iter().all(|it| Some(it.version.get()) != old.version) {

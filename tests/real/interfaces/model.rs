@@ -58,6 +58,8 @@ pub(super) struct Model {
     pub(super) directories: BTreeMap<String, bool>,
     /// The key and the file of each version that went to the trash by itself.
     pub(super) trash: BTreeMap<u64, (String, File)>,
+    /// The versions that were changed in place or appended to. They share bytes with the next version.
+    pub(super) sharing: BTreeSet<u64>,
 }
 
 fn ancestors(key: &str) -> impl DoubleEndedIterator<Item = String> {
@@ -116,6 +118,13 @@ impl Model {
     /// The bytes that no write may purge.
     pub(super) fn held_bytes(&self) -> usize {
         self.keys.values().flatten().flatten().map(|file| file.size).sum()
+    }
+
+    /// The least that the quota charges for [`Self::held_bytes`].
+    pub(super) fn unshared_bytes(&self) -> usize {
+        let earlier = self.keys.values().flat_map(|versions| versions[1..].iter().flatten());
+        let sharing = earlier.filter(|file| file.version.is_some_and(|version| self.sharing.contains(&version)));
+        self.held_bytes() - sharing.map(|file| file.size).sum::<usize>()
     }
 
     pub(super) fn create_parents(&mut self, key: &str, is_explicit: bool) {

@@ -100,7 +100,8 @@ impl Bucket {
             return self.check_refusal(size);
         }
         self.model.write(key, Some(file));
-        assert!(size == 0 || self.model.quota.is_none_or(|it| self.model.held_bytes() <= it), "the quota was exceeded");
+        let fits = self.model.quota.is_none_or(|quota| self.model.unshared_bytes() <= quota);
+        assert!(size == 0 || fits, "the quota was exceeded");
     }
 
     /// Without snapshots, the trash must never make a write of `size` bytes fail.
