@@ -21,7 +21,7 @@ use crate::bulk::grant::{Grant, Operation};
 use crate::bulk::message::{Body, Failure, GetEnd, GetRequest, Goodbye, Hello, PutBegin, PutEnd};
 use crate::bulk::receipt::{Copy, Receipt, Statement};
 use crate::bulk::transport::{Frame, FrameReader};
-use crate::control::{decoded_bytes, example, fuzz_targets, tunnel};
+use crate::control::{example, fuzz_targets, predictor, tunnel};
 use crate::erasure::{self, Label};
 use crate::error::{ErrorCode, RpcError};
 use crate::metadata::{format_seconds, parse_seconds};
@@ -182,8 +182,9 @@ fn mutated_grants_receipts_and_tickets_are_not_authentic() {
 /// The target for the request at `path`. It checks that the decoded size stays within the prediction.
 pub(crate) fn request<T: Message + PartialEq + Default + Debug + 'static>(path: &'static str) -> Target {
     let examples = [0, 1, 9].map(|count| T::decode(example(path, count).as_slice()).unwrap());
+    let predict = predictor(path);
     Target::new(path, examples, T::encode_to_vec, move |bytes| {
-        let measured = decoded_bytes(path, bytes)?;
+        let measured = predict(bytes)?;
         let message = Bytes::copy_from_slice(bytes);
         let before = allocated();
         let decoded = T::decode(message).ok();

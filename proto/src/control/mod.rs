@@ -22,7 +22,7 @@ pub use follow::{CallError, CallSpec, GroupClient, MemberChannel, Patience, Remo
 pub(crate) use service::unary_service;
 pub use shape::{decoded_bytes, is_single};
 #[cfg(test)]
-pub(crate) use shape::{example, fuzz_targets};
+pub(crate) use shape::{example, fuzz_targets, predictor};
 pub use unary::{Answer, Handler, Methods, Rpc, UnaryServer, send_encoded};
 
 /// Flow-control window of one HTTP/2 stream of the control plane.

@@ -67,6 +67,13 @@ impl Shape {
     }
 }
 
+/// Like [`decoded_bytes`] for a known `path`, which it looks up only once.
+#[cfg(test)]
+pub(crate) fn predictor(path: &str) -> impl Fn(&[u8]) -> Option<usize> + use<> {
+    let shape = shape_of(path).unwrap();
+    |message| shape.decoded_bytes(message)
+}
+
 /// An encoded request for `path` with `count` elements in each of its lists.
 #[cfg(test)]
 pub(crate) fn example(path: &str, count: usize) -> Vec<u8> {
