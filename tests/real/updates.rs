@@ -100,7 +100,7 @@ fn only_changed_chunks_are_sent_and_the_file_is_salvaged() {
     assert!(std::fs::read(out.join("disks/admin/file")).unwrap() == content);
 }
 
-/// The updates total more than the write allowance, and their replaced versions more than the quota.
+/// At their full size, the updates would exceed the write allowance, and their replaced versions the quota.
 #[test]
 fn repeated_updates_under_a_quota_neither_wait_nor_fail() {
     let tenant = Tenant::new("appender");
@@ -117,10 +117,11 @@ fn repeated_updates_under_a_quota_neither_wait_nor_fail() {
         let listed = tenant.run(["trash", "list"]).ok().out;
         listed.lines().map(|line| line.split_whitespace().next().unwrap().parse().unwrap()).collect()
     };
-    let [newer, older] = trash()[..] else { panic!("two replaced versions fit") };
+    let replaced = trash();
+    assert_eq!(replaced.len(), 9, "versions that share their bytes all fit");
     assert!(tenant.run(["whoami"]).ok().out.contains("of trash"));
-    tenant.run(["trash", "empty", "--yes", &newer.to_string()]).ok();
-    assert_eq!(trash(), [older], "an id selects one item of its path");
+    tenant.run(["trash", "empty", "--yes", &replaced[0].to_string()]).ok();
+    assert_eq!(trash(), replaced[1..], "an id selects one item of its path");
 }
 
 #[test]
