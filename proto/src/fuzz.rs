@@ -181,7 +181,9 @@ fn mutated_grants_receipts_and_tickets_are_not_authentic() {
 
 /// The target for the request at `path`. It checks that the decoded size stays within the prediction.
 pub(crate) fn request<T: Message + PartialEq + Default + Debug + 'static>(path: &'static str) -> Target {
-    let examples = [0, 1, 9].map(|count| T::decode(example(path, count).as_slice()).unwrap());
+    // A vector has the most spare capacity just after it has doubled. Nested lists multiply the number of elements.
+    let after_doubling = if example(path, 9).len() <= 512 { 9 } else { 5 };
+    let examples = [0, 1, after_doubling].map(|count| T::decode(example(path, count).as_slice()).unwrap());
     let predict = predictor(path);
     Target::new(path, examples, T::encode_to_vec, move |bytes| {
         let measured = predict(bytes)?;

@@ -127,7 +127,7 @@ pub(crate) fn pytest(installation: &Installation, path: &str, uses_tls: bool) ->
     });
 
     let mut pytest = Command::new("python3");
-    pytest.args(["-B", "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--durations=3"]);
+    pytest.args(["-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--durations=3"]);
     pytest.arg(path).arg("--basetemp").arg(installation.scratch().join("pytest"));
     // The clients must not find the developer's credentials, configuration or proxy.
     pytest.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", installation.scratch());
@@ -136,5 +136,7 @@ pub(crate) fn pytest(installation: &Installation, path: &str, uses_tls: bool) ->
     pytest.envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")]);
     pytest.env("INSTALLATION", description.to_string()).current_dir(installation.scratch());
     pytest.env("PYTHONPATH", DIRECTORY);
+    // All tests share the compiled modules, and none is written beside the sources.
+    pytest.env("PYTHONPYCACHEPREFIX", concat!(env!("CARGO_TARGET_TMPDIR"), "/python"));
     pytest
 }
