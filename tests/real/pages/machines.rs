@@ -1,14 +1,16 @@
-//! Runs the pages that install the package, on machines simulated by namespaces (`machines.sh`). Each machine installs
-//! the package of this build and runs the commands of the package's systemd units.
+//! Runs the pages that install and operate the package, on machines simulated by namespaces (`machines.sh`). Each
+//! machine installs the package of this build and runs the commands of the package's systemd units.
 
 use dbfs_tests::{Shape, Unavailable, dbfs_binary, skip, skip_unavailable};
 
 use super::page::{Command, runnable_blocks};
 use super::shell::Shell;
-use super::{PageRunner, read, root};
+use super::{PageRunner, commands_to_run, read, root};
 
 pub(super) const LINUX: &str = "docs/install/linux.md";
 pub(super) const UNITS: &str = "docs/install/systemd-units.md";
+/// Pages that destroy and rebuild the groups of two machines.
+pub(super) const REBUILDS: [&str; 1] = ["docs/operate/backup.md"];
 
 /// A command prefix that creates new namespaces. All processes in the namespaces exit when the command exits.
 const ISOLATED: [&str; 6] = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
@@ -99,6 +101,17 @@ fn the_package_serves_from_three_machines_and_from_one() {
     }
 }
 
+#[test]
+#[ignore = "soak"]
+fn recovery_and_backup_examples_work() {
+    let Some(mut site) = Site::create(LINUX, 13) else { return };
+    site.install(2);
+    // The arbiter leaves once the second machine has joined. It would survive the loss of the disks' metadata.
+    site.wait_for("test ! -e $MACHINES/1/var/lib/dbfs/server/machine1-arbiter", "");
+    site.wait_for("dbfs status", "healthy ...");
+    REBUILDS.into_iter().for_each(|page| site.run_page(page));
+}
+
 fn can_create_machines() -> bool {
     let probe = format!(
         "PATH=$PATH:/usr/sbin:/sbin; hash {PROGRAMS}; setpriv --reuid 999 --regid 999 --clear-groups true; \
@@ -117,6 +130,8 @@ fn on_machine(n: u32, text: &str) -> String {
 struct Site {
     page: &'static str,
     reader: PageRunner,
+    /// The machines on which [`Site::run_page`] runs commands, the oldest first.
+    machines: Vec<u32>,
 }
 
 impl Site {
@@ -134,13 +149,58 @@ impl Site {
             &format!("{page}: systemd does not run here, so the servers run without its sandbox and its journal"),
         );
         let replaced = vec![("amd64".to_owned(), "*".to_owned())];
-        let mut site = Self { page, reader: PageRunner { shell: Shell::open_in(&ISOLATED, servers), replaced } };
+        let reader = PageRunner { shell: Shell::open_in(&ISOLATED, servers), replaced };
+        let mut site = Self { page, reader, machines: Vec::new() };
         let root = root().display().to_string();
         let program = dbfs_binary().display().to_string();
         site.run(&format!("umask 022 && . '{root}/tests/real/pages/machines.sh' && create_network"));
         site.run("head -c 1000000 /dev/urandom > holiday.mp4");
         site.run(&format!("DPKG_DEB_COMPRESSOR_TYPE=none '{root}/packaging/deb/build' '{program}' $PWD"));
         Some(site)
+    }
+
+    /// Installs `count` machines as [`LINUX`] does, and logs the operator's shell in.
+    fn install(&mut self, count: u32) {
+        let [_, first, invite, join, _, store] = runnable_blocks(&read(LINUX));
+        self.add_machine();
+        self.run_block_on(1, &first);
+        for _ in 1..count {
+            self.run_block_on(1, &invite);
+            let n = self.add_machine();
+            self.run_block_on(n, &join);
+        }
+        self.run("cp $MACHINES/1/var/lib/dbfs/server/{ca.pem,admin.password} .");
+        self.run_block(&store, str::to_owned);
+    }
+
+    /// Creates a machine that has the package, and returns its number.
+    fn add_machine(&mut self) -> u32 {
+        let [install, ..] = runnable_blocks::<6>(&read(LINUX));
+        let n = self.machines.last().map_or(1, |last| last + 1);
+        self.run(&format!("create_machine {n}"));
+        self.run_block_on(n, &install);
+        self.machines.push(n);
+        n
+    }
+
+    /// Runs a page for operators. A command with `sudo` runs on the machines that its comment names, or else on the
+    /// oldest one. Other commands run in the operator's shell.
+    fn run_page(&mut self, page: &str) {
+        for command in commands_to_run(page, &read(page)) {
+            let machines = match &command.text {
+                text if !text.contains("sudo ") => {
+                    self.reader.run_command(page, command);
+                    continue;
+                }
+                text if text.contains("# on every machine") => self.machines.clone(),
+                text if text.contains("# on every other machine") => self.machines[1..].to_vec(),
+                text if text.contains("# on the new machine") => vec![self.add_machine()],
+                _ => vec![self.machines[0]],
+            };
+            for n in machines {
+                self.reader.run_command(page, Command { text: on_machine(n, &command.text), ..command.clone() });
+            }
+        }
     }
 
     fn blocks<const COUNT: usize>(&self) -> [Vec<Command>; COUNT] {

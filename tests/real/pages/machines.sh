@@ -72,6 +72,7 @@ systemctl() { # VERB [FLAG]... UNIT...
     show*ActiveState*) is_active "${!#}" && echo active || echo inactive; return ;;
   esac
   for unit in "${@:2}"; do
+    [[ $unit == -* || $unit == *[.@]* ]] || unit+=.service
     case "$1 $unit" in
       *" --now" | *" --no-block") continue ;;
       enable*) echo "$unit" >> "$ROOT/enabled" ;;

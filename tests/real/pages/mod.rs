@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use dbfs_tests::{Isolation, S3Server, Shape, Unavailable, isolate, own_ports, skip, skip_unavailable, until};
 
-use page::{Block, Command, blocks, without_section};
+use page::{Block, Command, blocks, section, without_section};
 use shell::Shell;
 
 /// Pages that share one installation. The `dbfs up` command in the README starts it.
@@ -51,13 +51,17 @@ const FOR_OPERATORS: [&str; 3] =
 /// A page that adds a cluster to the manually created installation.
 const ADD_CLUSTER: &str = "docs/operate/add-cluster.md";
 const BY_HAND: &str = "docs/install/by-hand.md";
+/// A page whose sections continue from the manually created installation.
+const OPERATE_BY_HAND: &str = "docs/operate/by-hand.md";
+/// Its sections that destroy and rebuild groups.
+const REBUILDS: [&str; 1] = ["Restore a backup"];
 
 /// A page that starts and deletes an installation with three clusters.
 const LOST_CLUSTER: &str = "docs/operate/lost-cluster.md";
 /// A page that starts and deletes an installation with four clusters of one node.
 const OVERLAY: &str = "docs/overlay.md";
-/// Pages that destroy and rebuild the groups of the manually created installation.
-const REBUILDS: [&str; 2] = ["docs/operate/recover-one-survivor.md", "docs/operate/backup.md"];
+/// A page that destroys and rebuilds the groups of the manually created installation.
+const SURVIVOR: &str = "docs/operate/recover-one-survivor.md";
 
 /// A page that starts and deletes an encrypted installation.
 const ENCRYPTION: &str = "docs/operate/encryption.md";
@@ -252,7 +256,8 @@ fn alert_examples_work() {
 #[ignore = "soak"]
 fn recovery_and_backup_examples_work() {
     let mut reader = PageRunner::install_by_hand(Shape::ONE_CLUSTER.processes());
-    REBUILDS.into_iter().for_each(|page| reader.run_page(page));
+    reader.run_page(SURVIVOR);
+    reader.run_sections(OPERATE_BY_HAND, &REBUILDS);
 }
 
 #[test]
@@ -276,9 +281,9 @@ fn ports() -> [(&'static str, String); 3] {
 fn every_page_with_commands_is_run_or_says_why_not() {
     let known: BTreeSet<&str> = FOR_USERS
         .into_iter()
-        .chain([BY_HAND, ADD_CLUSTER])
+        .chain([BY_HAND, OPERATE_BY_HAND, ADD_CLUSTER, SURVIVOR])
         .chain(FOR_OPERATORS)
-        .chain(REBUILDS)
+        .chain(machines::REBUILDS)
         .chain(RESTORES)
         .chain([
             QUICK_START,
@@ -305,6 +310,8 @@ fn every_page_with_commands_is_run_or_says_why_not() {
     for page in all.filter(|page| !known.contains(page.as_str())) {
         assert!(blocks(&read(&page)).is_empty(), "{page} has commands: name it in tests/real/pages/mod.rs");
     }
+    let rest = REBUILDS.into_iter().fold(read(OPERATE_BY_HAND), |text, heading| without_section(&text, heading));
+    assert!(blocks(&rest).is_empty(), "{OPERATE_BY_HAND} has a new section: name it in tests/real/pages/mod.rs");
     for (page, reason) in NOT_RUN {
         skip_unavailable(Unavailable::Operator, &format!("type the commands of {page} by hand: it {reason}"));
     }
@@ -351,25 +358,15 @@ impl PageRunner {
         self.run_text(page, &read(page));
     }
 
+    fn run_sections(&mut self, page: &str, headings: &[&str]) {
+        for heading in headings {
+            self.run_text(page, section(&read(page), heading));
+        }
+    }
+
     /// Runs the commands in `text`, which is all or part of `page`.
     fn run_text(&mut self, page: &str, text: &str) {
-        for block in blocks(text) {
-            match block {
-                Block::Run(commands) => {
-                    let (others, commands): (Vec<_>, Vec<_>) = commands.into_iter().partition(is_skipped);
-                    for command in others {
-                        skip_unavailable(
-                            Unavailable::Operator,
-                            &format!("{page}: type this on a real server: {}", command.text),
-                        );
-                    }
-                    commands.into_iter().for_each(|command| self.run_command(page, command));
-                }
-                Block::Left(reason) => {
-                    skip_unavailable(Unavailable::Operator, &format!("{page}: type a block by hand: {reason}"))
-                }
-            }
-        }
+        commands_to_run(page, text).into_iter().for_each(|command| self.run_command(page, command));
     }
 
     fn run_command(&mut self, page: &str, mut command: Command) {
@@ -385,6 +382,27 @@ impl PageRunner {
             assert!(attempt().is_some(), "{page} shows a different result for: {}\n{}", command.text, command.shown);
         }
     }
+}
+
+/// The commands in `text`, which is all or part of `page`. Reports those that it leaves out as skipped.
+fn commands_to_run(page: &str, text: &str) -> Vec<Command> {
+    let mut runnable = Vec::new();
+    for block in blocks(text) {
+        match block {
+            Block::Run(commands) => {
+                let (others, commands): (Vec<_>, Vec<_>) = commands.into_iter().partition(is_skipped);
+                for command in others {
+                    let step = format!("{page}: type this on a real server: {}", command.text);
+                    skip_unavailable(Unavailable::Operator, &step);
+                }
+                runnable.extend(commands);
+            }
+            Block::Left(reason) => {
+                skip_unavailable(Unavailable::Operator, &format!("{page}: type a block by hand: {reason}"))
+            }
+        }
+    }
+    runnable
 }
 
 /// Replaces in one pass, because a substituted port may contain the prefix of another one.

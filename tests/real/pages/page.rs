@@ -62,6 +62,14 @@ pub(super) fn without_section(page: &str, heading: &str) -> String {
     sections.collect::<Vec<_>>().join("\n## ")
 }
 
+/// The section that has the second-level heading `heading`.
+///
+/// # Panics
+/// The page has no such section.
+pub(super) fn section<'a>(page: &'a str, heading: &str) -> &'a str {
+    page.split("\n## ").find(|section| section.lines().next() == Some(heading)).expect(heading)
+}
+
 fn block(comment: &str, mut commands: Vec<Command>) -> Block {
     if let Some(reason) = comment.strip_prefix("not run:") {
         assert!(!reason.trim().is_empty(), "a block that is not run needs a reason");
