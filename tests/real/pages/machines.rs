@@ -9,8 +9,8 @@ use super::{PageRunner, commands_to_run, read, root};
 
 pub(super) const LINUX: &str = "docs/install/linux.md";
 pub(super) const UNITS: &str = "docs/install/systemd-units.md";
-/// Pages that destroy and rebuild the groups of two machines.
-pub(super) const REBUILDS: [&str; 1] = ["docs/operate/backup.md"];
+pub(super) const BACKUP: &str = "docs/operate/backup.md";
+pub(super) const SURVIVOR: &str = "docs/operate/recover-one-survivor.md";
 
 /// A command prefix that creates new namespaces. All processes in the namespaces exit when the command exits.
 const ISOLATED: [&str; 6] = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
@@ -109,7 +109,10 @@ fn recovery_and_backup_examples_work() {
     // The arbiter leaves once the second machine has joined. It would survive the loss of the disks' metadata.
     site.wait_for("test ! -e $MACHINES/1/var/lib/dbfs/server/machine1-arbiter", "");
     site.wait_for("dbfs status", "healthy ...");
-    REBUILDS.into_iter().for_each(|page| site.run_page(page));
+    site.run_page(BACKUP);
+    // The page switches the first machine off.
+    site.machines = vec![2];
+    site.run_page(SURVIVOR);
 }
 
 fn can_create_machines() -> bool {

@@ -54,14 +54,12 @@ const BY_HAND: &str = "docs/install/by-hand.md";
 /// A page whose sections continue from the manually created installation.
 const OPERATE_BY_HAND: &str = "docs/operate/by-hand.md";
 /// Its sections that destroy and rebuild groups.
-const REBUILDS: [&str; 1] = ["Restore a backup"];
+const REBUILDS: [&str; 2] = ["Recover from one survivor", "Restore a backup"];
 
 /// A page that starts and deletes an installation with three clusters.
 const LOST_CLUSTER: &str = "docs/operate/lost-cluster.md";
 /// A page that starts and deletes an installation with four clusters of one node.
 const OVERLAY: &str = "docs/overlay.md";
-/// A page that destroys and rebuilds the groups of the manually created installation.
-const SURVIVOR: &str = "docs/operate/recover-one-survivor.md";
 
 /// A page that starts and deletes an encrypted installation.
 const ENCRYPTION: &str = "docs/operate/encryption.md";
@@ -256,7 +254,6 @@ fn alert_examples_work() {
 #[ignore = "soak"]
 fn recovery_and_backup_examples_work() {
     let mut reader = PageRunner::install_by_hand(Shape::ONE_CLUSTER.processes());
-    reader.run_page(SURVIVOR);
     reader.run_sections(OPERATE_BY_HAND, &REBUILDS);
 }
 
@@ -281,9 +278,9 @@ fn ports() -> [(&'static str, String); 3] {
 fn every_page_with_commands_is_run_or_says_why_not() {
     let known: BTreeSet<&str> = FOR_USERS
         .into_iter()
-        .chain([BY_HAND, OPERATE_BY_HAND, ADD_CLUSTER, SURVIVOR])
+        .chain([BY_HAND, OPERATE_BY_HAND, ADD_CLUSTER])
         .chain(FOR_OPERATORS)
-        .chain(machines::REBUILDS)
+        .chain([machines::BACKUP, machines::SURVIVOR])
         .chain(RESTORES)
         .chain([
             QUICK_START,
