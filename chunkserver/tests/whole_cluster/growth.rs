@@ -64,10 +64,12 @@ async fn arbiter_keeps_a_mirror_writable_and_can_be_retired() {
     installation.wait_for_live_nodes(3).await;
     assert_eq!(upload(&installation, 1).await, 2);
     wait_until_complete(&installation, 3, 2).await;
+    assert!(!status(&installation).plans_single_replicas);
 
     installation.stop_node(0).await;
     installation.wait_for_live_nodes(2).await;
     assert_eq!(upload(&installation, 2).await, 1);
+    installation.eventually("room for single replicas", || status(&installation).plans_single_replicas).await;
     installation.eventually("a missing copy", || status(&installation).under_replicated_chunks > 0).await;
     installation.start_node(0);
     wait_until_complete(&installation, 3, 4).await;

@@ -1327,6 +1327,9 @@ pub struct ClusterStatus {
     /// Only in heartbeats.
     #[prost(message, optional, tag = "80")]
     pub space: ::core::option::Option<ClusterSpace>,
+    /// True if a new chunk gets a single replica when no second node has room.
+    #[prost(bool, tag = "81")]
+    pub plans_single_replicas: bool,
 }
 /// How evenly the disks of a cluster are filled.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -72,7 +72,7 @@ pub(crate) enum Verdict {
     Wait,
     /// The room is on its way, but the writer has waited long enough.
     TryLater,
-    /// The write would not fit even without the trash, so nothing is purged.
+    /// Neither purging nor reclaiming would make the write fit, so nothing is purged.
     Full,
 }
 
@@ -95,7 +95,8 @@ impl Pressure {
     }
 
     pub(crate) fn record_refusal(&mut self, bucket: &str, write: Refused, room: Room, now: Instant) -> Verdict {
-        let lacking = write.size_bytes.saturating_add(1).saturating_sub(self.expected_room(room, now));
+        let expected = self.expected_room(room, now);
+        let lacking = write.size_bytes.saturating_add(1).saturating_sub(expected);
         if lacking > write.purgeable_bytes || write.size_bytes >= room.capacity {
             return Verdict::Full;
         }
@@ -104,7 +105,14 @@ impl Pressure {
         if lacking > 0 {
             account.debt = account.debt.max(lacking.saturating_add(write.size_bytes.min(MARGIN_BYTES_MAX)));
         }
-        if now.since(*account.waiting_since.get_or_insert(now)) < WAIT_MAX { Verdict::Wait } else { Verdict::TryLater }
+        if now.since(*account.waiting_since.get_or_insert(now)) < WAIT_MAX {
+            Verdict::Wait
+        } else if lacking > 0 || expected > room.now {
+            Verdict::TryLater
+        } else {
+            // Uploads in progress hold the room.
+            Verdict::Full
+        }
     }
 
     /// Counts content whose release the clusters have not reported yet.
@@ -171,5 +179,15 @@ mod tests {
         assert_eq!(refuse(200, NOW), (Verdict::Full, 0));
         assert_eq!(refuse(201, NOW), (Verdict::Wait, 1));
         assert_eq!(refuse(201, NOW + WAIT_MAX), (Verdict::TryLater, 1));
+    }
+
+    #[test]
+    fn refusal_promises_room_only_if_some_is_being_reclaimed() {
+        let mut pressure = Pressure::default();
+        let write = Refused { size_bytes: 300, purgeable_bytes: 0 };
+        assert_eq!(pressure.record_refusal("b", write, room(400), NOW), Verdict::Wait);
+        assert_eq!(pressure.record_refusal("b", write, room(400), NOW + WAIT_MAX), Verdict::Full);
+        let reclaiming = Room { now: 100, ..room(400) };
+        assert_eq!(pressure.record_refusal("b", write, reclaiming, NOW + WAIT_MAX), Verdict::TryLater);
     }
 }

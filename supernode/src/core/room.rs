@@ -56,6 +56,16 @@ impl Room {
         }
     }
 
+    /// The room for a single file, which is stored in one cluster.
+    pub(crate) fn for_one_file(offers: &[Offer<'_>], policy: Policy) -> Self {
+        let rooms = offers.iter().map(|offer| Self::of(&[*offer], Redundancy::DEFAULT, policy));
+        rooms.fold(Self::default(), |most, room| Self {
+            now: most.now.max(room.now),
+            later: most.later.max(room.later),
+            capacity: most.capacity.max(room.capacity),
+        })
+    }
+
     /// Keeps five significant bits, so that the figures do not reveal the uploads of other users (P9).
     pub(crate) fn coarse(self) -> Self {
         let round = |bytes: u64| {
@@ -90,7 +100,7 @@ pub(crate) fn in_cluster(status: &ClusterStatus, copies: u32, freed: u64, policy
         node.load.unwrap_or_default().free_bytes.saturating_add(freed).saturating_sub(unusable.sum())
     };
     let nodes = Vec::from_iter(storage_nodes(status).map(usable));
-    let required = if status.durability.is_some_and(|it| it.reduced) { 1 } else { copies };
+    let required = if status.plans_single_replicas { 1 } else { copies };
     let on_nodes = if nodes.is_empty() { u64::MAX } else { spread(nodes, required) };
     on_nodes.min(below_mark / u64::from(copies))
 }

@@ -44,7 +44,8 @@ pub(crate) async fn refuse_upload(
     let reports = context.reports.all(context.policy());
     let has_other_cause = refusal.kind() != Kind::Full
         || reports.values().any(|report| proto::no_space::is_node_metadata(&report.status.refuses_because));
-    let Some(room) = context.room(Redundancy::DEFAULT).filter(|_| !has_other_cause) else { return refusal.into() };
+    let room = context.reports.room_for_one_file(context.policy());
+    let Some(room) = room.filter(|_| !has_other_cause) else { return refusal.into() };
     let inspect = move |tables: &Connection| {
         let permit = rules::authorize(tables, session.caller(tables)?, &path, Rights::WRITE)?;
         // A write that its quota would refuse must purge nothing.

@@ -104,6 +104,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         stores: kv_stores::status(cluster, leadership, &topology),
         divergences: divergences::list(cluster, leadership, &topology),
         space: None,
+        plans_single_replicas: cluster.planned_copies_min(leadership, &topology) == 1,
     };
     Ok(if cluster.expects_single_copies(&topology) { without_second_copies(status) } else { status })
 }

@@ -263,6 +263,15 @@ impl ClusterReports {
 
     /// The room in all clusters. `None` until one of them has reported its disks.
     pub(crate) fn room(&self, redundancy: Redundancy, policy: Policy) -> Option<Room> {
+        self.measure_room(policy, |offers| Room::of(offers, redundancy, policy))
+    }
+
+    /// Like [`Self::room`], for a single file.
+    pub(crate) fn room_for_one_file(&self, policy: Policy) -> Option<Room> {
+        self.measure_room(policy, |offers| Room::for_one_file(offers, policy))
+    }
+
+    fn measure_room(&self, policy: Policy, measure: impl FnOnce(&[Offer<'_>]) -> Room) -> Option<Room> {
         let now = self.clock.now();
         let received = self.received.lock();
         let with_disks =
@@ -273,7 +282,7 @@ impl ClusterReports {
             let is_willing = report.status.accepts_files || is_pausing || reason == no_space::CHUNK_DISKS;
             Offer { status: &report.status, is_open: is_willing && now.since(report.received) <= policy.silence_max }
         }));
-        (!offers.is_empty()).then(|| Room::of(&offers, redundancy, policy))
+        (!offers.is_empty()).then(|| measure(&offers))
     }
 
     /// The row of a cluster that has reported in our epoch `ours`.

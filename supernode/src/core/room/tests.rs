@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use proto::names::v1::{ClusterSpace, FileSystemSpace, Load};
+use proto::names::v1::{ClusterSpace, Durability, FileSystemSpace, Load};
 
 use super::*;
 
@@ -51,10 +51,28 @@ fn room_follows_the_disks_that_must_hold_the_other_copies() {
 }
 
 #[test]
+fn smaller_disk_limits_a_mirror_until_it_fails() {
+    let durability = Some(Durability { copies: 2, reduced: true, ..Durability::default() });
+    let room_mib = |free: &[u64], plans_single_replicas| {
+        room(&[ClusterStatus { durability, plans_single_replicas, ..empty(free) }], Redundancy::DEFAULT).now / MIB
+    };
+    assert_eq!(room_mib(&[366, 5600], false), 302);
+    assert_eq!(room_mib(&[0, 5600], false), 0);
+    assert!(room_mib(&[0, 5600], true) > 2000);
+}
+
+#[test]
 fn copies_across_clusters_are_limited_by_the_smaller_cluster() {
     let clusters = [empty(&[1000, 1000]), empty(&[10_000, 10_000])];
     let room_mib = |clusters_wanted| room(&clusters, Redundancy { copies: 2, clusters: clusters_wanted }).now / MIB;
     assert_eq!([room_mib(1), room_mib(2)], [9900, 900]);
+}
+
+#[test]
+fn one_file_must_fit_in_one_cluster() {
+    let clusters = [empty(&[1000, 1000]), empty(&[2000, 2000])];
+    let offers = clusters.each_ref().map(|status| Offer { status, is_open: true });
+    assert_eq!(Room::for_one_file(&offers, POLICY), Room { now: 1800 * MIB, later: 1800 * MIB, capacity: 1800 * MIB });
 }
 
 #[test]
