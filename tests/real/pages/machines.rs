@@ -11,6 +11,8 @@ pub(super) const LINUX: &str = "docs/install/linux.md";
 pub(super) const UNITS: &str = "docs/install/systemd-units.md";
 pub(super) const BACKUP: &str = "docs/operate/backup.md";
 pub(super) const SURVIVOR: &str = "docs/operate/recover-one-survivor.md";
+pub(super) const TRIAL: &str = "docs/operate/trial-restore.md";
+pub(super) const LOST_SITE: &str = "docs/operate/lost-site.md";
 
 /// A command prefix that creates new namespaces. All processes in the namespaces exit when the command exits.
 const ISOLATED: [&str; 6] = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
@@ -113,6 +115,23 @@ fn recovery_and_backup_examples_work() {
     // The page switches the first machine off.
     site.machines = vec![2];
     site.run_page(SURVIVOR);
+}
+
+#[test]
+#[ignore = "soak"]
+fn trial_restore_and_lost_site_examples_work() {
+    if std::process::Command::new("minio").arg("--version").output().is_err() {
+        return skip("the tests of tiers need `minio`, for example from the conda-forge package minio-server");
+    }
+    // The trial adds three processes.
+    let Some(mut site) = Site::create(LINUX, 10) else { return };
+    site.run("start_s3_server");
+    site.install(1);
+    site.wait_for("is_s3_server_ready", "");
+    site.run_page(TRIAL);
+    // The page switches the first machine off.
+    site.machines = vec![site.add_machine()];
+    site.run_page(LOST_SITE);
 }
 
 fn can_create_machines() -> bool {

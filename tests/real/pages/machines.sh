@@ -53,6 +53,17 @@ switch_on() { # N
   ip link set "port$1" up && on "$1" 'systemctl start $(< "$ROOT/enabled")'
 }
 
+# An S3 server at 10.0.0.100:9000, with the bucket `archive`. The settings are those of tests/src/s3_server.rs.
+start_s3_server() {
+  mkdir -p "$HOME/s3/data/archive"
+  MINIO_ROOT_USER=example-key MINIO_ROOT_PASSWORD=example-secret MINIO_UPDATE=off MINIO_BROWSER=off MINIO_CI_CD=on \
+    minio server --quiet --address 10.0.0.100:9000 --certs-dir "$HOME/s3/certs" "$HOME/s3/data" > "$HOME/s3/log" 2>&1 &
+}
+
+is_s3_server_ready() (
+  exec 3<> /dev/tcp/10.0.0.100/9000 && printf 'GET /minio/health/cluster HTTP/1.0\r\n\r\n' >&3 && grep -q ' 200 ' <&3
+)
+
 ssh() { on "${1##*.}" "$2"; }
 
 sudo() {

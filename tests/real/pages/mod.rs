@@ -55,6 +55,8 @@ const BY_HAND: &str = "docs/install/by-hand.md";
 const OPERATE_BY_HAND: &str = "docs/operate/by-hand.md";
 /// Its sections that destroy and rebuild groups.
 const REBUILDS: [&str; 2] = ["Recover from one survivor", "Restore a backup"];
+/// Its sections that restore the whole installation, and need an S3 server.
+const RESTORES: [&str; 2] = ["Run a trial restore", "Recover a lost site"];
 
 /// A page that starts and deletes an installation with three clusters.
 const LOST_CLUSTER: &str = "docs/operate/lost-cluster.md";
@@ -72,9 +74,6 @@ const TIER: &str = "docs/operate/s3-tier.md";
 
 /// A page that starts an installation, and needs MinIO and S3 clients.
 const MINIO: &str = "docs/moving-from-minio.md";
-
-/// Pages that restore the manually created installation, and need an S3 server.
-const RESTORES: [&str; 2] = ["docs/operate/trial-restore.md", "docs/operate/lost-site.md"];
 
 /// A page that works on a fixture.
 const SALVAGE: &str = "docs/operate/salvage.md";
@@ -252,19 +251,13 @@ fn alert_examples_work() {
 
 #[test]
 #[ignore = "soak"]
-fn recovery_and_backup_examples_work() {
-    let mut reader = PageRunner::install_by_hand(Shape::ONE_CLUSTER.processes());
-    reader.run_sections(OPERATE_BY_HAND, &REBUILDS);
-}
-
-#[test]
-#[ignore = "soak"]
-fn trial_restore_and_lost_site_examples_work() {
-    let Some(server) = S3Server::start() else { return };
+fn recovery_by_hand_examples_work() {
     // The trial adds a supernode and a node.
     let mut reader = PageRunner::install_by_hand(Shape::ONE_CLUSTER.processes() + 2);
+    reader.run_sections(OPERATE_BY_HAND, &REBUILDS);
+    let Some(server) = S3Server::start() else { return };
     reader.replaced.push(("127.0.0.1:9000".to_owned(), server.address().to_owned()));
-    RESTORES.into_iter().for_each(|page| reader.run_page(page));
+    reader.run_sections(OPERATE_BY_HAND, &RESTORES);
 }
 
 /// Maps each port prefix used in the pages (such as `700` for ports 7000 to 7009) to the prefix of a free block of ten
@@ -280,8 +273,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
         .into_iter()
         .chain([BY_HAND, OPERATE_BY_HAND, ADD_CLUSTER])
         .chain(FOR_OPERATORS)
-        .chain([machines::BACKUP, machines::SURVIVOR])
-        .chain(RESTORES)
+        .chain([machines::BACKUP, machines::SURVIVOR, machines::TRIAL, machines::LOST_SITE])
         .chain([
             QUICK_START,
             MOUNT,
@@ -307,7 +299,8 @@ fn every_page_with_commands_is_run_or_says_why_not() {
     for page in all.filter(|page| !known.contains(page.as_str())) {
         assert!(blocks(&read(&page)).is_empty(), "{page} has commands: name it in tests/real/pages/mod.rs");
     }
-    let rest = REBUILDS.into_iter().fold(read(OPERATE_BY_HAND), |text, heading| without_section(&text, heading));
+    let sections = REBUILDS.into_iter().chain(RESTORES);
+    let rest = sections.fold(read(OPERATE_BY_HAND), |text, heading| without_section(&text, heading));
     assert!(blocks(&rest).is_empty(), "{OPERATE_BY_HAND} has a new section: name it in tests/real/pages/mod.rs");
     for (page, reason) in NOT_RUN {
         skip_unavailable(Unavailable::Operator, &format!("type the commands of {page} by hand: it {reason}"));
