@@ -9,6 +9,7 @@ use super::{PageRunner, commands_to_run, read, root};
 
 pub(super) const LINUX: &str = "docs/install/linux.md";
 pub(super) const UNITS: &str = "docs/install/systemd-units.md";
+pub(super) const NODES: &str = "docs/operate/nodes-and-disks.md";
 pub(super) const BACKUP: &str = "docs/operate/backup.md";
 pub(super) const SURVIVOR: &str = "docs/operate/recover-one-survivor.md";
 pub(super) const TRIAL: &str = "docs/operate/trial-restore.md";
@@ -59,6 +60,10 @@ fn one_command_per_machine_installs_three_machines() {
     site.refuse(2, "dbfs server --service", "error[E_EXISTS]: /srv/dbfs/disk... no --disk is given ...");
     site.run(&on_machine(2, "dbfs server --service --disk /srv/dbfs/disk1"));
     site.wait_for("dbfs status", "healthy ... machine2-disk-2 live ...");
+
+    // This page shares the installation, because another one would cost more than its commands.
+    site.machines = vec![1, 2, 3];
+    site.run_page(NODES);
 }
 
 /// Also switches one machine off, and does a rolling restart under load.

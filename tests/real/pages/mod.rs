@@ -46,13 +46,14 @@ const WEBHOOKS: &str = "docs/webhooks.md";
 
 /// Pages that share the manually created installation. Each page continues from the state that the previous page
 /// leaves.
-const FOR_OPERATORS: [&str; 3] =
-    ["docs/operate/nodes-and-disks.md", "docs/operate/recovery.md", "docs/operate/upgrade-and-certificates.md"];
+const FOR_OPERATORS: [&str; 2] = ["docs/operate/recovery.md", "docs/operate/upgrade-and-certificates.md"];
 /// A page that adds a cluster to the manually created installation.
 const ADD_CLUSTER: &str = "docs/operate/add-cluster.md";
 const BY_HAND: &str = "docs/install/by-hand.md";
 /// A page whose sections continue from the manually created installation.
 const OPERATE_BY_HAND: &str = "docs/operate/by-hand.md";
+/// Its section that adds and removes servers.
+const CHANGES: [&str; 1] = ["Change nodes and disks"];
 /// Its sections that destroy and rebuild groups.
 const REBUILDS: [&str; 2] = ["Recover from one survivor", "Restore a backup"];
 /// Its sections that restore the whole installation, and need an S3 server.
@@ -230,6 +231,7 @@ fn salvage_examples_work() {
 fn operator_examples_work() {
     // The pages add a node and a supernode.
     let mut reader = PageRunner::install_by_hand(Shape::ONE_CLUSTER.processes() + 2);
+    reader.run_sections(OPERATE_BY_HAND, &CHANGES);
     for page in FOR_OPERATORS {
         reader.run_page(page);
     }
@@ -273,7 +275,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
         .into_iter()
         .chain([BY_HAND, OPERATE_BY_HAND, ADD_CLUSTER])
         .chain(FOR_OPERATORS)
-        .chain([machines::BACKUP, machines::SURVIVOR, machines::TRIAL, machines::LOST_SITE])
+        .chain([machines::NODES, machines::BACKUP, machines::SURVIVOR, machines::TRIAL, machines::LOST_SITE])
         .chain([
             QUICK_START,
             MOUNT,
@@ -299,7 +301,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
     for page in all.filter(|page| !known.contains(page.as_str())) {
         assert!(blocks(&read(&page)).is_empty(), "{page} has commands: name it in tests/real/pages/mod.rs");
     }
-    let sections = REBUILDS.into_iter().chain(RESTORES);
+    let sections = CHANGES.into_iter().chain(REBUILDS).chain(RESTORES);
     let rest = sections.fold(read(OPERATE_BY_HAND), |text, heading| without_section(&text, heading));
     assert!(blocks(&rest).is_empty(), "{OPERATE_BY_HAND} has a new section: name it in tests/real/pages/mod.rs");
     for (page, reason) in NOT_RUN {
