@@ -12,8 +12,11 @@ use common::time::Instant;
 
 use crate::core::room::Room;
 
-/// The period over which the rate of writes is measured. It exceeds the default time that reclaiming takes.
-const RATE_PERIOD: Duration = Duration::from_secs(15 * 60);
+/// The period over which the rate of writes is measured. A longer one notices a new writer too late, and a shorter one
+/// takes a burst for a steady rate.
+const RATE_PERIOD: Duration = Duration::from_secs(450);
+/// The headroom covers the writes of this many periods: over twice the default time that reclaiming takes.
+const HEADROOM_PERIODS: u64 = 4;
 /// A cluster reports a release as being reclaimed within about this time.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 /// How long the writes to a bucket wait for space that is being reclaimed. Clients retry for longer.
@@ -82,12 +85,13 @@ impl Pressure {
         self.written.add(bytes, RATE_PERIOD, now);
         let expected = self.expected_room(room, now);
         // The claims of other buckets have a limited effect, because a client need not send what it has planned.
-        let for_all = self.written.get(RATE_PERIOD, now).saturating_mul(2).min(room.capacity / 4);
+        let for_all = self.written.get(RATE_PERIOD, now).saturating_mul(HEADROOM_PERIODS).min(room.capacity / 4);
         let for_bursts = (room.capacity / 4).min(BURST_BYTES).max(room.capacity / 10);
         let account = self.accounts.entry(bucket.to_owned()).or_default();
         account.written.add(bytes, RATE_PERIOD, now);
         account.waiting_since.take_if(|since| now.since(*since) > REPORT_DELAY);
-        let headroom = account.written.get(RATE_PERIOD, now).saturating_mul(2).max(for_all).max(for_bursts);
+        let for_bucket = account.written.get(RATE_PERIOD, now).saturating_mul(HEADROOM_PERIODS);
+        let headroom = for_bucket.max(for_all).max(for_bursts);
         let owed = headroom.saturating_sub(expected).min(bytes.saturating_mul(2));
         account.debt = account.debt.saturating_add(owed.saturating_sub(account.credit));
         account.credit = account.credit.saturating_sub(owed);
@@ -122,7 +126,7 @@ impl Pressure {
 
     /// Returns the bytes that each bucket must purge now. A debt that the trash cannot pay is dropped.
     pub(crate) fn take_debts(&mut self, now: Instant) -> Vec<(String, u64)> {
-        self.accounts.retain(|_, account| now.since(account.written.at) < 4 * RATE_PERIOD);
+        self.accounts.retain(|_, account| now.since(account.written.at) < 8 * RATE_PERIOD);
         let debtors = self.accounts.iter_mut().filter(|(_, account)| account.debt > 0);
         debtors.map(|(bucket, account)| (bucket.clone(), std::mem::take(&mut account.debt))).collect()
     }
@@ -167,6 +171,27 @@ mod tests {
         let mut pressure = Pressure::default();
         assert!(pressure.record_write("fast", 4000, room(6000), NOW));
         assert!(!pressure.record_write("slow", 10, room(6000), NOW));
+    }
+
+    #[test]
+    fn new_steady_writer_never_runs_out_of_room() {
+        let (capacity, size, pause, reclaim_time) = (280, 16, Duration::from_secs(60), Duration::from_secs(760));
+        let (mut pressure, mut kept, mut purges) = (Pressure::default(), 0, Vec::<(Instant, u64)>::new());
+        for count in 0..100 {
+            let now = NOW + pause * count;
+            purges.retain(|(at, _)| now.since(*at) < reclaim_time);
+            let reclaiming: u64 = purges.iter().map(|(_, bytes)| bytes).sum();
+            assert!(kept + reclaiming + size < capacity, "write {count} is refused");
+            kept += size;
+            let room = Room { now: capacity - kept - reclaiming, later: capacity - kept, capacity };
+            pressure.record_write("b", size, room, now);
+            for (bucket, debt) in pressure.take_debts(now) {
+                let freed = debt.next_multiple_of(size).min(kept - size);
+                pressure.record_purge(&bucket, debt, freed, now);
+                purges.push((now, freed));
+                kept -= freed;
+            }
+        }
     }
 
     #[test]
