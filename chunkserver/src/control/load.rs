@@ -11,9 +11,9 @@ use common::time::{Clock, Instant};
 use parking_lot::Mutex;
 use proto::error::{ErrorCode, RpcError};
 use server::background::{PeriodicLoop, Step};
+use server::cgroup::{Cgroups, Usage};
 use sysinfo::{Cpu, MemoryRefreshKind, System};
 
-use super::cgroup::{Cgroups, Usage};
 use super::network_load::NetworkLoad;
 
 pub(crate) const PERIOD: Duration = Duration::from_secs(1);

@@ -17,7 +17,6 @@
 //! These loops update [`crate::node`]. They make no decisions: orders come from a leader and carry its epoch, and the
 //! node refuses epochs below the highest one that its disks have recorded (P7).
 
-mod cgroup;
 mod link;
 
 pub(crate) mod copies;

@@ -1,12 +1,13 @@
 //! The parts that every server needs, whether or not it is a member of a Raft group.
 //!
 //! **Owns**: listeners and their connection limits, the path of a request (admission, metrics, time limit), background
-//! loops, metric tables, and the HTTP endpoint for probes and metrics.
+//! loops, metric tables, the HTTP endpoint for probes and metrics, and reading the limits of the process's cgroup.
 //!
 //! **Never knows**: Raft, SQLite, or the meaning of a request. The `service` crate adds the Raft-backed parts.
 //!
 //! Read [`control`] first, then [`dispatch`].
 
+pub mod cgroup;
 pub mod config;
 pub mod seams;
 pub mod threads;

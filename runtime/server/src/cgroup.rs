@@ -20,12 +20,13 @@ const TICK_MILLIS: u64 = 10;
 
 /// The usage of a resource and its limit, both in bytes or both in cores.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct Usage {
-    pub(super) used: f64,
-    pub(super) limit: f64,
+pub struct Usage {
+    pub used: f64,
+    pub limit: f64,
 }
 
-pub(super) struct Cgroups {
+/// The cgroup hierarchies that this process can see.
+pub struct Cgroups {
     /// The directory that contains `proc` and `sys`.
     root: PathBuf,
     mounts: Vec<Mount>,
@@ -51,7 +52,7 @@ struct Membership {
 
 impl Cgroups {
     /// Finds the cgroup mounts of the system whose root directory is `root`.
-    pub(super) fn discover(root: &Path) -> Self {
+    pub fn discover(root: &Path) -> Self {
         let table = read(&root.join("proc/self/mountinfo"));
         let mounts = table.lines().filter_map(|line| Mount::parse(root, line)).collect();
         Self { root: root.to_owned(), mounts, last_cpu: Default::default() }
@@ -59,7 +60,7 @@ impl Cgroups {
 
     /// Returns the memory usage of each cgroup that has a limit. Caches that the kernel can reclaim do not count as
     /// used.
-    pub(super) fn memory(&self) -> Vec<Usage> {
+    pub fn memory(&self) -> Vec<Usage> {
         let Some(own) = self.membership("memory") else {
             return Vec::new();
         };
@@ -89,7 +90,7 @@ impl Cgroups {
 
     /// Returns how many cores each cgroup with a quota has used on average since the last call. The first call reports
     /// zero.
-    pub(super) fn sample_cpu(&mut self, now: Instant) -> Vec<Usage> {
+    pub fn sample_cpu(&mut self, now: Instant) -> Vec<Usage> {
         let (then, before) = std::mem::replace(&mut self.last_cpu, (now, BTreeMap::new()));
         let Some(own) = self.membership("cpu") else {
             return Vec::new();
@@ -108,7 +109,7 @@ impl Cgroups {
 
     /// Returns a function that tells whether this process may run on a given processor, according to cpusets and the
     /// affinity mask.
-    pub(super) fn allowed_cpus(&self) -> impl Fn(u32) -> bool + use<> {
+    pub fn allowed_cpus(&self) -> impl Fn(u32) -> bool + use<> {
         let status = read(&self.root.join("proc/self/status"));
         let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).unwrap_or_default();
         let range = |text: &str| {
