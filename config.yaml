@@ -1,6 +1,7 @@
 # DBFS configuration: every key with its default. A process reads only its own sections. Missing keys have these
 # values; unknown keys are refused. Sizes: 4096, 64 KiB, 1.5 GiB. Durations: 200ms, 10s, 5m, 36h, 30d.
 # Every key can also be set in the environment (DBFS__SUPERNODE__LISTEN) and with --set supernode.listen=....
+# A key marked "Scales" shows its value for 2 cores. If you leave it out, it grows with the hardware (docs/sizing.md).
 
 # Logging, to stderr.
 log:
@@ -285,7 +286,7 @@ chunkserver:
     # How often a disk's index is checkpointed if at least 1/16 of its records changed. Any smaller change is
     # checkpointed after ten periods. A longer period means a longer replay after a crash.
     checkpoint_period: 1m
-    # Memory for blocks that are being read.
+    # Memory for blocks that are being read. Scales.
     read_buffer_bytes_max: 128 MiB
   # Limits and deadlines of the bulk data plane (P10).
   data_plane:
@@ -319,7 +320,7 @@ chunkserver:
     # How long a connection accepts new requests. The peer then reconnects, using the current certificates.
     connection_age_max: 1h
     # Memory for bytes that are being received: half for clients, half for other nodes, so that two nodes that forward
-    # to each other cannot deadlock.
+    # to each other cannot deadlock. Scales.
     write_in_flight_bytes_max: 128 MiB
     # Buffers of 1 MiB that one large put may hold.
     put_buffers_max: 3
@@ -329,14 +330,14 @@ chunkserver:
     admission_wait_max: 30s
     # How long a client that was refused as busy should wait before it retries.
     busy_retry_after: 200ms
-    # Gets in progress; further ones are queued.
+    # Gets in progress; further ones are queued. Scales.
     gets_in_flight_max: 128
     # Connections from this node to other nodes of its cluster.
     delegate_connections_max: 128
     # A file's repeatedly read chunks are hot, and get two extra copies, if this node serves them at this total rate and
     # far more than its other chunks. Each request counts as 256 KiB. 0 disables hot chunks.
     hot_bytes_per_second_min: 32 MiB
-    # Cache memory for hot chunks. 0: they are read through the page cache like other chunks.
+    # Cache memory for hot chunks. 0: they are read through the page cache like other chunks. Scales.
     hot_cache_bytes_max: 128 MiB
   # The read cache, which keeps chunks of other clusters and of S3 tiers.
   cache:
@@ -439,11 +440,12 @@ chunkserver:
     # Bytes that a user with a quota may have in unfinished uploads, beyond twice the quota. Further writes are refused
     # with Busy. For a user without a quota: bytes that may be resent, beyond 25 % of the free space.
     quota_spare_bytes: 256 MiB
-    # Memory for cached manifests. They are immutable, so cached ones are always valid.
+    # Memory for cached manifests. They are immutable, so cached ones are always valid. Scales.
     manifest_cache_bytes_max: 64 MiB
     # Threads for Raft and requests from other nodes. Client control requests get a separate pool of the same size.
+    # Scales.
     control_threads: 2
-    # Threads for the data plane.
+    # Threads for the data plane. Scales.
     data_threads: 2
     # Free space to keep under data_dir, so that deletions can be persisted when the disk is full. Unless a majority
     # of the voting nodes has this much, the cluster refuses uploads. Chunk directories on the same file system keep
@@ -489,7 +491,7 @@ gateway:
     key_file: ""
   # Resource limits.
   limits:
-    # Memory for the content of all transfers. Further transfers wait.
+    # Memory for the content of all transfers. Further transfers wait. Scales.
     memory_bytes_max: 256 MiB
     # Authenticated connections.
     connections_max: 1024

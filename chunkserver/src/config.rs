@@ -164,6 +164,9 @@ common::settings! {
         /// majority of the voters has this much, the cluster accepts no uploads. A chunk directory on the same file
         /// system adds this amount to its own reserve.
         pub disk_reserve_bytes: ByteCount = ByteCount::mib(256),
+        /// Sizes the readers and the cache of the database ([`consensus::Limits::for_scale`]). The binary sets it.
+        #[serde(skip)]
+        pub hardware_scale: u32 = 1,
     }
 }
 

@@ -145,7 +145,7 @@ fn settings(
         limits: consensus::Limits {
             command_bytes_max: COMMAND_BYTES_MAX,
             disk_reserve_bytes: config.limits.disk_reserve_bytes.get(),
-            ..consensus::Limits::default()
+            ..consensus::Limits::for_scale(config.limits.hardware_scale)
         },
         clock: seams.clock.clone(),
         random: seams.random.clone(),

@@ -3,11 +3,13 @@
 //! `config.yaml` at the root of the repository lists every key with its default and a comment; a test compares it
 //! with the code.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use cli::context::Context;
 use cli::options::Environment;
 use cli::output::failure::Failure;
+use common::config::flatten;
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
@@ -103,12 +105,32 @@ pub(crate) fn load(file: &Path, environment: &Environment, set: &[String]) -> Re
     if secrets.iter().any(|secret| !secret.is_empty()) {
         common::private::check_private(file)?;
     }
+    common::config::apply(config, &overrides(environment, set)?).map_err(refuse)
+}
+
+fn overrides(environment: &Environment, set: &[String]) -> Result<Vec<(String, String)>, Failure> {
     let mut overrides = common::config::overrides_in(environment.pairs());
     for pair in set {
         let (key, value) = pair.split_once('=').ok_or_else(|| Failure::usage(format!("'{pair}' is not key=value")))?;
         overrides.push((key.to_owned(), value.to_owned()));
     }
-    common::config::apply(config, &overrides).map_err(refuse)
+    Ok(overrides)
+}
+
+/// The keys that the user has set, even to their defaults. `config` is the result of [`load`] for the other arguments.
+pub(crate) fn explicit_keys(
+    config: &Config,
+    file: &Path,
+    environment: &Environment,
+    set: &[String],
+) -> BTreeSet<String> {
+    let defaults = flatten(&Config::default());
+    // A pipe cannot be read again. The comparison still finds the keys that it has changed.
+    let mut values = flatten(config);
+    values.retain(|key, value| defaults.get(key) != Some(value));
+    values.extend(flatten(&common::config::load::<serde_json::Value>(file).unwrap_or_default()));
+    values.extend(overrides(environment, set).unwrap_or_default());
+    values.into_keys().collect()
 }
 
 #[cfg(test)]
@@ -178,6 +200,18 @@ mod tests {
             assert_eq!(sso.check_claim_rules(), Ok(()), "{settings}");
             assert!(sso.is_restricted(), "{settings}");
         }
+    }
+
+    #[test]
+    fn key_with_its_default_value_is_explicit_in_every_layer() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("c.yaml");
+        std::fs::write(&file, "chunkserver:\n  limits: {data_threads: 2}\n").unwrap();
+        let environment = Environment::of([("DBFS__CHUNKSERVER__VOTERS", "0")]);
+        let set = ["supernode.voters=3".to_owned()];
+        let config = load(&file, &environment, &set).unwrap();
+        let keys = Vec::from_iter(explicit_keys(&config, &file, &environment, &set));
+        assert_eq!(keys, ["chunkserver.limits.data_threads", "chunkserver.voters", "supernode.voters"]);
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod help;
 
 mod config;
 mod descriptors;
+mod hardware;
 mod logs;
 mod monitoring;
 mod rejoin;

@@ -7,6 +7,7 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::io::ErrorKind;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use chunkstore::config::StoreConfig;
 use clap::builder::NonEmptyStringValueParser;
 use cli::context::Context;
 use cli::output::failure::{Exit, Failure};
+use client::machines::ServerRole;
 use common::encryption::{self, MasterKeys};
 use common::error::{Kind, chain};
 use common::private::{check_private, check_private_files};
@@ -27,6 +29,7 @@ use server::readiness::Readiness;
 use tokio::sync::watch;
 
 use crate::config::{self, Config};
+use crate::hardware::Hardware;
 use crate::rejoin::{self, Directories};
 use crate::salvage::pre_release;
 use crate::{logs, signals};
@@ -58,6 +61,9 @@ pub(crate) struct ServerArgs {
     /// Override a configuration key, for example log.filter=debug (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
+    /// Derive the default limits from 1/N of the cores and the memory, if servers share a machine
+    #[arg(long, value_name = "N", default_value = "1")]
+    hardware_divisor: NonZeroU32,
     /// Exit when stdin closes, which means that the parent process has exited
     #[arg(long, hide = true)]
     lifeline: bool,
@@ -87,9 +93,18 @@ pub(crate) async fn supernode(context: &Context, args: Args) -> Result<(), Failu
     let keys = config.encryption.load(context).await?;
     let seams = start_monitoring(context, &config, &owner, keys, &context.shutdown).await?;
     let directories = args.rejoin_if_retired.then(|| Directories::of_supernode(own));
+    derive_limits(context, &args.server, &mut config, ServerRole::Supernode);
     let readiness = seams.readiness.clone();
     let ended = rejoin::run(context, directories, readiness, supernode::run(config.supernode, seams)).await?;
     ended.map_err(|error| role_failure("supernode", error.kind(), &error))
+}
+
+/// Raises the limits that the user has not set to this process's share of the machine, and logs them.
+fn derive_limits(context: &Context, args: &ServerArgs, config: &mut Config, role: ServerRole) {
+    let explicit = config::explicit_keys(config, &args.config, &context.environment, &args.set);
+    let share = Hardware::detect().share(args.hardware_divisor);
+    share.derive_limits(config, |key| explicit.contains(key));
+    share.log_limits(config, role);
 }
 
 /// Warns if root runs a server in the `data_dir` of another user.
@@ -156,6 +171,7 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
     let (disks, configured) = watch::channel(config.chunkserver.store.clone());
     let rereading = reread_disks(context, &args.server, own.data_dir.join(RELOAD_FILE), &disks);
     let directories = args.rejoin_if_retired.then(|| Directories::of_node(own));
+    derive_limits(context, &args.server, &mut config, ServerRole::Chunkserver);
     let readiness = seams.readiness.clone();
     let server = chunkserver::run(config.chunkserver, chunkserver::Disks::Configured(configured), seams);
     let ended = tokio::select! {
@@ -167,7 +183,7 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
 
 /// Runs a gateway until `context.shutdown`.
 pub(crate) async fn gateway(context: &Context, args: ServerArgs) -> Result<(), Failure> {
-    let (config, owner) = prepare(context, &args, |config| {
+    let (mut config, owner) = prepare(context, &args, |config| {
         let own = &config.gateway;
         let port = own.listen.rsplit(':').next().unwrap_or_default();
         owner("gateways", &[&own.name, &format!("{}:{port}", config::host())])
@@ -176,6 +192,7 @@ pub(crate) async fn gateway(context: &Context, args: ServerArgs) -> Result<(), F
     check_identity(&config.gateway.identity_dir)?;
     // Probes and metrics are answered for as long as the gateway finishes its requests.
     let seams = start_monitoring(context, &config, &owner, None, &Shutdown::new()).await?;
+    derive_limits(context, &args, &mut config, ServerRole::Gateway);
     gateway::run(config.gateway, seams).await.map_err(|error| match error {
         gateway::Error::Identity(_) => {
             Failure::of(ErrorCode::Identity, chain(&error)).hint("`dbfs cert issue --gateway` writes an identity")

@@ -286,6 +286,9 @@ common::settings! {
         /// Disk space kept free under `data_dir`, so that deletions still commit on a full disk. Unless a majority of
         /// the voters has this much free space, the group refuses commands that add data.
         pub disk_reserve_bytes: ByteCount = ByteCount::mib(256),
+        /// Sizes the readers and the cache of the database ([`consensus::Limits::for_scale`]). The binary sets it.
+        #[serde(skip)]
+        pub hardware_scale: u32 = 1,
     }
 }
 

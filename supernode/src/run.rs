@@ -147,7 +147,7 @@ fn settings(config: &Config, seams: &Seams, identity: Identity, bound: &str) -> 
         timings: consensus::Timings::default(),
         limits: consensus::Limits {
             disk_reserve_bytes: config.limits.disk_reserve_bytes.get(),
-            ..consensus::Limits::default()
+            ..consensus::Limits::for_scale(config.limits.hardware_scale)
         },
         clock: seams.clock.clone(),
         random: seams.random.clone(),

@@ -16,6 +16,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use cli::output::failure::Failure;
+use client::machines::ServerRole;
 use common::disk::create_directories;
 use common::time::Clock;
 use proto::error::ErrorCode;
@@ -23,6 +24,7 @@ use rustix::process::Signal;
 
 use super::layout::{GATEWAY_PREFIX, InstallationDir, Kind, Plan, threads_per_runtime};
 use super::process::{Identity, RunningProcesses};
+use crate::hardware;
 use crate::signals::DETACH;
 
 /// Tokio reads the number of worker threads from this variable.
@@ -97,7 +99,7 @@ impl LocalProcesses {
             if self.running.processes.contains_key(&process.name) {
                 continue;
             }
-            if let Err(failure) = self.start(&process.name, kind, founds && !plan.is_founded(kind)) {
+            if let Err(failure) = self.start(plan, &process.name, kind, founds && !plan.is_founded(kind)) {
                 let (name, reason) = (process.name.clone(), failure.message);
                 missing.push(ExitedProcess { name, reason, log_tail: String::new() });
             }
@@ -107,32 +109,32 @@ impl LocalProcesses {
 
     /// Starts the process `name`. If `found` is set, the process starts as the founder of its group, unless its
     /// directory already belongs to a group.
-    pub(crate) fn start(&mut self, name: &str, kind: Kind<'_>, found: bool) -> Result<(), Failure> {
-        let role = match kind {
-            Kind::Supernode => "supernode",
-            Kind::Chunkserver(_) => "chunkserver",
-            Kind::Gateway => "gateway",
+    pub(crate) fn start(&mut self, plan: &Plan, name: &str, kind: Kind<'_>, found: bool) -> Result<(), Failure> {
+        let (role, count) = match kind {
+            Kind::Supernode => (ServerRole::Supernode, plan.supernodes.len()),
+            Kind::Chunkserver(_) => (ServerRole::Chunkserver, plan.clusters.iter().map(|it| it.nodes.len()).sum()),
+            Kind::Gateway => (ServerRole::Gateway, plan.gateways().len()),
         };
-        self.start_role(name, role, found, Some(threads_per_runtime()))
+        let mut flags = vec![hardware::share_flag(role, count)];
+        flags.extend(found.then(|| "--found".to_owned()));
+        self.start_role(name, role, &flags, Some(threads_per_runtime()))
     }
 
     /// Runs the command `role` as the process `name`. `threads` limits its main runtime.
     pub(crate) fn start_role(
         &mut self,
         name: &str,
-        role: &str,
-        found: bool,
+        role: ServerRole,
+        flags: &[String],
         threads: Option<u32>,
     ) -> Result<(), Failure> {
         let fail = |error: std::io::Error| Failure::of(ErrorCode::Process, format!("cannot start {name}: {error}"));
         let log_path = self.home.log(name);
         let log = open_log(&log_path).map_err(fail)?;
         let mut command = Command::new(own_program());
-        command.arg0(own_name()).arg(role);
+        command.arg0(own_name()).arg(role.to_string());
         command.arg("--config").arg(self.home.config(name)).arg("--lifeline").arg("--log").arg(log_path);
-        if found {
-            command.arg("--found");
-        }
+        command.args(flags);
         if let Some(threads) = threads.filter(|_| std::env::var_os(RUNTIME_THREADS).is_none()) {
             command.env(RUNTIME_THREADS, threads.to_string());
         }

@@ -407,7 +407,7 @@ async fn supervise(
             }
             // A founder that failed at the first start still needs `--found`. Without the flag, the process would wait
             // forever to join a group that does not exist.
-            if let Err(failure) = processes.start(&process.name, kind, founds && !plan.is_founded(kind)) {
+            if let Err(failure) = processes.start(&plan, &process.name, kind, founds && !plan.is_founded(kind)) {
                 context.console.warn(&failure.message);
                 restarts.record_start_failure(process.name.clone(), clock.now());
             } else if !has_warned_of_upgrade && is_replaced() {

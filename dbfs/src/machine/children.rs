@@ -139,12 +139,7 @@ impl Children {
         let heading = "`dbfs server` rewrites this file. Change settings with `dbfs config` or `dbfs server --config`.";
         create_private(common::disk::parent(&file))?;
         write_config(&file, heading, &settings.config_of(record, process))?;
-        let founds = record.is_founding && record.of_role(process.role).next() == Some(process);
-        match process.role {
-            ServerRole::Supernode => self.processes.start_role(&process.name, "supernode", founds, None),
-            ServerRole::Chunkserver => self.processes.start_role(&process.name, "chunkserver", founds, None),
-            ServerRole::Gateway => self.processes.start_role(&process.name, "gateway", false, None),
-        }
+        self.processes.start_role(&process.name, process.role, &settings.flags_of(record, process), None)
     }
 
     /// Kills `process`, which has left its group, and deletes its `directories` in the background.

@@ -11,6 +11,7 @@ use super::address::{parse_host, to_bind};
 use super::record::{Process, Record, without_duplicates};
 use super::settings::Settings;
 use crate::config::{self, Config};
+use crate::hardware;
 
 impl Settings {
     /// Validates the configurations of all processes, and returns the addresses that they bind.
@@ -50,6 +51,19 @@ impl Settings {
         config.metrics.listen = to_bind(record, record.metrics_port(process));
         config.metrics.targets_file = self.data.targets_file();
         config
+    }
+
+    /// The flags that `process` needs in addition to its configuration.
+    pub(super) fn flags_of(&self, record: &Record, process: &Process) -> Vec<String> {
+        let role = process.role;
+        let mut flags = vec![hardware::share_flag(role, record.of_role(role).count())];
+        // The file leaves out default values, and the process would derive those keys.
+        let explicit = hardware::assignments(&self.base, role, |key| self.is_set(key));
+        flags.extend(explicit.iter().map(|assignment| format!("--set={assignment}")));
+        if record.is_founding && role != ServerRole::Gateway && record.of_role(role).next() == Some(process) {
+            flags.push("--found".to_owned());
+        }
+        flags
     }
 
     fn supernode(&self, record: &Record, process: &Process, directory: &Path) -> supernode::Config {

@@ -61,8 +61,11 @@ impl Parts<'_> {
     /// The processes that have another configuration under `settings`.
     fn affected_by(&self, settings: &Settings) -> Vec<String> {
         let record = &self.machine.record;
-        let differs =
-            |process: &&_| settings.config_of(record, process) != self.machine.settings.config_of(record, process);
+        let current = &self.machine.settings;
+        let differs = |process: &&_| {
+            settings.config_of(record, process) != current.config_of(record, process)
+                || settings.flags_of(record, process) != current.flags_of(record, process)
+        };
         record.processes.iter().filter(differs).map(|process| process.name.clone()).collect()
     }
 

@@ -130,6 +130,8 @@ common::settings! {
         pub readers: usize = 4,
         /// The maximum number of concurrent scans, in addition to `readers`.
         pub scanners: usize = 3,
+        /// The page cache of the connection that applies commands and runs most short queries.
+        pub state_cache_bytes: u64 = 16 << 20,
         /// If the state machine's SQLite write-ahead log is longer than this, new queries wait briefly so that SQLite
         /// can reset it.
         pub wal_bytes_max: u64 = 64 << 20,
@@ -154,6 +156,19 @@ common::settings! {
         pub disk_reserve_bytes: u64 = 256 << 20,
         /// The maximum size of the ballast, a file that holds space for use when the disk is completely full.
         pub ballast_bytes_max: u64 = u64::MAX,
+    }
+}
+
+impl Limits {
+    /// The defaults for a member with `scale` times the hardware of a small machine. The caches of the readers do not
+    /// grow, because each commit empties them.
+    pub fn for_scale(scale: u32) -> Self {
+        let small = Self::default();
+        Self {
+            readers: small.readers.max(2 * scale as usize),
+            state_cache_bytes: small.state_cache_bytes * u64::from(scale),
+            ..small
+        }
     }
 }
 

@@ -21,7 +21,7 @@ const CHECKPOINT_PAGES: u32 = 4096;
 /// How long a statement waits for another connection's lock. Checkpoints do not wait.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Page cache of a writer, in KiB. It is large enough that a transaction reads no page twice.
+/// The smallest page cache of a writer, in KiB. It is large enough that a transaction reads no page twice.
 const WRITER_CACHE_KIB: i64 = 16 << 10;
 
 /// When a connection fsyncs.
@@ -51,6 +51,14 @@ pub(crate) fn open_writer(path: &Path, cipher: &Cipher, sync: Sync) -> io::Resul
         connection.pragma_update(None, "temp_store", "MEMORY")?;
         connection.pragma_update(None, "foreign_keys", "ON")
     })
+}
+
+/// Opens the state machine at `path` for writing, with a page cache of `cache_bytes`.
+pub(crate) fn open_state_writer(path: &Path, cipher: &Cipher, cache_bytes: u64) -> io::Result<Connection> {
+    let connection = open_writer(path, cipher, Sync::Normal)?;
+    let cache_kib = (cache_bytes >> 10).cast_signed().max(WRITER_CACHE_KIB);
+    connection.pragma_update(None, "cache_size", -cache_kib).map_err(failure)?;
+    Ok(connection)
 }
 
 /// Opens `path` for queries only.

@@ -30,7 +30,7 @@ use crate::log::entry_bytes;
 use crate::machine::{CommandContext, FeatureLevel, Machine};
 use crate::schema::{self, Kind, Leadership, Position, STATE_FORMAT, Step};
 use crate::simulation::{self, Bug};
-use crate::sqlite::{self, Sync, failure};
+use crate::sqlite::{self, failure};
 use crate::state::files::with_suffix;
 use crate::state::job::{Done, Entries, Job};
 use crate::state::level_cache::LevelCache;
@@ -68,8 +68,8 @@ struct Changes {
 }
 
 impl<M: Machine> Applier<M> {
-    pub(crate) fn open(machine: M, path: &Path, cipher: &Cipher, cluster: ClusterId, create: bool) -> io::Result<Self> {
-        let mut connection = with_time_limits(sqlite::open_writer(path, cipher, Sync::Normal)?)?;
+    pub(crate) fn open(machine: M, writer: Connection, cluster: ClusterId, create: bool) -> io::Result<Self> {
+        let mut connection = with_time_limits(writer)?;
         let tx = connection.transaction().map_err(failure)?;
         tx.execute_batch(schema::STATE_TABLES).map_err(failure)?;
         let (position, membership) = match tables::load(&tx)? {
@@ -262,7 +262,8 @@ impl<M: Machine> Applier<M> {
         let received = snapshot.into_file(shared.files.directory())?;
         check_snapshot(received.path(), shared.files.cipher(), self.cluster, meta)?;
         let (generation, path) = shared.files.stage_next(received.path())?;
-        let mut connection = with_time_limits(sqlite::open_writer(&path, shared.files.cipher(), Sync::Normal)?)?;
+        let writer = sqlite::open_state_writer(&path, shared.files.cipher(), shared.limits.state_cache_bytes)?;
+        let mut connection = with_time_limits(writer)?;
         let tx = connection.transaction().map_err(failure)?;
         let (position, membership) =
             tables::load(&tx)?.ok_or_else(|| schema::invalid("the snapshot holds no position"))?;
@@ -578,7 +579,7 @@ impl<M: Machine> Batch<'_, M> {
                 outcomes.push(Outcome::Applied(reply));
             }
         }
-        let outcomes: Box<dyn Any + Send + std::marker::Sync> = Box::new(outcomes);
+        let outcomes: Box<dyn Any + Send + Sync> = Box::new(outcomes);
         Ok(ApplyResult::Commands(outcomes))
     }
 }

@@ -58,7 +58,7 @@ use crate::machine::Machine;
 use crate::member::health::Health;
 use crate::schema;
 use crate::settings::Settings;
-use crate::sqlite::failure;
+use crate::sqlite::{failure, open_state_writer};
 use crate::state::applier::Applier;
 pub(crate) use crate::state::files::{Files, remove_if_exists, with_suffix};
 use crate::state::job::Job;
@@ -106,7 +106,8 @@ impl StateMachine {
         health: Health,
     ) -> io::Result<Self> {
         let files = Files::open(directory, cipher, create)?;
-        let applier = Applier::open(machine, &files.current(), cipher, cluster, create)?;
+        let writer = open_state_writer(&files.current(), cipher, settings.limits.state_cache_bytes)?;
+        let applier = Applier::open(machine, writer, cluster, create)?;
         files.sync_current()?;
         let (applied, members) = applier.position_and_members()?;
         durable.store(applied.index().get(), Ordering::SeqCst);
