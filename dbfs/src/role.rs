@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chunkstore::config::StoreConfig;
+use chunkstore::disk_identity::owner_at;
 use clap::builder::NonEmptyStringValueParser;
 use cli::context::Context;
 use cli::output::failure::{Exit, Failure};
@@ -50,6 +51,9 @@ pub(crate) struct Args {
     /// If this member was decommissioned, rename its directories and exit. The next start joins as a new member
     #[arg(long)]
     rejoin_if_retired: bool,
+    /// Fail if this node has chunks, but has lost its data_dir
+    #[arg(long, hide = true)]
+    require_metadata: bool,
 }
 
 /// The options of every role.
@@ -165,6 +169,9 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
     let own = &config.chunkserver;
     check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
     check_private_files(&own.data_dir.join("group"))?;
+    if args.require_metadata {
+        Box::pin(check_metadata_exists(own, &args.server.config)).await?;
+    }
     warn_if_root(&own.data_dir);
     let keys = config.encryption.load(context).await?;
     let seams = start_monitoring(context, &config, &owner, keys, &context.shutdown).await?;
@@ -179,6 +186,26 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
         never = rereading => match never {},
     };
     ended.map_err(|error| role_failure("chunkserver", error.kind(), &error))
+}
+
+/// Fails if the disks belong to a node whose Raft state is gone. The process would otherwise join as a new member, and
+/// only then reject its disks. `file` is its configuration.
+async fn check_metadata_exists(config: &chunkserver::Config, file: &Path) -> Result<(), Failure> {
+    if !matches!(config.data_dir.join("group/identity").try_exists(), Ok(false)) {
+        return Ok(());
+    }
+    for disk in &config.store.directories {
+        if !disk.path.exists() {
+            continue;
+        }
+        let owner = owner_at(&disk.path).await.map_err(|error| Failure::of(ErrorCode::DataDir, chain(&error)))?;
+        if owner.is_some() {
+            let message = format!("the metadata of the chunks in {} is lost", disk.path.display());
+            let hint = format!("as the server's user, run `dbfs node reset --keep-chunks --config {}`", file.display());
+            return Err(Failure::of(ErrorCode::DataDir, message).hint(hint));
+        }
+    }
+    Ok(())
 }
 
 /// Runs a gateway until `context.shutdown`.

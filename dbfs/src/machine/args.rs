@@ -35,6 +35,9 @@ pub(crate) struct Args {
     /// The mount point of a disk (repeatable; the fastest first). Default: the data directory
     #[arg(long, value_name = "DIR")]
     disk: Vec<PathBuf>,
+    /// A fast disk for the metadata of the disks that are added with it or later. They then need it to run
+    #[arg(long, value_name = "DIR")]
+    metadata_disk: Option<PathBuf>,
     /// The name or IP address at which others reach this machine. Default: auto
     #[arg(long, value_name = "HOST", value_parser = parse_host)]
     address: Option<String>,
@@ -87,13 +90,25 @@ fn to_name(host: &str) -> String {
     name.trim_matches('-').to_ascii_lowercase()
 }
 
+fn normalize(path: &Path) -> Result<PathBuf, Failure> {
+    Ok(absolute(path)?.components().collect())
+}
+
 impl Args {
     pub(crate) const fn supervises(&self) -> bool {
         !(self.service || self.prepare || self.check)
     }
 
     pub(super) fn disks(&self) -> Result<Vec<PathBuf>, Failure> {
-        self.disk.iter().map(|path| Ok(absolute(path)?.components().collect())).collect()
+        self.disk.iter().map(|path| normalize(path)).collect()
+    }
+
+    pub(super) fn metadata_disk(&self) -> Result<Option<PathBuf>, Failure> {
+        self.metadata_disk.as_deref().map(normalize).transpose()
+    }
+
+    pub(super) fn all_disks(&self) -> Result<Vec<PathBuf>, Failure> {
+        Ok(self.disks()?.into_iter().chain(self.metadata_disk()?).collect())
     }
 
     /// Stores the given flags in `record`, except for the disks.
@@ -132,6 +147,9 @@ impl Args {
         let mut flags = Vec::new();
         for disk in self.disks()? {
             flags.extend(["--disk".into(), disk.into_os_string()]);
+        }
+        if let Some(disk) = self.metadata_disk()? {
+            flags.extend(["--metadata-disk".into(), disk.into_os_string()]);
         }
         if let Some(file) = &self.config {
             flags.extend(["--config".into(), absolute(file)?.into_os_string()]);

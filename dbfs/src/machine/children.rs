@@ -38,8 +38,8 @@ pub(super) struct Children {
 struct Started {
     at: Instant,
     address: String,
-    /// The label of the disk.
-    label: String,
+    /// The labels of the disks.
+    labels: [String; 2],
     /// When the process was asked to exit, so that it starts with another configuration.
     stopped_at: Option<Instant>,
 }
@@ -64,7 +64,7 @@ impl Children {
         let now = context.seams.clock.now();
         self.started.retain(|name, started| {
             let is_wanted = record.processes.iter().filter(|process| process.name == *name).any(|process| {
-                let has_disk = inspector.of(process).is_some_and(|it| !it.is_missing && it.label == started.label);
+                let has_disk = inspector.labels_of(record, process).is_some_and(|labels| labels == started.labels);
                 started.address == record.address && (has_disk || process.role == ServerRole::Gateway)
             });
             if !is_wanted || started.stopped_at.is_some_and(|at| now.since(at) > GATEWAY_GRACE) {
@@ -114,10 +114,11 @@ impl Children {
         self.exits.get(name)
     }
 
-    /// Starts `process` if it has its disk and a certificate, and is not waiting for a restart.
+    /// Starts `process` if it has its disks and a certificate, and is not waiting for a restart.
     pub(super) fn start_if_due(&mut self, machine: &Machine, inspector: &Inspector, process: &Process, now: Instant) {
         let name = &process.name;
         let Some(location) = inspector.of(process) else { return };
+        let Some(labels) = inspector.labels_of(&machine.record, process) else { return };
         if self.processes.is_running(name)
             || location.identities.get(name).is_none_or(|identity| identity.certificate.is_empty())
             || self.started.contains_key(name) && !self.restarts.take_due(name, now)
@@ -125,7 +126,7 @@ impl Children {
             return;
         }
         let address = machine.record.address.clone();
-        let started = Started { at: now, address, label: location.label.clone(), stopped_at: None };
+        let started = Started { at: now, address, labels, stopped_at: None };
         self.started.insert(name.clone(), started);
         if let Err(failure) = self.start(machine, process) {
             self.restarts.record_start_failure(name.clone(), now);

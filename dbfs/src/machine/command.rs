@@ -15,7 +15,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     if args.service {
         let token = args.token(context)?.map(|token| token.to_string());
-        let setup = service::Setup { flags: args.to_flags()?, disks: args.disks()?, token };
+        let setup = service::Setup { flags: args.to_flags()?, disks: args.all_disks()?, token };
         return cli::run_interruptible(context, Some(Duration::ZERO), service::install(context, &setup)).await;
     }
     // Only this user may read the machine's files (P9).

@@ -63,6 +63,9 @@ impl Settings {
         if record.is_founding && role != ServerRole::Gateway && record.of_role(role).next() == Some(process) {
             flags.push("--found".to_owned());
         }
+        if record.metadata_disk_of(process).is_some() {
+            flags.push("--require-metadata".to_owned());
+        }
         flags
     }
 
@@ -72,7 +75,7 @@ impl Settings {
         own.name.clone_from(&process.name);
         own.host.clone_from(&record.name);
         own.zone.clone_from(&record.zone);
-        own.data_dir = directory.join("data");
+        own.data_dir = record.state_directory_of(process, self.data.path());
         own.identity_dir = directory.join("identity");
         own.listen = to_bind(record, port);
         own.advertise = record.endpoint(port);
@@ -97,7 +100,7 @@ impl Settings {
         own.node.clone_from(&process.name);
         own.host.clone_from(&record.name);
         own.zone.clone_from(&record.zone);
-        own.data_dir = directory.join("data");
+        own.data_dir = record.state_directory_of(process, self.data.path());
         own.identity_dir = directory.join("identity");
         own.listen.control = to_bind(record, ports.node_control(process.slot));
         own.listen.data = to_bind(record, ports.node_data(process.slot));

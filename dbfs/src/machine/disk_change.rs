@@ -13,7 +13,7 @@ use client::names::{NodeOrder, NodeState};
 use proto::error::ErrorCode;
 
 use super::data_dir::DataDir;
-use super::record::{Disk, Process, Record};
+use super::record::{Disk, Process, Purpose, Record};
 use super::retire::Group;
 use super::{address, disks, roles};
 use crate::local::layout::absolute;
@@ -79,6 +79,11 @@ impl<'a> MachineDisk<'a> {
         let leaving = Vec::from_iter(record.processes.iter().filter(|process| process.disk == Some(number)).cloned());
         self.check_removal(&client, &record, &leaving).await?;
         self.change(|record| {
+            if self.find(record)?.purpose == Purpose::Metadata && record.needs_metadata_disk() {
+                let message = format!("{} has the metadata of other disks", self.path.display());
+                return Err(Failure::of(ErrorCode::Config, message)
+                    .hint("to replace it, mount the new disk there and run `dbfs node disk replace`"));
+            }
             self.find(record)?.is_leaving = true;
             Ok(())
         })?;
@@ -105,7 +110,8 @@ impl<'a> MachineDisk<'a> {
     }
 
     async fn check_removal(&self, client: &Client, record: &Record, leaving: &[Process]) -> Result<(), Failure> {
-        if record.disks.iter().all(|disk| disk.is_leaving || disks::is_same_path(&disk.path, &self.path)) {
+        let mut chunk_disks = record.disks.iter().filter(|disk| disk.purpose != Purpose::Metadata);
+        if chunk_disks.all(|disk| disk.is_leaving || disks::is_same_path(&disk.path, &self.path)) {
             return Err(Failure::of(ErrorCode::Config, "this is the only disk of the machine")
                 .hint(format!("add another one first, or run `dbfs node drain --host {}`", record.name)));
         }

@@ -13,7 +13,7 @@ use proto::error::ErrorCode;
 use super::data_dir::{KEY_FILE, SETTINGS_FILE, random_id};
 use super::origin::{self, Content};
 use super::ports::DISKS_MAX;
-use super::record::{DISK_DIRECTORY, Disk, Record};
+use super::record::{DISK_DIRECTORY, Disk, Purpose, Record};
 use crate::local::provision::{create_for_server, write_if_changed};
 
 const LABEL_PREFIX: &str = "label-";
@@ -46,9 +46,23 @@ pub(super) fn follow_moves(record: &mut Record, paths: &[PathBuf]) {
     }
 }
 
-/// Adds the disk at `path` to `record`, and writes nothing. The caller must [`initialize`] the result before it saves
-/// the record.
+/// Adds the disk at `path` to `record` for a node, and writes nothing. The caller must [`initialize`] the result before
+/// it saves the record.
 pub(super) fn add(record: &mut Record, path: &Path, random: &Random) -> Result<Disk, Failure> {
+    let has_metadata_disk = record.metadata_disk().is_some_and(|disk| !disk.is_leaving);
+    add_for(record, path, if has_metadata_disk { Purpose::Chunks } else { Purpose::WholeNode }, random)
+}
+
+/// Like [`add`], for the metadata of the nodes that are added later.
+pub(super) fn add_for_metadata(record: &mut Record, path: &Path, random: &Random) -> Result<Disk, Failure> {
+    if let Some(other) = record.metadata_disk() {
+        return Err(Failure::usage(format!("this machine already has the metadata disk {}", other.path.display()))
+            .hint("to replace it, mount the new disk there and run `dbfs node disk replace`"));
+    }
+    add_for(record, path, Purpose::Metadata, random)
+}
+
+fn add_for(record: &mut Record, path: &Path, purpose: Purpose, random: &Random) -> Result<Disk, Failure> {
     if record.disks.len() >= DISKS_MAX {
         return Err(Failure::usage(format!("a machine can have at most {DISKS_MAX} disks")));
     }
@@ -57,7 +71,7 @@ pub(super) fn add(record: &mut Record, path: &Path, random: &Random) -> Result<D
     }
     check_blank(path, record)?;
     let number = record.disks.iter().map(|disk| disk.number).max().unwrap_or(0).saturating_add(1);
-    let disk = Disk { number, path: path.to_owned(), label: new_label(random), is_leaving: false };
+    let disk = Disk { number, path: path.to_owned(), label: new_label(random), is_leaving: false, purpose };
     record.removed_disks.retain(|removed| !is_same_path(removed, path));
     record.disks.push(disk.clone());
     Ok(disk)
@@ -191,6 +205,28 @@ mod tests {
         assert_eq!(examine(root.path()), Content::Leaving(record.clone()));
         mark_removed(&record.disks[0]).unwrap();
         assert_eq!(examine(root.path()), Content::Removed);
+    }
+
+    #[test]
+    fn metadata_disk_serves_only_later_disks_and_not_their_successors() {
+        let root = tempfile::tempdir().unwrap();
+        let [old, fast, new] = ["old", "fast", "new"].map(|name| root.path().join(name));
+        let random = Random::system();
+        let mut record = machine(std::slice::from_ref(&old));
+        record.name = "m".to_owned();
+        record.other_nodes = vec!["other:7101".to_owned()];
+        record.roles = vec![client::machines::ServerRole::Chunkserver];
+        add_for_metadata(&mut record, &fast, &random).unwrap();
+        assert!(add_for_metadata(&mut record, &new, &random).is_err());
+        let label = add(&mut record, &new, &random).unwrap().label;
+        crate::machine::roles::add_missing(&mut record, root.path());
+        let states = |record: &Record| {
+            Vec::from_iter(record.processes.iter().map(|process| record.state_directory_of(process, root.path())))
+        };
+        let expected = [old.join("dbfs-disk/m-disk-1/data"), fast.join("dbfs-disk/m-disk-3").join(label)];
+        assert_eq!(states(&record), expected);
+        record.disks[2].label = new_label(&random);
+        assert_ne!(states(&record)[1], expected[1]);
     }
 
     #[test]

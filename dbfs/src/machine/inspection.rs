@@ -16,7 +16,7 @@ use common::tls::{self, Authority, Role};
 use tokio::task::JoinHandle;
 
 use super::data_dir::{KEY_FILE, write_key, write_record};
-use super::record::{self, Disk, Process};
+use super::record::{self, Disk, Process, Record};
 use super::setup::Machine;
 use super::{disks, origin};
 use crate::local::provision::write_if_changed;
@@ -58,6 +58,17 @@ impl Inspector {
     /// The latest state of the location of `process`.
     pub(super) fn of(&self, process: &Process) -> Option<&Inspection> {
         self.latest.get(&process.disk)
+    }
+
+    /// The latest state of the location with the `data_dir` of `process`.
+    pub(super) fn of_state(&self, record: &Record, process: &Process) -> Option<&Inspection> {
+        self.latest.get(&record.metadata_disk_of(process).map(|disk| disk.number).or(process.disk))
+    }
+
+    /// The labels of both locations of `process`, which are usually the same. `None` if one is missing.
+    pub(super) fn labels_of(&self, record: &Record, process: &Process) -> Option<[String; 2]> {
+        let locations = [self.of(process)?, self.of_state(record, process)?];
+        locations.iter().all(|it| !it.is_missing).then(|| locations.map(|it| it.label.clone()))
     }
 
     pub(super) async fn inspect_all(&mut self, machine: &Machine, clock: &Clock) {

@@ -21,7 +21,7 @@ use proto::server::v1::server_client::ServerClient;
 
 use super::address::{self, parse_host};
 use super::ports::{Ports, SUPERNODE_SLOTS};
-use super::record::{Record, endpoint};
+use super::record::{Purpose, Record, endpoint};
 use super::settings::Settings;
 
 /// How often the ports of other machines are tried. A machine that has just failed still counts as live.
@@ -86,7 +86,7 @@ pub(super) fn request(record: &Record, settings: &Settings, key: &MachineKey) ->
         name: record.name.clone(),
         address: record.address.clone(),
         hosts: settings.hosts(record),
-        disks: record.disks.len() as u32,
+        disks: record.disks.iter().filter(|disk| disk.purpose != Purpose::Metadata).count() as u32,
         check_only: false,
         ports: Vec::new(),
     }

@@ -70,7 +70,7 @@ impl LocalMachine {
         Ok(addresses)
     }
 
-    /// Leaves out the members that have lost their disk or their identity. Those with a disk come first.
+    /// Leaves out the members that have lost a disk or their identity. Those with a disk come first.
     pub(crate) fn open_stopped(&self, context: &Context) -> Result<StoppedMachine, Failure> {
         let data = &self.0;
         let record = data.record()?;
@@ -79,9 +79,10 @@ impl LocalMachine {
         let lock = data.lock().map_err(|failure| failure.hint("stop it first"))?;
         let settings = Settings::load(context, data, &record, Kept::find(data, &record))?;
         let mut members = Vec::from_iter(record.processes.iter().filter(|process| {
-            let has_disk = record.disk_of(process).is_none_or(|disk| disks::is_present(disk).unwrap_or(false));
+            let mut needed = record.disk_of(process).into_iter().chain(record.metadata_disk_of(process));
+            let has_disks = needed.all(|disk| disks::is_present(disk).unwrap_or(false));
             let identity = record.directory_of(process, data.path()).join("identity");
-            process.role != ServerRole::Gateway && has_disk && common::tls::certificate_in(&identity).is_ok()
+            process.role != ServerRole::Gateway && has_disks && common::tls::certificate_in(&identity).is_ok()
         }));
         members.sort_by_key(|process| process.disk.is_none());
         let configs = members.into_iter().map(|process| settings.config_of(&record, process)).collect();

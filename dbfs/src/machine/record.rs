@@ -63,6 +63,28 @@ pub(super) struct Disk {
     pub(super) label: String,
     /// Whether `dbfs node disk remove` has begun.
     pub(super) is_leaving: bool,
+    /// Left out by default, so that earlier releases refuse only the record of a machine with a metadata disk.
+    #[serde(default, skip_serializing_if = "Purpose::is_default")]
+    pub(super) purpose: Purpose,
+}
+
+/// The data of nodes that a disk holds. It is fixed when the disk is added, so no flag can move a node's Raft state.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Purpose {
+    /// The identity, the chunks and the `data_dir` of one node.
+    #[default]
+    WholeNode,
+    /// The identity and the chunks of one node, whose `data_dir` is on the metadata disk.
+    Chunks,
+    /// The `data_dir` of the node of each `Chunks` disk. A machine has at most one such disk.
+    Metadata,
+}
+
+impl Purpose {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl Disk {
@@ -113,6 +135,9 @@ impl Record {
         if record.format != FORMAT {
             return Err(format!("it has format {}, but this build supports format {FORMAT}", record.format));
         }
+        if record.needs_metadata_disk() && record.metadata_disk().is_none() {
+            return Err("the entry of the metadata disk is missing".to_owned());
+        }
         let is_valid = |process: &Process| {
             let is_file_name = Path::new(&process.name).file_name().is_some_and(|name| name == process.name.as_str());
             let has_disk = process.disk.is_none() || record.disk_of(process).is_some();
@@ -132,6 +157,20 @@ impl Record {
         self.disks.iter().find(|disk| Some(disk.number) == process.disk)
     }
 
+    pub(super) fn metadata_disk(&self) -> Option<&Disk> {
+        self.disks.iter().find(|disk| disk.purpose == Purpose::Metadata)
+    }
+
+    pub(super) fn needs_metadata_disk(&self) -> bool {
+        self.disks.iter().any(|disk| disk.purpose == Purpose::Chunks)
+    }
+
+    /// The metadata disk, if `process` is a node that needs it in addition to its own disk.
+    pub(super) fn metadata_disk_of(&self, process: &Process) -> Option<&Disk> {
+        let is_split = self.disk_of(process).is_some_and(|disk| disk.purpose == Purpose::Chunks);
+        self.metadata_disk().filter(|_| is_split && process.role == ServerRole::Chunkserver)
+    }
+
     pub(super) fn is_leaving(&self, process: &Process) -> bool {
         self.disk_of(process).is_some_and(|disk| disk.is_leaving)
     }
@@ -140,9 +179,18 @@ impl Record {
         self.processes.iter().filter(move |process| process.role == role)
     }
 
-    /// The directory with the identity and the data of `process`.
+    /// The directory with the identity and the chunks of `process`.
     pub(super) fn directory_of(&self, process: &Process, data_dir: &Path) -> PathBuf {
         self.disk_of(process).map_or_else(|| data_dir.to_owned(), Disk::directory).join(&process.name)
+    }
+
+    /// The `data_dir` of `process`. On the metadata disk, it is named after the label of the node's own disk, so that
+    /// the node of a replaced disk does not inherit the Raft state of its predecessor.
+    pub(super) fn state_directory_of(&self, process: &Process, data_dir: &Path) -> PathBuf {
+        match self.metadata_disk_of(process).zip(self.disk_of(process)) {
+            Some((metadata, own)) => metadata.directory().join(&process.name).join(&own.label),
+            None => self.directory_of(process, data_dir).join("data"),
+        }
     }
 
     pub(super) const fn metrics_port(&self, process: &Process) -> u16 {
@@ -218,6 +266,13 @@ mod tests {
         assert_eq!(record.nodes(), ["[fd00::1]:7105", "m2:7101"]);
         let directory = record.directory_of(&record.processes[0], Path::new("/data"));
         assert_eq!(directory, Path::new("/srv/d1/dbfs-disk/m1-disk-1"));
+    }
+
+    #[test]
+    fn record_without_a_metadata_disk_keeps_its_fields() {
+        let written = Record::parse(FORMAT_1.as_bytes()).unwrap().to_bytes().unwrap();
+        let parse = |bytes: &[u8]| serde_json::from_slice::<serde_json::Value>(bytes).unwrap();
+        assert_eq!(parse(&written), parse(FORMAT_1.as_bytes()));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use client::machines::ServerRole;
 
-use super::record::{Process, Record};
+use super::record::{Process, Purpose, Record};
 
 /// The smallest number of voters that survives a failure.
 pub(super) const VOTERS: usize = 3;
@@ -15,9 +15,11 @@ pub(super) const VOTERS: usize = 3;
 /// Adds the processes that the machine lacks.
 pub(super) fn add_missing(record: &mut Record, data_dir: &Path) {
     let staying = || record.disks.iter().filter(|disk| !disk.is_leaving);
-    let disks: Vec<u16> = staying().map(|disk| disk.number).collect();
-    let mut locations: Vec<Option<u16>> = disks.iter().copied().map(Some).collect();
-    if disks.len() == 2 && staying().all(|disk| !data_dir.starts_with(&disk.path)) {
+    let disks: Vec<u16> = staying().filter(|disk| disk.purpose != Purpose::Metadata).map(|disk| disk.number).collect();
+    let is_data_dir_separate = staying().all(|disk| !data_dir.starts_with(&disk.path));
+    let needs_arbiter = disks.len() == 2 && is_data_dir_separate && record.other_nodes.is_empty();
+    let mut locations: Vec<Option<u16>> = staying().map(|disk| Some(disk.number)).collect();
+    if locations.len() == 2 && is_data_dir_separate {
         locations.push(None);
     }
 
@@ -31,7 +33,7 @@ pub(super) fn add_missing(record: &mut Record, data_dir: &Path) {
     for disk in disks {
         add(record, ServerRole::Chunkserver, Some(disk), &format!("disk-{disk}"));
     }
-    if locations.contains(&None) && record.other_nodes.is_empty() {
+    if needs_arbiter {
         add(record, ServerRole::Chunkserver, None, "arbiter");
     }
     add(record, ServerRole::Gateway, None, "gateway");
@@ -53,7 +55,13 @@ mod tests {
     use super::*;
 
     fn machine(disks: u16, others: usize) -> Record {
-        let disk = |number| Disk { number, path: format!("/d{number}").into(), label: "l".into(), is_leaving: false };
+        let disk = |number| Disk {
+            number,
+            path: format!("/d{number}").into(),
+            label: "l".into(),
+            is_leaving: false,
+            purpose: Purpose::WholeNode,
+        };
         let mut record = Record::new();
         record.name = "m".to_owned();
         record.roles = vec![ServerRole::Supernode, ServerRole::Chunkserver, ServerRole::Gateway];
@@ -87,6 +95,13 @@ mod tests {
     #[test]
     fn data_directory_on_a_disk_gets_no_voter() {
         assert_eq!(plan(&mut machine(2, 0), "/d1/data"), "supernode-1 disk-1 disk-2 gateway");
+    }
+
+    #[test]
+    fn metadata_disk_gets_the_supernode_and_no_node() {
+        let mut record = machine(3, 3);
+        record.disks[0].purpose = Purpose::Metadata;
+        assert_eq!(plan(&mut record, "/data"), "supernode-1 disk-2 disk-3 gateway");
     }
 
     #[test]

@@ -19,7 +19,7 @@ use super::data_dir::{DataDir, new_key, read_key, write_key};
 use super::founding::FirstStart;
 use super::join::{self, Inviter, Seed};
 use super::origin::{self, Finding, Source};
-use super::record::{self, Disk, Record};
+use super::record::{self, Disk, Purpose, Record};
 use super::settings::{Kept, Settings};
 use super::{address, disks, roles};
 use crate::local::layout::cluster_name;
@@ -53,7 +53,7 @@ pub(super) async fn prepare(context: &Context, args: &Args) -> Result<(Machine, 
         check_no_service(&data)?;
     }
     let seed = args.join.as_deref().map(Seed::parse).transpose()?;
-    match find_record(context, &data, &args.disks()?)? {
+    match find_record(context, &data, &args.all_disks()?)? {
         Some(record) => Box::pin(resume(context, args, data, record, seed)).await,
         None => Box::pin(create(context, args, data, seed)).await,
     }
@@ -122,9 +122,30 @@ pub(super) fn check_unused(record: &Record, data_dir: &Path) -> Result<(), Failu
     Ok(())
 }
 
-/// Adds those of `paths` that the machine does not know, and returns them.
-fn add_new_disks(context: &Context, record: &mut Record, paths: &[PathBuf]) -> Result<Vec<Disk>, Failure> {
-    let mut added = Vec::new();
+/// Adds and returns the metadata disk in `args`, unless the machine knows it.
+fn add_metadata_disk(context: &Context, args: &Args, record: &mut Record) -> Result<Option<Disk>, Failure> {
+    let Some(path) = args.metadata_disk()? else { return Ok(None) };
+    if let Some(known) = record.disks.iter().find(|disk| disks::is_same_path(&disk.path, &path)) {
+        if known.purpose == Purpose::Metadata {
+            return Ok(None);
+        }
+        return Err(Failure::usage(format!("{} is a disk for chunks", path.display()))
+            .hint("name another directory with --metadata-disk"));
+    }
+    if record.removed_disks.iter().any(|removed| disks::is_same_path(removed, &path)) {
+        context.console.warn(&format!("ignoring the former disk {}; name a new directory on it", path.display()));
+        return Ok(None);
+    }
+    let added = disks::add_for_metadata(record, &path, &context.seams.random)?;
+    if !record.processes.is_empty() {
+        context.console.warn("the existing disks keep their metadata; only new disks use the metadata disk");
+    }
+    Ok(Some(added))
+}
+
+/// Adds the metadata disk in `args` and those of `paths` that the machine does not know, and returns them.
+fn add_new_disks(context: &Context, args: &Args, record: &mut Record, paths: &[PathBuf]) -> Result<Vec<Disk>, Failure> {
+    let mut added = Vec::from_iter(add_metadata_disk(context, args, record)?);
     for path in paths {
         if added.iter().any(|disk: &Disk| disks::is_same_path(&disk.path, path)) {
             return Err(Failure::usage(format!("the disk {} is given twice", path.display())));
@@ -148,7 +169,7 @@ async fn create(context: &Context, args: &Args, data: DataDir, seed: Option<Seed
     record.id.clone_from(&key.id);
     args.remember(&mut record)?;
     let given = Some(args.disks()?).filter(|paths| !paths.is_empty());
-    add_new_disks(context, &mut record, &given.unwrap_or_else(|| vec![data.path().to_owned()]))?;
+    add_new_disks(context, args, &mut record, &given.unwrap_or_else(|| vec![data.path().to_owned()]))?;
     let settings = Settings::load(context, &data, &record, Kept::default())?;
     settings.base.encryption.load(context).await?;
     let mut machine = Machine { data, record, key, kept: settings.kept.clone(), settings };
@@ -221,7 +242,7 @@ async fn resume(
         let _listener = address::listen(&[address::to_bind(&record, record.ports.supernode(0))])?;
         address::check_own(context, &record).await?;
     }
-    let added = add_new_disks(context, &mut record, &args.disks()?)?;
+    let added = add_new_disks(context, args, &mut record, &args.disks()?)?;
     if !added.is_empty() {
         roles::add_missing(&mut record, data.path());
     }

@@ -216,7 +216,8 @@ impl Supervisor<'_> {
     }
 
     fn problem_of(&self, process: &Process) -> Option<&String> {
-        let of_disk = self.inspector.of(process).and_then(|location| location.problem.as_ref());
+        let locations = [self.inspector.of(process), self.inspector.of_state(&self.machine.record, process)];
+        let of_disk = locations.into_iter().flatten().find_map(|location| location.problem.as_ref());
         of_disk.or_else(|| self.children.failures.get(&process.name))
     }
 
@@ -264,11 +265,13 @@ impl Supervisor<'_> {
         let mut names = Vec::new();
         for process in &record.processes {
             let location = self.inspector.of(process);
+            // The nodes of a metadata disk fail together, so the status must count them as one disk.
+            let disk = record.metadata_disk_of(process).or(record.disk_of(process));
             report.processes.push(ProcessInfo {
                 name: process.name.clone(),
                 role: process.role,
-                location: record.disk_of(process).map_or(machine.data.path(), |disk| &disk.path).display().to_string(),
-                device: location.map_or(0, |location| location.device),
+                location: disk.map_or(machine.data.path(), |disk| &disk.path).display().to_string(),
+                device: self.inspector.of_state(record, process).map_or(0, |location| location.device),
                 problem: self.problem_of(process).cloned().unwrap_or_default(),
             });
             if let Some(identity) = location.and_then(|location| location.identities.get(&process.name)) {

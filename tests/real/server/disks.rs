@@ -47,6 +47,38 @@ fn serve_without_then_replace(machine: &Machine, disk: &str, files: &mut Files) 
 }
 
 #[test]
+fn node_waits_for_its_metadata_disk_and_for_a_reset_after_its_loss() {
+    if !enter_network(8) {
+        return;
+    }
+    let mut first = Machine::new("m1", 1, 1);
+    first.start("--name m1 --disk d1");
+    let mut second = Machine::new("m2", 2, 2);
+    first.invite(&second, "--roles chunkserver,gateway");
+    second.start("--name m2 --join 10.0.0.1 --token-file token --metadata-disk d1 --disk d2");
+    let state = "d1/dbfs-disk/m2-disk-2/label-*/group/identity";
+    second.shell(&format!("test -e {state}; test ! -e d2/dbfs-disk/m2-disk-2/data")).ok();
+    let _third = first.add("m3", 3);
+    first.wait_for_status("all members", |status| status["health"] == "healthy");
+    let mut files = Files::default();
+    files.store(&first, "admin");
+
+    second.shell("umount --lazy d1").ok();
+    first.wait_for_problem("/run/m2/d1 is not mounted");
+    assert_eq!(second.shell("ls -A d1").ok().out, "", "the mount point stays empty");
+    second.mount_new_disk("d1");
+    second.run("node disk replace d1").ok();
+    second.wait_for_output("dbfs node reset --keep-chunks");
+    assert_ne!(second.shell(&format!("test -e {state}")).code, 0, "the node has not joined as a new member");
+
+    second.stop();
+    second.retry("node reset --keep-chunks --config share/dbfs/server/m2-disk-2/config.yaml");
+    second.start("");
+    first.wait_for_status("the reset node", |status| status["health"] == "healthy");
+    files.verify(&first);
+}
+
+#[test]
 #[ignore = "soak"]
 fn coded_files_survive_the_loss_of_each_of_four_disks() {
     if !enter_network(8) {

@@ -3,7 +3,7 @@
 use common::random::Random;
 
 use super::*;
-use crate::machine::record::Disk;
+use crate::machine::record::{Disk, Purpose};
 
 const PATHS: [&str; 3] = ["/d1", "/d2", "/d3"];
 
@@ -12,7 +12,13 @@ fn draw_record(random: &Random) -> Record {
     record.id = ["a", "b"][random.number() as usize % 2].to_owned();
     record.name = format!("machine-{}", record.id);
     record.revision = random.number() % 4;
-    let disk = |path: &&str| Disk { number: 1, path: path.into(), label: String::new(), is_leaving: false };
+    let disk = |path: &&str| Disk {
+        number: 1,
+        path: path.into(),
+        label: String::new(),
+        is_leaving: false,
+        purpose: Purpose::WholeNode,
+    };
     record.disks = PATHS[..2].iter().map(disk).collect();
     record
 }
