@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use consensus::Timings;
 use consensus::simulation::Worker;
+use consensus::{Condition, Timings};
 
 use crate::faults::Fault;
 use crate::schedule;
@@ -46,6 +46,7 @@ scenarios! {
     crashed_follower_causes_no_flood_of_connections,
     returning_follower_does_not_disrupt_the_leader,
     leader_replaced_while_isolated_follows_again,
+    member_that_is_behind_leaves_the_election_to_another,
 }
 
 fn leader_behind_firewall_hands_over(world: &mut World) {
@@ -192,4 +193,26 @@ fn leader_replaced_while_isolated_follows_again(world: &mut World) {
     });
     world.run_for(FAULT_LENGTH);
     world.settle();
+}
+
+/// The member that is behind has the shortest election timeouts, and its log could win.
+fn member_that_is_behind_leaves_the_election_to_another(world: &mut World) {
+    world.timings.election_min = Duration::from_millis(2500);
+    world.timings.election_max = Duration::from_secs(3);
+    let patient = [world.add_host(), world.add_host()];
+    world.timings = Timings::default();
+    world.start(3);
+    let old = world.leader();
+    let other = patient.into_iter().find(|host| *host != old).unwrap();
+    let behind = world.host_ids().into_iter().find(|host| !patient.contains(host)).unwrap();
+    let reach = |world: &World, host| world.hosts[&old].group().unwrap().reach()[&world.status(host).node_id];
+    world.inject(behind, Fault::HungDisk(Worker::Applier));
+    world.run_until("the leader to find the backlog", |world| reach(world, behind).condition == Condition::CatchingUp);
+    world.clients.set_think_time(None);
+    world.run_for(Duration::from_secs(1));
+    world.run_until("the other voter to have the whole log", |world| reach(world, other).lag_entries == Some(0));
+    let term = world.status(old).term;
+    world.inject(old, Fault::Crashed);
+    assert_eq!(world.leader(), other);
+    assert_eq!(world.status(other).term, term + 1, "there was more than one election");
 }

@@ -33,6 +33,8 @@ pub struct GroupFigures {
 /// Event counters of a member.
 #[derive(Debug, Default)]
 pub(crate) struct Events {
+    /// Advances within a batch, unlike the position of the state machine.
+    pub(crate) entries_applied: Count,
     pub(crate) leaderships: Count,
     pub(crate) comparisons: Count,
     pub(crate) snapshots_sent: Count,

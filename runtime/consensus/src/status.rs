@@ -74,7 +74,7 @@ impl Deref for Member {
 pub struct Reachability {
     /// Time since its last answer. If it never answered, the time since this leadership began.
     pub silent_for: Duration,
-    /// Number of log entries that it lacks; `None` while the leader does not know.
+    /// Number of log entries that it lacks, or is late in applying; `None` while the leader does not know.
     pub lag_entries: Option<u64>,
     /// The leader's judgement, from the two values above.
     pub condition: Condition,
@@ -96,7 +96,7 @@ pub struct MemberFaults {
 pub enum Condition {
     /// It answers and lacks few log entries or none.
     UpToDate,
-    /// It answers but is still receiving log entries or a snapshot.
+    /// It answers but is still receiving or applying log entries or a snapshot.
     CatchingUp,
     /// It has not answered for longer than an election takes.
     Silent,

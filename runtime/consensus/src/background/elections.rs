@@ -3,24 +3,37 @@
 //! openraft has one fixed lease for two purposes: its leader accepts no write unless a round trip fits into the lease,
 //! and its followers hold no election within it. That lease is therefore configured long, and this crate applies its
 //! own: here before an election, and in `transport/votes.rs` before a vote. No read depends on either lease (P7).
+//!
+//! A leader serves nothing until it has applied its log, so a member that is behind lets another voter stand first. It
+//! waits only for a voter whose log can win, and only for a limited time (P16). If it wins all the same, it replicates
+//! its log and hands over (`watchdog.rs`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::random::Random;
+use futures::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tokio::sync::watch;
 
-use crate::engine::{Fatal, Vote};
+use crate::engine::{self, Fatal, Vote};
+use crate::liveness::backlog::overdue_entries;
 use crate::log::LogStore;
 use crate::propose::log_proposer::LogProposer;
+use crate::transport::Peers;
 
 /// No member has this id.
 const NOBODY: u64 = 0;
+/// After this many election timeouts without a leader, a member stands for election even if it is behind.
+const DEFERRED_TIMEOUTS_MAX: u32 = 2;
+/// How long a member that is behind waits for the positions of the other voters.
+const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
 
 pub(crate) struct ElectionTimer {
     pub(crate) proposer: LogProposer,
+    pub(crate) peers: Arc<Peers>,
     pub(crate) log: LogStore,
     pub(crate) random: Random,
     /// This member does not stand for election until its log has reached this index.
@@ -56,6 +69,10 @@ impl ElectionTimer {
                 step = step.min(until_silent.max((attempted_at + timeout).since(clock.now())));
             }
             if step.is_zero() {
+                if current.state != ServerState::Learner && self.should_defer(current.vote).await {
+                    attempted_at = clock.now();
+                    continue;
+                }
                 if current.state != ServerState::Learner && logged_vote.replace(current.vote) != Some(current.vote) {
                     tracing::info!(group = view.identity.label, silence = ?view.liveness.quiet_for(),
                         "no message from a working leader; standing for election");
@@ -85,6 +102,33 @@ impl ElectionTimer {
         let shortest = view.timings.candidate_timeout_min();
         let spread = (view.timings.election_max / 2).saturating_sub(shortest) + allowance;
         shortest + allowance + spread.mul_f64(jitter)
+    }
+
+    /// Whether this member is behind, and should leave the election after `vote` to a voter that is not.
+    async fn should_defer(&self, vote: Vote) -> bool {
+        let LogProposer { raft, member_view: view, clock, .. } = &self.proposer;
+        let us = view.identity.node.get();
+        let deferred_max = (view.timings.election_max + view.liveness.allowance()) * DEFERRED_TIMEOUTS_MAX;
+        if view.liveness.backlog(us).is_none() || view.liveness.quiet_for() > deferred_max {
+            return false;
+        }
+        let mut others = view.voter_ids();
+        others.remove(&us);
+        let mut calls = Vec::new();
+        for voter in others {
+            calls.push(clock.timeout(ANSWERED_WITHIN, self.peers.describe(voter)));
+        }
+        let answers = join_all(calls).await;
+        let last = self.log.last();
+        let due = view.liveness.due_index();
+        let has_better_candidate = answers
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|said| said.last_log.map(engine::log_id) >= last && overdue_entries(said.applied, due).is_none());
+        // Another election may have begun during the calls.
+        let has_voted = raft.server_metrics().borrow_watched().vote != vote;
+        has_better_candidate || has_voted
     }
 
     /// Starts a pre-vote. Raft ignores this on a learner.

@@ -3,7 +3,7 @@
 //! | loop | period | runs on | may change |
 //! |---|---|---|---|
 //! | `elections` | `timings.election_min / 2` | every member | stands for election |
-//! | `probes` | `timings.election_max` | every member | the known delays and broken links |
+//! | `probes` | `timings.election_max` | every member | the known delays, backlogs and broken links |
 //! | `watchdog` | 500 ms | every member | the timeouts; hands over if this leader is unfit |
 //! | `leadership` | on each leader change, and every `timings.tick` | the leader | commits `LeaderStarted` and `Tick` |
 //! | `voters` | 500 ms | the leader | adds, promotes, replaces and removes members |

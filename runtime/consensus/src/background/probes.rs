@@ -2,12 +2,14 @@
 //!
 //! Raft alone does not find a leader behind a firewall: the leader opens all its connections, and they keep working.
 //! A probe has two parts. A new TCP connection finds a firewall that still passes established connections. A call on
-//! the established connection finds a process or proxy that accepts connections but does not answer.
+//! the established connection finds a process or proxy that accepts connections but does not answer. Its
+//! reply also shows how far the member has applied the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use crate::propose::log_proposer::LogProposer;
@@ -19,10 +21,13 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) async fn run(proposer: LogProposer, peers: Arc<Peers>) {
     let mut probed = BTreeSet::new();
     let mut running = FuturesUnordered::new();
+    let mut leading = proposer.member_view.timekeeper.watch();
     loop {
         tokio::select! {
             biased;
             () = proposer.clock.tick(proposer.member_view.timings.election_min) => {}
+            // A new leader gives no learner a vote before it has probed that learner.
+            Ok(()) = leading.changed() => {}
             Some(node) = running.next() => drop(probed.remove(&node)),
         }
         for node in targets(&proposer) {
@@ -51,15 +56,25 @@ async fn probe_while_needed(proposer: &LogProposer, peers: &Peers, node: u64) ->
     let mut due = clock.now();
     while targets(proposer).contains(&node) {
         peers.liveness.begin_probe(node);
-        let probing = futures::future::join(peers.accepts_connections(node), peers.describe(node));
+        let due_index = peers.liveness.due_index();
+        let describing = peers
+            .describe(node)
+            .map(move |reply| reply.inspect(|reply| peers.liveness.record_progress(node, reply.applied, due_index)));
+        let probing = futures::future::join(peers.accepts_connections(node), describing);
         let reply = clock.timeout(PROBE_TIMEOUT, probing).await.and_then(|(accepts, reply)| reply.filter(|_| accepts));
         let took = clock.now().since(due);
         peers.liveness.end_probe(node, reply.is_some().then_some(took));
         let pause = match reply {
             Some(reply) => {
                 peers.liveness.record_report(node, wire::decode_report(reply.report.as_ref()));
-                // A slow answer is checked again at once, because timeouts grow only after the second one.
-                if took > timings.election_min / 2 { timings.heartbeat } else { timings.election_max }
+                if took > timings.election_min / 2 {
+                    // A slow answer is checked again at once, because timeouts grow only after the second one.
+                    timings.heartbeat
+                } else if peers.liveness.backlog(node).is_some() {
+                    timings.election_min / 2
+                } else {
+                    timings.election_max
+                }
             }
             None => timings.election_min / 2,
         };

@@ -96,10 +96,16 @@ fn collect_view(proposer: &LogProposer, leading_for: Duration, changed: Option<(
             (*node, answered.map_or(leading_for, |at| at.elapsed()).max(stalled_for))
         })
         .collect();
+    let liveness = &proposer.member_view.liveness;
+    let has_applied = |node: u64| match membership.voter_ids().any(|voter| voter == node) {
+        true => liveness.backlog(node).is_none(),
+        false => liveness.has_caught_up(node),
+    };
     let caught_up = replication
         .iter()
         .filter(|(_, matching)| matching.is_some_and(|id| id.index() + LAG_ENTRIES_MAX >= last))
-        .map(|(node, _)| *node);
+        .map(|(node, _)| *node)
+        .filter(|node| has_applied(*node));
     let now = proposer.member_view.timekeeper.now();
     let rows = proposer.member_view.state.members.borrow().clone();
     let aside = rows.iter().filter(|row| !row.active);

@@ -1,4 +1,4 @@
-//! Watches this member's disk, and hands leadership over if this member is unfit to lead (P16).
+//! Watches this member's disk and backlog, and hands leadership over if this member is unfit to lead (P16).
 //!
 //! A hand-over writes nothing on this member and uses only its outgoing connections. If Raft itself waits for the
 //! disk, the heartbeats stop, and the others hold an ordinary election.
@@ -25,7 +25,10 @@ pub(crate) async fn run(proposer: LogProposer, log: LogStore) {
         proposer.clock.tick(PERIOD).await;
         let now = proposer.clock.now();
         let applied = view.state.position.borrow().index().get();
-        let unapplied = log.committed().filter(|committed| committed.index() > applied).map(|_| applied);
+        let committed = log.committed().map_or(0, |id| id.index());
+        view.liveness.record_own_progress(committed, applied);
+        // A long batch takes seconds, but is no stall while its entries are being applied.
+        let unapplied = (committed > applied).then(|| view.state.events.entries_applied.get());
         // Each sample counts as one period even if it is late, so that a paused process does not blame its disk.
         let write_wait = log_timer.sample(log.pending_transaction(), PERIOD, now);
         let log_wait = write_wait.max(read_timer.sample(log.pending_read(), PERIOD, now));
@@ -45,7 +48,8 @@ pub(crate) async fn run(proposer: LogProposer, log: LogStore) {
                 next,
                 ?log_wait,
                 ?state_wait,
-                "this leader's disk is stalled, or most voters cannot connect to it; handing over"
+                unapplied_entries = committed.saturating_sub(applied),
+                "this leader is behind, its disk is stalled, or most voters cannot connect to it; handing over"
             );
             // A stalled Raft may not take the request, and this loop must keep reporting.
             proposer.clock.timeout(PERIOD, proposer.raft.trigger().transfer_leader(next)).await;

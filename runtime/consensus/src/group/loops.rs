@@ -41,6 +41,7 @@ pub(super) fn spawn_loops(
     };
     let elections = ElectionTimer {
         proposer: proposer.clone(),
+        peers: Arc::clone(&started.peers),
         log: started.log.clone(),
         random: settings.random.clone(),
         elects_after: started.elects_after,

@@ -1,4 +1,4 @@
-//! A member's evidence about partial failures: broken links, stalled disks and overload (P16).
+//! A member's evidence about partial failures: broken links, stalled disks, backlogs and overload (P16).
 //!
 //! Overload and failure both look like silence, so every timeout of the group grows by an *allowance*. The allowance
 //! follows the delay with which this member reaches a majority. If only the leader is slow, the others therefore
@@ -8,6 +8,7 @@
 //!
 //! `background/probes.rs` and `background/watchdog.rs` collect the evidence, and `background/elections.rs` acts on it.
 
+pub(crate) mod backlog;
 pub(crate) mod delays;
 pub(crate) mod fitness;
 #[cfg(test)]
@@ -19,6 +20,7 @@ use std::time::Duration;
 use common::time::{Clock, Instant};
 use parking_lot::Mutex;
 
+use crate::liveness::backlog::CommitHistory;
 use crate::liveness::delays::RecentDelays;
 use crate::liveness::fitness::Report;
 
@@ -41,6 +43,9 @@ struct Evidence {
     links: BTreeMap<u64, Link>,
     own: Report,
     is_stalled: bool,
+    commits: CommitHistory,
+    /// The index up to which this member has applied the log.
+    applied: u64,
     allowance: Duration,
     /// When the election timer last restarted.
     quiet_since: Instant,
@@ -57,6 +62,15 @@ struct Link {
     report: Report,
     reported_at: Option<Instant>,
     called_at: Option<Instant>,
+    progress: Option<Progress>,
+}
+
+/// How far a member had applied the log at its last probe.
+#[derive(Clone, Copy)]
+struct Progress {
+    applied: u64,
+    /// The last entry that was due when the probe began.
+    due: u64,
 }
 
 impl Liveness {
@@ -159,6 +173,44 @@ impl Liveness {
     /// Whether this member waits for its disk, while a majority does not.
     pub(crate) fn is_stalled(&self) -> bool {
         self.evidence.lock().is_stalled
+    }
+
+    /// Records the indexes up to which this member knows the log to be committed, and has applied it.
+    pub(crate) fn record_own_progress(&self, committed: u64, applied: u64) {
+        let mut evidence = self.evidence.lock();
+        let due_after = backlog::DUE_AFTER + evidence.allowance;
+        evidence.commits.record(committed, self.clock.now(), due_after);
+        evidence.applied = applied;
+    }
+
+    /// The index up to which every member should have applied the log by now.
+    pub(crate) fn due_index(&self) -> u64 {
+        self.evidence.lock().commits.due()
+    }
+
+    /// Records the answer of `node` to a probe. `due` is the [`Liveness::due_index`] from before the probe.
+    pub(crate) fn record_progress(&self, node: u64, applied: u64, due: u64) {
+        self.update_link(node, |link, _| link.progress = Some(Progress { applied, due }));
+    }
+
+    /// If `node` is known to be behind, the number of due entries that it has not applied. `node` may be this member.
+    pub(crate) fn backlog(&self, node: u64) -> Option<u64> {
+        let Progress { applied, due } = self.progress_of(node)?;
+        backlog::overdue_entries(applied, due)
+    }
+
+    /// Whether `node` is known not to be behind. A member that has answered no probe may have applied nothing.
+    pub(crate) fn has_caught_up(&self, node: u64) -> bool {
+        let progress = self.progress_of(node).unwrap_or_else(|| Progress { applied: 0, due: self.due_index() });
+        backlog::overdue_entries(progress.applied, progress.due).is_none()
+    }
+
+    fn progress_of(&self, node: u64) -> Option<Progress> {
+        let evidence = self.evidence.lock();
+        if node == self.us {
+            return Some(Progress { applied: evidence.applied, due: evidence.commits.due() });
+        }
+        evidence.links.get(&node)?.progress
     }
 
     pub(crate) fn own_report(&self) -> Report {

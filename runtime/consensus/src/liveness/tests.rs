@@ -76,6 +76,26 @@ fn report_of_a_silent_member_expires() {
 }
 
 #[test]
+fn member_is_behind_only_if_it_lacks_many_entries_that_are_due() {
+    let observer = Observer::new();
+    let liveness = &observer.liveness;
+    liveness.record_own_progress(500, 100);
+    assert_eq!(liveness.backlog(1), None, "the entries were committed just now");
+    assert!(liveness.has_caught_up(2));
+
+    observer.after(SECOND).record_own_progress(900, 100);
+    assert_eq!(liveness.backlog(1), Some(400));
+    assert_eq!(liveness.backlog(2), None);
+    assert!(!liveness.has_caught_up(2), "it has answered no probe");
+    liveness.record_progress(2, 490, liveness.due_index());
+    liveness.record_progress(3, 200, liveness.due_index());
+
+    observer.after(SECOND).record_own_progress(900, 900);
+    assert_eq!([1, 2, 3].map(|node| liveness.backlog(node)), [None, None, Some(300)]);
+    assert_eq!([1, 2, 3].map(|node| liveness.has_caught_up(node)), [true, true, false]);
+}
+
+#[test]
 fn only_the_same_unfinished_work_counts_as_waiting() {
     let mut timer = StallTimer::default();
     let samples = [Some(1), Some(2), Some(2), Some(2), None, Some(2), Some(2), Some(3)];

@@ -107,12 +107,13 @@ impl MemberView {
         let voters = self.voter_ids();
         let reports = self.liveness.reports();
         let allowance = self.liveness.allowance();
-        let members = self.state.members.borrow();
+        // A member that is behind may not have applied the joins of all voters, including its own.
+        let mut members = voters.clone();
+        members.extend(self.state.members.borrow().iter().map(|row| row.node));
+        members.retain(|node| {
+            self.liveness.backlog(*node).is_some() || !fitness::is_fit(*node, &voters, &reports, allowance)
+        });
         members
-            .iter()
-            .map(|row| row.node)
-            .filter(|node| !fitness::is_fit(*node, &voters, &reports, allowance))
-            .collect()
     }
 
     pub(crate) fn faults_of(&self, node: NodeId) -> MemberFaults {
@@ -188,13 +189,15 @@ impl MemberView {
                 None => leading_for,
             };
             let matching = replication.get(&row.node).copied().flatten();
+            let backlog = self.liveness.backlog(row.node);
             let lag_entries = match matching {
                 _ if is_us => Some(0),
-                matching => matching.map(|id| last.saturating_sub(id.index())),
+                matching => matching.map(|id| last.saturating_sub(id.index())).max(backlog),
             };
             let condition = match () {
                 () if !row.active => Condition::SetAside,
                 () if silent_for > self.silence_max() => Condition::Silent,
+                () if !is_us && backlog.is_some() => Condition::CatchingUp,
                 () if lag_entries.is_some_and(|lag| lag > LAG_ENTRIES_MAX) => Condition::CatchingUp,
                 () => Condition::UpToDate,
             };

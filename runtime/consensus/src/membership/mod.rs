@@ -27,7 +27,7 @@ use proto::names::v1::VotePolicy;
 
 use crate::settings::{Settings, VOTERS_AUTOMATIC};
 
-/// A learner that lacks at most this many log entries counts as caught up.
+/// A member that lacks more log entries than this has not caught up. See also `liveness/backlog.rs`.
 pub(crate) const LAG_ENTRIES_MAX: u64 = 1000;
 
 /// The leader's view of the group.
@@ -49,9 +49,9 @@ pub(crate) struct View {
     pub(crate) aside: BTreeMap<u64, Duration>,
     /// Time since the last answer of each member.
     pub(crate) silent: BTreeMap<u64, Duration>,
-    /// Members that have the whole log, or nearly.
+    /// Members that have stored and applied the whole log, or nearly.
     pub(crate) caught_up: BTreeSet<u64>,
-    /// Members that lack connections with a majority, or whose disk is stalled.
+    /// Members that lack connections with a majority, are behind in applying the log, or have a stalled disk.
     pub(crate) unfit: BTreeSet<u64>,
     pub(crate) departures: Departures,
     /// Members that an administrator prefers as voters.

@@ -410,6 +410,7 @@ impl<M: Machine> Batch<'_, M> {
         for (entry, responder) in entries.into_iter().skip(skipped) {
             self.bytes += entry_bytes(&entry);
             let answer = self.apply_entry(entry, responder.is_some())?;
+            shared.events.entries_applied.add(1);
             if let Some(responder) = responder {
                 answers.push((responder, answer));
             }

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests wait by the machine's clock")]
 
 mod ageing;
+mod backlog;
 mod damage;
 mod divergence;
 mod encryption;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::ids::Epoch;
@@ -27,6 +27,8 @@ use tonic::transport::Channel;
 pub struct Counters {
     /// Whether this member skips commands, as it might after a bug or a memory error.
     pub is_faulty: Arc<AtomicBool>,
+    /// The time that this member takes to apply each command.
+    pub delay_millis: Arc<AtomicU64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -73,6 +75,7 @@ impl Machine for Counters {
     }
 
     fn apply(&mut self, tx: &Transaction<'_>, at: &CommandContext, command: Set) -> rusqlite::Result<Done> {
+        std::thread::sleep(Duration::from_millis(self.delay_millis.load(Ordering::Relaxed)));
         let mut done = Done {
             times: 0,
             sequence: at.sequence,
