@@ -6,6 +6,7 @@ use consensus::simulation::Worker;
 use consensus::{Condition, Timings};
 
 use crate::faults::Fault;
+use crate::host::HostId;
 use crate::schedule;
 use crate::world::World;
 
@@ -47,6 +48,7 @@ scenarios! {
     returning_follower_does_not_disrupt_the_leader,
     leader_replaced_while_isolated_follows_again,
     member_that_is_behind_leaves_the_election_to_another,
+    members_of_a_large_database_catch_up_without_a_second_snapshot,
 }
 
 fn leader_behind_firewall_hands_over(world: &mut World) {
@@ -215,4 +217,24 @@ fn member_that_is_behind_leaves_the_election_to_another(world: &mut World) {
     world.inject(old, Fault::Crashed);
     assert_eq!(world.leader(), other);
     assert_eq!(world.status(other).term, term + 1, "there was more than one election");
+}
+
+/// The limits are scaled down, so that the database is large and the faults outlast both the log and the timeout.
+fn members_of_a_large_database_catch_up_without_a_second_snapshot(world: &mut World) {
+    world.limits.snapshot_entries = 5;
+    world.limits.log_keep_entries = 0;
+    world.limits.log_keep_bytes = 256;
+    world.limits.wal_bytes_max = 256 << 10;
+    world.timings.snapshot_silence_max = Duration::from_secs(2);
+    world.start(3);
+    let installed = |world: &World, host: HostId| world.hosts[&host].group().unwrap().figures().snapshots_installed;
+    let follower = world.leader() % 3 + 1;
+    let before = installed(world, follower);
+    let joiner = world.add_host();
+    world.inject(joiner, Fault::HungDisk(Worker::Applier));
+    world.inject(follower, Fault::Isolated);
+    world.run_for(FAULT_LENGTH);
+    world.settle();
+    assert_eq!(installed(world, joiner), 1);
+    assert_eq!(installed(world, follower), before);
 }

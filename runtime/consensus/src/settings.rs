@@ -88,8 +88,8 @@ common::settings! {
         pub read_timeout: Duration = Duration::from_secs(5),
         /// Time after which a running query is interrupted.
         pub query_timeout: Duration = Duration::from_secs(10),
-        /// Time limit for sending and installing one snapshot.
-        pub snapshot_timeout: Duration = Duration::from_secs(600),
+        /// A snapshot transfer fails if its receiver is silent for this long. The whole transfer has no time limit.
+        pub snapshot_silence_max: Duration = Duration::from_secs(60),
         /// Time after which a live learner replaces an unreachable voter.
         pub voter_replace_after: Duration = Duration::from_secs(300),
         /// How long the group keeps the record of a deactivated member. The member can still return after that.
@@ -144,7 +144,7 @@ common::settings! {
         /// Log entries kept for members that lag. A member that lags further receives a snapshot.
         pub log_keep_entries: u64 = 20_000,
         /// Bytes of log kept for members that lag. Entries beyond this limit are purged even if `log_keep_entries`
-        /// would keep them.
+        /// would keep them. The leader of a large database keeps more while a member needs them.
         pub log_keep_bytes: u64 = 256 << 20,
         /// Rows in one slice of a comparison of the members' tables.
         pub compared_rows_max: u32 = 20_000,

@@ -162,6 +162,12 @@ impl LogStore {
         blocking(move || shared.rows.purge_index_for(bytes)).await
     }
 
+    /// The index up to which one transaction should purge on the way to `upto`, so that it frees about `bytes` at most.
+    pub(crate) async fn purge_step(&self, upto: u64, bytes: u64) -> io::Result<u64> {
+        let shared = Arc::clone(&self.shared);
+        blocking(move || shared.rows.purge_step(upto, bytes)).await
+    }
+
     pub(crate) fn free_pages(&self) -> &FreePages {
         &self.shared.free_pages
     }

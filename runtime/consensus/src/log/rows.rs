@@ -15,9 +15,12 @@ use crate::engine::{self, Entry, LogId, Vote};
 use crate::log::end_mark::LogEnd;
 use crate::schema::{self, meta_key};
 use crate::sqlite::{self, Sync, failure};
+use crate::vfs::PAGE_BYTES;
 
 /// Idle connections kept for reading.
 const READERS_KEPT_MAX: usize = 4;
+/// Deleting a row costs about as much as deleting this many bytes of payload.
+const PURGED_ROW_BYTES: u64 = 1 << 10;
 
 /// One log entry in the form in which it is written.
 pub(crate) struct Row {
@@ -142,18 +145,28 @@ impl Rows {
     /// If the log has more than `bytes` of payload, returns the index up to which it must be purged to fit.
     pub(crate) fn purge_index_for(&self, bytes: u64) -> io::Result<Option<u64>> {
         self.with_reader(|connection| {
+            let pages = |name: &str| {
+                connection.pragma_query_value(None, name, |row| row.get(0)).map(i64::cast_unsigned).map_err(failure)
+            };
+            // A long log that is within its limit is not scanned.
+            if pages("page_count")?.saturating_sub(pages("freelist_count")?) * PAGE_BYTES as u64 <= bytes {
+                return Ok(None);
+            }
             let mut statement =
                 connection.prepare_cached("SELECT idx, length(payload) FROM log ORDER BY idx DESC").map_err(failure)?;
-            let mut rows = statement.query([]).map_err(failure)?;
-            let mut left = bytes;
-            while let Some(row) = rows.next().map_err(failure)? {
-                let length = row.get::<_, i64>(1).map_err(failure)?.cast_unsigned();
-                match left.checked_sub(length) {
-                    Some(rest) => left = rest,
-                    None => return Ok(Some(row.get::<_, i64>(0).map_err(failure)?.cast_unsigned())),
-                }
-            }
-            Ok(None)
+            let rows = statement.query([]).map_err(failure)?;
+            find_excess(rows, bytes, 0).map_err(failure)
+        })
+    }
+
+    /// The index up to which one transaction should purge on the way to `upto`, so that it frees about `bytes` at most.
+    pub(crate) fn purge_step(&self, upto: u64, bytes: u64) -> io::Result<u64> {
+        self.with_reader(|connection| {
+            let query = "SELECT idx, length(payload) FROM log WHERE idx <= ?1 ORDER BY idx";
+            let mut statement = connection.prepare_cached(query).map_err(failure)?;
+            let rows = statement.query([upto.cast_signed()]).map_err(failure)?;
+            let excess = find_excess(rows, bytes, PURGED_ROW_BYTES).map_err(failure)?;
+            Ok(excess.unwrap_or(upto))
         })
     }
 
@@ -175,6 +188,19 @@ impl Rows {
     pub(crate) fn close(&self) {
         self.idle.lock().clear();
     }
+}
+
+/// Sums `rows` of index and length, plus `row_bytes` for each. Returns the index at which the sum exceeds `bytes`.
+fn find_excess(mut rows: rusqlite::Rows<'_>, bytes: u64, row_bytes: u64) -> rusqlite::Result<Option<u64>> {
+    let mut left = bytes;
+    while let Some(row) = rows.next()? {
+        let length = row.get::<_, i64>(1)?.cast_unsigned();
+        match left.checked_sub(length + row_bytes) {
+            Some(rest) => left = rest,
+            None => return Ok(Some(row.get::<_, i64>(0)?.cast_unsigned())),
+        }
+    }
+    Ok(None)
 }
 
 pub(crate) fn decode_row(index: u64, term: u64, payload: Vec<u8>, checksum: u64) -> io::Result<Entry> {

@@ -364,7 +364,7 @@ fn run(
             progress: Arc::clone(&progress),
             timekeeper: Arc::clone(&timekeeper),
             clock: settings.clock.clone(),
-            snapshot_timeout: settings.timings.snapshot_timeout,
+            snapshot_silence_max: settings.timings.snapshot_silence_max,
         };
         let config = Arc::new(config(settings, cluster)?);
         // Starting Raft reads more entries and tables than opening the stores did. If Raft fails to start, the marker
@@ -469,7 +469,6 @@ fn config(settings: &Settings, cluster: ClusterId) -> Result<Config, Error> {
         // `background/elections.rs` starts elections. This is only the longest round trip at which writes succeed.
         election_timeout_max: millis(timings.election_max * 4),
         enable_elect: false,
-        install_snapshot_timeout: millis(timings.snapshot_timeout),
         max_payload_entries: ENTRIES_PER_MESSAGE_MAX,
         // `background/maintenance.rs` triggers snapshots instead, after a set number of log entries or bytes.
         snapshot_policy: SnapshotPolicy::Never,

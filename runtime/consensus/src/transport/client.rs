@@ -3,11 +3,9 @@
 use std::fs::File;
 use std::future::Future;
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::encryption::Cipher;
 use common::time::Clock;
 use futures::future::{BoxFuture, TryFutureExt};
 use futures::stream::{BoxStream, Stream, StreamExt};
@@ -29,7 +27,6 @@ use crate::cluster_time::Timekeeper;
 use crate::engine::{self, Types, Vote};
 use crate::member::space::MemberSpace;
 use crate::state::{self, SnapshotFile};
-use crate::transport::SNAPSHOT_PART_BYTES;
 use crate::transport::elections::AnnouncedTransfer;
 use crate::transport::heartbeats::{Heartbeats, ReplyStream, RpcResult};
 use crate::transport::history_check::HistoryCheck;
@@ -37,8 +34,8 @@ use crate::transport::pacing::{Pace, Pacing};
 use crate::transport::peers::{Client, Peers};
 use crate::transport::plausible_progress::PlausibleProgress;
 use crate::transport::probation::Probation;
+use crate::transport::sending::{PartSender, wait_until_silent};
 use crate::transport::wire;
-use crate::vfs::layout::PAGES;
 
 /// Snapshot parts read ahead of the network.
 const SNAPSHOT_PARTS_AHEAD: usize = 2;
@@ -58,7 +55,7 @@ pub(crate) struct PeerNetwork {
     pub(crate) space: Arc<MemberSpace>,
     pub(crate) state: Arc<state::Shared>,
     pub(crate) clock: Clock,
-    pub(crate) snapshot_timeout: Duration,
+    pub(crate) snapshot_silence_max: Duration,
 }
 
 /// Sends openraft's requests to one member.
@@ -229,11 +226,15 @@ impl PeerConnection {
         if self.links.history.is_excluded(self.target) {
             return Err(unreachable("the member has diverged").into());
         }
-        self.inspect(vote).await.map_err(|status| to_rpc_error(&status))?;
+        let clock = &self.links.clock;
+        let silence_max = self.links.snapshot_silence_max;
+        let silent = || unreachable("the member does not answer during a snapshot transfer");
+        let inspected = clock.timeout(silence_max, self.inspect(vote)).await.ok_or_else(silent)?;
+        inspected.map_err(|status| to_rpc_error(&status))?;
         let copy = outgoing.copy().await.map_err(|error| to_streaming_error(&error))?;
         // Keeps the copy for other members, and for a retry if this transfer breaks off.
         let transfers = &self.links.state.transfers;
-        transfers.keep(Arc::clone(&outgoing), self.links.clock.now());
+        transfers.keep(Arc::clone(&outgoing), clock.now());
         let mut client = self.links.peers.snapshot_client(self.target).map_err(unreachable)?;
         let envelope = self.links.peers.identity.envelope(self.target);
         let asked = client.snapshot_held(pb::SnapshotHeldRequest {
@@ -241,7 +242,8 @@ impl PeerConnection {
             length: copy.length,
             digest: copy.digest.bytes().to_vec().into(),
         });
-        let held = asked.await.map_err(|status| to_rpc_error(&status))?.into_inner().bytes;
+        let answered = clock.timeout(silence_max, asked).await.ok_or_else(silent)?;
+        let held = answered.map_err(|status| to_rpc_error(&status))?.into_inner().bytes;
         let header = pb::SnapshotHeader {
             envelope,
             vote: Some(engine::vote_to_schema(vote)),
@@ -253,45 +255,30 @@ impl PeerConnection {
         tracing::info!(target_node = self.target, bytes = copy.length, held, "sending a snapshot");
         let path = copy.file.path().to_owned();
         let file = blocking(|| File::open(path)).await.map_err(|error| to_streaming_error(&error))?;
-        let first = pb::SnapshotPart { part: Some(pb::snapshot_part::Part::Header(header)) };
         let (parts, receiver) = tokio::sync::mpsc::channel(SNAPSHOT_PARTS_AHEAD);
-        let feeding = send_parts(file, self.links.state.files.cipher(), held..copy.length, first, parts);
+        let sender = PartSender { parts, clock: clock.clone(), silence_max };
+        let feeding = async {
+            sender.send_all(header, file, self.links.state.files.cipher(), held..copy.length).await?;
+            wait_until_silent(&self.links.peers, self.target, clock, silence_max).await;
+            io::Result::Ok(())
+        };
         let parts = futures::stream::unfold(receiver, |mut receiver| async move {
             receiver.recv().await.map(|part| (part, receiver))
         });
-        let (fed, reply) = tokio::join!(feeding, client.install_snapshot(parts));
+        let reply = tokio::select! {
+            biased;
+            reply = client.install_snapshot(parts) => reply,
+            fed = feeding => {
+                fed.map_err(|error| to_streaming_error(&error))?;
+                return Err(silent().into());
+            }
+        };
         let reply = reply.map_err(|status| to_rpc_error(&status))?.into_inner();
-        fed.map_err(|error| to_streaming_error(&error))?;
         let vote = wire::decode_vote(reply.vote.as_ref()).map_err(|status| to_rpc_error(&status))?;
         self.links.check_reply(self.target, &vote)?;
         self.links.state.events.snapshots_sent.add(1);
         Ok(SnapshotResponse::new(vote))
     }
-}
-
-/// Sends `first`, then `range` of the decrypted file, through `parts`. Stops early if the receiver is dropped.
-async fn send_parts(
-    file: File,
-    cipher: &Cipher,
-    range: Range<u64>,
-    first: pb::SnapshotPart,
-    parts: tokio::sync::mpsc::Sender<pb::SnapshotPart>,
-) -> io::Result<()> {
-    if parts.send(first).await.is_err() {
-        return Ok(());
-    }
-    let file = Arc::new(file);
-    for offset in range.clone().step_by(SNAPSHOT_PART_BYTES) {
-        let length = (range.end - offset).min(SNAPSHOT_PART_BYTES as u64) as usize;
-        let file = Arc::clone(&file);
-        let cipher = cipher.clone();
-        let bytes = blocking(move || cipher.read_at(PAGES, &file, offset, length)).await?;
-        let part = pb::SnapshotPart { part: Some(pb::snapshot_part::Part::Bytes(bytes.into())) };
-        if parts.send(part).await.is_err() {
-            break;
-        }
-    }
-    Ok(())
 }
 
 impl RaftNetworkV2<Types> for PeerConnection {
@@ -357,11 +344,8 @@ impl RaftNetworkV2<Types> for PeerConnection {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let limit = self.links.snapshot_timeout;
         tokio::select! {
-            sent = self.links.clock.timeout(limit, self.send_snapshot(&vote, snapshot)) => {
-                sent.unwrap_or_else(|| Err(unreachable("the snapshot took too long").into()))
-            }
+            sent = self.send_snapshot(&vote, snapshot) => sent,
             closed = cancel => Err(StreamingError::Closed(closed)),
         }
     }
@@ -397,6 +381,6 @@ fn to_rpc_error(status: &Status) -> RPCError<Types> {
 }
 
 fn to_streaming_error(error: &io::Error) -> StreamingError<Types> {
-    tracing::warn!(%error, "could not prepare a snapshot to send");
+    tracing::warn!(%error, "could not send a snapshot");
     unreachable(error).into()
 }

@@ -26,6 +26,7 @@ mod plausible_progress;
 mod probation;
 mod receiving;
 pub(crate) mod retirement;
+mod sending;
 mod service;
 mod votes;
 pub(crate) mod wire;
