@@ -96,12 +96,12 @@ common::settings! {
         pub chunk_tries_max: u32 = 8,
         /// The timeout of a control call. After it the client tries another server.
         pub call_timeout: Duration = Duration::from_secs(10),
-        /// The retry deadline of a control call, used until a transfer of this client has moved bytes. No new attempt
-        /// starts after the deadline. Consecutive calls share the deadline, so that a command fails quickly if there is
-        /// no quorum.
+        /// The retry deadline of a control call, used until this client has made progress. No new attempt starts after
+        /// the deadline. Consecutive calls share the deadline, so that a command fails quickly if there is no quorum.
         pub give_up_after: Duration = Duration::from_secs(7),
         /// Replaces `give_up_after` once a transfer of this client has moved bytes, and while servers are busy or
-        /// accept connections without answering.
+        /// accept connections without answering. It also applies to the supernodes, and to an open key-value store,
+        /// once they have served a call that needs a quorum.
         pub patient_give_up_after: Duration = Duration::from_secs(35),
         /// The idle timeout of a data connection: the connection fails if no byte moves for this long. A connection
         /// that is merely slow does not fail.

@@ -4,6 +4,7 @@
 //! leader late. Between rounds, the request also picks up a new ticket and new addresses.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -64,7 +65,10 @@ impl OpenStore {
             let round = CallSpec { give_up_after: Some(ROUND), server_wait: extra.min(limits.call_timeout), ..spec };
             let target = Target { ticket: ticket.bytes.clone(), stale: route.stale, redirect: true };
             let error = match router.call(call(round, target)).await {
-                Ok(reply) => return Ok(reply),
+                Ok(reply) => {
+                    self.has_made_progress.fetch_or(!route.stale, Ordering::Relaxed);
+                    return Ok(reply);
+                }
                 Err(error) => error,
             };
             // Retry once with a new ticket. The old ticket may have expired by the node's clock, or may have been
@@ -83,7 +87,8 @@ impl OpenStore {
             let is_busy = error.kind() == Kind::Busy || matches!(code, ErrorCode::TicketKey | ErrorCode::Deadline);
             let elapsed = clock.now().since(begun);
             let is_silence = matches!(code, ErrorCode::Transport | ErrorCode::Unreachable | ErrorCode::Untrusted);
-            if elapsed >= if is_busy { limits.patient_give_up_after } else { limits.give_up_after } {
+            let is_patient = is_busy || self.has_made_progress.load(Ordering::Relaxed);
+            if elapsed >= if is_patient { limits.patient_give_up_after } else { limits.give_up_after } {
                 return Err(last_answer.filter(|_| is_silence).unwrap_or(error));
             }
             if !is_busy {

@@ -34,9 +34,11 @@ pub(super) const SHARDS_AT_ONCE_MAX: usize = 8;
 ///
 /// # Errors
 /// Every operation retries for [`crate::Limits::give_up_after`] while its shard has no leader, and then fails with a
-/// temporary error. A write that fails with `E_OUTCOME_UNKNOWN` may have been applied, or may still be applied. After
-/// any other error it has no effect. Further errors are `Denied`, `NotFound` for a dropped store, `Invalid` for a
-/// request above the limits, and `Full` for a write that exceeds the quota or the disk space.
+/// temporary error. Once the store has served an operation, [`crate::Limits::patient_give_up_after`] applies instead.
+///
+/// A write that fails with `E_OUTCOME_UNKNOWN` may have been applied, or may still be applied. After any other error it
+/// has no effect. Further errors are `Denied`, `NotFound` for a dropped store, `Invalid` for a request above the
+/// limits, and `Full` for a write that exceeds the quota or the disk space.
 #[derive(Clone)]
 pub struct Store {
     pub(super) open: Arc<OpenStore>,

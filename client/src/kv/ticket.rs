@@ -44,6 +44,8 @@ pub(super) struct OpenStore {
     /// For each shard, whether it accepts wall-clock deadlines.
     pub(super) knows_deadlines: Vec<OnceCell<bool>>,
     pub(super) sessions: WriteSessions,
+    /// Whether the leader of a shard has served a request. From then on, requests wait longer for a leader.
+    pub(super) has_made_progress: AtomicBool,
     current: Mutex<Arc<Ticket>>,
 }
 
@@ -107,6 +109,7 @@ impl OpenStore {
                 name: definition.name,
                 id: definition.id,
                 sessions: WriteSessions::default(),
+                has_made_progress: AtomicBool::new(false),
             };
             store.learn_addresses(&reply.nodes);
             Ok(store)

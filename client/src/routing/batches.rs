@@ -66,7 +66,11 @@ impl Router {
     /// # Errors
     /// No supernode answered, or the whole request was refused. The file may still have been stored.
     pub(crate) async fn put_file(self: &Arc<Self>, file: names::FilePut) -> Result<StoredFile, Error> {
-        self.enqueue(file).await
+        let stored = self.enqueue(file).await?;
+        if stored.outcome.status.is_some() {
+            self.record_bytes_moved();
+        }
+        Ok(stored)
     }
 
     pub(crate) fn stat(self: &Arc<Self>, request: names::StatRequest) -> BoxFuture<'_, Result<names::Entry, Error>> {

@@ -138,7 +138,8 @@ impl Router {
                 Box::pin(answer.inspect_err(move |status| *failed.lock() = Some(RpcError::from(status.clone()))))
             };
             let spec = call.spec;
-            self.groups.call(spec, &|| self.patience(), &send).await.map_err(|error| match error {
+            let outcome = self.groups.call(spec, &|| self.patience(spec), &send).await;
+            outcome.inspect(|_| self.record_success(spec)).map_err(|error| match error {
                 CallError::Answered(source) => Error::Call { call: spec.call, source: self.attach_request_id(source) },
                 CallError::Unreachable { tried, last } => {
                     Error::Unreachable { whom: spec.group.whom.clone(), tried, source: self.attach_request_id(last) }
@@ -147,9 +148,9 @@ impl Router {
         })
     }
 
-    /// Reports why `call` is sent again. Outside a transfer, a call to a group that is down soon fails instead.
+    /// Reports why `call` is sent again. Before any progress, a call to a group that is down soon fails instead.
     fn report_retry(&self, call: &Call<'_>, begun: Instant, error: Option<RpcError>) {
-        if self.has_moved_bytes() || error.as_ref().is_some_and(|error| error.kind == Kind::Busy) {
+        if self.has_made_progress(call.spec) || error.as_ref().is_some_and(|error| error.kind == Kind::Busy) {
             let reason = error.as_ref().map_or("a server does not answer", |error| error.message.as_str());
             self.waits.report(begun, call.spec.call, &reason);
         }

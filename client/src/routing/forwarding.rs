@@ -57,6 +57,7 @@ impl Router {
             reporting: TaskTracker::new(),
             long_polls: Semaphore::new(LONG_POLLS_MAX),
             moving: AtomicBool::new(false),
+            has_seen_quorum: AtomicBool::new(false),
             queues,
             settings,
         }

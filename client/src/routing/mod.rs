@@ -1,7 +1,7 @@
 //! Routing: sends a call for "the supernodes" or "the leader of that cluster" to a process that can answer it.
 //!
 //! [`GroupClient`] finds the process and retries. This module adds the parts specific to clients: the token,
-//! idempotency keys, the names group's cluster time, and longer retry deadlines during transfers. It does not interpret
+//! idempotency keys, the names group's cluster time, and longer retry deadlines after progress. It does not interpret
 //! the calls.
 //!
 //! Read [`Router`] first, then `call`.
@@ -96,6 +96,8 @@ pub(crate) struct Router {
     pub(crate) waits: WaitReporter,
     /// Whether a transfer has moved bytes. From then on the client tolerates longer outages.
     moving: AtomicBool,
+    /// Whether the supernodes have served a call with a quorum. From then on the client tolerates their longer outages.
+    has_seen_quorum: AtomicBool,
     /// The buffers that this client's transfers share. Streams have their own.
     pub(crate) buffers: BufferPool,
     /// One permit for each buffer that reading ahead may fill.
@@ -131,6 +133,7 @@ impl Router {
             shared_cache: shared_cache.map(Arc::new),
             long_polls: Semaphore::new(LONG_POLLS_MAX),
             moving: AtomicBool::new(false),
+            has_seen_quorum: AtomicBool::new(false),
             buffers: BufferPool::default(),
             read_ahead_buffers: Arc::new(Semaphore::new(READ_AHEAD_BYTES_MAX / FRAME_BYTES)),
             window_cache_bytes: Arc::new(Semaphore::new(WINDOW_CACHE_BYTES_MAX)),
@@ -162,11 +165,24 @@ impl Router {
         self.moving.load(Ordering::Relaxed)
     }
 
-    /// How long calls wait for a group.
-    fn patience(&self) -> Patience {
+    /// Records that a call has succeeded. A gateway gains no patience from that, because its callers retry themselves.
+    fn record_success(&self, spec: CallSpec<'_>) {
+        if needs_names_quorum(spec) && self.login_pools.is_none() {
+            self.has_seen_quorum.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether this client has made progress that justifies a long wait for the group of `spec`. An answer of the
+    /// supernodes says nothing about a cluster, which may have had no quorum from the start.
+    fn has_made_progress(&self, spec: CallSpec<'_>) -> bool {
+        self.has_moved_bytes() || (needs_names_quorum(spec) && self.has_seen_quorum.load(Ordering::Relaxed))
+    }
+
+    /// How long a call waits for its group.
+    fn patience(&self, spec: CallSpec<'_>) -> Patience {
         let limits = &self.settings.limits;
         let long = limits.patient_give_up_after;
-        let give_up_after = if self.has_moved_bytes() { long } else { limits.give_up_after };
+        let give_up_after = if self.has_made_progress(spec) { long } else { limits.give_up_after };
         Patience { call_timeout: limits.call_timeout, give_up_after, busy_give_up_after: long }
     }
 
@@ -222,4 +238,8 @@ impl Router {
     pub(crate) fn set_token(&self, token: Option<String>) {
         *self.session.write() = Session { token, renewal: None };
     }
+}
+
+fn needs_names_quorum(spec: CallSpec<'_>) -> bool {
+    spec.of_group && spec.group.role == Role::Supernode
 }

@@ -83,7 +83,8 @@ async fn timeout_with_caller_key_is_outcome_unknown() {
     let client = fake.client_with(settings.clone()).await;
     let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };
     put(&client, b"x", options.clone()).await.unwrap();
-    // Simulates a new process, which gives up sooner because it has not transferred any data yet.
+    // Simulates a new process that gives up soon, although its login counts as progress.
+    settings.limits.patient_give_up_after = settings.limits.give_up_after;
     let client = fake.client_with(settings).await;
     for _ in 0..100 {
         fake.world.inject("open upload", Fault::LoseAnswer);

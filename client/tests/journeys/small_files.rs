@@ -99,6 +99,31 @@ async fn outcome_after_a_timeout_is_resolved_by_the_key() {
     }
 }
 
+/// The election takes longer than the short deadline.
+#[tokio::test]
+async fn client_waits_for_an_election_only_after_it_has_made_progress() {
+    let fake = Fake::start(1, 3).await;
+    fake.world.state().inline_file_bytes_max = MAX;
+    let mut settings = fake.settings();
+    settings.limits.give_up_after = Duration::from_millis(300);
+    let election = || {
+        let refusal = RpcError::new(Kind::Retry, "E_RETRY", "no leader").retry_after(Duration::from_millis(400));
+        Fault::Refuse(refusal)
+    };
+
+    let client = Client::connect(settings).await.unwrap();
+    fake.world.inject("login", election());
+    assert!(client.login("me", "secret").await.err().unwrap().kind().is_passing());
+
+    client.login("me", "secret").await.unwrap();
+    fake.world.inject("whoami", election());
+    client.whoami().await.unwrap();
+    for name in ["/me/f", "/me/g"] {
+        fake.world.inject("put files", election());
+        put(&client, name, b"x", UploadOptions::default()).await.unwrap();
+    }
+}
+
 #[tokio::test]
 async fn interrupted_small_upload_is_aborted() {
     let (fake, client) = start().await;
