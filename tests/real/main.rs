@@ -92,6 +92,7 @@ mod upgrade;
 mod versions;
 mod voters;
 mod webhooks;
+mod workloads;
 
 /// Tests start in alphabetical order. This one takes the longest, so its name makes it start first.
 #[test]
@@ -109,6 +110,12 @@ fn a_plan_of_random_faults_loses_nothing_with_encryption() {
 #[ignore = "soak"]
 fn a_plan_of_random_faults_loses_nothing_with_erasure_coding() {
     torture::run(torture::Scope::CodedServers);
+}
+
+#[test]
+#[ignore = "soak"]
+fn a_plan_of_random_faults_loses_nothing_with_bulk_loads_and_replaced_machines() {
+    torture::run(torture::Scope::ReplacedServers);
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Injects random faults under load, following a plan generated from a seed. Servers are killed, paused or stopped,
 //! sometimes all at once. Networks are cut or slowed. Disks fail, hang, fill up or corrupt data. Databases are damaged,
 //! and a node loses all its data. A second plan kills and partitions whole clusters of a replicated bucket.
-//! Meanwhile, a mount in each mode is paused, cut off and killed.
+//! Meanwhile, a mount in each mode is paused, cut off and killed. A third plan also replaces machines, and adds trees
+//! of small files and large concurrent appends to the load.
 //!
 //! `DBFS_TORTURE_SECONDS` sets the duration. `DBFS_SEED` repeats the fault plan of an earlier run, but not its timing
 //! relative to the load. The report summarizes the clients' results:
@@ -19,7 +20,7 @@ mod plan;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use common::encryption::MasterKeys;
@@ -33,8 +34,10 @@ use crate::mount::Mode;
 use crate::replication::{kill_cluster, wait_for_copies};
 use crate::restart::StopOnDrop;
 use crate::settings::{SHORT_TRUST, SMALL_CHUNKS};
+use crate::workloads::Workload;
+use crate::workloads::replacement::{Replacement, wipe};
 use load::{LoadClient, Tally};
-use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, cluster_plan, pick, plan};
+use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, cluster_plan, pick, plan, replacement_plan};
 
 /// The default run is short and always follows the same plan.
 const SECONDS: u64 = 60;
@@ -44,6 +47,8 @@ const SEED: u64 = 1;
 const CLIENTS: u64 = 2;
 /// The modes of the further clients, which also use a mount.
 const MODES: [Mode; 3] = [Mode::Shared, Mode::WriteBack, Mode::Exclusive];
+/// The pause between two rounds of a bulk load.
+const BULK_REST: Duration = Duration::from_secs(1);
 /// The timeout for restoring redundancy, and for reclaiming deleted files.
 const PATIENCE: Duration = Duration::from_secs(180);
 /// The space that a disk without chunks may use: segment headers and the journal.
@@ -76,13 +81,17 @@ pub(super) enum Scope {
     EncryptedServers,
     /// The faults of `Servers`, while every new chunk is erasure-coded at once.
     CodedServers,
+    /// The faults of `Servers` and replaced machines, under bulk loads.
+    ReplacedServers,
     Clusters,
 }
 
 impl Scope {
     const fn shape(self) -> Shape {
         match self {
-            Self::Servers | Self::EncryptedServers | Self::CodedServers => Shape { nodes: 4, ..Shape::ONE_CLUSTER },
+            Self::Servers | Self::EncryptedServers | Self::CodedServers | Self::ReplacedServers => {
+                Shape { nodes: 4, ..Shape::ONE_CLUSTER }
+            }
             Self::Clusters => Shape::FULL,
         }
     }
@@ -133,13 +142,24 @@ pub(super) fn run(faults: Scope) {
     let client = |number| LoadClient::new(torture.installation.caller(), &scratch, number, seed.wrapping_add(number));
     let with_mounts = (CLIENTS..).zip(MODES).map(|(number, mode)| client(number).with_mount(&scratch, mode));
     let clients: Vec<LoadClient> = (0..CLIENTS).map(client).chain(with_mounts).collect();
+    let mut workloads = match faults {
+        Scope::ReplacedServers => Workload::all(&torture.installation.caller(), &scratch),
+        _ => Vec::new(),
+    };
     let is_over = AtomicBool::new(false);
     let mut clients: Vec<LoadClient> = std::thread::scope(|scope| {
         let threads: Vec<_> = clients.into_iter().map(|client| scope.spawn(|| client.run(&is_over))).collect();
+        for workload in &mut workloads {
+            let is_over = &is_over;
+            scope.spawn(move || run_workload(workload, is_over));
+        }
         let ending = StopOnDrop(&is_over);
         let begun = torture.begun;
-        let steps: Box<dyn Iterator<Item = Step>> =
-            if faults == Scope::Clusters { Box::new(cluster_plan(seed)) } else { Box::new(plan(seed)) };
+        let steps: Box<dyn Iterator<Item = Step>> = match faults {
+            Scope::Clusters => Box::new(cluster_plan(seed)),
+            Scope::ReplacedServers => Box::new(replacement_plan(seed)),
+            Scope::Servers | Scope::EncryptedServers | Scope::CodedServers => Box::new(plan(seed)),
+        };
         steps.take_while(|_| begun.elapsed() < lasting).for_each(|step| torture.run_step(step));
         drop(ending);
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
@@ -159,11 +179,21 @@ pub(super) fn run(faults: Scope) {
         clients.iter_mut().for_each(LoadClient::read_all);
         torture.installation.start_missing();
     }
-    let orphans = torture.delete_all_and_find_leaks(&mut clients);
-    let tallies: Vec<Tally> = clients.into_iter().map(|client| client.tally).collect();
+    let bulk = Tally { violations: workloads.iter_mut().flat_map(Workload::finish).collect(), ..Tally::default() };
+    let orphans = torture.delete_all_and_find_leaks(&mut clients, &workloads);
+    let tallies: Vec<Tally> = clients.into_iter().map(|client| client.tally).chain([bulk]).collect();
     report(&tallies, healed, orphans.len());
     let violations: Vec<String> = tallies.into_iter().flat_map(|tally| tally.violations).chain(orphans).collect();
     assert!(violations.is_empty(), "DBFS_SEED={seed}\n{}", violations.join("\n"));
+}
+
+fn run_workload(workload: &mut Workload, is_over: &AtomicBool) {
+    while !is_over.load(Ordering::Relaxed) {
+        if let Err(error) = workload.run_round() {
+            eprintln!("        a round of {} failed: {}", workload.name(), error.lines().last().unwrap_or_default());
+        }
+        sleep_for(BULK_REST);
+    }
 }
 
 fn report(tallies: &[Tally], healed: Duration, orphaned: usize) {
@@ -256,6 +286,10 @@ impl Torture {
                 self.damage(server, directory, "", seed);
             }
             Fault::EmptyNode => self.wipe_bad_node(),
+            Fault::ReplaceMachine => {
+                self.replace_machine_and_kill_leader();
+                sleep_for(lasting);
+            }
             Fault::KillCluster(cluster) => {
                 kill_cluster(&mut self.installation, cluster);
                 sleep_for(lasting);
@@ -333,6 +367,16 @@ impl Torture {
         std::fs::remove_dir_all(self.installation.data().join(BAD_NODE).join("data")).unwrap();
     }
 
+    fn replace_machine_and_kill_leader(&mut self) {
+        let servers = [BAD_SUPERNODE, BAD_NODE];
+        self.wait_for_repair(Scope::ReplacedServers.shape());
+        let replacement = Replacement::plan(&self.installation, &servers);
+        wipe(&mut self.installation, &servers);
+        replacement.finish(&mut self.installation);
+        let leader = self.installation.leader_of("names");
+        self.installation.process(&leader).kill();
+    }
+
     /// Waits until every chunk has all its replicas, and returns how long that took.
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
     fn wait_for_repair(&mut self, shape: Shape) -> Duration {
@@ -369,11 +413,12 @@ impl Torture {
 
     /// Deletes all files, and describes any leftovers that are not reclaimed in time.
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
-    fn delete_all_and_find_leaks(&self, clients: &mut [LoadClient]) -> Vec<String> {
+    fn delete_all_and_find_leaks(&self, clients: &mut [LoadClient], workloads: &[Workload]) -> Vec<String> {
         let begun = Instant::now();
         loop {
             // An upload whose outcome was unknown may still appear.
             clients.iter_mut().for_each(LoadClient::delete_all);
+            workloads.iter().for_each(Workload::delete_all);
             // A killed mount stays registered, so the trash keeps its successor's skipped versions for an hour.
             self.installation.run(["--yes", "trash", "empty"]);
             let left = self.describe_leftovers();

@@ -10,46 +10,89 @@ use dbfs_tests::{DiskFault, DiskFaults, Hosts, Installation, Isolation, Shape, i
 
 use self::service::Service;
 use self::table::{CLIENTS, Cut, Direction, Packets, cuts_of};
+use crate::settings::{DEAD_SOON, Overrides};
+use crate::workloads::replacement::{Replacement, wipe};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Load {
+    /// One file or key through each interface.
+    Light,
+    /// Also a tree of small files, and large concurrent appends.
+    Bulk,
+}
 
 #[test]
 fn sample_of_cuts_is_survived_and_reported() {
-    survive(&[
+    let cuts = [
         Cut::Host(1, Direction::Inbound, Packets::ToPorts),
         Cut::Host(2, Direction::Inbound, Packets::ToDataPort),
         Cut::Link(CLIENTS, 1, Packets::All),
         Cut::Island(1, Direction::Both),
         Cut::Link(2, 1, Packets::ToPorts),
-    ]);
+    ];
+    survive(&cuts, Load::Light);
 }
 
 #[test]
 #[ignore = "soak"]
 fn every_cut_of_host_1_is_survived_and_reported() {
-    survive(&cuts_of(1));
+    survive(&cuts_of(1), Load::Bulk);
 }
 
 #[test]
 #[ignore = "soak"]
 fn every_cut_of_host_2_is_survived_and_reported() {
-    survive(&cuts_of(2));
+    survive(&cuts_of(2), Load::Bulk);
 }
 
 #[test]
 #[ignore = "soak"]
 fn every_cut_of_host_3_is_survived_and_reported() {
-    survive(&cuts_of(3));
+    survive(&cuts_of(3), Load::Bulk);
 }
 
-fn survive(cuts: &[Cut]) {
+/// The new members of host 3 join during the cut, or as soon as it has healed.
+#[test]
+#[ignore = "soak"]
+fn every_cut_of_a_host_that_is_being_replaced_is_survived() {
+    let Some((mut installation, hosts)) = start_on_hosts(DEAD_SOON) else { return };
+    let servers = ["supernode-3", "alpha-3"];
+    let mut service = Service::prepare(&installation);
+    service.add_bulk_loads(&installation);
+    for cut in cuts_of(3) {
+        place_leaders(&installation, "alpha-1");
+        let replacement = Replacement::plan(&installation, &servers);
+        hosts.set_filters(&cut.filters(&installation));
+        wipe(&mut installation, &servers);
+        eprintln!("{cut:?} during the replacement: {}", service.check());
+        hosts.set_filters(&[]);
+        replacement.finish(&mut installation);
+    }
+    service.verify_all_files();
+}
+
+/// Returns `None` if the test has run in another process, or cannot run here.
+fn start_on_hosts(settings: Overrides) -> Option<(Installation, Hosts)> {
     match isolate(Hosts::PROGRAMS, Shape::ONE_CLUSTER.processes() + 1) {
         Isolation::Inside => {}
-        Isolation::Passed => return,
-        Isolation::Unavailable => return skip("cuts need root, iproute2 and iptables"),
+        Isolation::Passed => return None,
+        Isolation::Unavailable => {
+            skip("cuts need root, iproute2 and iptables");
+            return None;
+        }
     }
-    let mut installation = Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, &[]);
+    let mut installation = Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, settings);
     let hosts = Hosts::of(&mut installation);
     installation.wait_until_healthy();
+    Some((installation, hosts))
+}
+
+fn survive(cuts: &[Cut], load: Load) {
+    let Some((installation, hosts)) = start_on_hosts(&[]) else { return };
     let mut service = Service::prepare(&installation);
+    if load == Load::Bulk {
+        service.add_bulk_loads(&installation);
+    }
     for &cut in cuts {
         // Leaders on different hosts make one of the links the link between the two groups.
         let is_between_servers = matches!(cut, Cut::Link(from, to, _) if from != CLIENTS && to != CLIENTS);

@@ -6,6 +6,7 @@ use common::time::Clock;
 use dbfs_tests::{Caller, Installation, until};
 
 use crate::interfaces::s3::S3;
+use crate::workloads::Workload;
 
 /// Too long for an inline file.
 const FILE_BYTES: usize = 200_000;
@@ -15,6 +16,7 @@ pub(super) struct Service {
     s3: S3,
     local: String,
     rounds: u8,
+    workloads: Vec<Workload>,
 }
 
 impl Service {
@@ -26,25 +28,40 @@ impl Service {
             s3: S3::new(&installation.s3_url(0), "admin", &key),
             local: installation.scratch().join("local").display().to_string(),
             rounds: 0,
+            workloads: Vec::new(),
         };
         service.check();
         service
+    }
+
+    /// Adds a tree of small files and large concurrent appends to each further check.
+    pub(super) fn add_bulk_loads(&mut self, installation: &Installation) {
+        self.workloads = Workload::all(&self.caller, installation.scratch());
     }
 
     /// Writes through each interface, and reads the file of the previous round. Returns how long each interface took
     /// and how often it failed, as text.
     pub(super) fn check(&mut self) -> String {
         self.rounds += 1;
+        let mut workloads = std::mem::take(&mut self.workloads);
         let service = &*self;
-        thread::scope(|scope| {
+        let times = thread::scope(|scope| {
             let cli = scope.spawn(|| timed("cli", || service.use_files()));
             let s3 = scope.spawn(|| timed("s3", || service.use_s3()));
             let kv = scope.spawn(|| timed("kv", || service.use_store()));
-            [cli, s3, kv].map(|check| check.join().unwrap()).join("  ")
-        })
+            let mut checks = vec![cli, s3, kv];
+            for workload in &mut workloads {
+                checks.push(scope.spawn(move || timed(workload.name(), || workload.run_round())));
+            }
+            checks.into_iter().map(|check| check.join().unwrap()).collect::<Vec<String>>()
+        });
+        self.workloads = workloads;
+        times.join("  ")
     }
 
-    pub(super) fn verify_all_files(&self) {
+    pub(super) fn verify_all_files(&mut self) {
+        let violations: Vec<String> = self.workloads.iter_mut().flat_map(Workload::finish).collect();
+        assert!(violations.is_empty(), "{violations:#?}");
         for round in 1..=self.rounds {
             for interface in ["cli", "s3"] {
                 assert!(self.s3.get(&format!("{interface}-{round}")).text() == content(round), "{interface}-{round}");
@@ -94,7 +111,7 @@ fn content(round: u8) -> String {
     format!("{round:4}").repeat(FILE_BYTES / 4)
 }
 
-fn timed(interface: &str, attempt: impl Fn() -> Result<(), String>) -> String {
+fn timed(interface: &str, mut attempt: impl FnMut() -> Result<(), String>) -> String {
     let clock = Clock::real();
     let begun = clock.now();
     let mut failures = 0;

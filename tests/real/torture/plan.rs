@@ -20,6 +20,9 @@ const FAULT_MILLIS_MAX: u64 = 8_000;
 /// The longest time between two faults. Even this time is too short for the installation to recover fully.
 const CALM_MILLIS_MAX: u64 = 3_000;
 
+/// The number of other faults between two replacements of a machine.
+const FAULTS_PER_REPLACEMENT: usize = 6;
+
 type Server = &'static str;
 
 /// One fault.
@@ -51,6 +54,8 @@ pub(super) enum Fault {
     DamageDatabase(Server, &'static str, u64),
     /// [`BAD_NODE`] loses all its data, and rejoins as a new node.
     EmptyNode,
+    /// [`BAD_SUPERNODE`] and [`BAD_NODE`] are replaced. Once all is healthy, the supernodes' leader is killed.
+    ReplaceMachine,
     KillCluster(&'static str),
     /// Cuts all links between the servers whose names have these two prefixes.
     Partition(&'static str, &'static str),
@@ -73,6 +78,14 @@ pub(super) fn plan(seed: u64) -> impl Iterator<Item = Step> {
         let fault = random_fault(&random);
         let millis = |limit| Duration::from_millis(random.below(limit));
         Some(Step { fault, lasting: millis(FAULT_MILLIS_MAX), calm: millis(CALM_MILLIS_MAX) })
+    })
+}
+
+/// Like [`plan`], but the second step replaces a machine, and so does every seventh after it.
+pub(super) fn replacement_plan(seed: u64) -> impl Iterator<Item = Step> {
+    plan(seed).enumerate().map(|(number, step)| match number % (FAULTS_PER_REPLACEMENT + 1) {
+        1 => Step { fault: Fault::ReplaceMachine, ..step },
+        _ => step,
     })
 }
 
@@ -129,6 +142,7 @@ impl fmt::Display for Fault {
             Fault::DamageChunks(_) => write!(f, "damage chunks of {BAD_NODE}"),
             Fault::DamageDatabase(server, _, _) => write!(f, "damage a database of {server}"),
             Fault::EmptyNode => write!(f, "empty {BAD_NODE}"),
+            Fault::ReplaceMachine => write!(f, "replace {BAD_SUPERNODE} and {BAD_NODE}, then kill the leader"),
             Fault::KillCluster(cluster) => write!(f, "kill cluster {cluster}"),
             Fault::Partition(one, other) => write!(f, "partition {one}* from {other}*"),
             Fault::ClusterAck(mode) => write!(f, "switch to {mode}"),

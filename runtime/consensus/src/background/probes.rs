@@ -2,8 +2,8 @@
 //!
 //! Raft alone does not find a leader behind a firewall: the leader opens all its connections, and they keep working.
 //! A probe has two parts. A new TCP connection finds a firewall that still passes established connections. A call on
-//! the established connection finds a process or proxy that accepts connections but does not answer. Its
-//! reply also shows how far the member has applied the log.
+//! the established connection finds a process or proxy that accepts connections but does not answer. Its reply also
+//! shows how far the member has applied the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
