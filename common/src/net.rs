@@ -198,6 +198,9 @@ struct Tcp {
 impl Tcp {
     fn tune(&self, stream: &TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
+        // Best effort. A connection with few packets in flight, such as that of a heartbeat, then repeats a lost one at
+        // a steady interval instead of a doubling one.
+        let _ = socket2::SockRef::from(stream).set_tcp_thin_linear_timeouts(true);
         if let Some(name) = &self.congestion_control {
             // Best effort: the connection also works with the kernel's default.
             let _ = socket2::SockRef::from(stream).set_tcp_congestion(name.as_bytes());

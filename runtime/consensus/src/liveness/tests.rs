@@ -1,3 +1,5 @@
+//! Tests of the evidence about slow, stalled and unreachable members.
+
 use common::time::ManualTime;
 
 use super::delays::{StallTimer, WINDOW};

@@ -27,11 +27,12 @@ use crate::cluster_time::Timekeeper;
 use crate::engine::{self, Types, Vote};
 use crate::member::space::MemberSpace;
 use crate::state::{self, SnapshotFile};
+use crate::transport::chase::chase;
 use crate::transport::elections::AnnouncedTransfer;
 use crate::transport::heartbeats::{Heartbeats, ReplyStream, RpcResult};
 use crate::transport::history_check::HistoryCheck;
 use crate::transport::pacing::{Pace, Pacing};
-use crate::transport::peers::{Client, Peers};
+use crate::transport::peers::{Client, Lane, Peers};
 use crate::transport::plausible_progress::PlausibleProgress;
 use crate::transport::probation::Probation;
 use crate::transport::sending::{PartSender, wait_until_silent};
@@ -169,6 +170,7 @@ impl PeerConnection {
     fn open_stream(
         links: &PeerNetwork,
         target: u64,
+        lane: Lane,
         input: BoxStream<'static, AppendEntriesRequest<Types>>,
         option: &RPCOption,
     ) -> BoxFuture<'static, RpcResult<ReplyStream>> {
@@ -181,7 +183,7 @@ impl PeerConnection {
             };
             let inspecting = link.inspect(&first.vote);
             let input = futures::stream::iter([first]).chain(rest).boxed();
-            let mut client = link.client()?;
+            let mut client = link.links.peers.client_of_lane(target, lane).map_err(unreachable)?;
             let links = link.links.clone();
             let replied = links.clone();
             let requests = input.map(move |request| {
@@ -290,7 +292,7 @@ impl RaftNetworkV2<Types> for PeerConnection {
         option: RPCOption,
     ) -> RpcResult<AppendResult<Types>> {
         let once = futures::stream::once(async { request }).boxed();
-        let mut replies = Self::open_stream(&self.links, self.target, once, &option).await?;
+        let mut replies = Self::open_stream(&self.links, self.target, Lane::Log, once, &option).await?;
         replies.next().await.unwrap_or_else(|| Err(unreachable("the stream ended without a reply")))
     }
 
@@ -306,7 +308,8 @@ impl RaftNetworkV2<Types> for PeerConnection {
         let pace = &self.pace;
         // openraft sends no further heartbeat until this one returns, and sets no time limit itself.
         let heartbeat_limit = links.time_limit(&option);
-        let open = move |requests| Self::open_stream(links, target, requests, &option);
+        let lane = if self.heartbeats.is_some() { Lane::Control } else { Lane::Log };
+        let open = move |requests| Self::open_stream(links, target, lane, requests, &option);
         let (mut input, heartbeats) = (input.boxed(), self.heartbeats.as_mut());
         Box::pin(async move {
             let Some(heartbeats) = heartbeats else {
@@ -319,9 +322,15 @@ impl RaftNetworkV2<Types> for PeerConnection {
                         links.clock.sleep(pause).await;
                     }
                     pace.limit_commit_index(&mut heartbeat);
+                    let is_expected = heartbeats.was_answered();
                     let sending =
                         links.clock.timeout(heartbeat_limit, heartbeats.send(heartbeat, links.clock.now(), open));
-                    sending.await.ok_or_else(|| unreachable("the heartbeat timed out"))??
+                    let outcome = tokio::select! {
+                        biased;
+                        outcome = sending => outcome,
+                        () = chase(&links.peers, target, &links.clock), if is_expected => None,
+                    };
+                    outcome.ok_or_else(|| unreachable("the heartbeat timed out"))??
                 }
                 None => None,
             };

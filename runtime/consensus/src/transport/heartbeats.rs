@@ -46,6 +46,11 @@ pub(super) fn is_in_first_quorum(others: &[(u64, bool)], target: u64) -> bool {
 }
 
 impl Heartbeats {
+    /// Whether the last heartbeat got a reply.
+    pub(super) fn was_answered(&self) -> bool {
+        self.idle.lock().is_some()
+    }
+
     /// How long the next heartbeat must wait. Under a series of reads, only the needed members confirm each one.
     pub(super) fn pause(&self, now: Instant, is_needed: impl FnOnce() -> bool) -> Option<Duration> {
         SPARE_INTERVAL.checked_sub(now.since(self.last_sent?)).filter(|_| !is_needed())

@@ -12,6 +12,7 @@
 //! by key and react to Raft state. Reusing the shared RPC client would add three modes to it, each with only one
 //! caller.
 
+mod chase;
 mod client;
 mod elections;
 mod entry_check;

@@ -34,7 +34,7 @@ use crate::transport::wire::Identity;
 /// How long to wait for a peer's reply to `describe`.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of cached member connections. Beyond it, one is evicted.
-const CLIENTS_MAX: usize = 256;
+const CLIENTS_MAX: usize = 512;
 
 pub(crate) type Client = RaftClient<InterceptedService<Channel, LabelHeader>>;
 
@@ -64,12 +64,19 @@ pub(crate) struct Peers {
 
 #[derive(Default)]
 struct PeerCache {
-    /// The client of each member, with the address that it calls.
-    clients: BTreeMap<u64, (String, Client)>,
+    /// The clients of each member, with the address that they call.
+    clients: BTreeMap<(u64, Lane), (String, Client)>,
     /// Addresses at which members answered, where these differ from the recorded addresses.
     hints: BTreeMap<u64, AddressHint>,
     /// Members that did not answer this member's last call.
     silent: BTreeSet<u64>,
+}
+
+/// The connections to a member. On a slow link, a heartbeat must not wait behind the bytes of the log.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    Control,
+    Log,
 }
 
 struct AddressHint {
@@ -220,11 +227,15 @@ impl Peers {
         Ok(client.inspect(request).await?.into_inner())
     }
 
-    /// Calls member `node` over the connection that all calls share.
+    /// Calls member `node` over the connection that all small calls share.
     pub(crate) fn client(&self, node: u64) -> Result<Client, Error> {
+        self.client_of_lane(node, Lane::Control)
+    }
+
+    pub(super) fn client_of_lane(&self, node: u64, lane: Lane) -> Result<Client, Error> {
         let address = self.address(node)?;
         let clients = &mut self.known.lock().clients;
-        if let Some((known, client)) = clients.get(&node)
+        if let Some((known, client)) = clients.get(&(node, lane))
             && *known == address
         {
             return Ok(client.clone());
@@ -233,7 +244,7 @@ impl Peers {
         if clients.len() >= CLIENTS_MAX {
             clients.pop_first();
         }
-        clients.insert(node, (address, client.clone()));
+        clients.insert((node, lane), (address, client.clone()));
         Ok(client)
     }
 
