@@ -96,6 +96,10 @@ impl Link {
         activity.add_reads_to(Arc::clone(&self.received));
     }
 
+    pub(super) fn received_bytes(&self) -> u64 {
+        self.received.load(Ordering::Relaxed)
+    }
+
     /// Awaits a request's attempt to connect. A failure only starts a probe, which has more patience.
     pub(super) async fn connect<T>(self: &Arc<Self>, attempt: Pending<'_, Result<T, Error>>) -> Result<T, Error> {
         let outcome = attempt.await;

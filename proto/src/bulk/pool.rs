@@ -171,6 +171,11 @@ impl Pool {
         }
     }
 
+    /// The bytes received from all nodes in use. Only a change of this number has a meaning.
+    pub fn received_bytes(&self) -> u64 {
+        self.0.links.lock().values().map(|link| link.received_bytes()).fold(0, u64::wrapping_add)
+    }
+
     /// The number of open connections, idle ones included.
     pub fn connections(&self) -> usize {
         self.0.limits.connections_max.saturating_sub(self.0.free.available_permits())

@@ -27,6 +27,9 @@ pub struct PlanChunksRequest {
     /// because of silence. The supernodes still abort it after `session_idle_max`. Ignored below feature level 10.
     #[prost(bool, tag = "4")]
     pub hold: bool,
+    /// The machine of the caller. A node on it becomes the primary, unless it is much fuller or busier than the others.
+    #[prost(string, tag = "5")]
+    pub host: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeAddress {

@@ -327,6 +327,20 @@ pub struct Patch {
     /// A shorter file is extended to this size with zeros.
     #[prost(uint64, tag = "7")]
     pub size: u64,
+    /// Like `appended`, for bytes that a cluster already stores. Needs feature level 21. The patch is refused as busy
+    /// while the file has too many such blobs that are not folded yet.
+    #[prost(message, optional, tag = "8")]
+    pub appended_blob: ::core::option::Option<AppendedBlob>,
+}
+/// The version of an upload with `Write.for_append`. Its uploader can append it once, within its bucket. If it has
+/// expired, the patch is refused with E_NOT_INLINE.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendedBlob {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// BLAKE3 of the content, 32 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
 }
 /// As link(2), within one bucket. `to` must be unused.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

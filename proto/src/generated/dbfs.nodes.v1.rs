@@ -80,6 +80,9 @@ pub struct HeartbeatRequest {
     /// Those of `verified_replicas` that were not found intact, for any reason.
     #[prost(bytes = "bytes", repeated, tag = "14")]
     pub failed_verifications: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The bytes of chunks that this process has received, for puts and for copies.
+    #[prost(uint64, optional, tag = "15")]
+    pub received_bytes: ::core::option::Option<u64>,
     /// The nodes whose data port this node cannot connect to.
     #[prost(message, repeated, tag = "50")]
     pub broken_links: ::prost::alloc::vec::Vec<BrokenLink>,

@@ -140,6 +140,10 @@ pub struct Write {
     /// says whether versioning is enabled, and the bucket does not require encryption. Since feature level 16.
     #[prost(bool, optional, tag = "7")]
     pub assumes_versioning: ::core::option::Option<bool>,
+    /// The upload changes no file. Its version has no name, and expires unless a patch appends it to a file. The other
+    /// fields are ignored. Since feature level 21.
+    #[prost(bool, tag = "8")]
+    pub for_append: bool,
     /// For the change feed: the upload serves an S3 POST, or a CopyObject. Since feature level 20.
     #[prost(bool, tag = "14")]
     pub from_form: bool,
