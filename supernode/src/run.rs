@@ -41,7 +41,6 @@ use crate::api::{
     TiersService, TrashService, WebhooksService,
 };
 use crate::config::Config;
-use crate::context::Context;
 use crate::context::identity::provider::Provider;
 use crate::context::memory::active_users::ActiveUsers;
 use crate::context::memory::audit_queue::AuditQueue;
@@ -62,6 +61,7 @@ use crate::context::memory::running_requests::RunningRequests;
 use crate::context::memory::watch_state::WatchState;
 use crate::context::names_group::{NamesGroup, NamesMachine};
 use crate::context::recalls::Recalls;
+use crate::context::{Context, PATCH_KIB_IN_FLIGHT_MAX};
 use crate::metrics::Metrics;
 use crate::model::search::index::SearchIndex;
 use crate::{background, metric_sources};
@@ -84,6 +84,8 @@ const WATCHES_MAX: u32 = 2048;
 const SCANS_MAX: u32 = 2;
 /// How long a request waits for its turn to read many rows.
 const SCAN_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How long a large patch waits for its turn. Its commit must still fit into the call.
+const PATCH_WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// Runs a supernode until `seams.shutdown` triggers.
 /// Errors: the supernode cannot start, or a part of it failed.
@@ -214,6 +216,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         parked: Admission::halved(PARKED_MAX, 0, wait_max, clock.clone()),
         polls: Admission::halved(POLLS_MAX, 0, wait_max, clock.clone()),
         watches: Admission::halved(WATCHES_MAX, 0, wait_max, clock.clone()),
+        patches: Admission::new(PATCH_KIB_IN_FLIGHT_MAX, limits.requests_in_flight_max, PATCH_WAIT_MAX, clock.clone()),
         scans: Admission::halved(SCANS_MAX, limits.requests_in_flight_max, SCAN_WAIT_MAX, clock.clone()),
         trash_due: Arc::default(),
         expiry_due: Arc::default(),

@@ -23,6 +23,8 @@ pub(super) struct FileContent {
 
 struct Overlay {
     patches: Patches,
+    /// The content of each of the patches' blobs.
+    blobs: Vec<Content>,
     /// The extents are cut to this size, or extended with zeros.
     size: u64,
 }
@@ -45,9 +47,9 @@ impl FileContent {
     }
 
     /// The file of `size` bytes that `patches` make of this one.
-    pub(super) fn with_patches(self, patches: Patches, size: u64) -> Self {
+    pub(super) fn with_patches(self, patches: Patches, blobs: Vec<Content>, size: u64) -> Self {
         let is_changed = !patches.is_empty() || size != self.size();
-        Self { overlay: is_changed.then(|| Arc::new(Overlay { patches, size })), ..self }
+        Self { overlay: is_changed.then(|| Arc::new(Overlay { patches, blobs, size })), ..self }
     }
 
     pub(super) const fn has_patches(&self) -> bool {
@@ -96,6 +98,7 @@ impl FileContent {
             offset: 0,
             index: 0,
             current,
+            blob: None,
             shutdown: shutdown.clone(),
         })
     }
@@ -109,7 +112,43 @@ pub(super) struct FileReader {
     /// The extent that `current` reads.
     index: usize,
     current: Option<Reader>,
+    /// The appended blob that was read last. A blob's visible bytes precede those of every later blob.
+    blob: Option<BlobReader>,
     shutdown: Shutdown,
+}
+
+/// Reads one blob at ascending offsets.
+struct BlobReader {
+    index: usize,
+    reader: Reader,
+    /// The bytes that were read last, and their offset in the blob.
+    block: Vec<u8>,
+    block_offset: u64,
+}
+
+impl BlobReader {
+    fn fill(&mut self, mut offset: u64, mut buffer: &mut [u8]) -> Result<(), Failure> {
+        while !buffer.is_empty() {
+            let skipped = offset.checked_sub(self.block_offset).ok_or_else(|| damaged("its appended parts overlap"))?;
+            let known = self.block.get(usize::try_from(skipped).unwrap_or(usize::MAX)..).unwrap_or_default();
+            if known.is_empty() {
+                self.block_offset += self.block.len() as u64;
+                self.block = self.reader.read()?.ok_or_else(|| damaged("an appended part is too short"))?;
+                continue;
+            }
+            let (filled, rest) = buffer.split_at_mut(known.len().min(buffer.len()));
+            filled.copy_from_slice(known.split_at(filled.len()).0);
+            offset += filled.len() as u64;
+            buffer = rest;
+        }
+        Ok(())
+    }
+
+    /// Only the whole blob can be compared with its digest.
+    fn verify(mut self) -> Result<(), Failure> {
+        while self.reader.read()?.is_some() {}
+        Ok(())
+    }
 }
 
 impl FileReader {
@@ -122,13 +161,28 @@ impl FileReader {
         if self.offset == overlay.size {
             // Only the whole of an extent can be compared with its digest.
             while self.current.as_mut().map_or(Ok(None), Reader::read)?.is_some() {}
-            return Ok(None);
+            return self.blob.take().map_or(Ok(()), BlobReader::verify).map(|()| None);
         }
         let mut bytes = self.read_extents()?.unwrap_or_else(|| vec![0; BLOCK_BYTES]);
         bytes.truncate(usize::try_from(overlay.size - self.offset).unwrap_or(usize::MAX));
-        overlay.patches.overlay(&mut bytes, self.offset);
+        let offset = self.offset;
+        overlay
+            .patches
+            .overlay(&mut bytes, offset, |index, start, buffer| self.open_blob(&overlay, index)?.fill(start, buffer))?;
         self.offset += bytes.len() as u64;
         Ok(Some(bytes))
+    }
+
+    fn open_blob(&mut self, overlay: &Overlay, index: usize) -> Result<&mut BlobReader, Failure> {
+        let reader = match self.blob.take() {
+            Some(open) if open.index == index => open,
+            earlier => {
+                earlier.map_or(Ok(()), BlobReader::verify)?;
+                let content = overlay.blobs.get(index).ok_or_else(|| damaged("an appended part is unknown"))?;
+                BlobReader { index, reader: content.open(&self.shutdown)?, block: Vec::new(), block_offset: 0 }
+            }
+        };
+        Ok(self.blob.insert(reader))
     }
 
     fn read_extents(&mut self) -> Result<Option<Vec<u8>>, Failure> {
@@ -154,6 +208,9 @@ impl FileReader {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use common::ids::VersionId;
+
     use super::*;
 
     fn inline(text: &str) -> Content {
@@ -166,11 +223,27 @@ mod tests {
         let read = |base: Content, size| {
             let mut patches = Patches::default();
             patches.add(1, 2, "X".into());
-            FileContent::from(base).with_patches(patches, size).digest(&Shutdown::default()).ok()
+            FileContent::from(base).with_patches(patches, Vec::new(), size).digest(&Shutdown::default()).ok()
         };
         assert_eq!(read(inline("abcd"), 3), Some(inline("aXc").digest));
         assert_eq!(read(inline("abcd"), 6), Some(inline("aXcd\0\0").digest));
         assert_eq!(read(Content { inline: Some("zbcd".into()), ..inline("abcd") }, 3), None);
+    }
+
+    #[test]
+    fn appended_blobs_lie_between_the_patches_and_are_verified_whole() {
+        let read = |first: Content| {
+            let mut patches = Patches::default();
+            patches.add_blob(2, 8, VersionId::new(7));
+            patches.add(3, 4, "X".into());
+            patches.add(6, u64::MAX, Bytes::new());
+            patches.add_blob(6, 9, VersionId::new(8));
+            let file = FileContent::from(inline("ab")).with_patches(patches, vec![first, inline("xyz")], 9);
+            file.digest(&Shutdown::default()).ok()
+        };
+        assert_eq!(read(inline("cdefgh")), Some(inline("abcXefxyz").digest));
+        assert_eq!(read(Content { inline: Some("cdefg!".into()), ..inline("cdefgh") }), None);
+        assert_eq!(read(inline("cde")), None);
     }
 
     #[test]

@@ -3,6 +3,8 @@
 //! Invariant (P3): a version is salvaged with all its patches or not at all. They are verified by the checksums of the
 //! database's pages.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use common::ids::VersionId;
 use proto::names::v1::PatchRange;
@@ -10,9 +12,32 @@ use rangemap::RangeMap;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
+service::row! {
+    struct PatchRow in patches {
+        sequence: u64,
+        start: u64 = start_bytes,
+        end: u64 = end_bytes,
+        content: Vec<u8>,
+    }
+}
+
 /// The latest patch of each patched range of a file.
 #[derive(Default)]
-pub(super) struct Patches(RangeMap<u64, PatchRange>);
+pub(super) struct Patches {
+    ranges: RangeMap<u64, Patch>,
+    /// The versions that the patches append, oldest first.
+    pub(super) blobs: Vec<VersionId>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+enum Patch {
+    Bytes(PatchRange),
+    /// The blob at `index` of [`Patches::blobs`], which begins at `start` in the file.
+    Blob {
+        index: usize,
+        start: u64,
+    },
+}
 
 /// The chain and the sequence of `version`; `None` if it has no patches, or the table is damaged.
 pub(super) fn position(tables: &Connection, version: VersionId) -> Option<(u64, u64)> {
@@ -24,35 +49,62 @@ pub(super) fn read(tables: &Connection, chain: u64, sequence: u64) -> rusqlite::
     let query = "SELECT version_id, sequence FROM patch_bases WHERE chain_id = ?1 AND sequence <= ?2
                  ORDER BY sequence DESC LIMIT 1";
     let (base, folded): (VersionId, u64) = row::one(tables, query, [chain, sequence].map(sql))?;
-    let query = "SELECT start_bytes, end_bytes, content FROM patches
-                 WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3 ORDER BY patch_id";
+    let span = [chain, folded, sequence].map(sql);
+    let mut blobs = BTreeMap::new();
+    if tables.table_exists(None, "patch_blobs")? {
+        let query =
+            "SELECT sequence, version_id FROM patch_blobs WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3";
+        blobs.extend(row::all::<(u64, VersionId)>(tables, query, span)?);
+    }
+    let query = "SELECT * FROM patches WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3 ORDER BY patch_id";
     let mut patches = Patches::default();
-    for (start, end, content) in row::all::<(u64, u64, Vec<u8>)>(tables, query, [chain, folded, sequence].map(sql))? {
-        patches.add(start, end, content.into());
+    for PatchRow { sequence, start, end, content } in row::all(tables, query, span)? {
+        match blobs.get(&sequence) {
+            Some(blob) => patches.add_blob(start, end, *blob),
+            None => patches.add(start, end, content.into()),
+        }
     }
     Ok((base, patches))
 }
 
 impl Patches {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.ranges.is_empty()
     }
 
     /// Replaces the bytes from `start` to `end` with `content`, or with zeros if that is empty.
     pub(super) fn add(&mut self, start: u64, end: u64, content: Bytes) {
         if start < end {
-            self.0.insert(start..end, PatchRange { offset: start, length: end - start, content });
+            self.ranges.insert(start..end, Patch::Bytes(PatchRange { offset: start, length: end - start, content }));
         }
     }
 
-    /// Applies the patches to `bytes`, which begin at `offset` in the file.
-    pub(super) fn overlay(&self, bytes: &mut [u8], offset: u64) {
+    /// Replaces the bytes from `start` to `end` with those of `blob`.
+    pub(super) fn add_blob(&mut self, start: u64, end: u64, blob: VersionId) {
+        if start < end {
+            self.ranges.insert(start..end, Patch::Blob { index: self.blobs.len(), start });
+            self.blobs.push(blob);
+        }
+    }
+
+    /// Applies the patches to `bytes`, which begin at `offset` in the file. `read_blob` gets the index of a blob, an
+    /// offset in it, and the buffer to fill.
+    pub(super) fn overlay<E>(
+        &self,
+        bytes: &mut [u8],
+        offset: u64,
+        mut read_blob: impl FnMut(usize, u64, &mut [u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
         let end = offset + bytes.len() as u64;
-        for (range, patch) in self.0.overlapping(offset..end) {
+        for (range, patch) in self.ranges.overlapping(offset..end) {
             let start = range.start.max(offset);
             let covered = bytes.get_mut((start - offset) as usize..(range.end.min(end) - offset) as usize);
-            proto::patches::overlay(covered.unwrap_or_default(), start, [patch]);
+            match patch {
+                Patch::Bytes(patch) => proto::patches::overlay(covered.unwrap_or_default(), start, [patch]),
+                Patch::Blob { index, start: first } => read_blob(*index, start - first, covered.unwrap_or_default())?,
+            }
         }
+        Ok(())
     }
 }
 
@@ -82,7 +134,9 @@ mod tests {
                 patches.add(ends[0].into(), ends[1].into(), content);
             }
             let mut found = [1; 256];
-            found.chunks_mut(50).zip(0..).for_each(|(block, index)| patches.overlay(block, index * 50));
+            for (block, index) in found.chunks_mut(50).zip(0..) {
+                patches.overlay(block, index * 50, |_, _, _| Err("no blob")).unwrap();
+            }
             assert_eq!(found, expected);
         }
     }

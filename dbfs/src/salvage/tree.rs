@@ -285,8 +285,13 @@ impl<'a> Tree<'a> {
                 let found = patches::read(self.names.tables(), chain, sequence);
                 let (base, patches) = found.map_err(|_| damaged("its latest changes are unreadable"))?;
                 let VersionRow { size_bytes, digest, .. } = self.version(base)?;
+                // The extents of the appended blobs follow those of the base.
+                if !sources.ends_with(&patches.blobs) {
+                    return Err(damaged("its appended parts are unreadable"));
+                }
+                let blobs = extents.split_off(sources.len() - patches.blobs.len());
                 sources.push(base);
-                FileContent::from_extents(size_bytes, digest, extents)?.with_patches(patches, version.size_bytes)
+                FileContent::from_extents(size_bytes, digest, extents)?.with_patches(patches, blobs, version.size_bytes)
             }
             // If the version does have patches, its extents do not match its digest.
             None => FileContent::from_extents(version.size_bytes, version.digest, extents)?,

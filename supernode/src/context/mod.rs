@@ -72,6 +72,9 @@ use crate::model::search::index::SearchIndex;
 use crate::model::totals::UsageStats;
 use crate::model::{counter, levels};
 
+/// The permits of [`Context::patches`].
+pub(crate) const PATCH_KIB_IN_FLIGHT_MAX: u32 = 512;
+
 /// The shared state of one running supernode. It dereferences to the names group, which nearly every request and loop
 /// reads or changes.
 pub(crate) struct Context {
@@ -123,6 +126,8 @@ pub(crate) struct Context {
     pub(crate) lookups: Admission,
     /// Like `lookups`, for requests that commit one command.
     pub(crate) changes: Admission,
+    /// Limits the KiB of patches that are being committed, because the leader sends them to every member.
+    pub(crate) patches: Admission,
     pub(crate) active_users: ActiveUsers,
     /// Limits concurrent requests of clusters.
     pub(crate) clusters: Admission,

@@ -80,6 +80,7 @@ impl NamesGroup {
     pub(crate) fn admit_write(&self, write: &Write) -> Result<(), RpcError> {
         self.require_leader()?;
         let (level, features) = match write {
+            _ if write.for_append => (levels::APPENDED_BLOBS, "appends through the nodes"),
             _ if write.origin().is_some() => (levels::SAFEGUARDS, "imports"),
             _ if write.seen_metadata().is_some() => (levels::SAFEGUARDS, "writes that merge metadata"),
             _ if write.from_form || write.from_copy => (levels::SAFEGUARDS, "change feeds"),

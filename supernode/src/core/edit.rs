@@ -22,9 +22,21 @@ pub(crate) struct Edit {
     pub(crate) truncates: bool,
     /// Whether the old content is a prefix of the result.
     pub(crate) only_appends: bool,
+    /// The digest of the blob that supplies the bytes of the only range.
+    blob_digest: Option<Digest>,
 }
 
 impl Edit {
+    /// Appends a blob of `length` bytes.
+    pub(crate) fn of_blob(length: u64, digest: Digest, old_bytes: u64) -> Result<Self, Refusal> {
+        let size_bytes = old_bytes.saturating_add(length);
+        if size_bytes > VERSION_BYTES_MAX {
+            return Err(Refusal::too_large(size_bytes));
+        }
+        let ranges = vec![PatchRange { offset: old_bytes, length, ..Default::default() }];
+        Ok(Self { ranges, size_bytes, truncates: false, only_appends: true, blob_digest: Some(digest) })
+    }
+
     pub(crate) fn new(patch: &Patch, old_bytes: u64) -> Result<Self, Refusal> {
         let edit = if patch.appended.is_empty() {
             check_ranges(patch)?;
@@ -36,11 +48,13 @@ impl Edit {
                 truncates: cut.is_some(),
                 only_appends: ranges.iter().all(|range| range.offset >= old_bytes),
                 ranges,
+                blob_digest: None,
             }
         } else {
             let length = patch.appended.len() as u64;
             let ranges = vec![PatchRange { offset: old_bytes, length, content: patch.appended.clone() }];
-            Self { ranges, size_bytes: old_bytes.saturating_add(length), truncates: false, only_appends: true }
+            let size_bytes = old_bytes.saturating_add(length);
+            Self { ranges, size_bytes, truncates: false, only_appends: true, blob_digest: None }
         };
         if edit.content_bytes() > PATCH_BYTES_MAX as u64 {
             return Err(Refusal::invalid(ErrorCode::Invalid, format!("a patch has at most {PATCH_BYTES_MAX} bytes")));
@@ -64,6 +78,9 @@ impl Edit {
                 hasher.update(&number.to_be_bytes());
             }
             hasher.update(&range.content);
+        }
+        if let Some(digest) = self.blob_digest {
+            hasher.update(digest.bytes());
         }
         Digest::new(*hasher.finalize().as_bytes())
     }

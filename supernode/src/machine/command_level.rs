@@ -23,10 +23,9 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
     match command {
         Command::ExpireTrash(it) if it.purge.is_some() => levels::SPACE_RULES,
         Command::Publish(it) if it.items.iter().any(|item| item.kept.is_some()) => levels::SPACE_RULES,
+        _ if has_appended_blob(command) => levels::APPENDED_BLOBS,
         _ if uploads(command).flat_map(|upload| &upload.write).any(write_needs_safeguards) => levels::SAFEGUARDS,
-        Command::ChangeObjects(it) if it.changes.iter().any(|change| !change.version_id.is_empty()) => {
-            levels::SAFEGUARDS
-        }
+        Command::ChangeObjects(it) if it.changes.iter().any(|one| !one.version_id.is_empty()) => levels::SAFEGUARDS,
         Command::Publish(it) if it.items.iter().any(|item| item.replica.is_some()) => levels::SAFEGUARDS,
         Command::ChangeFiles(it) if it.patch_bytes_max > 0 || it.request.iter().any(changes_need_safeguards) => {
             levels::SAFEGUARDS
@@ -162,6 +161,14 @@ fn changes_need_safeguards(request: &mounts::ChangeFilesRequest) -> bool {
         _ => false,
     };
     request.in_place || request.changes.iter().filter_map(|change| change.action.as_ref()).any(needs_level)
+}
+
+fn has_appended_blob(command: &Command) -> bool {
+    let Command::ChangeFiles(log::ChangeFiles { request: Some(request), .. }) = command else {
+        return uploads(command).flat_map(|upload| &upload.write).any(|write| write.for_append);
+    };
+    let mut actions = request.changes.iter().filter_map(|change| change.action.as_ref());
+    actions.any(|action| matches!(action, FileAction::Patch(patch) if patch.appended_blob.is_some()))
 }
 
 fn target_needs_safeguards(target: &mounts::Target) -> bool {

@@ -449,6 +449,9 @@ impl TestGroup {
             if view == "blobs" && level_of_tables(&self.tables).unwrap() >= levels::SAFEGUARDS {
                 query += " UNION ALL SELECT version_id FROM patch_bases";
             }
+            if view == "blobs" && level_of_tables(&self.tables).unwrap() >= levels::APPENDED_BLOBS {
+                query += " UNION ALL SELECT version_id FROM patch_blobs";
+            }
             // A change of the schema invalidates every prepared statement, so a view that is up to date stays.
             let definition = format!("VIEW {view} ({column}) AS {query}");
             if self.count(&format!("sqlite_temp_schema WHERE sql = 'CREATE {definition}'")) == 0 {

@@ -34,6 +34,10 @@ pub(crate) fn of_upload(tables: &Connection, upload: UploadId) -> rusqlite::Resu
         return Ok(Origin { version: id.get(), ..of_fold(tables, position)? });
     }
     let write = session.metadata.0.write.filter(|write| write.by_path.is_none()).unwrap_or_default();
+    if write.for_append {
+        // Nothing records the offset of the blob, so it must never take the place of its file.
+        return Ok(Origin { path: session.path, maybe_partial: true, ..origin });
+    }
     let Some(row) = version::by_id(tables, id)? else {
         // The original waits for this copy, and may still be refused. Its path is therefore only a hint.
         return Ok(if write.multipart_id.is_none() { Origin { path: session.path, ..origin } } else { origin });

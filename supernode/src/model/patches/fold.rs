@@ -17,7 +17,7 @@ use super::chain::{self, Position, TABLES};
 use super::layers::Layers;
 use super::member::{self, Member};
 use super::ranges::Span;
-use super::trim;
+use super::{blob, trim};
 use crate::core::difference::Changed;
 use crate::core::next_step::ClusterPolicy;
 use crate::core::refusal::Refusal;
@@ -138,7 +138,8 @@ pub(crate) fn add_base(at: ApplyContext<'_>, position: Position, blob: Version) 
     let written = Changed::of(span.written(tables, 0..NUMBER_MAX)?.into_iter().map(|(range, _)| range));
     edited::separate(tables, &moved.iter().map(|it| it.version).collect(), &written.widened_to(CHUNK_BYTES_MAX))?;
     for member in moved {
-        extents::replace(tables, member.version, blob.id)?;
+        let later = Span { chain: position.chain, after: position.sequence, last: member.sequence };
+        extents::replace(tables, member.version, blob.id, later)?;
         if member.sequence == position.sequence {
             version::set_digest(tables, member.version, blob.digest)?;
         }
@@ -146,7 +147,7 @@ pub(crate) fn add_base(at: ApplyContext<'_>, position: Position, blob: Version) 
     let mut chain = chain::referenced(tables, position.chain)?;
     if end > chain.head && chain.pending_bytes > 0 {
         let pending = Span { chain: chain.id, after: position.sequence, last: chain.head };
-        chain.set_pending(pending.bytes(tables)?, at.now);
+        chain.set_pending(blob::pending_bytes(tables, pending)?, at.now);
     }
     chain.failures = 0;
     chain.store(tables)?;

@@ -6,9 +6,9 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::unreadable;
 
-use super::base;
 use super::chain::{self, Position};
 use super::ranges::Span;
+use super::{base, blob};
 use crate::core::permission::Caller;
 use crate::model::access::rules;
 use crate::model::versions::content;
@@ -30,7 +30,7 @@ impl Layers {
         Ok(Self { base: version::referenced(tables, base.version)?, patches })
     }
 
-    /// The content, cut or extended to `size_bytes`, if that is small and the base is inline.
+    /// The content, cut or extended to `size_bytes`, if that is small and needs no cluster.
     pub(crate) fn read_small(&self, tables: &Connection, size_bytes: u64) -> rusqlite::Result<Option<Vec<u8>>> {
         let stored = match size_bytes {
             0 => Some(Vec::new()),
@@ -38,13 +38,16 @@ impl Layers {
             _ => None,
         };
         let Some(mut bytes) = stored else { return Ok(None) };
+        if blob::of_span(tables, self.patches)?.iter().any(|it| it.range.start < size_bytes) {
+            return Ok(None);
+        }
         bytes.resize(size_bytes as usize, 0);
         overlay(&mut bytes, 0, &self.patches.window(tables, 0..size_bytes, u64::MAX)?.ranges);
         Ok(Some(bytes))
     }
 
-    /// Whether a reader of the content may also read the base, which may have bytes that were overwritten before the
-    /// file reached that reader (P9).
+    /// Whether a reader of the content may also read the base and the appended blobs, which may have bytes that were
+    /// overwritten before the file reached that reader (P9).
     pub(crate) fn may_reveal_base(&self, tables: &Connection, reader: Caller) -> rusqlite::Result<bool> {
         let chain = chain::referenced(tables, self.patches.chain)?;
         let mut path: RemotePath = chain.path.parse().map_err(unreadable)?;
@@ -52,6 +55,14 @@ impl Layers {
             path = RemotePath::root().join(path.bucket().unwrap_or_default()).map_err(unreadable)?;
         }
         Ok(rules::rights(tables, reader.with_public(false), &path)?.contains(Rights::READ)
-            || self.patches.written(tables, 0..self.base.size_bytes)?.is_empty())
+            || !self.hides_stored_bytes(tables)?)
+    }
+
+    fn hides_stored_bytes(&self, tables: &Connection) -> rusqlite::Result<bool> {
+        let appended = blob::of_span(tables, self.patches)?;
+        let end = appended.iter().map(|it| it.range.end).fold(self.base.size_bytes, u64::max);
+        let written = self.patches.written(tables, 0..end)?;
+        Ok(written.iter().any(|(range, _)| range.start < self.base.size_bytes)
+            || appended.iter().any(|it| written.get_key_value(&it.range.start) != Some((&it.range, &it.patch))))
     }
 }

@@ -10,10 +10,11 @@
 //! patches           #     #     #      #     #
 //! ```
 //!
-//! Invariants: the extents of a member name the blobs of its base, so code that tracks stored content needs to know
-//! nothing of patches. A base stays while a version needs the patches after it (P6).
+//! Invariants: the extents of a member name the blobs of its base and of its patches ([`blob`]), so code that tracks
+//! stored content needs to know nothing of patches. A base stays while a version needs the patches after it (P6).
 
 pub(crate) mod base;
+pub(crate) mod blob;
 pub(crate) mod chain;
 pub(crate) mod member;
 pub(crate) mod ranges;

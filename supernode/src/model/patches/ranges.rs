@@ -32,6 +32,8 @@ pub(crate) fn insert(tables: &Connection, position: Position, range: &PatchRange
 }
 
 impl Span {
+    pub(crate) const EMPTY: Self = Self { chain: 0, after: 0, last: 0 };
+
     pub(crate) const fn is_empty(self) -> bool {
         self.after == self.last
     }
@@ -60,24 +62,7 @@ impl Span {
         bounds: Range<u64>,
         bytes_max: u64,
     ) -> rusqlite::Result<PatchWindow> {
-        let mut window = PatchWindow { start: bounds.start, end: bounds.end, ranges: Vec::new() };
-        let mut room = bytes_max;
-        for (range, id) in self.written(tables, bounds)? {
-            if room == 0 {
-                window.end = range.start;
-                break;
-            }
-            let length = range.end - range.start;
-            let content = read(tables, id, range.start, length.min(room))?;
-            let taken = if content.is_empty() { length } else { content.len() as u64 };
-            room = room.saturating_sub(RANGE_BYTES + content.len() as u64);
-            window.ranges.push(PatchRange { offset: range.start, length: taken, content: content.into() });
-            if taken < length {
-                window.end = range.start + taken;
-                break;
-            }
-        }
-        Ok(window)
+        to_window(tables, self.written(tables, bounds.clone())?, bounds, bytes_max)
     }
 
     /// The space of the patches, with one member for each.
@@ -102,6 +87,33 @@ impl Span {
         let statement = "DELETE FROM patches WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3";
         row::execute(tables, statement, (sql(self.chain), sql(self.after), sql(self.last)))
     }
+}
+
+/// Like [`Span::window`], for the result of [`Span::written`].
+pub(crate) fn to_window(
+    tables: &Connection,
+    written: RangeMap<u64, u64>,
+    bounds: Range<u64>,
+    bytes_max: u64,
+) -> rusqlite::Result<PatchWindow> {
+    let mut window = PatchWindow { start: bounds.start, end: bounds.end, ranges: Vec::new() };
+    let mut room = bytes_max;
+    for (range, id) in written.into_iter().take_while(|(range, _)| range.start < bounds.end) {
+        if room == 0 {
+            window.end = range.start;
+            break;
+        }
+        let length = range.end.min(bounds.end) - range.start;
+        let content = read(tables, id, range.start, length.min(room))?;
+        let taken = if content.is_empty() { length } else { content.len() as u64 };
+        room = room.saturating_sub(RANGE_BYTES + content.len() as u64);
+        window.ranges.push(PatchRange { offset: range.start, length: taken, content: content.into() });
+        if taken < length {
+            window.end = range.start + taken;
+            break;
+        }
+    }
+    Ok(window)
 }
 
 /// Reads `length` bytes at the file's `offset` from the row `id`. Returns nothing for zeros.

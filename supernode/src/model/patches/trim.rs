@@ -8,8 +8,8 @@ use service::row::{self, NUMBER_MAX, sql};
 
 use super::base::{self, Base};
 use super::chain::{self, Position};
-use super::member;
 use super::ranges::Span;
+use super::{blob, member};
 use crate::model::versions::extents;
 use crate::model::versions::version::Version;
 
@@ -52,6 +52,8 @@ pub(crate) fn remove(tables: &Connection, base: Base) -> rusqlite::Result<()> {
 }
 
 fn remove_span(tables: &Connection, span: Span) -> rusqlite::Result<()> {
+    let appended = blob::take(tables, span)?;
+    appended.iter().try_for_each(|it| extents::review_retained(tables, it.blob))?;
     span.remove(tables)?;
     let statement = "DELETE FROM folds WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3";
     row::execute(tables, statement, (sql(span.chain), sql(span.after), sql(span.last)))?;

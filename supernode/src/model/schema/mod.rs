@@ -345,7 +345,11 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(include_str!("patches.sql"))?;
             connection.execute_batch(include_str!("dropped_stores.sql"))
         }
-        levels::SETTINGS => connection.execute_batch(concat!(include_str!("settings.sql"), include_str!("space.sql"))),
+        levels::SETTINGS => connection.execute_batch(concat!(
+            include_str!("settings.sql"),
+            include_str!("space.sql"),
+            include_str!("patch_blobs.sql")
+        )),
         _ => Ok(()),
     }
 }

@@ -213,6 +213,7 @@ impl End {
             key: write.key.clone(),
             multipart_id: write.multipart_id,
             part_number: write.part_number,
+            for_append: write.for_append,
             ..Write::default()
         });
         let kept = message.floor_char_boundary(REFUSED_MESSAGE_BYTES_MAX);

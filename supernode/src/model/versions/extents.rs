@@ -8,6 +8,7 @@
 
 use common::ids::VersionId;
 use common::lifecycle::Version as State;
+use proto::objects::PARTS_MAX;
 use rusqlite::Connection;
 use service::row::{self, TableRow, amount, sql};
 
@@ -16,8 +17,9 @@ use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::levels;
-use crate::model::patches::base;
 use crate::model::patches::member::{self, Member};
+use crate::model::patches::ranges::Span;
+use crate::model::patches::{base, blob};
 use crate::model::snapshots::held;
 use crate::model::trash::trash_item;
 use crate::model::versions::version::{self, Version};
@@ -70,13 +72,13 @@ pub(crate) fn at(tables: &Connection, version: VersionId, offset: u64) -> rusqli
 
 /// Makes the new version `copy` share the content of `source`. Returns the row to insert for `copy`.
 pub(crate) fn share(tables: &Connection, source: &Version, mut copy: Version) -> rusqlite::Result<Version> {
-    let base = match member::of_version(tables, source)? {
-        Some(member) => {
-            let base = Member { version: copy.id, is_released: false, ..member }.add(tables)?;
-            Some(version::referenced(tables, base.version)?)
-        }
-        None => None,
-    };
+    let mut base = None;
+    let mut patches = Span::EMPTY;
+    if let Some(member) = member::of_version(tables, source)? {
+        let below = Member { version: copy.id, is_released: false, ..member }.add(tables)?;
+        base = Some(version::referenced(tables, below.version)?);
+        patches = Span { chain: member.chain, after: below.sequence, last: member.sequence };
+    }
     let stored = base.as_ref().unwrap_or(source);
     let shared = match stored.extent_count() {
         0 => vec![Extent { version: copy.id, number: 1, blob: stored.id, start_bytes: 0 }],
@@ -91,20 +93,36 @@ pub(crate) fn share(tables: &Connection, source: &Version, mut copy: Version) ->
     attributes.origin = origin_of_copy(&of_source).filter(|_| attributes.digests == of_source.digests);
     attributes.parts = of_source.parts;
     attributes.patch_digest = of_source.patch_digest;
-    attributes.extents = stored.extent_count().max(1);
+    attributes.extents = stored.extent_count().max(1) + add_appended(tables, copy.id, patches)?;
     Ok(Version { state: State::Published, cluster: ClusterNumber::NONE, trash_id: 0, ..copy })
 }
 
-/// Replaces the extents of `version` with the whole of `blob`.
-pub(in crate::model) fn replace(tables: &Connection, version: VersionId, blob: VersionId) -> rusqlite::Result<()> {
+/// Gives `version` an extent for each blob that `patches` append, and returns their number. Readers find these blobs
+/// through the patches, so the extents may overlap others.
+pub(in crate::model) fn add_appended(tables: &Connection, version: VersionId, patches: Span) -> rusqlite::Result<u32> {
+    let appended = blob::of_span(tables, patches)?;
+    for (number, it) in (PARTS_MAX + 1..).zip(&appended) {
+        Extent { version, number, blob: it.blob, start_bytes: it.range.start }.insert(tables)?;
+    }
+    Ok(appended.len() as u32)
+}
+
+/// Replaces the extents of `version` with the whole of `blob`, and the blobs of the `patches` on top of it.
+pub(in crate::model) fn replace(
+    tables: &Connection,
+    version: VersionId,
+    blob: VersionId,
+    patches: Span,
+) -> rusqlite::Result<()> {
     release(tables, version)?;
     Extent { version, number: 1, blob, start_bytes: 0 }.insert(tables)?;
+    let count = 1 + add_appended(tables, version, patches)?;
     let row = version::referenced(tables, version)?;
-    if row.extent_count() == 1 {
+    if row.extent_count() == count {
         return Ok(());
     }
     let mut metadata = row.metadata.0.clone();
-    metadata.attributes.get_or_insert_default().extents = 1;
+    metadata.attributes.get_or_insert_default().extents = count;
     version::set_metadata(tables, &row, metadata)
 }
 
@@ -124,7 +142,8 @@ pub(crate) fn take_all(tables: &Connection, version: VersionId) -> rusqlite::Res
 /// Whether an extent or a chain of patches refers to `blob`.
 pub(crate) fn is_shared(tables: &Connection, blob: VersionId) -> rusqlite::Result<bool> {
     Ok(TABLES.one(tables, "SELECT EXISTS (SELECT 1 FROM extents WHERE blob_id = ?1)", [sql(blob)])?
-        || base::of_version(tables, blob)?.is_some())
+        || base::of_version(tables, blob)?.is_some()
+        || blob::is_appended(tables, blob)?)
 }
 
 /// Keeps `blob`, which must be in the trashed state, for the extents that refer to it.

@@ -1,5 +1,7 @@
 //! Finds the stored content of a version at one offset, in a form that its reader supports.
 
+use std::collections::BTreeMap;
+
 use common::ids::{Digest, VersionId};
 use proto::error::ErrorCode;
 use proto::mounts::WINDOW_BYTES_MAX;
@@ -13,9 +15,10 @@ use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::location;
 use crate::model::clusters::overview::{Source, sources};
 use crate::model::error::ApplyError;
+use crate::model::patches::blob::{self, Appended};
 use crate::model::patches::chain::Position;
 use crate::model::patches::layers::Layers;
-use crate::model::patches::member;
+use crate::model::patches::{member, ranges};
 use crate::model::versions::loss::{self, Cause};
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{content, extents};
@@ -86,7 +89,7 @@ impl Located {
         Ok(Self { part: None, patches: None, holder, is_gone: false, replica: None })
     }
 
-    /// A window of content that has `size_bytes`.
+    /// A window of content that has `size_bytes`. It ends where the content needs another blob.
     pub(crate) fn with_patches(
         tables: &Connection,
         layers: &Layers,
@@ -94,12 +97,26 @@ impl Located {
         reading: Reading,
     ) -> rusqlite::Result<Self> {
         let start = reading.offset.unwrap_or(0).min(size_bytes.saturating_sub(1));
-        let located = Self::of_blob_at(tables, &layers.base, start)?;
-        let next_part =
-            located.part.map(|part| part.offset + part.size_bytes).filter(|end| *end < layers.base.size_bytes);
-        let end = next_part.unwrap_or(size_bytes).min(size_bytes);
-        let window = layers.patches.window(tables, start..end, reading.patch_bytes_max.min(WINDOW_BYTES_MAX).into())?;
-        Ok(Self { patches: Some(window), ..located })
+        let mut written = layers.patches.written(tables, start..size_bytes)?;
+        let mut appended: BTreeMap<u64, Appended> =
+            blob::of_span(tables, layers.patches)?.into_iter().map(|it| (it.patch, it)).collect();
+        let mut end = size_bytes;
+        let located = match written.get(&start).and_then(|patch| appended.remove(patch)) {
+            Some(own) => {
+                written = written.into_iter().filter(|(_, patch)| *patch != own.patch).collect();
+                Self::of_blob(tables, &version::referenced(tables, own.blob)?, own.range.start)?
+            }
+            None => {
+                let located = Self::of_blob_at(tables, &layers.base, start)?;
+                let part_end = located.part.map(|part| part.offset + part.size_bytes);
+                end = part_end.filter(|end| *end < layers.base.size_bytes).unwrap_or(end).min(end);
+                located
+            }
+        };
+        let next_blob = written.iter().find(|(_, patch)| appended.contains_key(patch));
+        let end = next_blob.map_or(end, |(range, _)| range.start.min(end));
+        let bytes_max = reading.patch_bytes_max.min(WINDOW_BYTES_MAX).into();
+        Ok(Self { patches: Some(ranges::to_window(tables, written, start..end, bytes_max)?), ..located })
     }
 
     fn without_patches(tables: &Connection, row: &Version, reading: Reading) -> Result<Self, ApplyError> {
@@ -114,10 +131,16 @@ impl Located {
 
     /// The blob of `row` that contains `offset`, or the last one.
     fn of_blob_at(tables: &Connection, row: &Version, offset: u64) -> rusqlite::Result<Self> {
-        let offset = offset.min(row.size_bytes.saturating_sub(1));
-        let extent = (row.extent_count() > 0).then(|| extents::at(tables, row.id, offset)).transpose()?;
-        let shared = extent.map(|extent| version::referenced(tables, extent.blob)).transpose()?;
-        let Version { id: blob, cluster, size_bytes, digest, ref metadata, .. } = *shared.as_ref().unwrap_or(row);
+        if row.extent_count() == 0 {
+            return Self::of_blob(tables, row, 0);
+        }
+        let extent = extents::at(tables, row.id, offset.min(row.size_bytes.saturating_sub(1)))?;
+        Self::of_blob(tables, &version::referenced(tables, extent.blob)?, extent.start_bytes)
+    }
+
+    /// The blob `row`, which begins at `offset` in the file.
+    fn of_blob(tables: &Connection, row: &Version, offset: u64) -> rusqlite::Result<Self> {
+        let Version { id: blob, cluster, size_bytes, digest, ref metadata, .. } = *row;
         let holder = match cluster {
             ClusterNumber::NONE => ContentLocation::Names(content::read_checked(tables, blob, size_bytes)?),
             first => ContentLocation::Clusters(sources(tables, location::of(tables, blob, first)?)?),
@@ -126,7 +149,7 @@ impl Located {
         let is_original =
             matches!(&holder, ContentLocation::Clusters(all) if all.first().is_some_and(|it| it.stored_as == blob));
         Ok(Self {
-            part: Some(Part { blob, offset: extent.map_or(0, |extent| extent.start_bytes), size_bytes, digest }),
+            part: Some(Part { blob, offset, size_bytes, digest }),
             patches: None,
             holder,
             is_gone: matches!(loss::of_blob(tables, blob)?, Some(Cause::Retired | Cause::Missing)),

@@ -25,7 +25,7 @@ use crate::model::write::editor::Disposal;
 use crate::model::write::new_version::NewVersion;
 
 /// A patch copies the extents of a multipart file for each of its names. This bounds that work (P10).
-const EXTENTS_OF_ALL_NAMES_MAX: u32 = 32 * LINKS_MAX;
+pub(crate) const EXTENTS_OF_ALL_NAMES_MAX: u32 = 32 * LINKS_MAX;
 
 /// A hard link that was added.
 pub(crate) struct NewLink {

@@ -44,7 +44,7 @@ pub(crate) mod patch;
 mod room;
 
 pub(crate) mod delete;
-mod link;
+pub(crate) mod link;
 mod make_directory;
 mod record;
 mod record_tree;

@@ -17,8 +17,10 @@ use crate::model::access::by_key;
 use crate::model::error::ApplyError;
 use crate::model::fields::check_more_entries;
 use crate::model::levels;
+use crate::model::mounts::lease::Leases;
 use crate::model::names::slot::Slot;
 use crate::model::names::version_id;
+use crate::model::patches::blob;
 use crate::model::trash::purge;
 use crate::model::uploads::session::UploadSession;
 use crate::model::versions::multipart::{self, Multipart};
@@ -34,6 +36,8 @@ enum Destination {
     Import(Slot, Box<Import>),
     /// A part of a multipart upload, with its number.
     Part(Box<Multipart>, u32),
+    /// A blob that a later patch appends to a file.
+    Blob,
 }
 
 /// The bytes of a new version that already count against the quota.
@@ -45,6 +49,8 @@ pub(crate) enum Credit<'a> {
     Reserved(&'a UploadSession),
     /// All of them, because the version consists of stored parts.
     Parts,
+    /// The size of the blob that the version appends.
+    Blob(u64),
 }
 
 /// A request to store a version.
@@ -89,7 +95,7 @@ impl<'a> Authorized<'a> {
         let reserved_bytes = match new.credit {
             Credit::Reserved(session) if level_of_tables(tables)? < levels::SHARING => session.reserved_bytes,
             Credit::Reserved(session) => session.bytes_reserved_for(owner.id),
-            Credit::Nothing | Credit::Parts => 0,
+            Credit::Nothing | Credit::Parts | Credit::Blob(_) => 0,
         };
         Ok(Candidate {
             target: self,
@@ -101,9 +107,13 @@ impl<'a> Authorized<'a> {
 }
 
 impl<'a> Candidate<'a, '_> {
-    /// Admits the version of an upload: at its path, at the key of `write`, or as a part of a multipart upload.
+    /// Admits the version of an upload: at its path, at the key of `write`, as a part of a multipart upload, or as a
+    /// blob.
     pub(crate) fn admit_upload(&self, write: Option<&Write>) -> Result<Admitted<'a>, ApplyError> {
         let target = self.target;
+        if write.is_some_and(|write| write.for_append) {
+            return self.admit_blob();
+        }
         let Some(write) = write.filter(|write| write.by_path.is_none()) else {
             return self.admit_at_path();
         };
@@ -131,6 +141,20 @@ impl<'a> Candidate<'a, '_> {
             editor,
             destination: Destination::Part(Box::new(upload), write.part_number),
             others,
+            sees_replaced: false,
+            may_need_room: self.may_need_room(),
+        })
+    }
+
+    /// A blob changes no name, so only its patch has to respect leases.
+    fn admit_blob(&self) -> Result<Admitted<'a>, ApplyError> {
+        let editor = self.target.admit(Leases::Exempt, &[])?;
+        self.quota.admit(self.new.size_bytes)?;
+        editor.allow_purge_of_entries(check_more_entries(editor.at, self.entries, 1), 1)?;
+        Ok(Admitted {
+            editor,
+            destination: Destination::Blob,
+            others: OtherNames::default(),
             sees_replaced: false,
             may_need_room: self.may_need_room(),
         })
@@ -199,8 +223,12 @@ impl<'a> Candidate<'a, '_> {
         if !self.target.permit.sees_entry {
             check_blind_condition(path, condition, &replaced)?;
         }
-        let size_bytes = if matches!(credit, Credit::Parts) { 0 } else { size_bytes };
-        let size_bytes = size_bytes.saturating_mul(1 + others.count() as u64);
+        let of_all_names = size_bytes.saturating_mul(1 + others.count() as u64);
+        let size_bytes = match credit {
+            Credit::Nothing | Credit::Reserved(_) => of_all_names,
+            Credit::Parts => 0,
+            Credit::Blob(bytes) => of_all_names.saturating_sub(bytes),
+        };
         check_publication(&Publication { path, target: replaced, condition, size_bytes, quota })?;
         let more = new_entries + others.count();
         editor.allow_purge_of_entries(check_more_entries(editor.at, self.entries, more), more)?;
@@ -217,11 +245,11 @@ impl Admitted<'_> {
         Self { editor: self.editor.with_cause(cause), ..self }
     }
 
-    /// Returns `None` for a part of a multipart upload.
+    /// Returns `None` for a part of a multipart upload, and for a blob.
     pub(super) const fn slot(&self) -> Option<&Slot> {
         match &self.destination {
             Destination::File(slot) | Destination::Import(slot, _) => Some(slot),
-            Destination::Part(..) => None,
+            Destination::Part(..) | Destination::Blob => None,
         }
     }
 
@@ -229,7 +257,7 @@ impl Admitted<'_> {
     pub(crate) fn origin(&self) -> Option<&Origin> {
         match &self.destination {
             Destination::Import(_, import) => Some(&import.origin),
-            Destination::File(_) | Destination::Part(..) => None,
+            Destination::File(_) | Destination::Part(..) | Destination::Blob => None,
         }
     }
 
@@ -250,7 +278,8 @@ impl Admitted<'_> {
         self.editor.disposal.discarded.is_some()
     }
 
-    /// Stores `row` as the current version of its names, or as a part. Purges trash if it has exceeded a limit.
+    /// Stores `row` as the current version of its names, as a part or as a blob. Purges trash if it has exceeded a
+    /// limit.
     pub(crate) fn store(self, row: &Version) -> rusqlite::Result<()> {
         let Self { editor, destination, others, may_need_room, .. } = self;
         match destination {
@@ -262,6 +291,10 @@ impl Admitted<'_> {
             Destination::Part(upload, number) => {
                 editor.insert(row)?;
                 upload.add_part(editor.at.tables, number, row.id, editor.at.now)?;
+            }
+            Destination::Blob => {
+                editor.insert(row)?;
+                blob::await_patch(editor.at.tables, row, editor.at.now)?;
             }
         }
         if may_need_room {

@@ -2,9 +2,11 @@
 //!
 //! Invariant (P10): a patch is refused before the rows of its file, or those of all files, exceed their limit.
 
+use common::error::Kind;
 use common::ids::{Digest, VersionId};
 use common::time::ClusterTime;
 use proto::changes::v1::change::Cause;
+use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::patches::overlay;
 use rusqlite::Connection;
@@ -16,10 +18,12 @@ use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::names::inode;
 use crate::model::patches::base::{self, Base};
+use crate::model::patches::blob::{self, BLOB_BYTES};
 use crate::model::patches::chain::{self, Chain, PENDING_BYTES_MAX, Position, ROW_BYTES};
 use crate::model::patches::layers::Layers;
 use crate::model::patches::member::{self, Member};
 use crate::model::patches::ranges::{self, Span};
+use crate::model::trash::trash_item;
 use crate::model::versions::extents;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::new_version::Admitted;
@@ -28,6 +32,8 @@ use crate::model::write::new_version::Admitted;
 pub(crate) struct Patch<'a> {
     current: &'a Version,
     edit: &'a Edit,
+    /// The waiting blob that the edit appends.
+    blob: Option<&'a Version>,
     member: Option<Member>,
     layers: Layers,
     /// The chain whose head is the current version. Without one, the patch begins a chain with a copy of `layers`.
@@ -38,20 +44,25 @@ pub(crate) struct Patch<'a> {
 }
 
 impl<'a> Patch<'a> {
-    pub(crate) fn new(tables: &Connection, current: &'a Version, edit: &'a Edit) -> rusqlite::Result<Self> {
+    pub(crate) fn new(
+        tables: &Connection,
+        current: &'a Version,
+        edit: &'a Edit,
+        blob: Option<&'a Version>,
+    ) -> rusqlite::Result<Self> {
         let member = member::of_version(tables, current)?;
         let chain = member.map(|member| chain::referenced(tables, member.chain)).transpose()?;
         let chain = chain.filter(|chain| Some(chain.position()) == member.map(Member::position));
         let layers = match member {
             Some(member) => Layers::at(tables, member.position())?,
-            None => Layers { base: stored_content(tables, current)?, patches: Span { chain: 0, after: 0, last: 0 } },
+            None => Layers { base: stored_content(tables, current)?, patches: Span::EMPTY },
         };
-        let exact = layers.read_small(tables, edit.size_bytes)?.map(|mut bytes| {
+        let exact = layers.read_small(tables, edit.size_bytes)?.filter(|_| blob.is_none()).map(|mut bytes| {
             overlay(&mut bytes, 0, &edit.ranges);
             Digest::new(*blake3::hash(&bytes).as_bytes())
         });
         let digest = exact.unwrap_or_else(|| edit.patch_digest(current.digest));
-        Ok(Self { current, edit, member, layers, chain, digest, is_exact: exact.is_some() })
+        Ok(Self { current, edit, blob, member, layers, chain, digest, is_exact: exact.is_some() })
     }
 
     /// Whether the edit, which its writer made to the version `id` with `digest`, is independent of all later changes.
@@ -73,10 +84,14 @@ impl<'a> Patch<'a> {
 
     /// `total_bytes_max` is the limit on all patches together.
     pub(crate) fn check_space(&self, tables: &Connection, total_bytes_max: u64) -> Result<(), ApplyError> {
-        let copied = if self.chain.is_some() { 0 } else { self.layers.patches.bytes(tables)? };
+        let copied = if self.chain.is_some() { 0 } else { blob::pending_bytes(tables, self.layers.patches)? };
         let added = copied + self.bytes();
         if self.chain.as_ref().map_or(0, |chain| chain.pending_bytes) + added > PENDING_BYTES_MAX {
-            return Err(Refusal::not_inline("the file has too many patches that are not folded yet").into());
+            let message = "the file has too many patches that are not folded yet";
+            // An upload in its place would send the blob again, and compete with the fold.
+            let awaits_fold = self.blob.is_some() && self.chain.as_ref().is_some_and(|chain| chain.failures == 0);
+            let busy = || Refusal::new(Kind::Busy, ErrorCode::Busy, message);
+            return Err(if awaits_fold { busy() } else { Refusal::not_inline(message) }.into());
         }
         if counter::PATCH_BYTES.get(tables)? + added > total_bytes_max {
             return Err(Refusal::not_inline("the supernodes' space for patches is full").into());
@@ -85,7 +100,8 @@ impl<'a> Patch<'a> {
     }
 
     fn bytes(&self) -> u64 {
-        self.edit.content_bytes() + (self.edit.ranges.len() as u64 + 1) * ROW_BYTES
+        let of_blob = if self.blob.is_some() { BLOB_BYTES } else { 0 };
+        self.edit.content_bytes() + (self.edit.ranges.len() as u64 + 1) * ROW_BYTES + of_blob
     }
 
     /// Inserts the base and the earlier patches of the new chain `id`.
@@ -93,6 +109,7 @@ impl<'a> Patch<'a> {
         let Layers { base, patches } = &self.layers;
         Base { chain: id, sequence: patches.after, version: base.id, due: None }.insert(tables)?;
         patches.copy(tables, id)?;
+        blob::copy(tables, *patches, id)?;
         let chain = Chain {
             id,
             bucket: base.bucket,
@@ -100,7 +117,7 @@ impl<'a> Patch<'a> {
             path: String::new(),
             path_since: patches.last,
             complete_since: patches.after,
-            pending_bytes: patches.bytes(tables)?,
+            pending_bytes: blob::pending_bytes(tables, *patches)?,
             idle_since: None,
             failures: 0,
             retry_at: ClusterTime::default(),
@@ -132,6 +149,11 @@ impl Admitted<'_> {
         chain.set_pending(chain.pending_bytes + patch.bytes(), at.now);
         chain.store(at.tables)?;
         patch.edit.ranges.iter().try_for_each(|range| ranges::insert(at.tables, chain.position(), range))?;
+        if let Some(appended) = patch.blob {
+            blob::insert(at.tables, chain.position(), appended.id)?;
+            trash_item::remove(at.tables, appended.trash_id)?;
+            extents::retain(at.tables, appended)?;
+        }
 
         let row = Version {
             id,
@@ -144,6 +166,8 @@ impl Admitted<'_> {
         };
         let mut row = extents::share(at.tables, &patch.layers.base, row)?;
         let attributes = row.metadata.0.attributes.get_or_insert_default();
+        let patches = Span { chain: chain.id, last: chain.head, ..patch.layers.patches };
+        attributes.extents += extents::add_appended(at.tables, id, patches)?;
         attributes.parts = 0;
         attributes.origin = None;
         if !patch.is_exact {

@@ -32,7 +32,7 @@ impl Authorized<'_> {
         let replaced = match write.filter(|write| write.by_path.is_none()) {
             _ if !quota.is_limited() => Target::Nothing,
             None => self.lookup()?.target(),
-            Some(write) if write.multipart_id.is_some() => Target::Nothing,
+            Some(write) if write.multipart_id.is_some() || write.for_append => Target::Nothing,
             Some(write) => Slot::of_key(self.at.tables, &self.bucket, &write.key)?.target(),
         };
         let is_update = quota.is_limited() && write.is_some_and(Write::is_update);

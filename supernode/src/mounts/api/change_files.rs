@@ -8,13 +8,17 @@ use proto::mounts::v1::change::Action;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
+use server::admission::RequestPermit;
 
-use crate::context::batch;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
+use crate::context::{Context, PATCH_KIB_IN_FLIGHT_MAX, batch};
 use crate::core::refusal::Refusal;
 use crate::uploads::background::persist_sessions;
+
+/// A request with less content in its patches never waits for a turn.
+const SMALL_PATCH_KIB: u64 = 32;
 
 pub(crate) async fn handle(call: Call, request: wire::ChangeFilesRequest) -> Result<wire::ChangeFilesReply, RpcError> {
     let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
@@ -34,6 +38,7 @@ pub(crate) async fn handle(call: Call, request: wire::ChangeFilesRequest) -> Res
     if !unrecorded.is_empty() {
         persist_sessions::persist(context, epoch, &unrecorded).await?;
     }
+    let _turn = admit_patches(context, &request).await?;
     let command = log::ChangeFiles {
         caller: Some(session.to_log_caller()),
         request: Some(request),
@@ -51,4 +56,22 @@ pub(crate) async fn handle(call: Call, request: wire::ChangeFilesRequest) -> Res
     let refusals = reply.outcomes.iter().filter_map(|outcome| outcome.refusal.as_ref());
     refusals.filter(|refusal| refusal.kind == Kind::Denied.code()).for_each(|_| call.trail.count_denial());
     Ok(reply)
+}
+
+/// Lets large patches take turns, so that other commands do not wait behind all of them on a slow link.
+async fn admit_patches(
+    context: &Context,
+    request: &wire::ChangeFilesRequest,
+) -> Result<Option<RequestPermit>, RpcError> {
+    let bytes_of = |change: &wire::Change| match &change.action {
+        Some(Action::Patch(patch)) => {
+            patch.appended.len() + patch.ranges.iter().map(|range| range.content.len()).sum::<usize>()
+        }
+        _ => 0,
+    };
+    let kib = request.changes.iter().map(bytes_of).sum::<usize>() as u64 >> 10;
+    if kib < SMALL_PATCH_KIB {
+        return Ok(None);
+    }
+    context.patches.weighted(kib.min(PATCH_KIB_IN_FLIGHT_MAX.into())).admit().await.map(Some)
 }

@@ -14,12 +14,14 @@ use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::mounts::place;
 use crate::model::names::inode;
+use crate::model::patches::blob;
 use crate::model::versions::loss;
 use crate::model::versions::version::Version;
 use crate::model::write::author::{Address, Authorized};
 use crate::model::write::edits::Basis;
 use crate::model::write::growth::Derivation;
-use crate::model::write::new_version::NewVersion;
+use crate::model::write::link::EXTENTS_OF_ALL_NAMES_MAX;
+use crate::model::write::new_version::{Credit, NewVersion};
 use crate::model::write::other_names::Replacement;
 use crate::model::write::patch::Patch;
 use crate::uploads::apply::mount_target;
@@ -33,16 +35,20 @@ pub(super) fn apply(request: Request<'_>, asked: &wire::Patch) -> Result<Applied
     let number = target.inode.unwrap_or_default().number;
     let file = request.author().authorize(Address::File { place: target.place.as_ref(), number }, Rights::WRITE)?;
     let current = find_current(&file, number)?;
-    let edit = Edit::new(asked, current.size_bytes)?;
+    let blob = asked.appended_blob.as_ref().map(|blob| find_blob(&file, &current, blob)).transpose()?;
+    let edit = match &blob {
+        Some(blob) => Edit::of_blob(blob.size_bytes, blob.digest, current.size_bytes)?,
+        None => Edit::new(asked, current.size_bytes)?,
+    };
     if edit.ranges.is_empty() && edit.size_bytes == current.size_bytes && target.growth() == Growth::Appended {
         return end_interim(&file, &current, target);
     }
     check_allowed(request, &file, &edit)?;
 
-    let patch = Patch::new(tables, &current, &edit)?;
+    let patch = Patch::new(tables, &current, &edit, blob.as_ref())?;
     let is_merged = !current.has_digest(&target.if_digest);
     let may_merge = || match asked.truncated_to {
-        _ if !asked.appended.is_empty() => Ok(true),
+        _ if !asked.appended.is_empty() || blob.is_some() => Ok(true),
         Some(_) => Ok(false),
         None if asked.base_version == 0 => Ok(false),
         None => patch.merges_with(tables, asked.base_version, &target.if_digest),
@@ -56,6 +62,7 @@ pub(super) fn apply(request: Request<'_>, asked: &wire::Patch) -> Result<Applied
     let replacement = Some(Replacement { target, derivation });
     let new = NewVersion {
         size_bytes: edit.size_bytes,
+        credit: blob.as_ref().map_or(Credit::Nothing, |blob| Credit::Blob(blob.size_bytes)),
         disposal,
         replacement,
         basis: Basis::Patch(&edit),
@@ -68,7 +75,8 @@ pub(super) fn apply(request: Request<'_>, asked: &wire::Patch) -> Result<Applied
     metadata.0.inode = Some(next_inode(request, target, &current, &edit));
 
     let row = admitted.store_patch(&patch, file.path.as_str(), metadata)?;
-    let detail = format!("size={} patch={}", row.size_bytes, edit.content_bytes());
+    let patch_bytes = blob.as_ref().map_or(edit.content_bytes(), |blob| blob.size_bytes);
+    let detail = format!("size={} patch={patch_bytes}", row.size_bytes);
     Ok(Applied { outcome: to_outcome(&file, &row, is_merged), ..Applied::audited(&file.path, "", &detail) })
 }
 
@@ -96,6 +104,19 @@ fn find_current(file: &Authorized<'_>, number: u64) -> Result<Version, ApplyErro
     let current = current.ok_or_else(|| place::absent(&file.path))?;
     loss::require_content(tables, current.id, file.path.as_str())?;
     Ok(current)
+}
+
+/// The blob that the caller has uploaded for this patch.
+fn find_blob(file: &Authorized<'_>, current: &Version, asked: &wire::AppendedBlob) -> Result<Version, ApplyError> {
+    let tables = file.at.tables;
+    let names = 1 + file.admit_other_names(None)?.count() as u64;
+    if names * u64::from(current.extent_count() + 1) > EXTENTS_OF_ALL_NAMES_MAX.into() {
+        return Err(Refusal::not_inline("the file has too many hard links for further parts").into());
+    }
+    match blob::find_waiting(tables, asked, file.user, file.bucket.id)? {
+        Some(found) if loss::of_version(tables, found.id)?.is_none() => Ok(found),
+        _ => Err(Refusal::not_inline("the uploaded bytes have expired, or are lost").into()),
+    }
 }
 
 fn check_allowed(request: Request<'_>, file: &Authorized<'_>, edit: &Edit) -> Result<(), ApplyError> {

@@ -19,6 +19,7 @@ use crate::model::buckets::update::Update;
 use crate::model::buckets::{create_delete, kv_store};
 use crate::model::error::ApplyError;
 use crate::model::names::{history, subtree_totals};
+use crate::model::patches::blob;
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::{expire_trash, trash_item};
 use crate::model::versions::multipart;
@@ -115,6 +116,7 @@ fn discard_some(editor: &Editor<'_>) -> Result<(), ApplyError> {
     if let Some(upload) = multipart::next(at.tables, bucket.id, "", 0)? {
         upload.abort(at.tables)?;
     }
+    blob::discard_waiting(at.tables, bucket.id, at.now)?;
     editor.delete_top_directories(ROWS_PER_STEP as usize)?;
     for item in trash_item::items(at.tables, bucket.id, service::row::NUMBER_MAX, ROWS_PER_STEP)? {
         trash_item::delete_permanently(at.tables, item.id, item.due.min(at.now))?;

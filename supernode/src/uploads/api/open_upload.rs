@@ -246,6 +246,12 @@ fn build_write(context: &Context, text: &str) -> Result<Write, RpcError> {
     let malformed = || Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed"));
     let write = Write::from_metadata(text).ok_or_else(malformed)?;
     context.admit_write(&write)?;
+    if write.for_append {
+        if context.patch_bytes_max() == 0 {
+            return Err(Refusal::not_inline("patches are turned off").into());
+        }
+        return Ok(Write { for_append: true, ..Write::default() });
+    }
     if let Some(seen) = write.seen_metadata() {
         update::check_seen(seen)?;
     }

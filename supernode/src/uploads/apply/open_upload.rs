@@ -151,8 +151,9 @@ fn check_opening(
     caller: Caller,
     command: &log::OpenUpload,
 ) -> Result<UploadTerms, ApplyError> {
-    // The target of a mount is only checked at publication.
-    let at = if mount_write(command.write.as_ref()).is_some() { ApplyContext { delegations: None, ..at } } else { at };
+    // The target of a mount is only checked at publication, and that of an append by its patch.
+    let is_checked_later = command.write.as_ref().is_some_and(|write| write.mount.is_some() || write.for_append);
+    let at = if is_checked_later { ApplyContext { delegations: None, ..at } } else { at };
     let target = authorize(at, caller, &command.path)?;
     if user.uploads_open >= command.open_per_user_max {
         return Err(Refusal::new(

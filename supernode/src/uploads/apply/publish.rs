@@ -248,8 +248,10 @@ pub(super) fn plan<'a>(
         let message = "the access key that began the upload was revoked or has expired";
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, message).into());
     }
-    let author = Author { at, caller, timing: Timing { wall_millis: item.modified_wall_millis, trash_keep_millis } };
     let write = session.metadata.0.write.as_ref();
+    // A blob reads and changes no name, so it recalls no delegation.
+    let at = if write.is_some_and(|write| write.for_append) { ApplyContext { delegations: None, ..at } } else { at };
+    let author = Author { at, caller, timing: Timing { wall_millis: item.modified_wall_millis, trash_keep_millis } };
     if let Some(write) = mount_write(write) {
         return mount_upload::plan(author, session, write, item, digest);
     }

@@ -155,3 +155,15 @@ fn update_shares_the_chunks_that_it_has_kept_from_the_replaced_file_only() {
     assert_eq!(update(None), SIZE + 1000);
     assert_eq!(update(Some(other)), 2 * SIZE + 1000);
 }
+
+#[test]
+fn appended_blob_counts_once_against_the_quota() {
+    let mut site = Site::with_database();
+    site.set_quota(SIZE + 1500);
+    site.append_blob(DATABASE, &[1; 1000]).unwrap();
+    assert_eq!(site.used(), SIZE + 1000);
+    assert_eq!(site.append_blob(DATABASE, &[2; 1000]).unwrap_err(), "E_QUOTA");
+    site.append_blob(DATABASE, &[3; 500]).unwrap();
+    site.group.expire(1000);
+    assert_eq!(site.used(), SIZE + 1500);
+}

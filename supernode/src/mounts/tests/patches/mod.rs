@@ -1,5 +1,6 @@
 //! Tests of patches, and a names group with a simulated cluster that folds them.
 
+mod blobs;
 mod charges;
 mod folds;
 mod model;
@@ -11,10 +12,11 @@ use std::time::Duration;
 
 use common::ids::VersionId;
 use proto::mounts::v1::change::Action;
-use proto::mounts::v1::{Disposal, Growth, Outcome, Patch, Target};
+use proto::mounts::v1::{AppendedBlob, Disposal, Growth, Outcome, Patch, Target};
 use proto::names::v1::PatchRange;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use proto::objects::v1::Write;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX};
 
@@ -89,6 +91,25 @@ impl Site {
         let target =
             self.patch(path, Vec::new()).target.map(|it| Target { growth: growth.into(), replaced: None, ..it });
         Patch { target, appended: bytes.to_vec().into(), ..Patch::default() }
+    }
+
+    /// Uploads `bytes` as a blob for `path`.
+    fn upload_blob(&mut self, user: &str, path: &str, bytes: &[u8]) -> Result<AppendedBlob, String> {
+        let write = Some(Write { for_append: true, ..Write::default() });
+        let size_hint = Some(bytes.len() as u64);
+        let opening = log::OpenUpload { write, size_hint, ..self.group.open_command(user, path) };
+        let id = self.group.open_with(opening).map_err(|refusal| refusal.code().to_owned())?.version();
+        assert_eq!(self.publish(id, bytes.to_vec()), "ok");
+        Ok(AppendedBlob { version: id.get(), digest: digest(bytes) })
+    }
+
+    fn appending_blob(&self, path: &str, blob: &AppendedBlob) -> Patch {
+        Patch { appended_blob: Some(blob.clone()), ..self.appending(path, b"", Growth::Appended) }
+    }
+
+    fn append_blob(&mut self, path: &str, bytes: &[u8]) -> Result<Outcome, String> {
+        let blob = self.upload_blob("ada", path, bytes)?;
+        self.send(self.appending_blob(path, &blob))
     }
 
     fn send_as(&mut self, user: &str, patch: Patch) -> Result<Outcome, String> {
@@ -207,7 +228,7 @@ impl Site {
     }
 
     fn assert_no_patches(&self) {
-        for table in ["patch_chains", "patch_bases", "patches", "patched_versions", "folds"] {
+        for table in ["patch_chains", "patch_bases", "patches", "patch_blobs", "patched_versions", "folds"] {
             assert_eq!(self.group.count(table), 0, "{table}");
         }
         assert_eq!(PATCH_BYTES.get(&self.group.tables).unwrap(), 0);

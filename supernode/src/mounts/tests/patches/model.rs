@@ -24,6 +24,7 @@ enum Step {
         keeps_version: bool,
     },
     Append(usize),
+    AppendBlob(usize),
     Truncate(usize),
     Replace {
         is_inline: bool,
@@ -44,6 +45,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => write.prop_map(|(offset, length, is_hole, keeps_version)| Step::Write { offset, length, is_hole, keeps_version }),
         4 => (1..40_usize).prop_map(Step::Append),
+        4 => (1..40_usize).prop_map(Step::AppendBlob),
         2 => prop_oneof![Just(0), 0..250_usize, 0..250_usize].prop_map(Step::Truncate),
         1 => any::<bool>().prop_map(|is_inline| Step::Replace { is_inline }),
         3 => (0..8_usize).prop_map(Step::Copy),
@@ -80,6 +82,11 @@ impl Model {
             Step::Append(length) => {
                 let bytes: Vec<u8> = (byte..).take(length).collect();
                 site.send(site.appending(path, &bytes, Growth::Appended)).unwrap();
+                file.extend(bytes);
+            }
+            Step::AppendBlob(length) => {
+                let bytes: Vec<u8> = (byte..).take(length).collect();
+                site.append_blob(path, &bytes).unwrap();
                 file.extend(bytes);
             }
             Step::Truncate(size) => {
