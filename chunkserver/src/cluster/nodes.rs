@@ -24,6 +24,8 @@ use super::store::topology::{ClusterTopology, domain};
 
 /// The shortest gap in a node's heartbeats after which reports on its links and disks no longer count.
 const GAP_MIN: Duration = Duration::from_secs(3);
+/// Each heartbeat of a busy node reduces its backlog by this fraction.
+const BACKLOG_DECAY: u64 = 128;
 
 /// Owns a leader's soft state of nodes.
 #[derive(Default)]
@@ -48,6 +50,10 @@ pub(crate) struct NodeReport {
     pub(crate) disks: Vec<DiskStatus>,
     /// Bytes planned for the node that may not have arrived yet. Each heartbeat halves this value.
     planned_bytes: u64,
+    /// The bytes of chunks that the node's process has received. Earlier releases do not report them.
+    pub(crate) received_bytes: Option<u64>,
+    /// The planned bytes that the node has yet to receive.
+    backlog_bytes: u64,
     /// Whether this leadership has compared the node's disks with the log since the node's process started.
     pub(crate) is_compared: bool,
     /// Disks that the running process has newly reported and that have not been compared yet. Each may hold outdated
@@ -69,6 +75,8 @@ impl NodeReport {
             load,
             disks,
             planned_bytes: 0,
+            received_bytes: None,
+            backlog_bytes: 0,
             is_compared: false,
             returned: BTreeSet::new(),
             fresh_latencies: BTreeSet::new(),
@@ -76,6 +84,14 @@ impl NodeReport {
             is_encrypted: false,
             paths: PathReport::default(),
         }
+    }
+
+    /// The backlog that remains when this report follows `before`. Some plans are never used, so the backlog also
+    /// decays: quickly while the node is idle, and slowly while it receives.
+    fn remaining_backlog(&self, before: &Self) -> u64 {
+        let received = self.received_bytes.zip(before.received_bytes).map(|(now, then)| now.saturating_sub(then));
+        let left = before.backlog_bytes.saturating_sub(received.unwrap_or(0));
+        if received.is_some() && self.load.in_flight_bytes > 0 { left - left / BACKLOG_DECAY } else { left / 2 }
     }
 
     /// Returns the node's report on one of its disks.
@@ -125,6 +141,7 @@ impl Nodes {
         }
         let before = reports.remove(&node);
         let planned_bytes = before.as_ref().map_or(0, |before| before.planned_bytes / 2);
+        let backlog_bytes = before.as_ref().map_or(0, |before| said.remaining_backlog(before));
         let mut is_compared = false;
         let mut returned = BTreeSet::new();
         let now = said.at;
@@ -138,7 +155,7 @@ impl Nodes {
             is_compared = before.is_compared && known == ids;
             returned = ids.difference(&known).copied().chain(before.returned).collect();
         }
-        reports.insert(node, NodeReport { planned_bytes, is_compared, returned, ..said });
+        reports.insert(node, NodeReport { planned_bytes, backlog_bytes, is_compared, returned, ..said });
         let current = reports.iter().filter(|(_, report)| is_current(report));
         let evaluated = DataPaths::evaluate(&current.map(|(node, report)| (*node, &report.paths)).collect());
         log_changes(paths, &evaluated);
@@ -216,7 +233,7 @@ impl Nodes {
                     memory_permille: said.load.memory_permille,
                     free_bytes: disk.free_bytes - planned,
                     disk_latency: said.write_latency(disk),
-                    in_flight_bytes: said.load.in_flight_bytes.saturating_add(said.planned_bytes),
+                    in_flight_bytes: said.backlog_bytes,
                 })
             })
             .collect();
@@ -316,10 +333,11 @@ impl Nodes {
         self.0.lock().reports.values_mut().for_each(|said| said.is_compared = false);
     }
 
-    /// Counts `bytes` as planned for `node`.
-    pub(crate) fn add_planned_bytes(&self, node: NodeId, bytes: u64) {
+    /// Counts up to `bytes` as planned for `node`, of which `expected_bytes` will probably arrive.
+    pub(crate) fn add_planned_bytes(&self, node: NodeId, bytes: u64, expected_bytes: u64) {
         if let Some(said) = self.0.lock().reports.get_mut(&node) {
             said.planned_bytes = said.planned_bytes.saturating_add(bytes);
+            said.backlog_bytes = said.backlog_bytes.saturating_add(expected_bytes);
         }
     }
 }
@@ -394,12 +412,28 @@ mod tests {
         let node = NodeId::new(1);
         let free = |nodes: &Nodes| nodes.candidates(&topology)[0].free_bytes;
         nodes.record_heartbeat(node, report(1_000, false), Duration::ZERO);
-        nodes.add_planned_bytes(node, 400);
+        nodes.add_planned_bytes(node, 400, 400);
         assert_eq!(free(&nodes), 600);
         nodes.record_heartbeat(node, report(1_000, false), Duration::ZERO);
         assert_eq!(free(&nodes), 800);
-        nodes.add_planned_bytes(node, 1_000_000);
+        nodes.add_planned_bytes(node, 1_000_000, 0);
         assert_eq!(free(&nodes), 500, "plans alone must not fill a node");
+    }
+
+    #[test]
+    fn backlog_lasts_until_its_bytes_arrive_or_the_node_is_idle() {
+        let nodes = Nodes::default();
+        let topology = topology(&[Node::Live]);
+        let node = NodeId::new(1);
+        let backlog_after = |received_bytes, in_flight_bytes| {
+            let load = Load { in_flight_bytes, ..Load::default() };
+            let said = NodeReport { received_bytes: Some(received_bytes), load, ..report(1_000, false) };
+            nodes.record_heartbeat(node, said, Duration::ZERO);
+            nodes.candidates(&topology)[0].in_flight_bytes
+        };
+        assert_eq!(backlog_after(500, 0), 0);
+        nodes.add_planned_bytes(node, 800, 100);
+        assert_eq!([backlog_after(500, 1), backlog_after(540, 1), backlog_after(540, 0)], [100, 60, 30]);
     }
 
     /// A disk that returns may hold outdated data, or may have lost replicas.

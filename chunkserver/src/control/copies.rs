@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use common::ids::{ClusterUploadSeq, Digest, DiskId, NodeId, ReplicaId, VersionId};
 use common::task;
+use common::time::Instant;
 use proto::error::RpcError;
 use proto::nodes::v1 as wire;
 use server::background::Step;
@@ -34,6 +35,12 @@ const COPIES_MAX: u64 = 256;
 /// Limit on the total bytes of the leased jobs. The limit is high enough that when one job ends, the next is already
 /// leased.
 const BYTES_MAX: u64 = 256 << 20;
+/// The bytes that a node leases until it has shown that it copies quickly.
+const WINDOW_BYTES_MIN: u64 = 4 << 20;
+/// The window of leased bytes grows while a job ends within this time of its lease, and otherwise shrinks.
+const JOB_TIME_MAX: Duration = Duration::from_secs(2);
+/// An older job does not count against the window, because its disk may be hung.
+const STUCK_AFTER: Duration = Duration::from_secs(20);
 /// Even a busy node uses this share of `COPIES_MAX` and `BYTES_MAX`, in thousandths, because restoring redundancy has
 /// priority.
 const SHARE_MIN: u64 = 250;
@@ -60,8 +67,11 @@ pub(crate) struct CopyWorker {
 
 #[derive(Default)]
 struct LeasedCopies {
-    /// The copies in progress, with their lengths.
-    running: BTreeMap<ReplicaId, u64>,
+    /// The copies in progress, with their lengths and the times of their leases.
+    running: BTreeMap<ReplicaId, (u64, Instant)>,
+    /// The bytes that the node leases beyond [`WINDOW_BYTES_MIN`]. With a fixed window, the first node to ask would
+    /// take the work of many, and their links would stay idle.
+    extra_bytes: u64,
     stored: BTreeSet<ReplicaId>,
     failed: BTreeSet<ReplicaId>,
 }
@@ -100,9 +110,7 @@ pub(crate) async fn run(worker: CopyWorker) {
         pace.pause(outcome, async { first = ended.await }).await;
         while let Some(ended) = first.take().or_else(|| tasks.try_join_next()) {
             if let Ok((replica, is_stored)) = ended {
-                work.running.remove(&replica);
-                let list = if is_stored { &mut work.stored } else { &mut work.failed };
-                list.insert(replica);
+                work.end(replica, is_stored, worker.cluster.clock.now());
             }
         }
     }
@@ -111,6 +119,25 @@ pub(crate) async fn run(worker: CopyWorker) {
 impl LeasedCopies {
     fn is_empty(&self) -> bool {
         self.running.is_empty() && self.stored.is_empty() && self.failed.is_empty()
+    }
+
+    fn end(&mut self, replica: ReplicaId, is_stored: bool, now: Instant) {
+        if let Some((length, leased)) = self.running.remove(&replica) {
+            self.extra_bytes = match now.since(leased) < JOB_TIME_MAX {
+                true => (self.extra_bytes + length).min(BYTES_MAX),
+                false => self.extra_bytes.saturating_sub(length),
+            };
+        }
+        let list = if is_stored { &mut self.stored } else { &mut self.failed };
+        list.insert(replica);
+    }
+
+    /// The bytes that the node can lease in addition, if it uses `share` of its capacity.
+    fn free_bytes(&self, share: u64, now: Instant) -> u64 {
+        let all: u64 = self.running.values().map(|(length, _)| length).sum();
+        let moving = self.running.values().filter(|(_, leased)| now.since(*leased) < STUCK_AFTER);
+        let of_window = (WINDOW_BYTES_MIN + self.extra_bytes).saturating_sub(moving.map(|(length, _)| length).sum());
+        of_window.min((BYTES_MAX * share / 1000).saturating_sub(all))
     }
 }
 
@@ -134,16 +161,16 @@ fn headroom(loads: [u64; 3], disk_latency: Duration) -> u64 {
 
 /// Reports finished copy jobs, and leases new ones.
 async fn report_and_lease(worker: &CopyWorker, work: &mut LeasedCopies) -> Result<Vec<PlannedCopy>, RpcError> {
-    let bytes: u64 = work.running.values().sum();
     let share = capacity_share(worker);
-    let free = (COPIES_MAX * share / 1000).saturating_sub(work.running.len() as u64);
+    let bytes_max = work.free_bytes(share, worker.cluster.clock.now());
+    let free = if bytes_max == 0 { 0 } else { (COPIES_MAX * share / 1000).saturating_sub(work.running.len() as u64) };
     let request = wire::LeaseCopiesRequest {
         cluster_id: worker.cluster.cluster_id().bytes().to_vec().into(),
         node_id: worker.cluster.node_id().get(),
         stored: id_list::encode(work.stored.iter().map(|id| id.to_bytes())),
         failed: id_list::encode(work.failed.iter().map(|id| id.to_bytes())),
         running: id_list::encode(work.running.keys().map(|id| id.to_bytes())),
-        bytes_max: (BYTES_MAX * share / 1000).saturating_sub(bytes),
+        bytes_max,
         copies_max: u32::try_from(free).unwrap_or(u32::MAX),
         incarnation: worker.cluster.incarnation.to_vec().into(),
     };
@@ -151,7 +178,8 @@ async fn report_and_lease(worker: &CopyWorker, work: &mut LeasedCopies) -> Resul
     work.stored.clear();
     work.failed.clear();
     let copies: Vec<PlannedCopy> = reply.copies.iter().filter_map(parse_planned_copy).collect();
-    work.running.extend(copies.iter().map(|copy| (copy.meta.replica, copy.length)));
+    let now = worker.cluster.clock.now();
+    work.running.extend(copies.iter().map(|copy| (copy.meta.replica, (copy.length, now))));
     Ok(copies)
 }
 
@@ -210,6 +238,24 @@ fn parse_planned_copy(copy: &wire::PlannedCopy) -> Option<PlannedCopy> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn node_leases_more_only_while_it_copies_quickly() {
+        const MIB: u64 = 1 << 20;
+        let replica = ReplicaId::new(common::ids::AttemptId::default(), common::ids::Generation::new(1));
+        let start = Instant::default();
+        let mut work = LeasedCopies::default();
+        let mut copy = |took| {
+            work.running.insert(replica, (8 * MIB, start));
+            work.end(replica, true, start + took);
+            work.free_bytes(1000, start + took) / MIB
+        };
+        let quick = JOB_TIME_MAX / 2;
+        assert_eq!([quick, quick, JOB_TIME_MAX, JOB_TIME_MAX, JOB_TIME_MAX].map(&mut copy), [12, 20, 12, 4, 4]);
+        work.running.insert(replica, (8 * MIB, start));
+        assert_eq!(work.free_bytes(1000, start), 0);
+        assert_eq!(work.free_bytes(1000, start + STUCK_AFTER), WINDOW_BYTES_MIN, "a hung disk stops no other job");
+    }
 
     #[test]
     fn the_scarcest_resource_limits_the_copies() {

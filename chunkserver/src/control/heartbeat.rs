@@ -62,6 +62,8 @@ pub(crate) struct HeartbeatSender {
     pub(crate) scrubbed: ScrubProgress,
     /// Memory reserved for chunks that are being received.
     pub(crate) in_flight_bytes: IntGauge,
+    /// Counts the bytes of chunks that have arrived.
+    pub(crate) received_bytes: Box<dyn Fn() -> u64 + Send + Sync>,
     /// Counts the puts and gets that wait for admission.
     pub(crate) transfers_queued: Box<dyn Fn() -> u64 + Send + Sync>,
     /// Returns the hot chunks, given the number of chunks on this node.
@@ -247,6 +249,7 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
         cluster_id: beat.cluster.cluster_id().bytes().to_vec().into(),
         node_id: beat.cluster.node_id().get(),
         incarnation: beat.cluster.incarnation.to_vec().into(),
+        received_bytes: Some((beat.received_bytes)()),
         load: Some(Load {
             cpu_permille: beat.load.cpu_permille(),
             memory_permille: beat.load.memory_permille(),

@@ -106,6 +106,8 @@ impl Node {
         };
         shown.register(&seams.metrics)?;
         let (counted, read) = (plane.clone(), plane.clone());
+        let receiver = plane.clone();
+        let received_bytes = move || receiver.counters().received_bytes.get() + receiver.counters().copied_bytes.get();
         let beat = heartbeat::HeartbeatSender {
             cluster: Arc::clone(&cluster),
             link: Arc::clone(&link),
@@ -119,6 +121,7 @@ impl Node {
             load: view,
             scrubbed: progress.clone(),
             in_flight_bytes,
+            received_bytes: Box::new(received_bytes),
             transfers_queued: Box::new(move || counted.queued()),
             hot_chunks: Box::new(move |records| read.hot_chunks(records)),
             lost: recovered.iter().flat_map(|report| report.lost.iter().copied()).collect(),

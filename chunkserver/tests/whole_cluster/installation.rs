@@ -331,7 +331,7 @@ impl Installation {
             ticket: self.names.upload_ticket(self.cluster_id(), upload, CHUNK as u64),
             upload_id: upload,
             chunks: vec![wire::ChunkRequest { index, avoid_nodes: avoid.to_vec(), ..Default::default() }],
-            hold: false,
+            ..Default::default()
         };
         let reply = self.call_any_node(|mut files| {
             let request = request.clone();

@@ -278,7 +278,7 @@ async fn plan(
     for (pick, generation) in begun {
         let replica = ReplicaId::new(pick.chunk.attempt, Generation::new(generation));
         leadership.repairs.begin_lease(CopyOperation { replica, node, deficit: pick.deficit }, now);
-        leadership.nodes.add_planned_bytes(node, pick.chunk.length);
+        leadership.nodes.add_planned_bytes(node, pick.chunk.length, pick.chunk.length);
         copies.push(planned_copy(cluster, leadership, topology, node, replica, &pick)?);
     }
     Ok(copies)

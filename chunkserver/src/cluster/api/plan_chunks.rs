@@ -38,6 +38,8 @@ pub(crate) const AVOID_NODES_MAX: usize = 64;
 /// For a user without a quota, the total bytes of retried attempts are limited to the free space divided by this value.
 /// Each attempt has up to two copies, so at least half of the space remains for other users.
 const REPEATED_SHARE: u64 = 4;
+/// The load that a chunk of unknown length counts at most. It may be the short end of a stream.
+const UNKNOWN_LENGTH_BYTES: u64 = 8 << 20;
 const SPACE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a held upload may be silent.
 const HOLD_MILLIS: u64 = 7 * 24 * 3600 * 1000;
@@ -71,6 +73,7 @@ pub(crate) async fn plan_chunks(
             upload,
             // Folds and copies have only a path.
             bucket: Some(ticket.bucket.as_str()).filter(|it| !it.is_empty()).or(ticket.path_hint.split('/').nth(1)),
+            host: &request.host,
             size_max: ticket.size_max,
             charged_to: ticket.charged_to.map_or(principal.user, UserId::new),
             copies: ticket.copies,
@@ -190,6 +193,8 @@ struct Planner<'a> {
     free_bytes: u64,
     upload: UploadId,
     bucket: Option<&'a str>,
+    /// The sender's machine, if it prefers its own nodes.
+    host: &'a str,
     /// The quota available to the upload; `None` means no limit.
     size_max: Option<u64>,
     /// The user whose quota is charged. All writers to a bucket share the allowance of the bucket's owner.
@@ -225,6 +230,7 @@ impl Planner<'_> {
             nodes: chunk.avoid_nodes.iter().copied().map(NodeId::new).collect(),
             primaries: chunk.avoid_primaries.iter().copied().map(NodeId::new).collect(),
             paths: self.leadership.nodes.paths(),
+            hosts_other_than: Some(self.host.to_owned()).filter(|host| !host.is_empty()),
         };
         let wanted = Chunk {
             user: self.charged_to,
@@ -245,8 +251,9 @@ impl Planner<'_> {
         }
         let planned = assigned?;
         space.record_room();
+        let expected = if chunk.length_hint.is_some() { length } else { length.min(UNKNOWN_LENGTH_BYTES) };
         for node in planned.place.nodes() {
-            self.reserve(node, length);
+            self.reserve(node, length, expected);
         }
         Ok(self.plan_with_grants(chunk.index, &planned))
     }
@@ -309,12 +316,12 @@ impl Planner<'_> {
     }
 
     /// Adds planned bytes to the node's load immediately, so that this and later requests see them.
-    fn reserve(&mut self, node: NodeId, length: u64) {
-        self.leadership.nodes.add_planned_bytes(node, length);
+    fn reserve(&mut self, node: NodeId, length: u64, expected: u64) {
+        self.leadership.nodes.add_planned_bytes(node, length, expected);
         let chosen = self.candidates.iter_mut().find(|one| one.domain.node == node);
         if let Some(chosen) = chosen {
             chosen.free_bytes = chosen.free_bytes.saturating_sub(length);
-            chosen.in_flight_bytes = chosen.in_flight_bytes.saturating_add(length);
+            chosen.in_flight_bytes = chosen.in_flight_bytes.saturating_add(expected);
         }
     }
 

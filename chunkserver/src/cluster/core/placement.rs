@@ -3,8 +3,11 @@
 //! Invariants: two copies are never on one node (P1). A node is never chosen if it is not live, refuses writes, is full
 //! or is on the avoid list. Placement prefers different zones first, then different hosts, then nodes in a common copy
 //! set ([`super::copy_sets`]). A chunk is therefore placed outside the copy sets if that puts its copies in different
-//! zones. Among equal nodes the choice is random, weighted by free disk space, CPU, memory and in-flight bytes. A node
-//! whose disk is far slower than the other disks gets very few chunks, as with slow node detection in HDFS.
+//! zones. Among equal nodes the choice is random, weighted by free disk space, CPU and memory. A node whose disk is far
+//! slower than the other disks gets very few chunks, as with slow node detection in HDFS.
+//!
+//! The weights also give each node a share of the bytes in flight. A node above its share is rarely chosen, so busy
+//! links are loaded evenly, and a slow link gets fewer chunks.
 //!
 //! A working path takes precedence over all of these preferences. However, a reported fault never rules a placement
 //! out, so a wrong report cannot stop uploads (P16).
@@ -19,10 +22,16 @@ use common::units::CHUNK_BYTES_MAX;
 use super::copy_sets::{CopySets, Domain, closeness};
 use super::data_paths::DataPaths;
 
-/// In-flight bytes that halve a node's weight.
-const IN_FLIGHT_HALF_BYTES: f64 = (256_u64 << 20) as f64;
+/// A node's weight is halved this many times for each chunk by which it exceeds its share of the bytes in flight.
+const HALVINGS_PER_CHUNK: f64 = 8.0;
+/// Smaller chunks count as this long, because their cost is the sync and not the transfer.
+const CHUNK_BYTES_MIN: u64 = 1 << 20;
+/// Weights above this fraction of the highest get equal shares, so that noise in the loads does not move chunks.
+const EQUAL_SHARE_FROM: f64 = 0.75;
 /// Minimum of each weight factor, so that a busy node can still be chosen.
 const HEADROOM_MIN: f64 = 0.02;
+/// The same for a node's share of the bytes in flight. Between busy nodes, the ratio of the headrooms is mostly noise.
+const SHARE_HEADROOM_MIN: f64 = 0.3;
 /// A disk is slow if a synced write takes at least this long, and at least [`SLOW_TIMES_USUAL`] times the
 /// median latency of the candidates.
 const SLOW_FROM: Duration = Duration::from_millis(150);
@@ -40,7 +49,7 @@ pub(crate) struct Candidate {
     pub(crate) memory_permille: u32,
     /// Free bytes for new data, minus the bytes already planned for the node.
     pub(crate) free_bytes: u64,
-    /// Bytes that the node is receiving, plus bytes planned for it.
+    /// Bytes planned for the node that it has yet to receive.
     pub(crate) in_flight_bytes: u64,
     /// Latency of a write plus a sync on the disk that would get the chunk; zero if the disk has no recent writes.
     pub(crate) disk_latency: Duration,
@@ -83,6 +92,8 @@ pub(crate) struct Avoided {
     /// The sender cannot connect to these nodes.
     pub(crate) primaries: Vec<NodeId>,
     pub(crate) paths: Arc<DataPaths>,
+    /// The sender's machine. The primary is on it if possible, which saves one transfer.
+    pub(crate) hosts_other_than: Option<String>,
 }
 
 /// The drawbacks of a placement, the worst first.
@@ -117,8 +128,9 @@ pub(crate) fn place(
     }
     let mut primaries = roomy.clone();
     let mut tried = Vec::new();
-    while let Some(primary) = choose(&primaries, random) {
-        let (drawbacks, placement) = choose_delegate(&primary.domain, &roomy, sets, needed, avoid, random);
+    let chooser = Chooser { length, random };
+    while let Some(primary) = chooser.choose(&local_nodes(&primaries, avoid)).or_else(|| chooser.choose(&primaries)) {
+        let (drawbacks, placement) = choose_delegate(&primary.domain, &roomy, sets, needed, avoid, chooser);
         if drawbacks == Drawbacks::default() {
             return Ok(placement);
         }
@@ -136,7 +148,7 @@ fn choose_delegate(
     sets: &CopySets,
     needed: usize,
     avoid: &Avoided,
-    random: &Random,
+    chooser: Chooser<'_>,
 ) -> (Drawbacks, Placement) {
     let is_cut = |other: &Candidate| avoid.paths.is_broken(primary.node, other.domain.node);
     let is_impaired = |other: &Candidate| avoid.paths.is_impaired(other.domain.node);
@@ -148,7 +160,7 @@ fn choose_delegate(
     let others = || candidates.iter().copied().filter(|other| other.domain.node != primary.node);
     let best = others().map(rank).min();
     let delegates: Vec<&Candidate> = others().filter(|other| Some(rank(other)) == best).collect();
-    let delegate = choose(&delegates, random).filter(|other| needed > 1 || !(is_cut(other) || is_impaired(other)));
+    let delegate = chooser.choose(&delegates).filter(|other| needed > 1 || !(is_cut(other) || is_impaired(other)));
     let drawbacks = Drawbacks {
         broken_links: u8::from(avoid.primaries.contains(&primary.node)) + u8::from(delegate.is_some_and(is_cut)),
         impaired_nodes: u8::from(avoid.paths.is_impaired(primary.node)) + u8::from(delegate.is_some_and(is_impaired)),
@@ -167,32 +179,80 @@ pub(crate) fn estimate_unmeasured_load(candidates: &mut [Candidate]) {
     }
 }
 
-/// Picks one of `candidates` at random by weight, or returns `None` if there are none.
-fn choose<'a>(candidates: &[&'a Candidate], random: &Random) -> Option<&'a Candidate> {
-    let most_free = candidates.iter().map(|candidate| candidate.free_bytes).max().unwrap_or(0);
-    let mut latencies: Vec<Duration> = candidates.iter().map(|candidate| candidate.disk_latency).collect();
-    latencies.sort_unstable();
-    let usual = latencies.get(latencies.len().saturating_sub(1) / 2)?;
-    let slow_from = usual.saturating_mul(SLOW_TIMES_USUAL).max(SLOW_FROM);
-    let weights: Vec<f64> = candidates.iter().map(|candidate| weight(candidate, most_free, slow_from)).collect();
-    let mut point = random.unit() * weights.iter().sum::<f64>();
-    for (candidate, weight) in candidates.iter().zip(&weights) {
-        point -= weight;
-        if point < 0.0 {
-            return Some(candidate);
-        }
-    }
-    candidates.last().copied()
+/// The candidates on the sender's machine, except those that are slow or have less than half of the most free space.
+fn local_nodes<'a>(candidates: &[&'a Candidate], avoid: &Avoided) -> Vec<&'a Candidate> {
+    let Some(host) = &avoid.hosts_other_than else { return Vec::new() };
+    let norms = Norms::of(candidates);
+    let suits = |it: &&Candidate| {
+        it.domain.host == *host && it.free_bytes >= norms.most_free / 2 && it.disk_latency < norms.slow_from
+    };
+    candidates.iter().copied().filter(suits).collect()
 }
 
-fn weight(candidate: &Candidate, most_free: u64, slow_from: Duration) -> f64 {
-    let share = |permille: u32| (1.0 - f64::from(permille.min(1000)) / 1000.0).max(HEADROOM_MIN);
-    // A disk takes no new files once it lacks room for the largest chunk. All disks should get there together.
-    let usable = |free_bytes: u64| free_bytes.saturating_sub(CHUNK_BYTES_MAX) as f64;
-    let space = (usable(candidate.free_bytes) / usable(most_free).max(1.0)).max(HEADROOM_MIN);
-    let flight = IN_FLIGHT_HALF_BYTES / (IN_FLIGHT_HALF_BYTES + candidate.in_flight_bytes as f64);
-    let disk = if candidate.disk_latency >= slow_from { SLOW_WEIGHT } else { 1.0 };
-    disk * space * share(candidate.cpu_permille) * share(candidate.memory_permille).sqrt() * flight
+/// The values with which each candidate is compared.
+struct Norms {
+    most_free: u64,
+    slow_from: Duration,
+}
+
+impl Norms {
+    fn of(candidates: &[&Candidate]) -> Self {
+        let most_free = candidates.iter().map(|candidate| candidate.free_bytes).max().unwrap_or(0);
+        let mut latencies: Vec<Duration> = candidates.iter().map(|candidate| candidate.disk_latency).collect();
+        latencies.sort_unstable();
+        let usual = latencies.get(latencies.len().saturating_sub(1) / 2).copied().unwrap_or_default();
+        Self { most_free, slow_from: usual.saturating_mul(SLOW_TIMES_USUAL).max(SLOW_FROM) }
+    }
+
+    /// A CPU or memory headroom below `headroom_min` counts as that much.
+    fn weight(&self, candidate: &Candidate, headroom_min: f64) -> f64 {
+        let share = |permille: u32| (1.0 - f64::from(permille.min(1000)) / 1000.0).max(headroom_min);
+        // A disk takes no new files once it lacks room for the largest chunk. All disks should get there together.
+        let usable = |free_bytes: u64| free_bytes.saturating_sub(CHUNK_BYTES_MAX) as f64;
+        let space = (usable(candidate.free_bytes) / usable(self.most_free).max(1.0)).max(HEADROOM_MIN);
+        let disk = if candidate.disk_latency >= self.slow_from { SLOW_WEIGHT } else { 1.0 };
+        disk * space * share(candidate.cpu_permille) * share(candidate.memory_permille).sqrt()
+    }
+}
+
+/// Chooses nodes for a chunk of `length` bytes.
+#[derive(Clone, Copy)]
+struct Chooser<'a> {
+    length: u64,
+    random: &'a Random,
+}
+
+impl Chooser<'_> {
+    /// Picks one of `candidates` at random by weight, or returns `None` if there are none.
+    fn choose<'a>(self, candidates: &[&'a Candidate]) -> Option<&'a Candidate> {
+        let weights = self.weights(candidates);
+        let mut point = self.random.unit() * weights.iter().sum::<f64>();
+        for (candidate, weight) in candidates.iter().zip(&weights) {
+            point -= weight;
+            if point < 0.0 {
+                return Some(candidate);
+            }
+        }
+        candidates.last().copied()
+    }
+
+    fn weights(self, candidates: &[&Candidate]) -> Vec<f64> {
+        let norms = Norms::of(candidates);
+        let weights: Vec<f64> = candidates.iter().map(|it| norms.weight(it, SHARE_HEADROOM_MIN)).collect();
+        let share_max = weights.iter().copied().fold(0.0, f64::max) * EQUAL_SHARE_FROM;
+        let shares: f64 = weights.iter().map(|weight| weight.min(share_max)).sum();
+        let in_flight: f64 = candidates.iter().map(|candidate| candidate.in_flight_bytes as f64).sum();
+        let excess_of = |(candidate, weight): (&&Candidate, &f64)| {
+            let share = in_flight * weight.min(share_max) / shares;
+            (candidate.in_flight_bytes as f64 - share) / self.length.max(CHUNK_BYTES_MIN) as f64
+        };
+        let excesses: Vec<f64> = candidates.iter().zip(&weights).map(excess_of).collect();
+        let least = excesses.iter().copied().fold(0.0, f64::min);
+        let reduce = |(candidate, excess): (&&Candidate, f64)| {
+            norms.weight(candidate, HEADROOM_MIN) * ((least - excess) * HALVINGS_PER_CHUNK).exp2()
+        };
+        candidates.iter().zip(excesses).map(reduce).collect()
+    }
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ async fn ticket_outside_its_scope_is_denied() {
         names.upload_ticket(here, 2, 1 << 40),
     ];
     for (at, ticket) in wrong.into_iter().enumerate() {
-        let request = wire::PlanChunksRequest { ticket, upload_id: 2, chunks: Vec::new(), hold: false };
+        let request = wire::PlanChunksRequest { ticket, upload_id: 2, chunks: Vec::new(), ..Default::default() };
         let refused = member.files.clone().plan_chunks(request).await.unwrap_err();
         assert_eq!(code(refused).0, Kind::Denied, "ticket {at}");
     }

@@ -58,6 +58,7 @@ fn heartbeat_sender(member: &Member, store: &Store) -> HeartbeatSender {
         load: LoadView::default(),
         scrubbed: ScrubProgress::default(),
         in_flight_bytes: prometheus::IntGauge::new("in_flight", "test").unwrap(),
+        received_bytes: Box::new(|| 0),
         transfers_queued: Box::new(|| 0),
         hot_chunks: Box::new(|_| Vec::new()),
         copies_wait: Arc::default(),

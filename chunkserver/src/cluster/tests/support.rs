@@ -237,7 +237,7 @@ impl Member {
             ticket: self.names.upload_ticket(self.cluster_id(), upload, CHUNK as u64),
             upload_id: upload,
             chunks: (0..chunks).map(|index| wire::ChunkRequest { index, ..wire::ChunkRequest::default() }).collect(),
-            hold: false,
+            ..Default::default()
         }
     }
 

@@ -189,7 +189,8 @@ impl Upload<'_> {
     }
 
     async fn plan(&self, chunks: Vec<files::ChunkRequest>) -> Result<Vec<files::ChunkPlan>, RpcError> {
-        let request = files::PlanChunksRequest { ticket: Bytes::new(), upload_id: self.id.get(), chunks, hold: false };
+        let request =
+            files::PlanChunksRequest { ticket: Bytes::new(), upload_id: self.id.get(), chunks, ..Default::default() };
         Ok(plan_chunks(Arc::clone(&self.links.cluster), request, self.ticket()).await?.plans)
     }
 

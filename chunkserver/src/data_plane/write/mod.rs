@@ -24,7 +24,10 @@ pub(crate) use admitted_put::check;
 pub(crate) use blocks::Blocks;
 pub(crate) use put_receiver::PutReceiver;
 
+use std::time::Duration;
+
 use common::ids::NodeId;
+use proto::bulk::activity::while_moving;
 use proto::bulk::frame::RequestNumber;
 use proto::bulk::message::Failure;
 use proto::bulk::receipt::Receipt;
@@ -54,10 +57,24 @@ pub(crate) async fn with_finish_timeout<T>(
 ) -> Result<T, Failure> {
     let limit = plane.settings().finish_timeout.get();
     let done = plane.clock().timeout(limit, work).await;
-    done.unwrap_or_else(|| {
-        let message = format!("the chunk was not persisted within {limit:?}");
-        Err(failure::too_slow(replica_node, message))
-    })
+    done.unwrap_or_else(|| Err(not_persisted(replica_node, limit)))
+}
+
+/// Awaits the delegate's receipt. `finish_timeout` counts only while `received` stays the same, because on a busy link
+/// the last blocks can take longer than that to arrive.
+async fn await_delegate<T>(
+    plane: &DataPlane,
+    delegate: NodeId,
+    received: impl Fn() -> u64,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let limit = plane.settings().finish_timeout.get();
+    let done = while_moving(plane.clock(), limit, received, work, || {}).await;
+    done.unwrap_or_else(|| Err(not_persisted(delegate, limit)))
+}
+
+fn not_persisted(replica_node: NodeId, limit: Duration) -> Failure {
+    failure::too_slow(replica_node, format!("the chunk was not persisted within {limit:?}"))
 }
 
 /// Sends the result of a put to the peer.

@@ -3,6 +3,8 @@
 //! waits on a separate connection, where it delays no other put.
 
 use common::fail;
+use parking_lot::Mutex;
+use proto::bulk::activity::Activity;
 use proto::bulk::dial::Target;
 use proto::bulk::error::Error;
 use proto::bulk::message::{Failure, PutBegin, PutEnd};
@@ -13,7 +15,7 @@ use proto::error::ErrorCode;
 use super::admitted_put::AdmittedPut;
 use super::blocks::Blocks;
 use super::local_replica::LocalReplica;
-use super::{receipt, with_finish_timeout};
+use super::{await_delegate, receipt, with_finish_timeout};
 use crate::data_plane::server::failure;
 use crate::data_plane::server::{DataPlane, RequestProgress};
 
@@ -31,20 +33,23 @@ pub(super) async fn run(
         fail::point(admitted.role.midway_fail_point());
         local.finish(plane, admitted, end).await
     };
-    let forwarding = forward(plane, admitted, &blocks, end, motion);
+    let activity = Mutex::new(Activity::default());
+    let forwarding = forward(plane, admitted, &blocks, end, motion, &activity);
     let (stored, confirmed) = tokio::join!(
         with_finish_timeout(plane, plane.me(), storing),
-        with_finish_timeout(plane, admitted.replica_node(plane), forwarding)
+        await_delegate(plane, admitted.replica_node(plane), || activity.lock().read(), forwarding)
     );
     receipt::build(plane, admitted, end, &stored?, confirmed?.as_ref())
 }
 
+/// `activity` is that of the pipeline while the put is in it.
 async fn forward(
     plane: &DataPlane,
     admitted: &AdmittedPut,
     blocks: &Blocks,
     end: PutEnd,
     motion: &RequestProgress,
+    activity: &Mutex<Activity>,
 ) -> Result<Option<Receipt>, Failure> {
     let Some(target) = &admitted.delegate else {
         return Ok(None);
@@ -58,12 +63,13 @@ async fn forward(
     plane.counters().forwarded_bytes.inc_by(end.length);
     let confirming = async {
         let pipeline = plane.peers().pipeline(target).await?;
-        let activity = pipeline.activity().clone();
+        *activity.lock() = pipeline.activity().clone();
         let period = plane.settings().progress_period.get();
-        motion.relay_progress(&activity, plane.clock(), period, pipeline.put(put.clone())).await
+        motion.relay_progress(pipeline.activity(), plane.clock(), period, pipeline.put(put.clone())).await
     };
     let receipt = match confirming.await {
         Err(Error::Failed(failure)) if failure.code == ErrorCode::WritesBusy => {
+            *activity.lock() = Activity::default();
             let _queued = motion.mark_queued();
             let _permit = plane.acquire_dedicated_slot().await;
             forward_dedicated(plane, target, &put).await

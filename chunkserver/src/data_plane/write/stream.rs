@@ -3,6 +3,7 @@
 use common::fail;
 use common::time::Instant;
 use common::units::BLOCK_BYTES;
+use proto::bulk::activity::Activity;
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::{Failure, PutEnd};
 use proto::bulk::put::Put;
@@ -12,7 +13,7 @@ use tokio::sync::mpsc;
 use super::admitted_put::AdmittedPut;
 use super::blocks::{Blocks, Part};
 use super::local_replica::LocalReplica;
-use super::{PutError, receipt, with_finish_timeout};
+use super::{PutError, await_delegate, receipt, with_finish_timeout};
 use crate::data_plane::server::{DataPlane, RequestProgress, failure};
 
 /// Stores and forwards the blocks from `parts`. Returns when every replica is durable.
@@ -40,7 +41,7 @@ pub(super) async fn run(
     let mut stream = Stream { plane, admitted, local, forward, motion, begun: plane.clock().now(), length: 0 };
     let work = Box::pin(async {
         match stream.receive(&mut parts).await {
-            Ok(end) => Ok(stream.finish(end).await?),
+            Ok(end) => Ok(stream.finish(end, activity.as_ref()).await?),
             Err(ended) => {
                 if let Some(forward) = stream.forward.take() {
                     // The delegate abandons the attempt. If this message is lost, the closed connection has the same
@@ -51,10 +52,10 @@ pub(super) async fn run(
             }
         }
     });
-    match activity {
+    match &activity {
         Some(activity) => {
             let period = plane.settings().progress_period.get();
-            motion.relay_progress(&activity, plane.clock(), period, work).await
+            motion.relay_progress(activity, plane.clock(), period, work).await
         }
         None => work.await,
     }
@@ -129,7 +130,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    async fn finish(self, end: PutEnd) -> Result<Receipt, Failure> {
+    async fn finish(self, end: PutEnd, activity: Option<&Activity>) -> Result<Receipt, Failure> {
         let Stream { plane, admitted, local, forward, .. } = self;
         let confirming = async {
             let Some(forward) = forward else {
@@ -139,7 +140,7 @@ impl Stream<'_> {
         };
         let (stored, confirmed) = tokio::join!(
             with_finish_timeout(plane, plane.me(), local.finish(plane, admitted, end)),
-            with_finish_timeout(plane, admitted.replica_node(plane), confirming)
+            await_delegate(plane, admitted.replica_node(plane), || activity.map_or(0, Activity::read), confirming)
         );
         receipt::build(plane, admitted, end, &stored?, confirmed?.as_ref())
     }

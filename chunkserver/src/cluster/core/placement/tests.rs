@@ -97,9 +97,52 @@ fn load_moves_chunks_elsewhere() {
         let calm = candidates[0].clone();
         change(&mut candidates[0]);
         let counts = primaries(&candidates, 3_000);
-        assert!(counts[&1] < 600, "{:?}: {counts:?}", candidates[0]);
+        assert!(counts.get(&1).is_none_or(|count| *count < 600), "{:?}: {counts:?}", candidates[0]);
         candidates[0] = calm;
     }
+}
+
+/// Places `count` chunks of 8 MiB, none of which arrives meanwhile. Returns the number of replicas of each node.
+fn burst(mut candidates: Vec<Candidate>, count: usize, seed: u64) -> Vec<u64> {
+    const LENGTH: u64 = 8 << 20;
+    let sets = sets(&candidates);
+    let random = Random::seeded(seed);
+    for _ in 0..count {
+        for node in place(&candidates, &sets, 2, LENGTH, &Avoided::default(), &random).unwrap().nodes() {
+            candidates[node.get() as usize - 1].in_flight_bytes += LENGTH;
+        }
+    }
+    candidates.iter().map(|one| one.in_flight_bytes / LENGTH).collect()
+}
+
+#[test]
+fn concurrent_chunks_load_equal_nodes_evenly_and_a_small_disk_by_its_space() {
+    for seed in 0..20 {
+        let counts = burst((1..=16).map(|node| candidate(node, node, node)).collect(), 48, seed);
+        assert!(counts.iter().all(|count| (5..=7).contains(count)), "seed {seed}: {counts:?}");
+    }
+    let mut candidates: Vec<Candidate> = (1..=4).map(|node| candidate(node, node, node)).collect();
+    candidates[0].free_bytes = 10 * GIB;
+    let counts = burst(candidates, 100, 1);
+    assert!((5..=14).contains(&counts[0]), "{counts:?}");
+}
+
+#[test]
+fn primary_is_on_the_machine_of_the_sender_unless_that_is_full_slow_or_unreachable() {
+    let local_primaries = |change: fn(&mut Candidate), primaries: &[u64]| {
+        let mut candidates: Vec<Candidate> = (1..=8).map(|node| candidate(node, node, node)).collect();
+        change(&mut candidates[0]);
+        let primaries = primaries.iter().copied().map(NodeId::new).collect();
+        let avoid = Avoided { hosts_other_than: Some("h1".to_owned()), primaries, ..Avoided::default() };
+        let sets = sets(&candidates);
+        let random = Random::seeded(5);
+        let places = (0..100).map(|_| place(&candidates, &sets, 2, 1, &avoid, &random).unwrap());
+        places.filter(|place| place.primary.get() == 1).count()
+    };
+    assert_eq!(local_primaries(|one| one.in_flight_bytes = GIB, &[]), 100);
+    assert!(local_primaries(|one| one.free_bytes = 40 * GIB, &[]) < 20);
+    assert!(local_primaries(|one| one.disk_latency = Duration::from_secs(1), &[]) < 5);
+    assert_eq!(local_primaries(|_| {}, &[1]), 0);
 }
 
 #[test]
@@ -161,7 +204,7 @@ fn pairs(cuts: &[(u64, u64)], unreachable: &[u64], avoided_primaries: &[u64]) ->
         paths.broken.entry(NodeId::new(*from)).or_default().insert(NodeId::new(*to));
     }
     let primaries = avoided_primaries.iter().copied().map(NodeId::new).collect();
-    let avoid = Avoided { nodes: Vec::new(), primaries, paths: Arc::new(paths) };
+    let avoid = Avoided { primaries, paths: Arc::new(paths), ..Avoided::default() };
     let random = Random::seeded(5);
     let placed = (0..200).map(|_| place(&candidates, &sets(&candidates), 2, 1, &avoid, &random).unwrap());
     let distinct: BTreeSet<_> = placed.map(|it| (it.primary.get(), it.delegate.unwrap().get())).collect();
