@@ -22,7 +22,8 @@ metrics:
 # The TCP connections of this process.
 network:
   # Congestion control algorithm, for example cubic, which uses less CPU than bbr on a local network. Unless the server
-  # runs as root, the algorithm must be listed in net.ipv4.tcp_allowed_congestion_control. Empty: the kernel's default.
+  # runs as root, the algorithm must be listed in net.ipv4.tcp_allowed_congestion_control. Empty: the kernel's default,
+  # or cubic if that is bbr, which stalls when many transfers share a link. Set bbr for long links that lose packets.
   # Client commands read DBFS_CONGESTION_CONTROL instead.
   congestion_control: ""
 
@@ -456,6 +457,9 @@ chunkserver:
 gateway:
   # Display name, unique among the gateways. Empty: the machine's name and the port.
   name: ""
+  # Name of the machine, as in chunkserver.host. The gateway keeps one replica of each write on the nodes of this
+  # machine, and reads from them first. Empty: the machine's own name.
+  host: ""
   # Directory with ca.pem, node.pem and node.key, from `dbfs cert issue --gateway`.
   identity_dir: ""
   # Addresses of supernodes, or of chunkservers whose cluster becomes the gateway's home.

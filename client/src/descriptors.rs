@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn parallelism_follows_the_free_descriptors() {
-        assert_eq!(shares(1024, 1014), (112, 128, 4));
+        assert_eq!(shares(1024, 1014), (112, 128, 32));
         assert_eq!(shares(256, 246), (27, 41, 2));
         assert_eq!(shares(40, 30), (3, 5, 1));
         assert_eq!(shares(1024, 30), (3, 5, 1));

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use common::path::RemotePath;
 use futures::future::BoxFuture;
 
@@ -111,6 +112,17 @@ impl<'a> Mounts<'a> {
         request: wire::ChangeFilesRequest,
     ) -> Reply<'a, Vec<Result<wire::Outcome, Error>>> {
         upload::change_files(&self.0.0, key, request)
+    }
+
+    /// Stores `bytes` in a cluster, for a patch that appends them to the file at `path`. Changes no file, so the call
+    /// may be repeated. Needs [`Mounts::appends_blobs`].
+    pub fn upload_blob(self, path: &'a RemotePath, bytes: Bytes) -> Reply<'a, wire::AppendedBlob> {
+        upload::upload_blob(&self.0.0, path, bytes)
+    }
+
+    /// Whether the supernodes accept `Patch.appended_blob`, as of the last [registration](Mounts::register).
+    pub fn appends_blobs(self) -> bool {
+        self.0.0.feature_level() >= levels::APPENDED_BLOBS
     }
 
     /// The limit on the number of metadata entries, as of the last [registration](Mounts::register).

@@ -82,12 +82,13 @@ common::settings! {
     /// Limits of one client. Each limit applies to all transfers together unless its description says otherwise.
     #[derive(Clone, Debug)]
     pub struct Limits {
-        /// Chunks of one upload that are sent in parallel.
-        pub upload_chunks_in_flight_max: usize = 4,
+        /// Chunks of one upload that are sent in parallel. An upload uses more than a few only if the link has a long
+        /// delay.
+        pub upload_chunks_in_flight_max: usize = 32,
         /// Chunks of one stream upload that are held in memory until they are acknowledged.
         pub stream_chunks_held_max: usize = 2,
-        /// Chunks of one download that are read in parallel.
-        pub download_chunks_in_flight_max: usize = 4,
+        /// The same for one download.
+        pub download_chunks_in_flight_max: usize = 32,
         /// Bytes of one download to a writer that are fetched ahead of the write position.
         pub download_window_bytes_max: ByteCount = ByteCount::mib(32),
         /// The number of chunk plans that one upload requests in advance.

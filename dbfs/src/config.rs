@@ -55,7 +55,7 @@ impl Default for Log {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Network {
-    /// Empty for the kernel's default.
+    /// Empty for the usual one.
     congestion_control: String,
 }
 
@@ -81,7 +81,7 @@ impl Network {
 impl Config {
     /// Sets each empty `host` to this machine's host name.
     pub(crate) fn set_default_host(&mut self) {
-        for named in [&mut self.supernode.host, &mut self.chunkserver.host] {
+        for named in [&mut self.supernode.host, &mut self.chunkserver.host, &mut self.gateway.host] {
             if named.is_empty() {
                 *named = host();
             }

@@ -18,6 +18,8 @@ common::settings! {
     pub struct Config {
         /// Display name, unique among the gateways. Empty: the machine's name and the port.
         pub name: String = String::new(),
+        /// Name of the machine, as its chunkservers have it. The gateway prefers their disks.
+        pub host: String = String::new(),
         /// Directory with `ca.pem`, `node.pem` and `node.key`.
         pub identity_dir: PathBuf = PathBuf::new(),
         /// Addresses of supernodes, or of chunkservers whose cluster becomes the gateway's home.

@@ -70,6 +70,8 @@ spec:
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - {name: DBFS__GATEWAY__NAME, value: $(POD)}
+            - name: DBFS__GATEWAY__HOST
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - {name: DBFS__GATEWAY__PUBLIC_URL, value: "https://gateway.$(NAMESPACE).svc:7080"}
             - {name: DBFS__GATEWAY__S3__PUBLIC_URL, value: "https://gateway.$(NAMESPACE).svc:7090"}
             - {name: DBFS__GATEWAY__ALLOWED_HOSTS, value: '["gateway.$(NAMESPACE).svc"]'}

@@ -6,6 +6,7 @@ use client::Client;
 use client::upload::{AppendOptions, Source};
 use common::path::RemotePath;
 use dbfs_tests::{Installation, Shape, eventually, until};
+use tokio::io::AsyncWriteExt;
 
 use crate::clients::{connect, connect_with_profile};
 use crate::sharing::actor::{Actor, Running};
@@ -71,23 +72,50 @@ async fn without_patches_appends_keep_the_chunks_and_the_metadata() {
 
     admin.ok("bucket create small --quota 200KiB");
     let refused = admin.exits(7, "append lines /small/log").err;
-    let stored = admin.ok("cat /small/log");
-    assert!(
-        stored.ends_with('\n') && refused.contains(&format!("first {} bytes were appended", stored.len())),
-        "{refused}"
-    );
+    assert!(refused.contains("nothing was appended"), "{refused}");
+    assert_eq!(admin.ok("cat /small/log"), "");
+
+    let (path, first) = ("/small/log".parse().unwrap(), lines(0, 0..10));
+    let (mut pipe, input) = tokio::io::duplex(4 << 20);
+    let feeding = async {
+        pipe.write_all(first.as_bytes()).await.unwrap();
+        eventually("the first lines", async || client.stat(&path).await.unwrap().size().get() > 0).await;
+        pipe.write_all(lines(0, 10..1500).as_bytes()).await.unwrap();
+        drop(pipe);
+    };
+    let appending = Box::pin(client.append(Source::stream(input), &path, AppendOptions::default()));
+    let refused = tokio::join!(appending, feeding).0.unwrap_err().to_string();
+    let stored = read(&client, &path).await;
+    assert!(stored.starts_with(&first) && stored.ends_with('\n'));
+    assert_eq!(refused, format!("the first {} bytes were appended", stored.len()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_input_goes_to_chunks_together_with_earlier_patches() {
+async fn only_a_long_input_goes_to_its_final_chunks_at_once() {
     let user = Tenant::new("bulk-appender");
     let client = connect_with_profile(user.scratch()).await;
     let path = "/bulk-appender/log".parse().unwrap();
-    for (numbers, has_patches) in [(0..0, false), (0..5000, false), (5000..5300, true), (5300..8000, false)] {
+    for (numbers, has_patches) in [(0..17_000, false), (17_000..17_100, true), (17_100..18_000, true)] {
         client.append(Source::bytes(lines(0, numbers.clone())), &path, AppendOptions::default()).await.unwrap();
         assert_eq!(client.stat(&path).await.unwrap().has_patches(), has_patches, "{numbers:?}");
-        assert!(read(&client, &path).await == lines(0, 0..numbers.end));
     }
+    assert!(read(&client, &path).await == lines(0, 0..18_000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_large_appends_create_their_file_and_stay_whole() {
+    let user = Tenant::new("racing-appenders");
+    let client = connect_with_profile(user.scratch()).await;
+    let path = "/racing-appenders/log".parse().unwrap();
+    let append = async |writer| {
+        let text = lines(writer, 0..1200);
+        client.append(Source::bytes(text.clone()), &path, AppendOptions::default()).await.unwrap();
+        text
+    };
+    let texts = futures::future::join_all((0..4).map(append)).await;
+    let log = read(&client, &path).await;
+    assert_eq!(log.len(), texts.concat().len());
+    assert!(texts.iter().all(|text| log.contains(text)), "an append was split");
 }
 
 #[test]

@@ -86,7 +86,7 @@ impl HostileClient {
             ticket: upload.ticket.clone(),
             upload_id: upload.upload_id,
             chunks: vec![files::ChunkRequest::default()],
-            hold: false,
+            ..Default::default()
         };
         let plan = self.files.plan_chunks(request).await.ok()?.into_inner().plans.remove(0);
         self.put(upload, plan).await.ok()

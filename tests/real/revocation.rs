@@ -125,7 +125,7 @@ impl LoginCredentials {
                 ticket: self.caller.upload_ticket.clone().into(),
                 upload_id: self.upload,
                 chunks: Vec::new(),
-                hold: false,
+                ..Default::default()
             };
             let planned = files.plan_chunks(plan).await.map(drop);
             all.push((format!("{} plans chunks", process.name), kind(planned)));

@@ -11,7 +11,7 @@ use super::fetch::{Fetcher, ReadFailure};
 use super::manifest::{ChunkCopy, CopyId};
 use super::options::MissingRange;
 use super::part::PartFile;
-use super::pieces::{Piece, Selection, pieces};
+use super::pieces::{Piece, Selection, pieces, shuffled};
 use super::race::Frame;
 use super::range::Extent;
 use crate::buffer::IN_PLACE_BYTES_MAX;
@@ -38,8 +38,10 @@ pub(super) async fn fetch_all(
     part: Option<Arc<PartFile>>,
     (reuse, skip_damaged): (bool, bool),
 ) -> Result<FetchResult, Error> {
-    let settings = &fetcher.version.router.settings;
+    let router = &fetcher.version.router;
+    let settings = &router.settings;
     let pieces = pieces(Arc::clone(&fetcher.version), selection, selection.chunk_bytes);
+    let pieces = shuffled(pieces, selection.chunk_bytes, settings.seams.random.clone());
     let fetch = |piece| {
         let (fetcher, part) = (fetcher.clone(), part.clone());
         let (base, output_offset) = (selection.extent.start, selection.output_offset);
@@ -56,7 +58,7 @@ pub(super) async fn fetch_all(
         chunk.fetched
     };
     let most = settings.limits.download_chunks_in_flight_max;
-    run_paced(&settings.seams.clock, most, pieces, fetch, done).await?;
+    run_paced(&settings.seams.clock, &router.extra_chunks, most, pieces, fetch, done).await?;
     fetched.missing.sort_unstable();
     Ok(fetched)
 }

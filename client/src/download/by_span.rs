@@ -74,9 +74,10 @@ impl SpanDownload {
             total.missing.extend(results.iter().flat_map(|result| &result.missing));
             results.iter().map(|result| result.fetched).sum()
         };
-        let settings = &self.reader.version().router.settings;
+        let router = &self.reader.version().router;
+        let most = router.settings.limits.download_chunks_in_flight_max;
         let spans = self.reader.spans(self.extent, u64::MAX);
-        run_paced(&settings.seams.clock, settings.limits.download_chunks_in_flight_max, spans, write, done).await?;
+        run_paced(&router.settings.seams.clock, &router.extra_chunks, most, spans, write, done).await?;
         total.missing.sort_unstable();
         Ok(DeliveryResult { bad: self.reader.bad_copies(), ..total })
     }

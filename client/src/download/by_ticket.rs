@@ -66,7 +66,7 @@ async fn fetch_and_verify(version: &Version, cluster: &Cluster, replica: &Hinted
         return None;
     };
     let content = fetched.inspect_err(|error| tracing::debug!(%node, %error, "cannot read the hinted replica")).ok()?;
-    cluster.health.record_response(node, clock.now().since(begun));
+    cluster.health.record_response(node, clock.now().since(begun), clock.now());
     let hasher = hash(ChunkHasher::new(0), std::slice::from_ref(&content)).await.ok()?;
     (hasher.finish_single() == version.digest).then_some(content)
 }

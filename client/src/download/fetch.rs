@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Kind;
-use common::ids::ClusterId;
+use common::ids::{ClusterId, NodeId};
 use common::path::RemotePath;
 use common::retry::Schedule;
 use futures::future::BoxFuture;
@@ -316,7 +316,8 @@ impl CopyReader {
 
     /// Orders the copies for reading: stored before suspect, reachable before unreachable, near before far. All clients
     /// break ties in the same way, so that one node serves the chunk from memory. For a hot chunk (one with extra
-    /// copies), ties are broken at random instead. Read caches keep the order of the home cluster's reply.
+    /// copies), ties are broken at random instead. Read caches keep the order of the home cluster's reply. An equal
+    /// copy comes first if its node is expected to answer much sooner.
     fn rank_copies(&self, chunk: &Chunk, distrusted: &[CopyId], seams: &Seams) -> Vec<ChunkCopy> {
         let avoided = chunk.cluster.avoided_nodes(NodeProblem::Late, seams.clock.now());
         let has_extra_copies = chunk.copies.len() > chunk.copies_wanted as usize;
@@ -334,18 +335,29 @@ impl CopyReader {
             })
             .collect();
         ranked.sort_by_key(|(rank, preference, _)| (*rank, *preference));
+        let class = |(rank, (distance, _), _): &(u8, (u8, u64), &ChunkCopy)| (*rank, *distance);
+        if !chunk.is_routed
+            && let Some(equal) = ranked.chunk_by_mut(|one, other| class(one) == class(other)).next()
+        {
+            let nodes: Vec<NodeId> = equal.iter().map(|(_, _, copy)| copy.target.node).collect();
+            let soonest = chunk.cluster.health.choose_for_read(&nodes, &seams.random, seams.clock.now());
+            equal.swap(0, soonest);
+        }
         ranked.into_iter().map(|(_, _, copy)| copy.clone()).collect()
     }
 
-    /// 0 for a copy on the same host as the node that the client first connected to, 1 for a copy in that node's zone,
-    /// and 2 for any other.
+    /// 0 for a copy on the gateway's machine, 1 on the host of the node that the client first connected to, 2 in that
+    /// node's zone, and 3 for any other.
     fn distance(&self, copy: &ChunkCopy) -> u8 {
+        if !self.router.host.is_empty() && *self.router.host == copy.host {
+            return 0;
+        }
         let distance = self.router.with_home(|home| match home.location.name == copy.cluster.name {
-            true if home.host == copy.host => 0,
-            true if home.zone == copy.zone => 1,
-            _ => 2,
+            true if home.host == copy.host => 1,
+            true if home.zone == copy.zone => 2,
+            _ => 3,
         });
-        distance.unwrap_or(2)
+        distance.unwrap_or(3)
     }
 
     pub(super) fn report_failure(&self, chunk: &Chunk, copy: &ChunkCopy, error: &DataError) -> BadCopy {

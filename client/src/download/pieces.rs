@@ -2,11 +2,17 @@
 
 use std::sync::Arc;
 
-use futures::Stream;
+use common::random::Random;
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt};
 
 use super::manifest::{Chunk, PAGE_CHUNKS_MAX, Version};
 use super::range::Extent;
 use crate::error::Error;
+
+/// The limits on one group of [`shuffled`].
+const GROUP_BYTES_MAX: u64 = 256 << 20;
+const GROUP_PIECES_MAX: u64 = 64;
 
 /// The range of a version to read, with data from the first page of its manifest.
 pub(super) struct Selection {
@@ -56,10 +62,26 @@ pub(super) fn pieces(
         known: selection.first_chunks.iter().skip(first as usize).cloned().collect(),
         ready: Vec::new().into_iter(),
     };
-    futures::stream::try_unfold(walk, |mut walk| async move {
+    stream::try_unfold(walk, |mut walk| async move {
         let piece = walk.step().await?;
         Ok(piece.map(|piece| (piece, walk)))
     })
+}
+
+/// Shuffles each group of neighboring `pieces`, so that the readers of one file do not ask the same nodes at the same
+/// time. The groups keep their order, so a local file is still written roughly from its start to its end.
+pub(super) fn shuffled<T: Send + 'static>(
+    pieces: impl Stream<Item = Result<T, Error>> + Send + 'static,
+    piece_bytes: u64,
+    random: Random,
+) -> BoxStream<'static, Result<T, Error>> {
+    let count = (GROUP_BYTES_MAX / piece_bytes.max(1)).clamp(1, GROUP_PIECES_MAX);
+    let shuffle = move |mut group: Vec<Result<T, Error>>| {
+        // An error ends the stream, and stays last.
+        group.sort_by_cached_key(|piece| (piece.is_err(), random.number()));
+        stream::iter(group)
+    };
+    pieces.chunks(count as usize).flat_map(shuffle).boxed()
 }
 
 struct PieceCursor {
@@ -97,5 +119,23 @@ impl PieceCursor {
             });
             self.ready = pieces.collect::<Vec<_>>().into_iter();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::TryStreamExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn readers_begin_at_different_pieces_and_keep_to_one_group() {
+        let order = async |seed| -> Vec<u64> {
+            shuffled(stream::iter((0..40).map(Ok)), 16 << 20, Random::seeded(seed)).try_collect().await.unwrap()
+        };
+        let mut one = order(1).await;
+        assert_ne!(one, order(2).await);
+        one.chunks_mut(16).for_each(<[u64]>::sort_unstable);
+        assert_eq!(one, Vec::from_iter(0..40));
     }
 }

@@ -3,7 +3,8 @@
 //! or all remain silent, the copies in another cluster join the race.
 //!
 //! Timeouts detect silence, not slowness (`docs/internals/decisions.md#timeouts-detect-silence`): a node counts as late
-//! only while no bytes arrive from it. Every byte is verified, and the caller trims bytes that it already has.
+//! only while no bytes arrive from it, and other reads are faster. Every byte is verified, and the caller trims bytes
+//! that it already has.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -13,10 +14,12 @@ use bytes::Bytes;
 use common::error::Kind;
 use common::ids::ClusterId;
 use common::time::{Clock, Instant};
+use common::units::BLOCK_BYTES;
 use futures::StreamExt;
-use futures::future::{BoxFuture, OptionFuture};
+use futures::future::{AbortHandle, Abortable, BoxFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
 use proto::bulk::activity::{Activity, while_moving};
+use proto::bulk::dial::Target;
 use proto::bulk::error::Error as DataError;
 use proto::bulk::get::Get;
 use proto::bulk::message::GetRequest;
@@ -33,6 +36,10 @@ use crate::routing::{NodeProblem, Router};
 const LAST_FRAME_WAIT: Duration = Duration::from_millis(50);
 /// How long all queried copies may be silent before the read looks for copies in another cluster.
 const CLUSTER_SILENCE_MAX: Duration = Duration::from_millis(450);
+/// How long a copy may be silent while the other reads are slow too.
+const CONGESTED_SILENCE_MAX: Duration = Duration::from_secs(3);
+/// How often competing reads are compared.
+const COMPARISON_PERIOD: Duration = Duration::from_millis(20);
 
 /// A search for another cluster that has the chunk. Resolves to that cluster and its copies, best first.
 pub(super) type Search<'a> = BoxFuture<'a, Option<(ClusterId, Vec<ChunkCopy>)>>;
@@ -56,14 +63,21 @@ pub(super) struct Race<'a> {
     /// The copies that stopped at a damaged block. They are queried again once another copy has supplied that block.
     damaged: Vec<ChunkCopy>,
     /// The copies being read, in the order in which they were queried.
-    asked: Vec<(ChunkCopy, Arc<OnceLock<Activity>>)>,
-    reads: FuturesUnordered<BoxFuture<'static, (CopyRead, ReadResult)>>,
+    asked: Vec<Asked>,
+    reads: FuturesUnordered<Abortable<BoxFuture<'static, (CopyRead, ReadResult)>>>,
     /// The clusters whose copies take part.
     clusters: Vec<ClusterId>,
     start_search: StartSearch<'a>,
 }
 
 type ReadResult = Result<Option<Frame>, DataError>;
+
+/// A copy that is being read.
+struct Asked {
+    copy: ChunkCopy,
+    activity: Arc<OnceLock<Activity>>,
+    abort: AbortHandle,
+}
 
 impl<'a> Race<'a> {
     pub(super) fn new(
@@ -101,12 +115,12 @@ impl<'a> Race<'a> {
             Ok(None) => Err(DataError::Corrupt {
                 node: copy.target.node,
                 attempt: copy.attempt,
-                block: u32::try_from(left.start / common::units::BLOCK_BYTES as u64).unwrap_or(u32::MAX),
+                block: u32::try_from(left.start / BLOCK_BYTES as u64).unwrap_or(u32::MAX),
             }),
             Err(error) => Err(error),
         };
         if let Err(error) = &outcome {
-            self.asked.retain(|(asked, _)| asked.target != copy.target);
+            self.asked.retain(|asked| asked.copy.target != copy.target);
             if error.kind() == Kind::Corrupt {
                 self.damaged.push(copy.clone());
             }
@@ -116,23 +130,29 @@ impl<'a> Race<'a> {
 
     /// Waits for the first result of any read, and starts further reads while all are silent.
     async fn receive(&mut self, left: Extent) -> Option<(CopyRead, ReadResult)> {
-        while self.reads.is_empty() && self.start_next_read(left).is_none() {
+        while self.asked.is_empty() && self.start_next_read(left).is_none() {
             let (cluster, copies) = (self.start_search)(self.clusters.clone()).await?;
             self.add_cluster(cluster, copies);
         }
         let (mut silent_for, mut search) = (Duration::ZERO, None::<Search<'a>>);
+        let frames_before = self.chunk.cluster.health.frames();
         loop {
+            let received_before = self.chunk.cluster.pool.received_bytes();
             let late_after =
                 if self.chunk.is_routed { FETCH_PATIENCE } else { self.chunk.cluster.health.hedge_delay() };
             let moved = || {
-                let connections = self.asked.iter().filter_map(|(_, activity)| activity.get());
+                let connections = self.asked.iter().filter_map(|asked| asked.activity.get());
                 connections.map(Activity::read).fold(0, u64::wrapping_add)
             };
             let moved_before = moved();
             let silence = while_moving(&self.clock, late_after, moved, std::future::pending::<()>(), || {});
             tokio::select! {
                 biased;
-                next = self.reads.next() => return next,
+                next = self.reads.next() => match next? {
+                    Ok(next) => return Some(next),
+                    Err(_aborted) => {}
+                },
+                leader = first_to_send(&self.clock, &self.asked), if self.asked.len() > 1 => self.keep_only(&leader),
                 Some(found) = OptionFuture::from(search.as_mut()) => {
                     (silent_for, search) = (Duration::ZERO, None);
                     if let Some((cluster, copies)) = found {
@@ -142,6 +162,13 @@ impl<'a> Race<'a> {
                 }
                 _ = silence => {
                     silent_for = if moved() == moved_before { silent_for + late_after } else { late_after };
+                    // Other reads receive bytes, but none has completed a frame: a second request would only add to
+                    // the congestion.
+                    let is_congested = self.chunk.cluster.pool.received_bytes() != received_before
+                        && self.chunk.cluster.health.frames() == frames_before;
+                    if is_congested && silent_for < CONGESTED_SILENCE_MAX {
+                        continue;
+                    }
                     if silent_for >= CLUSTER_SILENCE_MAX && search.is_none() {
                         search = Some((self.start_search)(self.clusters.clone()));
                     }
@@ -175,37 +202,66 @@ impl<'a> Race<'a> {
             trace: Some(self.trace),
         };
         let activity = Arc::<OnceLock<Activity>>::default();
-        self.asked.push((copy.clone(), Arc::clone(&activity)));
         let began = Some(self.clock.now());
+        copy.cluster.health.begin_read(copy.target.node);
         let read = CopyRead { copy, request, activity, began, get: None };
-        self.reads.push(Box::pin(read.next(self.buffers.clone())));
+        self.continue_read(read);
         Some(())
     }
 
-    /// Continues with `read` alone. The other copies go back into the queue, after those not queried yet.
+    fn continue_read(&mut self, read: CopyRead) {
+        let (abort, registration) = AbortHandle::new_pair();
+        self.asked.push(Asked { copy: read.copy.clone(), activity: Arc::clone(&read.activity), abort });
+        self.reads.push(Abortable::new(Box::pin(read.next(self.buffers.clone())), registration));
+    }
+
+    /// Continues with `read` alone.
     fn select_winner(&mut self, mut read: CopyRead) {
         let now = self.clock.now();
+        read.copy.cluster.health.record_frame();
         if let Some(began) = read.began.take() {
-            read.copy.cluster.health.record_response(read.copy.target.node, now.since(began));
+            read.copy.cluster.health.record_response(read.copy.target.node, now.since(began), now);
         }
-        if !self.reads.is_empty() {
-            self.reads.clear();
-            let mut is_earlier = true;
-            for (copy, activity) in std::mem::take(&mut self.asked) {
-                if copy.target == read.copy.target {
-                    is_earlier = false;
-                    self.asked.push((copy, activity));
-                    continue;
-                }
-                // Don't penalize copies that were queried after the winner.
-                if is_earlier {
-                    tracing::debug!(node = %copy.target.node, "node is not responding; reading another copy");
-                    copy.cluster.avoid(&copy.target, NodeProblem::Late, now);
-                }
-                self.copies.push_back(copy);
+        self.keep_only(&read.copy.target);
+        self.asked.clear();
+        self.reads.clear();
+        self.continue_read(read);
+    }
+
+    /// Cancels the reads of all copies except that at `winner`. They go back into the queue, after those not queried
+    /// yet.
+    fn keep_only(&mut self, winner: &Target) {
+        let mut is_earlier = true;
+        for asked in std::mem::take(&mut self.asked) {
+            if asked.copy.target == *winner {
+                is_earlier = false;
+                self.asked.push(asked);
+                continue;
+            }
+            let Asked { copy, abort, .. } = asked;
+            abort.abort();
+            // Don't penalize copies that were queried after the winner.
+            if is_earlier {
+                tracing::debug!(node = %copy.target.node, "node is not responding; reading another copy");
+                copy.cluster.avoid(&copy.target, NodeProblem::Late, self.clock.now());
+            }
+            self.copies.push_back(copy);
+        }
+    }
+}
+
+/// Waits until one of the reads has received a whole block. On a slow link, waiting for a whole frame would transfer
+/// most of it twice.
+async fn first_to_send(clock: &Clock, asked: &[Asked]) -> Target {
+    let mut payloads_before = vec![None; asked.len()];
+    loop {
+        for (asked, before) in asked.iter().zip(&mut payloads_before) {
+            let Some(payload) = asked.activity.get().map(Activity::payload) else { continue };
+            if payload - *before.get_or_insert(payload) >= BLOCK_BYTES as u64 {
+                return asked.copy.target.clone();
             }
         }
-        self.reads.push(Box::pin(read.next(self.buffers.clone())));
+        clock.sleep(COMPARISON_PERIOD).await;
     }
 }
 
@@ -218,6 +274,12 @@ struct CopyRead {
     /// When the node was asked; `None` once it has answered.
     began: Option<Instant>,
     get: Option<Get<Pooled>>,
+}
+
+impl Drop for CopyRead {
+    fn drop(&mut self) {
+        self.copy.cluster.health.end_read(self.copy.target.node);
+    }
 }
 
 impl CopyRead {

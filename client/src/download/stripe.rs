@@ -185,7 +185,7 @@ impl<'a> StripeRead<'a> {
             Err(error) => Err(error),
         };
         match &received {
-            Ok(_) => copy.cluster.health.record_response(node, clock.now().since(began)),
+            Ok(_) => copy.cluster.health.record_response(node, clock.now().since(began), clock.now()),
             Err(DataError::Failed(failure)) if failure.kind == Kind::Stale => {}
             Err(error) => drop(self.reader.report_failure(self.chunk, copy, error)),
         }

@@ -73,10 +73,19 @@ impl GatewayLink {
     /// # Errors
     /// `Invalid` if `settings` names no supernode.
     pub fn new(settings: Settings, tls: Reloadable<ClientConfig>) -> Result<Self, Error> {
+        Self::on_host(settings, tls, "")
+    }
+
+    /// Like [`GatewayLink::new`], for a gateway on the machine `host`. It keeps one replica of each write on that
+    /// machine's nodes, and reads from them first.
+    ///
+    /// # Errors
+    /// The same as for [`GatewayLink::new`].
+    pub fn on_host(settings: Settings, tls: Reloadable<ClientConfig>, host: &str) -> Result<Self, Error> {
         if settings.supernodes.is_empty() {
             return Err(Error::Invalid("a gateway needs the address of at least one supernode".to_owned()));
         }
-        Ok(Self(Arc::new(Router::for_gateway(settings, tls))))
+        Ok(Self(Arc::new(Router::for_gateway(settings, tls, host))))
     }
 
     /// Returns a client for one request from `address`, without a network call. The client has its own login and trace

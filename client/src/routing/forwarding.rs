@@ -22,11 +22,12 @@ use crate::waits::WaitReporter;
 
 impl Router {
     /// The router for a gateway's own calls. `tls` presents the gateway's certificate.
-    pub(crate) fn for_gateway(settings: Settings, tls: Reloadable<ClientConfig>) -> Self {
+    pub(crate) fn for_gateway(settings: Settings, tls: Reloadable<ClientConfig>, host: &str) -> Self {
         let pools = LoginPools::new(tls.clone(), DescriptorBudget::of_process().idle_connections_max());
         let settings = Settings { token: None, ca_pem: String::new(), ..settings };
         let router = Self::with_tls(settings, tls, pools.data_tls.clone());
-        Self { groups: router.groups.with_separate_deadlines(), login_pools: Some(Arc::new(pools)), ..router }
+        let groups = router.groups.with_separate_deadlines();
+        Self { groups, login_pools: Some(Arc::new(pools)), host: host.into(), ..router }
     }
 
     /// A router for one request from `address`. It shares this router's connections, buffers and knowledge about the
@@ -46,6 +47,8 @@ impl Router {
             buffers: self.buffers.clone(),
             read_ahead_buffers: Arc::clone(&self.read_ahead_buffers),
             window_cache_bytes: Arc::clone(&self.window_cache_bytes),
+            extra_chunks: Arc::clone(&self.extra_chunks),
+            host: Arc::clone(&self.host),
             descriptors: self.descriptors,
 
             forwarded_for: address.to_string().parse().ok(),

@@ -13,6 +13,8 @@ pub(crate) const PUBLIC_READ: u32 = 16;
 pub(crate) const BROWSING: u32 = 17;
 /// Writes that merge metadata, and the unsaved files of mounts.
 pub(crate) const SAFEGUARDS: u32 = 20;
+/// Patches that append an uploaded blob.
+pub(crate) const APPENDED_BLOBS: u32 = 21;
 
 impl Router {
     /// Fails with `E_FEATURE_LEVEL` below `level`. `features` is a plural subject for the message.

@@ -67,6 +67,8 @@ const CLUSTERS_MAX: usize = 64;
 const LONG_POLLS_MAX: usize = 64;
 /// The memory that all readers of a client may fill by reading ahead.
 const READ_AHEAD_BYTES_MAX: usize = 128 << 20;
+/// The chunks that all transfers of a client may have in flight beyond their usual windows.
+const EXTRA_CHUNKS_MAX: usize = 28;
 /// The memory in which all readers of a client may keep windows of patches.
 const WINDOW_CACHE_BYTES_MAX: usize = 64 << 20;
 
@@ -106,6 +108,10 @@ pub(crate) struct Router {
     pub(crate) window_cache_bytes: Arc<Semaphore>,
     /// One permit for each poll of a change feed that may wait at a supernode.
     pub(crate) long_polls: Semaphore,
+    /// One permit for each chunk that transfers may have in flight beyond their usual windows.
+    pub(crate) extra_chunks: Arc<Semaphore>,
+    /// The machine of a gateway, whose nodes it prefers. Empty for other clients.
+    pub(crate) host: Arc<str>,
     pub(crate) descriptors: DescriptorBudget,
 }
 
@@ -137,6 +143,8 @@ impl Router {
             buffers: BufferPool::default(),
             read_ahead_buffers: Arc::new(Semaphore::new(READ_AHEAD_BYTES_MAX / FRAME_BYTES)),
             window_cache_bytes: Arc::new(Semaphore::new(WINDOW_CACHE_BYTES_MAX)),
+            extra_chunks: Arc::new(Semaphore::new(EXTRA_CHUNKS_MAX)),
+            host: Arc::default(),
             descriptors,
             settings,
             groups,

@@ -1,4 +1,4 @@
-//! A client's view of the nodes of one cluster: which ones to avoid, their usual latency, and the budget for hedged
+//! A client's view of the nodes of one cluster: which ones to avoid, their latency and load, and the budget for hedged
 //! requests.
 //!
 //! Invariant (P10): hedging does not double the load on a cluster that is slow as a whole. After a burst of
@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use common::ids::NodeId;
+use common::random::Random;
 use common::time::Instant;
 use parking_lot::Mutex;
 
@@ -23,6 +24,10 @@ const HEDGES_AT_ONCE_MAX: u32 = 32;
 /// After a replica hint has failed, this many are ignored. That limits the wasted requests where most hints are
 /// outdated, as in a bucket with erasure coding.
 const HINTS_SKIPPED: u32 = 10;
+/// How long the latency of a node's last answer predicts that of its next one.
+const LATENCY_VALID_FOR: Duration = Duration::from_secs(20);
+/// A little more than a read from a spinning disk takes.
+const SWITCH_GAIN_MIN: Duration = Duration::from_millis(100);
 
 pub(crate) struct NodeHealth(Mutex<State>);
 
@@ -35,6 +40,7 @@ pub(crate) enum NodeProblem {
     Down,
 }
 
+#[derive(Default)]
 struct State {
     /// The nodes that are avoided, and until when.
     avoided: BTreeMap<NodeId, (NodeProblem, Instant)>,
@@ -43,12 +49,20 @@ struct State {
     /// The hedging budget. Each request earns 1, and each hedge costs [`REQUESTS_PER_HEDGE`].
     budget: u32,
     hints_to_skip: u32,
+    /// The time to first byte of each node's last answer, and when that arrived.
+    latencies: BTreeMap<NodeId, (Duration, Instant)>,
+    /// The number of reads in progress at each node that has any.
+    reads: BTreeMap<NodeId, u32>,
+    /// The number of frames that all reads have received.
+    frames: u64,
+    /// How long the last stored chunk took.
+    store_time: Option<Duration>,
 }
 
 impl NodeHealth {
     pub(super) fn new() -> Self {
         let budget = HEDGES_AT_ONCE_MAX * REQUESTS_PER_HEDGE;
-        Self(Mutex::new(State { avoided: BTreeMap::new(), answers: VecDeque::new(), budget, hints_to_skip: 0 }))
+        Self(Mutex::new(State { budget, ..State::default() }))
     }
 
     /// Avoids `node` for a while.
@@ -67,16 +81,65 @@ impl NodeHealth {
         found.map(|(node, _)| *node).collect()
     }
 
-    /// Records that a node has stored a chunk.
-    pub(crate) fn record_chunk_stored(&self) {
-        self.0.lock().add_hedge_budget();
+    /// Records that a node has stored a chunk after `took`.
+    pub(crate) fn record_chunk_stored(&self, took: Duration) {
+        let mut state = self.0.lock();
+        state.add_hedge_budget();
+        state.store_time = Some(took);
+    }
+
+    /// How long the last stored chunk took; `None` before the first.
+    pub(crate) fn store_time(&self) -> Option<Duration> {
+        self.0.lock().store_time
+    }
+
+    /// Counts a read at `node`, until [`NodeHealth::end_read`].
+    pub(crate) fn begin_read(&self, node: NodeId) {
+        *self.0.lock().reads.entry(node).or_default() += 1;
+    }
+
+    pub(crate) fn end_read(&self, node: NodeId) {
+        let reads = &mut self.0.lock().reads;
+        if let Some(count) = reads.remove(&node).filter(|count| *count > 1) {
+            reads.insert(node, count - 1);
+        }
+    }
+
+    pub(crate) fn record_frame(&self) {
+        self.0.lock().frames += 1;
+    }
+
+    /// The number of frames that all reads have received.
+    pub(crate) fn frames(&self) -> u64 {
+        self.0.lock().frames
+    }
+
+    /// The index of the node to read from. The first of `nodes` probably has the chunk in memory, so another one must
+    /// promise a gain of [`SWITCH_GAIN_MIN`]. The estimates are blurred, so that clients do not all choose alike.
+    pub(crate) fn choose_for_read(&self, nodes: &[NodeId], random: &Random, now: Instant) -> usize {
+        let wait = |(index, node): (usize, &NodeId)| {
+            let expected = self.expected_wait(*node, now).mul_f64(0.8 + 0.4 * random.unit());
+            (if index == 0 { expected } else { expected + SWITCH_GAIN_MIN }, index)
+        };
+        nodes.iter().enumerate().map(wait).min().map_or(0, |(_, index)| index)
+    }
+
+    /// Estimates how long another read at `node` would wait for its first frame. A node without a recent answer is
+    /// assumed to be as fast as all nodes have been on average.
+    fn expected_wait(&self, node: NodeId, now: Instant) -> Duration {
+        let state = self.0.lock();
+        let own = state.latencies.get(&node).filter(|(_, at)| now.since(*at) < LATENCY_VALID_FOR);
+        let mean = || state.answers.iter().sum::<Duration>().checked_div(state.answers.len() as u32);
+        let latency = own.map(|(latency, _)| *latency).or_else(mean).unwrap_or_default();
+        latency * (1 + state.reads.get(&node).copied().unwrap_or(0))
     }
 
     /// Records that `node` answered a request after `waited`.
-    pub(crate) fn record_response(&self, node: NodeId, waited: Duration) {
+    pub(crate) fn record_response(&self, node: NodeId, waited: Duration, now: Instant) {
         let mut state = self.0.lock();
         state.avoided.remove(&node);
         state.add_hedge_budget();
+        state.latencies.insert(node, (waited, now));
         state.answers.push_back(waited);
         if state.answers.len() > ANSWERS {
             state.answers.pop_front();
@@ -131,10 +194,28 @@ mod tests {
         let health = NodeHealth::new();
         let hedges = || (0..1_000).filter(|_| health.take_hedge()).count();
         assert_eq!(hedges(), HEDGES_AT_ONCE_MAX as usize);
-        (0..100).for_each(|_| health.record_response(NODE, Duration::ZERO));
+        (0..100).for_each(|_| health.record_response(NODE, Duration::ZERO, Instant::default()));
         assert_eq!(hedges(), 10);
-        (0..10_000).for_each(|_| health.record_response(NODE, Duration::ZERO));
+        (0..10_000).for_each(|_| health.record_response(NODE, Duration::ZERO, Instant::default()));
         assert_eq!(hedges(), HEDGES_AT_ONCE_MAX as usize);
+    }
+
+    #[test]
+    fn read_leaves_the_preferred_node_only_for_a_real_gain() {
+        let other = NodeId::new(2);
+        let now = Instant::default();
+        let choice = |millis: [u64; 2], reads| {
+            let health = NodeHealth::new();
+            health.record_response(NODE, Duration::from_millis(millis[0]), now);
+            health.record_response(other, Duration::from_millis(millis[1]), now);
+            (0..=reads).for_each(|_| health.begin_read(NODE));
+            health.end_read(NODE);
+            health.choose_for_read(&[NODE, other], &Random::seeded(1), now)
+        };
+        assert_eq!(choice([9, 1], 3), 0, "a fast node keeps its readers, and its cache");
+        assert_eq!(choice([2000, 500], 0), 1, "other clients keep the node busy");
+        assert_eq!(choice([500, 500], 2), 1, "this client keeps it busy");
+        assert_eq!(choice([500, 1000], 0), 0);
     }
 
     #[test]
@@ -142,7 +223,7 @@ mod tests {
         let health = NodeHealth::new();
         let now = Instant::default();
         assert!(!health.take_hint(NODE, now));
-        health.record_response(NODE, Duration::ZERO);
+        health.record_response(NODE, Duration::ZERO, Instant::default());
         health.record_failed_hint();
         assert_eq!((0..100).find(|_| health.take_hint(NODE, now)), Some(HINTS_SKIPPED));
         health.avoid(NODE, NodeProblem::Late, now);
@@ -154,11 +235,11 @@ mod tests {
     fn late_threshold_follows_typical_latency() {
         let health = NodeHealth::new();
         assert_eq!(health.hedge_delay(), LATE_AFTER_MIN);
-        (0..ANSWERS).for_each(|_| health.record_response(NODE, Duration::from_millis(700)));
+        (0..ANSWERS).for_each(|_| health.record_response(NODE, Duration::from_millis(700), Instant::default()));
         assert_eq!(health.hedge_delay(), Duration::from_millis(700));
-        (0..6).for_each(|_| health.record_response(NODE, Duration::from_secs(9)));
+        (0..6).for_each(|_| health.record_response(NODE, Duration::from_secs(9), Instant::default()));
         assert_eq!(health.hedge_delay(), Duration::from_millis(700), "outliers must not change the p95");
-        (0..ANSWERS).for_each(|_| health.record_response(NODE, Duration::from_millis(1)));
+        (0..ANSWERS).for_each(|_| health.record_response(NODE, Duration::from_millis(1), Instant::default()));
         assert_eq!(health.hedge_delay(), LATE_AFTER_MIN);
     }
 
@@ -172,7 +253,7 @@ mod tests {
             [NODE],
             "a milder problem does not replace a worse one"
         );
-        health.record_response(NODE, Duration::ZERO);
+        health.record_response(NODE, Duration::ZERO, Instant::default());
         assert_eq!(health.avoided_nodes(NodeProblem::Late, now), []);
         health.avoid(NODE, NodeProblem::Late, now);
         assert_eq!(health.avoided_nodes(NodeProblem::Late, now), [NODE]);

@@ -45,7 +45,7 @@ use proto::error::ErrorCode;
 use proto::{ASKED_CHUNK_BYTES_MIN, chunk_size};
 
 pub use append::{AppendError, AppendOptions, Appended};
-pub(crate) use append::{append, check_append};
+pub(crate) use append::{append, check_append, upload_blob};
 pub use checkpoint::{Checkpoint, ResumeState};
 pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, RESUMABLE_CHUNKS_MAX, StoredChunk};
 pub use condition::Condition;

@@ -24,6 +24,8 @@ const AVOID_FOR: Duration = Duration::from_secs(15);
 const AVOID_NODES_MAX: usize = 16;
 /// The servers' limit on the number of chunks in one request.
 const REQUEST_CHUNKS_MAX: usize = 64;
+/// If a chunk takes this long, the round trip for its plan hardly matters.
+const SLOW_STORE_FROM: Duration = Duration::from_secs(1);
 
 /// The target nodes of one chunk attempt, with their grants.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,6 +76,8 @@ pub(super) struct PlanCache {
     /// The length of the source; `None` for a stream.
     size: Option<u64>,
     ahead_max: usize,
+    /// The number of plans to prefetch at present; at most `ahead_max`.
+    ahead: usize,
     stored: BTreeMap<u32, Plan>,
     /// The first chunk that was never requested.
     next: u32,
@@ -86,10 +90,12 @@ pub(super) struct PlanCache {
 
 impl PlanCache {
     pub(super) fn new(chunk_bytes: u64, size: Option<u64>, ahead_max: usize, skipped: BTreeSet<u32>) -> Self {
+        let ahead_max = ahead_max.clamp(1, REQUEST_CHUNKS_MAX / 2);
         Self {
             chunk_bytes,
             size,
-            ahead_max: ahead_max.clamp(1, REQUEST_CHUNKS_MAX / 2),
+            ahead_max,
+            ahead: ahead_max,
             stored: BTreeMap::new(),
             next: 0,
             failed: BTreeMap::new(),
@@ -121,9 +127,21 @@ impl PlanCache {
         self.failed.insert(node, now + AVOID_FOR);
     }
 
+    /// Prefetches only while chunks are stored quickly. The leader places a chunk by the present load of the nodes,
+    /// which an early plan would miss. `store_time` is that of the client's last chunk. Before the first, only the
+    /// `window` of chunks that start at once is prefetched.
+    pub(super) fn adapt_prefetch(&mut self, store_time: Option<Duration>, window: usize) {
+        self.ahead = match store_time {
+            Some(time) if time < SLOW_STORE_FROM => self.ahead_max,
+            None if self.size.is_some() => window.saturating_sub(self.next as usize).min(self.ahead_max),
+            // The first plan tells how long grants last, which sets the interval of keep-alive requests.
+            Some(_) | None => usize::from(self.next == 0),
+        };
+    }
+
     /// Whether to prefetch more plans.
     pub(super) fn needs_prefetch(&self) -> bool {
-        self.stored.len() < self.ahead_max.div_ceil(2) && self.upcoming_chunks().next().is_some()
+        self.stored.len() < self.ahead.div_ceil(2) && self.upcoming_chunks().next().is_some()
     }
 
     /// Builds the next request. It contains the chunks in `wanted`, each with the nodes that it must avoid. With
@@ -142,7 +160,7 @@ impl PlanCache {
                 self.next = index.saturating_add(1);
             }
         }
-        let room = self.ahead_max.saturating_sub(self.stored.len());
+        let room = self.ahead.saturating_sub(self.stored.len());
         let following: Vec<u32> = self.upcoming_chunks().take(if ahead { room } else { 0 }).collect();
         for index in following {
             chunks.insert(index, Vec::new());

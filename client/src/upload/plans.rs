@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::plan_cache::{Plan, PlanCache};
 use super::session::OpenedUpload;
 use crate::error::Error;
+use crate::pace::usual_window;
 use crate::routing::{CallSpec, NodeProblem};
 use crate::task::TaskHandle;
 
@@ -108,9 +109,11 @@ type Call = Pin<Box<dyn Future<Output = (Vec<u32>, Result<Vec<Plan>, Error>)> + 
 impl Planner {
     async fn run(mut self) {
         let clock = self.session.router.settings.seams.clock.clone();
+        let window = usual_window(self.session.router.settings.limits.upload_chunks_in_flight_max);
         let mut call: Option<Call> = None;
         loop {
             self.serve(clock.now());
+            self.cache.adapt_prefetch(self.session.cluster.health.store_time(), window);
             let due = !self.wants.is_empty() || (self.may_plan_ahead && self.cache.needs_prefetch());
             if call.is_none() && due {
                 call = Some(self.start_request(clock.now()));
@@ -222,7 +225,13 @@ async fn send(
     give_up_after: Option<Duration>,
 ) -> Result<Vec<Plan>, Error> {
     let upload_id = session.upload.get();
-    let message = |ticket| files::PlanChunksRequest { ticket, upload_id, chunks: chunks.to_vec(), hold: false };
+    let message = |ticket| files::PlanChunksRequest {
+        ticket,
+        upload_id,
+        chunks: chunks.to_vec(),
+        hold: false,
+        host: session.router.host.to_string(),
+    };
     let spec = CallSpec { give_up_after, ..CallSpec::leader("plan chunks", &session.cluster.group) };
     let reply = match session.try_batch(message).await {
         Some(reply) => reply,
@@ -241,6 +250,6 @@ pub(super) async fn register(session: &Arc<OpenedUpload>) -> Result<(), Error> {
 /// Asks the cluster not to abandon the upload if the client falls silent.
 pub(super) async fn hold(session: &OpenedUpload) -> Result<(), Error> {
     let upload_id = session.upload.get();
-    let message = |ticket| files::PlanChunksRequest { ticket, upload_id, chunks: Vec::new(), hold: true };
+    let message = |ticket| files::PlanChunksRequest { ticket, upload_id, hold: true, ..Default::default() };
     session.ask(CallSpec::leader("hold upload", &session.cluster.group), message).await.map(drop)
 }

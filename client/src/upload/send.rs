@@ -149,7 +149,7 @@ impl ChunkSender {
             }
         };
         let most = settings.limits.upload_chunks_in_flight_max;
-        run_paced(&settings.seams.clock, most, jobs, store, done).await?;
+        run_paced(&settings.seams.clock, &self.session.router.extra_chunks, most, jobs, store, done).await?;
         Ok(count)
     }
 
@@ -188,7 +188,7 @@ impl ChunkSender {
             let plan = self.plans.plan(job.index, unwanted).await?;
             let error = match put(&self.session, &plan, &job.source, &self.progress).await {
                 Ok((receipt, end)) => {
-                    self.session.cluster.health.record_chunk_stored();
+                    self.session.cluster.health.record_chunk_stored(settings.seams.clock.now().since(begun));
                     return Ok(AckedChunk { receipt, end, is_sent: true });
                 }
                 Err(PutError::Source(error)) => return Err(error),

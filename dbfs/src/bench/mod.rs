@@ -61,7 +61,7 @@ pub(crate) struct Args {
     /// Directory for the disk baseline. Default: the directory of the local installation
     #[arg(long, value_name = "DIR")]
     disk: Option<PathBuf>,
-    /// Congestion control of the client's sockets, for example cubic; default: the kernel's
+    /// Congestion control of the client's sockets, for example bbr; default: as for other commands
     #[arg(long, value_name = "NAME")]
     congestion: Option<String>,
 }

@@ -123,6 +123,7 @@ impl Settings {
 
     fn gateway(&self, record: &Record, process: &Process, directory: &Path) -> gateway::Config {
         let mut own = self.base.gateway.clone();
+        own.host.clone_from(&record.name);
         own.name.clone_from(&process.name);
         own.identity_dir = directory.join("identity");
         own.supernodes = record.supernodes();

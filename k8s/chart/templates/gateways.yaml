@@ -54,6 +54,8 @@ spec:
           env:
             {{- include "dbfs.serverVariables" . | nindent 12 }}
             - {name: DBFS__GATEWAY__NAME, value: $(POD)}
+            - name: DBFS__GATEWAY__HOST
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: DBFS__GATEWAY__PUBLIC_URL
               value: {{ include "dbfs.publicUrl" (dict "type" $expose.type "host" $expose.webHost "port" 7080) }}
             - name: DBFS__GATEWAY__S3__PUBLIC_URL

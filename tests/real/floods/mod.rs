@@ -144,7 +144,7 @@ impl FloodContext {
             ticket: self.user.upload_ticket.clone().into(),
             upload_id: self.upload,
             chunks: (0..64).map(|index| files::ChunkRequest { index, ..files::ChunkRequest::default() }).collect(),
-            hold: false,
+            ..Default::default()
         }
     }
 

@@ -8,7 +8,7 @@ use super::driver::{APPEND, Driver, READ, UPDATE, block_on};
 use super::sharing::two_mounts;
 use super::{Mode, SIZES, User, assert_same, random_bytes};
 
-/// The lengths of each writer's records, with an `fsync` after each group. The third group needs two patches.
+/// The lengths of each writer's records, with an `fsync` after each group. The third group is too long to be inline.
 const GROUPS: [&[usize]; 5] = [&[2], &[30, 5000], &[128 << 10, 100_000, 128 << 10, 100_000], &[7], &[900, 2]];
 
 /// Makes all mounts append to `log` at the same time, with two programs on the first one.
@@ -44,7 +44,7 @@ fn records_of_four_mounts_land_once_and_in_order() {
     let mounts = [Mode::Shared; 4].map(|mode| user.mount(mode));
     check_contention(&mounts);
     let sent = mounts[3].filesystem.statistics();
-    assert_eq!((sent.patches, sent.uploaded_bytes), (6, sent.written_bytes));
+    assert_eq!((sent.patches, sent.uploaded_bytes), (5, sent.written_bytes));
 }
 
 #[test]

@@ -405,7 +405,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
                 ticket: upload(),
                 upload_id,
                 chunks: Vec::new(),
-                hold: false
+                ..Default::default()
             }))
         }
         // Without a digest nothing is sealed.
@@ -416,7 +416,12 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             ..files::SealRequest::default()
         })),
         "files.v1.Files/BatchPlanChunks" => {
-            let items = vec![files::PlanChunksRequest { ticket: upload(), upload_id, chunks: Vec::new(), hold: false }];
+            let items = vec![files::PlanChunksRequest {
+                ticket: upload(),
+                upload_id,
+                chunks: Vec::new(),
+                ..Default::default()
+            }];
             ask_item!(FilesClient.batch_plan_chunks(files::BatchPlanChunksRequest { items }))
         }
         "files.v1.Files/BatchSeal" => {
@@ -727,7 +732,8 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     for (caller, upload_id) in [(&mut owner, opened.upload_id), (&mut other, others.upload_id)] {
         let ticket = caller.upload_ticket.clone().into();
         let chunks = vec![files::ChunkRequest::default()];
-        let plan = to_files.plan_chunks(files::PlanChunksRequest { ticket, upload_id, chunks, hold: false }).await;
+        let plan =
+            to_files.plan_chunks(files::PlanChunksRequest { ticket, upload_id, chunks, ..Default::default() }).await;
         let plan = plan.unwrap().into_inner().plans.remove(0);
         caller.write_grant = plan.grant.to_vec();
         plans.push(plan);

@@ -22,6 +22,8 @@ pub(crate) struct Base {
     pub(crate) generation: u64,
     /// The version had patches that were not folded, so an upload may not be able to keep its chunks.
     pub(crate) has_patches: bool,
+    /// The version came from a patch of this mount that followed the changes of another client.
+    pub(crate) is_contended: bool,
     sources: Mutex<Sources>,
     /// Held while the reader is opened, so that concurrent reads share it.
     pub(crate) opening: tokio::sync::Mutex<()>,
@@ -55,7 +57,8 @@ impl Base {
 
     pub(crate) fn of_patch(version: u64, patched: &Patched) -> Self {
         let digest = Bytes::copy_from_slice(&patched.digest);
-        Self { has_patches: true, ..Self::new(version, digest, patched.size, patched.inode.unwrap_or_default()) }
+        let base = Self::new(version, digest, patched.size, patched.inode.unwrap_or_default());
+        Self { has_patches: true, is_contended: patched.is_merged, ..base }
     }
 
     /// Whether a version with this lineage and size begins with the bytes of this one.

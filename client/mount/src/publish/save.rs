@@ -114,6 +114,9 @@ impl Publisher {
         if may_displace {
             context.drain().await?;
         }
+        if occasion != Occasion::Interim {
+            Box::pin(self.stream_rest(id)).await?;
+        }
         let slots = Arc::clone(&context.working_state()?.tree.file(id)?.stream.slots);
         loop {
             {

@@ -25,9 +25,13 @@ impl Publisher {
         loop {
             let (run, sent) = {
                 let mut state = self.context.working_state()?;
-                let stream = &mut state.tree.file(id)?.stream;
-                stream.error.take().map_or(Ok(()), Err)?;
-                (stream.run.clone(), stream.sent)
+                let file = state.tree.file(id)?;
+                file.stream.error.take().map_or(Ok(()), Err)?;
+                // The draft would end with the next append of another client.
+                if file.content().has_only_appends() && file.content().base.is_contended {
+                    return Ok(());
+                }
+                (file.stream.run.clone(), file.stream.sent)
             };
             if run.end - run.start < STREAM_AFTER_BYTES {
                 return Ok(());
@@ -40,10 +44,31 @@ impl Publisher {
             self.stream_chunk(id, &draft, index as u32).await?;
             let mut state = self.context.state();
             let stream = &mut state.tree.file(id)?.stream;
-            if stream.sent == sent {
+            if stream.sent == sent && stream.run.start == run.start {
                 stream.sent = (index + 1) * draft.chunk_bytes();
             }
         }
+    }
+
+    /// Begins to send the rest of a long sequential write while earlier chunks are in flight. A publication waits for
+    /// those, and would then send the rest over a link that has fallen idle.
+    pub(super) async fn stream_rest(self: &Arc<Self>, id: NodeId) -> Result<()> {
+        let (draft, indices) = {
+            let mut state = self.context.working_state()?;
+            let file = state.tree.file(id)?;
+            let size = file.content().size;
+            let stream = &mut file.stream;
+            let is_sending = stream.slots.available_permits() < CHUNKS_IN_FLIGHT_MAX as usize;
+            let draft = stream.draft.clone().filter(|draft| is_sending && has_room(draft, size));
+            let Some(draft) = draft.filter(|_| stream.run.end == size) else { return Ok(()) };
+            let indices = stream.sent.div_ceil(draft.chunk_bytes())..size.div_ceil(draft.chunk_bytes());
+            stream.sent = stream.sent.max(size);
+            (draft, indices)
+        };
+        for index in indices {
+            self.stream_chunk(id, &draft, index as u32).await?;
+        }
+        Ok(())
     }
 
     /// Makes room for a write to the file `id`, because memory and the staging file are full.
@@ -157,7 +182,9 @@ impl Publisher {
         let range = content.chunk_range(index, draft.chunk_bytes());
         let sequence = content.sequence;
         let view = content.view(range.clone());
-        if range.is_empty() {
+        // A submission may have taken the draft while this call waited. Its publication sends the chunk.
+        let is_current = tree.file(id)?.stream.draft.as_ref().is_some_and(|current| current.id() == draft.id());
+        if range.is_empty() || !is_current {
             return Ok(());
         }
         drop(self.context.tasks.spawn(self, |publisher| async move {

@@ -113,7 +113,11 @@ impl Uploader {
     }
 
     pub(crate) async fn reserve_chunk(&self, draft: &Draft) -> Result<OwnedSemaphorePermit> {
-        let mib = (draft.chunk_bytes().div_ceil(1 << 20) as u32).min(CHUNK_MIB_MAX);
+        self.reserve_bytes(draft.chunk_bytes()).await
+    }
+
+    pub(super) async fn reserve_bytes(&self, bytes: u64) -> Result<OwnedSemaphorePermit> {
+        let mib = (bytes.div_ceil(1 << 20) as u32).min(CHUNK_MIB_MAX);
         Arc::clone(&self.chunk_memory).acquire_many_owned(mib).await.map_err(|_| Error::STOPPED)
     }
 

@@ -11,7 +11,7 @@ use proto::names::v1::PatchRange;
 
 use super::Uploader;
 use super::job::{Job, Published};
-use super::plan::Piece;
+use super::plan::{Piece, is_blob};
 use crate::data::base::Base;
 use crate::data::content::Progress;
 use crate::error::{Errno, Error, Result};
@@ -20,7 +20,13 @@ impl Uploader {
     /// Stores `pieces`, which are the job's changes below `end`. Returns `None` if the supernodes cannot hold them.
     pub(super) async fn send_patch(&self, job: &Job, pieces: &[Piece], end: u64) -> Result<Option<Published>> {
         let content = &job.content;
-        let patch = self.build_patch(job, pieces, end).await?;
+        let mut patch = self.build_patch(job, pieces, end).await?;
+        if is_blob(&(0..patch.appended.len() as u64)) {
+            patch.appended_blob = self.upload_blob(job, std::mem::take(&mut patch.appended)).await?;
+            if patch.appended_blob.is_none() {
+                return Ok(None);
+            }
+        }
         let has_all_bytes = end == content.size && (content.base.bytes().is_some() || !content.uses_base());
         let mut bytes = None;
         if has_all_bytes && end <= BATCHED_FILE_BYTES_MAX {
@@ -48,6 +54,14 @@ impl Uploader {
         let base = Arc::new(Base::of_patch(outcome.version, &patched));
         let is_merged = patched.is_merged;
         Ok(Some(Published { bytes: bytes.filter(|_| !is_merged), ..Progress { base, rest: None, is_merged }.into() }))
+    }
+
+    /// Returns `None` if the upload is refused, for example because the file is no longer at its known path. The other
+    /// kinds of request follow the file, and report a lasting refusal.
+    async fn upload_blob(&self, job: &Job, bytes: Bytes) -> Result<Option<wire::AppendedBlob>> {
+        let _memory = self.reserve_bytes(bytes.len() as u64).await?;
+        let upload = || self.servers.client.mounts().upload_blob(&job.location.path, bytes.clone());
+        Ok(self.servers.call(upload).await.ok())
     }
 
     async fn build_patch(&self, job: &Job, pieces: &[Piece], end: u64) -> Result<wire::Patch> {

@@ -20,8 +20,9 @@ const SERIES_BYTES_MAX: u64 = 12 << 20;
 const COSTLY_UPLOAD_BYTES: u64 = 64 << 20;
 /// The chunk size for estimating an upload.
 const TYPICAL_CHUNK_BYTES: u64 = 4 << 20;
-/// The limit on an upload of appends that competes with other clients. A longer one would lose more often.
-const CONTENDED_UPLOAD_BYTES: u64 = 8 << 20;
+/// The limit on a blob, and on an upload of appends that competes with other clients. A longer upload would lose more
+/// often.
+pub(super) const CONTENDED_UPLOAD_BYTES: u64 = 8 << 20;
 
 /// The requests that a publication can use, as far as it knows.
 #[derive(Clone, Copy)]
@@ -30,6 +31,10 @@ pub(super) struct Conditions {
     pub(super) takes_zeros: bool,
     /// They also take patches with data.
     pub(super) takes_data: bool,
+    /// They also take patches that append an uploaded blob.
+    pub(super) takes_blobs: bool,
+    /// Other clients append to the file too.
+    pub(super) is_contended: bool,
     /// The size up to which they store a whole file in one commit.
     pub(super) inline_bytes_max: u64,
     /// Uploads are costly, lose against other clients, or would each leave a locked version.
@@ -76,6 +81,14 @@ pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
     let grows = content.extends_base() && !content.is_cut();
     let is_log = content.has_only_appends() || job.is_interim;
     let is_little = (is_log && data_bytes <= FAST_GROWTH_BYTES) || (is_sparse && data_bytes <= SERIES_BYTES_MAX);
+    if conditions.takes_blobs && content.has_only_appends() && content.base.version != 0 {
+        let end = content.end_of_appends(CONTENDED_UPLOAD_BYTES);
+        let range = content.base.size..end;
+        // A fold copies the blob once more, so a long append is an upload unless that would lose.
+        if is_blob(&range) && (end == content.size || conditions.is_contended || conditions.avoids_uploads) {
+            return Step { end, patch: Some(vec![Piece { range, is_zeros: false }]) };
+        }
+    }
     if can_patch && content.base.version != 0 {
         let step = first_patch(content);
         // Only an upload can choose the generation, by which readers recognize a truncation even after later writes.
@@ -95,6 +108,11 @@ pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
     let data_end = changed_data(content).last().map_or(0, |extent| extent.range().end);
     let ends_in_hole = grows && data_end > 0 && content.size - data_end >= SPARSE_ZERO_BYTES;
     upload(if ends_in_hole && conditions.takes_zeros { data_end } else { content.size })
+}
+
+/// Whether an append of `range` is too long for the supernodes, so that its patch needs a blob.
+pub(super) const fn is_blob(range: &Range<u64>) -> bool {
+    range.end - range.start > PATCH_BYTES_MAX as u64
 }
 
 /// The first changes that fit into one patch.

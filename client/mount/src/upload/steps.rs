@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use super::Uploader;
 use super::job::{Job, NO_DIGEST, Published, discard};
 use super::merge::Comparison;
-use super::plan::{Conditions, Step, is_scattered, next_step};
+use super::plan::{CONTENDED_UPLOAD_BYTES, Conditions, Step, is_blob, is_scattered, next_step};
 use crate::data::base::Base;
 use crate::data::content::Progress;
 use crate::error::{Errno, Error, Result};
@@ -52,10 +52,14 @@ impl Publication<'_> {
         // merge can keep.
         let is_series = !content.has_only_appends() && next_step(&self.job, self.conditions).end < content.size;
         let may_merge = self.job.is_shared() && self.job.target.expected.is_none() && content.may_change_base();
-        if may_merge && (is_series || content.draft().is_some()) {
+        let is_long_append = content.has_only_appends() && content.size - content.base.size > CONTENDED_UPLOAD_BYTES;
+        if may_merge && (is_series || is_long_append || content.draft().is_some()) {
             match self.compare().await? {
                 Comparison::Unchanged => {}
-                Comparison::Compatible(current) => self.move_to(&current)?,
+                Comparison::Compatible(current) => {
+                    self.move_to(&current)?;
+                    self.conditions.is_contended = true;
+                }
                 Comparison::Conflicting => return self.store_or_copy().await,
             }
         }
@@ -90,7 +94,10 @@ impl Publication<'_> {
     async fn take_step(&mut self, step: &Step) -> Result<Option<Published>> {
         if let Some(pieces) = &step.patch {
             let published = Box::pin(self.uploader.send_patch(&self.job, pieces, step.end)).await?;
-            if published.is_none() {
+            if published.is_none() && self.job.content.has_only_appends() && pieces.iter().any(|it| is_blob(&it.range))
+            {
+                self.conditions.takes_blobs = false;
+            } else if published.is_none() {
                 self.conditions.takes_data = false;
                 self.conditions.takes_zeros &= pieces.iter().any(|piece| !piece.is_zeros);
             }
@@ -163,7 +170,9 @@ impl Publication<'_> {
         self.lost_races += 1;
         let races_max = if self.job.content.has_only_appends() { APPEND_RACES_MAX } else { ATOMIC_RACES_MAX };
         let avoids_uploads = self.conditions.avoids_uploads || self.lost_races >= races_max;
-        self.conditions = Conditions { avoids_uploads, ..self.uploader.first_conditions() };
+        let takes_blobs = self.conditions.takes_blobs;
+        let first = self.uploader.first_conditions(&self.job);
+        self.conditions = Conditions { avoids_uploads, takes_blobs, is_contended: true, ..first };
     }
 
     /// Drops the changes below `end`.
@@ -203,7 +212,7 @@ impl Uploader {
     /// Publishes the changes of `job`. Fails only if none of them has left the mount.
     pub(crate) fn store<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
         Box::pin(async move {
-            let conditions = self.first_conditions();
+            let conditions = self.first_conditions(job);
             let mut publication = Publication {
                 uploader: self,
                 job: job.clone(),
@@ -221,8 +230,16 @@ impl Uploader {
         })
     }
 
-    fn first_conditions(&self) -> Conditions {
-        let inline_bytes_max = self.servers.client.mounts().inline_bytes_max();
-        Conditions { takes_zeros: true, takes_data: inline_bytes_max > 0, inline_bytes_max, avoids_uploads: false }
+    fn first_conditions(&self, job: &Job) -> Conditions {
+        let mounts = self.servers.client.mounts();
+        let inline_bytes_max = mounts.inline_bytes_max();
+        Conditions {
+            takes_zeros: true,
+            takes_data: inline_bytes_max > 0,
+            takes_blobs: inline_bytes_max > 0 && job.is_shared() && mounts.appends_blobs(),
+            is_contended: job.content.base.is_contended,
+            inline_bytes_max,
+            avoids_uploads: false,
+        }
     }
 }

@@ -29,6 +29,7 @@ use crate::download::pieces::Piece;
 use crate::download::range::Extent;
 use crate::download::window::Window;
 use crate::error::{BadCopy, Error};
+use crate::pace::usual_window;
 
 /// How many chunks one manifest request asks for.
 const PAGE_CHUNKS: u32 = 64;
@@ -98,7 +99,7 @@ impl RangeReader {
             if extent == Extent::whole(entry.size().get()) {
                 entry.require_content()?;
             }
-            let at_once = router.settings.limits.download_chunks_in_flight_max.max(1);
+            let at_once = usual_window(router.settings.limits.download_chunks_in_flight_max);
             let spans = self.spans(extent, PIECE_BYTES);
             spans.map_ok(|span| self.read_span(span)).try_buffered(at_once).boxed().try_concat().await
         })

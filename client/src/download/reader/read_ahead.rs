@@ -30,6 +30,10 @@ const REORDERED_READS_MAX: u64 = 8;
 /// A partly read piece is dropped once its run is this far past it.
 const LAG_BYTES_MAX: u64 = 8 << 20;
 const PIECE_BYTES_MIN: u64 = 256 << 10;
+/// The window is this many times the bytes that the run has read.
+const WINDOW_PER_READ_BYTE: u64 = 4;
+/// More pieces spread the window over more nodes.
+const PIECES_PER_WINDOW: u64 = 8;
 /// A file up to this size is fetched as a whole when its first byte is read.
 const WHOLE_FILE_BYTES_MAX: u64 = 1 << 20;
 /// A run without reads is dropped after one to two times this period.
@@ -58,6 +62,8 @@ struct Run {
     /// In ascending order.
     pieces: Vec<Piece>,
     used: Instant,
+    /// Each read in progress holds a clone. On a slow link, one read can outlast [`IDLE_PERIOD`].
+    in_use: Arc<()>,
 }
 
 #[derive(Clone)]
@@ -82,7 +88,8 @@ impl ReadAhead {
             return ranges.read(extent).await;
         }
         let (mut frames, mut left) = (Vec::new(), extent);
-        for Piece { extent: held, fetched, .. } in self.record_read(ranges, extent) {
+        let (pieces, _in_use) = self.record_read(ranges, extent);
+        for Piece { extent: held, fetched, .. } in pieces {
             let Some((fetched, wanted)) = fetched.await.zip(left.within(held.start, held.end)) else { continue };
             if left.start < held.start {
                 frames.extend(ranges.read(Extent { start: left.start, end: held.start }).await?);
@@ -96,8 +103,9 @@ impl ReadAhead {
         Ok(frames)
     }
 
-    /// Adds a read to its run, and starts the pieces that are due. Returns the pieces that overlap the read.
-    fn record_read(&self, ranges: &Arc<RangeReader>, read: Extent) -> Vec<Piece> {
+    /// Adds a read to its run, and starts the pieces that are due. Returns the pieces that overlap the read, and a
+    /// value that keeps the run from counting as idle.
+    fn record_read(&self, ranges: &Arc<RangeReader>, read: Extent) -> (Vec<Piece>, Arc<()>) {
         let (version, mut state) = (ranges.version(), self.0.lock());
         let (clock, size) = (&version.router.settings.seams.clock, version.entry.size().get());
         let mut run = state.take_run(read).unwrap_or_else(|| Run::at(read.start));
@@ -114,10 +122,11 @@ impl ReadAhead {
         if !run.pieces.is_empty() && !std::mem::replace(&mut state.is_watched, true) {
             task::spawn(drop_idle_runs(Arc::downgrade(&self.0), clock.clone()));
         }
+        let in_use = Arc::clone(&run.in_use);
         if !run.pieces.is_empty() || run.span.end < size {
             state.put_run(run);
         }
-        pieces
+        (pieces, in_use)
     }
 }
 
@@ -141,7 +150,15 @@ impl State {
 impl Run {
     fn at(offset: u64) -> Self {
         let span = Extent { start: offset, end: offset };
-        Self { span, reads: 0, read_bytes: 0, fetched_to: None, pieces: Vec::new(), used: Instant::default() }
+        Self {
+            span,
+            reads: 0,
+            read_bytes: 0,
+            fetched_to: None,
+            pieces: Vec::new(),
+            used: Instant::default(),
+            in_use: Arc::default(),
+        }
     }
 
     fn is_continued_by(&self, read: Extent) -> bool {
@@ -178,9 +195,10 @@ impl Run {
     fn start_pieces(&mut self, ranges: &Arc<RangeReader>) {
         let (version, Some(fetched_to)) = (ranges.version(), self.fetched_to) else { return };
         let window_max = version.router.settings.limits.download_window_bytes_max.get();
-        let window = (2 * self.read_bytes).max(2 * PIECE_BYTES_MIN).next_power_of_two().min(window_max);
+        let window =
+            (WINDOW_PER_READ_BYTE * self.read_bytes).max(2 * PIECE_BYTES_MIN).next_power_of_two().min(window_max);
         let rest = Extent { start: fetched_to.max(self.span.end), end: version.entry.size().get() };
-        for extent in rest.pieces((window / 4).clamp(PIECE_BYTES_MIN, PIECE_BYTES)) {
+        for extent in rest.pieces((window / PIECES_PER_WINDOW).clamp(PIECE_BYTES_MIN, PIECE_BYTES)) {
             let is_due = extent.end <= self.span.end + window;
             let Some(piece) = is_due.then(|| Piece::start(ranges, extent)).flatten() else { return };
             self.pieces.push(piece);
@@ -202,10 +220,6 @@ impl Piece {
         let fetched = AbortOnDropHandle::new(task).map(|joined| joined.ok().flatten()).boxed().shared();
         Some(Self { extent, unread_bytes: extent.length(), fetched })
     }
-
-    fn is_awaited(&self) -> bool {
-        self.fetched.strong_count() > Some(1)
-    }
 }
 
 /// Returns the pieces of an idle reader to the budget. Ends when no run is left.
@@ -214,7 +228,7 @@ async fn drop_idle_runs(state: Weak<Mutex<State>>, clock: Clock) {
         clock.sleep(IDLE_PERIOD).await;
         let Some(state) = state.upgrade() else { return };
         let (mut state, now) = (state.lock(), clock.now());
-        state.runs.retain(|run| now.since(run.used) < IDLE_PERIOD || run.pieces.iter().any(Piece::is_awaited));
+        state.runs.retain(|run| now.since(run.used) < IDLE_PERIOD || Arc::strong_count(&run.in_use) > 1);
         state.is_watched = !state.runs.is_empty();
         if !state.is_watched {
             return;

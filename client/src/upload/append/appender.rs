@@ -20,19 +20,22 @@ use proto::mounts::v1::{Change, ChangeFilesRequest, Growth, Pair, Patch, Target}
 use proto::mounts::{APPEND_BYTES_MAX, nanos};
 
 use super::batches::{BATCH_BYTES_MAX, Batch};
-use super::by_upload::{AppendUpload, Publication};
+use super::by_blob::upload_blob;
+use super::by_upload::{AppendUpload, PUBLISH_TRIES_MAX, Publication};
 use super::destination::{Destination, refusal};
 use super::report::{AppendError, Appended};
 use crate::busy_backoff::BusyBackoff;
 use crate::error::Error;
 use crate::progress::Progress;
-use crate::routing::Router;
+use crate::routing::{Router, levels};
 use crate::upload::{self, Condition, SendScope, Source, UploadOptions, change_files, new_key};
 
-/// A longer batch goes to the nodes directly, instead of through the supernodes.
+/// Without blobs, a batch of up to this size is a series of patches.
 const PATCHED_BYTES_MAX: u64 = 2 << 20;
-/// How often a cluster may ask for further chunks of one upload.
-const PUBLISH_TRIES_MAX: u32 = 8;
+/// A longer batch is a blob only if others append too. A fold copies each blob once more.
+const BLOB_BYTES_MAX: u64 = 16 << 20;
+/// A file with patches that is younger than this probably has other writers.
+const QUIET_AFTER: Duration = Duration::from_secs(5);
 /// How often in a row a write may contradict the lookup before it about whether the file exists.
 const MISSES_MAX: u32 = 5;
 
@@ -46,13 +49,26 @@ pub(super) struct Appender<'a> {
     in_doubt: u64,
     /// The digest of the last version, if that was committed while more input could follow.
     interim: Option<Bytes>,
+    /// Whether other clients seem to append to the file too.
+    is_contended: bool,
+    /// The supernodes have refused a blob.
+    avoids_blobs: bool,
 }
 
 impl<'a> Appender<'a> {
     pub(super) fn new(router: &'a Arc<Router>, path: &RemotePath, progress: Progress) -> Self {
         let zero = ByteCount::new(0);
         let done = Appended { path: path.clone(), version: VersionId::default(), size: zero, appended: zero };
-        Self { router, progress, file: None, done, in_doubt: 0, interim: None }
+        Self {
+            router,
+            progress,
+            file: None,
+            done,
+            in_doubt: 0,
+            interim: None,
+            is_contended: false,
+            avoids_blobs: false,
+        }
     }
 
     pub(super) fn into_report(self, result: Result<(), Error>) -> Result<Appended, AppendError> {
@@ -66,6 +82,12 @@ impl<'a> Appender<'a> {
 
     pub(super) async fn look_up(&mut self) -> Result<(), Error> {
         self.file = Destination::find(self.router, &self.done.path).await?;
+        if let Some(Destination { entry, .. }) = &self.file {
+            let now = self.router.settings.seams.clock.wall();
+            let age = Duration::from_millis(now.as_millis().abs_diff(entry.modified.as_millis()));
+            let is_growing = entry.has_patches() || entry.size().get() == 0;
+            self.is_contended |= is_growing && age < QUIET_AFTER && entry.version() != Some(self.done.version);
+        }
         Ok(())
     }
 
@@ -76,13 +98,13 @@ impl<'a> Appender<'a> {
         router.record_bytes_moved();
         let mut backoff = BusyBackoff::new();
         let mut misses = 0;
-        let mut is_contended = false;
+        let mut has_lost_race = false;
         while rest.length() > 0 || self.done.version == VersionId::default() {
             if shutdown.is_triggered() {
                 return Err(Error::Interrupted);
             }
             let before = self.done.appended.get();
-            let result = self.store_head(&rest, is_contended, shutdown).boxed().await;
+            let result = self.store_head(&rest, has_lost_race, shutdown).boxed().await;
             self.progress.set_bytes_done(self.done.appended.get());
             rest.advance(self.done.appended.get() - before);
             let Err(error) = result else {
@@ -93,7 +115,7 @@ impl<'a> Appender<'a> {
             let is_miss = error.kind() == Kind::NotFound || error.error_code() == ErrorCode::Exists;
             match error.error_code() {
                 _ if self.in_doubt > 0 => return Err(error),
-                ErrorCode::Version => is_contended = true,
+                ErrorCode::Version => has_lost_race = true,
                 _ if is_miss && misses < MISSES_MAX => {
                     misses += 1;
                     self.file = None;
@@ -110,25 +132,41 @@ impl<'a> Appender<'a> {
     }
 
     /// Makes one attempt to commit the first bytes of `rest`. An upload can lose every race against the patches of
-    /// other clients, so a contended file is patched, or else gets shorter uploads.
-    async fn store_head(&mut self, rest: &Batch, is_contended: bool, shutdown: &Shutdown) -> Result<(), Error> {
+    /// other clients, so after a loss the file gets a blob, or else patches, or else shorter uploads.
+    async fn store_head(&mut self, rest: &Batch, has_lost_race: bool, shutdown: &Shutdown) -> Result<(), Error> {
         let buffers = &self.router.buffers;
         if self.file.is_none() {
             self.look_up().await?;
         }
         let head = rest.head(APPEND_BYTES_MAX as u64, buffers).await?;
-        let Some(file) = self.file.clone() else { return self.create(&head).await };
+        let takes_blobs = self.router.feature_level() >= levels::APPENDED_BLOBS && !self.avoids_blobs;
+        let is_large = head.length() < rest.length();
+        let Some(file) = self.file.clone() else {
+            // Only one client creates the file, and the others would have sent their bytes in vain.
+            let first = if takes_blobs && is_large { Batch::of_bytes(Bytes::new(), false) } else { head };
+            return self.create(&first).await;
+        };
         if rest.length() == 0 {
             self.record_commit(file.entry.version().unwrap_or_default(), file.entry.size().get());
             return Ok(());
         }
-        if is_contended || rest.length() <= PATCHED_BYTES_MAX {
-            match self.patch(&file, &head).await {
+        if takes_blobs && is_large && (has_lost_race || self.is_contended || rest.length() <= BLOB_BYTES_MAX) {
+            match self.append_blob(&file, rest, shutdown).await {
+                Err(error) if error.error_code() == ErrorCode::NotInline && self.in_doubt == 0 => {
+                    self.avoids_blobs = true;
+                }
+                result => return result,
+            }
+        }
+        if has_lost_race || rest.length() <= PATCHED_BYTES_MAX {
+            let patch = Patch { appended: head.read_all(buffers).await?, ..Patch::default() };
+            self.router.throttle.acquire(head.length()).await;
+            match self.commit(&file, &head, patch).await {
                 Err(error) if error.error_code() == ErrorCode::NotInline && self.in_doubt == 0 => {}
                 result => return result,
             }
         }
-        let batch = rest.head(if is_contended { BATCH_BYTES_MAX as u64 } else { u64::MAX }, buffers).await?;
+        let batch = rest.head(if has_lost_race { BATCH_BYTES_MAX as u64 } else { u64::MAX }, buffers).await?;
         self.upload(&file, &batch, shutdown).await
     }
 
@@ -145,16 +183,35 @@ impl<'a> Appender<'a> {
         if batch.growth() == Growth::Interim { self.look_up().await } else { Ok(()) }
     }
 
-    async fn patch(&mut self, file: &Destination, batch: &Batch) -> Result<(), Error> {
+    async fn append_blob(&mut self, file: &Destination, batch: &Batch, shutdown: &Shutdown) -> Result<(), Error> {
+        let router = self.router;
+        let uploading = upload_blob(router, &file.entry.path, batch, &self.progress).boxed();
+        let blob = match shutdown.guard(uploading).await.unwrap_or(Err(Error::Interrupted)) {
+            Err(Error::UploadFailed { source, .. }) => return Err(*source),
+            uploaded => uploaded?,
+        };
+        let mut backoff = BusyBackoff::new();
+        loop {
+            let patch = Patch { appended_blob: Some(blob.clone()), ..Patch::default() };
+            match self.commit(file, batch, patch).await {
+                Err(error) if error.kind() == Kind::Busy && self.in_doubt == 0 => {
+                    let delay = backoff.next_delay(&router.settings, Duration::ZERO).ok_or(error)?;
+                    shutdown.guard(router.settings.seams.clock.sleep(delay)).await.ok_or(Error::Interrupted)?;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Commits `patch`, which has the content of `batch`.
+    async fn commit(&mut self, file: &Destination, batch: &Batch, patch: Patch) -> Result<(), Error> {
         let time_nanos = self.now_nanos();
         let patch = Patch {
             target: Some(file.target(batch.growth(), time_nanos)),
             metadata: vec![Pair { key: MODIFIED_NANOS.to_owned(), value: time_nanos.to_string() }],
-            appended: batch.read_all(&self.router.buffers).await?,
-            ..Patch::default()
+            ..patch
         };
         let request = request_of(patch, time_nanos);
-        self.router.throttle.acquire(batch.length()).await;
         let key = new_key(self.router).await?;
         self.in_doubt = batch.length();
         let outcome = change_files(self.router, key, request).await?.pop();
@@ -164,6 +221,9 @@ impl<'a> Appender<'a> {
             file.place = place;
         }
         let patched = outcome.patched.unwrap_or_default();
+        if self.done.appended.get() > 0 {
+            self.is_contended = patched.size != self.done.size.get() + batch.length();
+        }
         self.record_commit(VersionId::new(outcome.version), patched.size);
         self.interim = (batch.growth() == Growth::Interim).then_some(patched.digest);
         Ok(())

@@ -38,6 +38,10 @@ impl Batch {
         Self { extent: Extent::whole(source.size()), source, ends_input }
     }
 
+    pub(super) fn of_bytes(bytes: Bytes, ends_input: bool) -> Self {
+        Self::whole(Arc::new(SeekableSource::Bytes(bytes)), ends_input)
+    }
+
     pub(super) const fn length(&self) -> u64 {
         self.extent.length()
     }
@@ -110,7 +114,7 @@ impl Batches {
         let held = if self.end.is_some() { 0 } else { open_line_bytes(&self.pending) };
         let open_line = self.pending.split_off(self.pending.len() - held);
         let lines = std::mem::replace(&mut self.pending, open_line);
-        Ok(Some(Batch::whole(Arc::new(SeekableSource::Bytes(lines.into())), self.end.is_some())))
+        Ok(Some(Batch::of_bytes(lines.into(), self.end.is_some())))
     }
 
     async fn gather(&mut self) {

@@ -14,12 +14,21 @@ use super::batches::Batch;
 use super::destination::Destination;
 use crate::download::{Extent, Reader};
 use crate::error::Error;
+use crate::pace::usual_window;
 use crate::progress::Progress;
 use crate::routing::Router;
 use crate::upload::draft::{Draft, DraftChunk, DraftOptions, DraftOutcome};
 use crate::upload::session;
 
+/// How often a cluster may ask for further chunks of one upload.
+pub(super) const PUBLISH_TRIES_MAX: u32 = 8;
 const IN_FLIGHT_BYTES_MAX: u64 = 64 << 20;
+
+/// The number of chunks of `draft` that an append holds in memory and sends in parallel.
+pub(super) fn chunks_at_once(router: &Router, draft: &Draft) -> usize {
+    let fitting = (IN_FLIGHT_BYTES_MAX / draft.chunk_bytes()) as usize;
+    fitting.min(usual_window(router.settings.limits.upload_chunks_in_flight_max)).max(1)
+}
 
 pub(super) struct AppendUpload<'a> {
     router: &'a Router,
@@ -66,8 +75,7 @@ impl<'a> AppendUpload<'a> {
     }
 
     pub(super) async fn store_needed(&mut self, progress: &Progress) -> Result<(), Error> {
-        let fitting = (IN_FLIGHT_BYTES_MAX / self.draft.chunk_bytes()) as usize;
-        let at_once = fitting.min(self.router.settings.limits.upload_chunks_in_flight_max).max(1);
+        let at_once = chunks_at_once(self.router, &self.draft);
         let storing = stream::iter(std::mem::take(&mut self.needed)).map(|index| self.store(index, progress));
         let stored: Vec<DraftChunk> = storing.buffer_unordered(at_once).boxed().try_collect().await?;
         self.chunks.extend(stored.into_iter().map(|chunk| (chunk.index(), chunk)));

@@ -1,11 +1,12 @@
 //! Appends a source to a file that other clients may be appending to. [`batches`] cuts the input at line ends, and
-//! [`appender`] commits it as patches, or [`by_upload`] as chunks.
+//! [`appender`] commits it as patches. A larger batch goes to the nodes, [`by_blob`] or [`by_upload`].
 //!
 //! Invariant (P4): the input is appended in order, and no byte twice. Bytes are sent under a new idempotency key only
 //! after the supernodes have confirmed that the earlier attempt had no effect.
 
 mod appender;
 mod batches;
+mod by_blob;
 mod by_upload;
 mod destination;
 mod report;
@@ -14,10 +15,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use proto::mounts::v1::AppendedBlob;
 use tokio::io::AsyncRead;
 
 pub use report::{AppendError, Appended};
@@ -71,6 +74,18 @@ pub(crate) fn check_append<'a>(
     path: &'a RemotePath,
 ) -> BoxFuture<'a, Result<Option<Entry>, Error>> {
     Box::pin(async move { Ok(Destination::find(router, path).await?.map(|found| found.entry)) })
+}
+
+/// Implements [`crate::mounts::Mounts::upload_blob`].
+pub(crate) fn upload_blob<'a>(
+    router: &'a Arc<Router>,
+    path: &'a RemotePath,
+    bytes: Bytes,
+) -> BoxFuture<'a, Result<AppendedBlob, Error>> {
+    Box::pin(async move {
+        let batch = Batch::of_bytes(bytes, true);
+        by_blob::upload_blob(router, path, &batch, &Progress::new()).await
+    })
 }
 
 async fn append_source(
