@@ -1,0 +1,176 @@
+"""Simulates machines as network namespaces on one bridge, with shaped links.
+
+The bridge and the mounts exist only in private namespaces of this process, so runs cannot disturb each other.
+"""
+
+import contextlib
+import ctypes
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import TypeVar
+
+from mount.commands import CommandFailure, Failure, run
+
+T = TypeVar("T")
+
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+WAIT_SECONDS_MAX = 180
+CLONE_NEWNS = 0x0002_0000
+CLONE_NEWNET = 0x4000_0000
+
+
+def wait_for(subject: str, attempt: Callable[[], T]) -> T:
+    """Returns the first true result. A command that fails is retried."""
+    deadline = time.monotonic() + WAIT_SECONDS_MAX
+    problem = ""
+    while time.monotonic() < deadline:
+        try:
+            if result := attempt():
+                return result
+        except CommandFailure as failure:
+            problem = f": {failure}"
+        time.sleep(0.5)
+    raise Failure(f"gave up waiting for {subject}{problem}")
+
+
+@contextlib.contextmanager
+def defer_stop_signals() -> Iterator[None]:
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def read_namespace(process: int | str, kind: str) -> str:
+    return os.readlink(f"/proc/{process}/ns/{kind}")
+
+
+class Host:
+    """A network namespace with its own host name. `directory` is the home and working directory of its commands."""
+
+    def __init__(self, directory: Path, address: str) -> None:
+        self.name = directory.name
+        self.directory = directory
+        self.address = address
+        self.mount_point = directory / "mnt"
+        (directory / "disk").mkdir(parents=True)
+        # No profile of the user reaches the programs. DBFS__... configure the servers.
+        self.env = {name: value for name, value in os.environ.items() if name.startswith("DBFS__")}
+        self.env |= {name: os.environ[name] for name in ("PATH", "LANG") if name in os.environ}
+        self.env["HOME"] = str(directory)
+        # This process keeps the namespaces alive.
+        self.anchor = subprocess.Popen(["unshare", "-n", "-u", "sleep", "infinity"], start_new_session=True)
+        self.processes: list[subprocess.Popen[bytes]] = []
+        # Set only while the anchor holds the namespace, because the kernel reuses the names of namespaces.
+        self.namespace: str | None = None
+
+    def connect(self, mbit: float) -> None:
+        wait_for("a namespace", lambda: read_namespace(self.anchor.pid, "uts") != read_namespace("self", "uts"))
+        self.namespace = read_namespace(self.anchor.pid, "net")
+        shape = f"root tbf rate {mbit:f}mbit burst 32k latency 40ms"
+        run("ip", "link", "add", self.name, "type", "veth", "peer", "name", "eth0", "netns", str(self.anchor.pid))
+        run("ip", "link", "set", self.name, "master", "br0", "up")
+        run("tc", "qdisc", "add", "dev", self.name, *shape.split())
+        self.run(f"hostname {self.name} && ip link set lo up && ip addr add {self.address}/24 dev eth0")
+        self.run(f"ip link set eth0 up && tc qdisc add dev eth0 {shape}")
+
+    def wrap(self, script: str) -> list[str]:
+        return ["nsenter", "-t", str(self.anchor.pid), "-n", "-u", "sh", "-c", script]
+
+    def run(self, script: str) -> str:
+        """Returns the stdout of a shell script that must succeed."""
+        return run(*self.wrap(script), cwd=self.directory, env=self.env)
+
+    def spawn(self, script: str, output: Path) -> subprocess.Popen[bytes]:
+        """Starts a shell script in its own process group."""
+        with output.open("wb") as file:
+            process = subprocess.Popen(
+                self.wrap(script),
+                cwd=self.directory,
+                env=self.env,
+                stdin=subprocess.DEVNULL,
+                stdout=file,
+                stderr=file,
+                start_new_session=True,
+            )
+        self.processes.append(process)
+        return process
+
+    def start(self, command: str, is_ready: Callable[[], object] = lambda: True) -> None:
+        """Starts the host's server or mount."""
+        log = self.directory / "log"
+        process = self.spawn(f"exec {command}", log)
+        wait_for(self.name, lambda: process.poll() is not None or is_ready())
+        if process.returncode is not None:
+            raise CommandFailure(command, process.returncode, log.read_text(errors="replace"))
+
+    def mount(self, command: str) -> None:
+        self.mount_point.mkdir()
+        self.start(command, lambda: os.path.ismount(self.mount_point))
+
+    def read_received_bytes(self) -> int:
+        lines = Path(f"/proc/{self.anchor.pid}/net/dev").read_text().splitlines()
+        return next(int(line.split()[1]) for line in lines if "eth0:" in line)
+
+    def find_processes(self) -> set[int]:
+        """All processes in the namespace but the anchor."""
+        found = set()
+        for process in filter(str.isdecimal, os.listdir("/proc")):
+            with contextlib.suppress(OSError):
+                if read_namespace(process, "net") == self.namespace:
+                    found.add(int(process))
+        return found - {self.anchor.pid}
+
+    def power_off(self) -> None:
+        """Cuts the link and kills the host's processes, without waiting for them."""
+        if self.anchor.poll() is None and self.namespace:
+            with contextlib.suppress(CommandFailure):
+                run("ip", "link", "set", self.name, "down")
+        # A new child may not have entered the namespace yet.
+        for child in self.processes:
+            child.kill()
+        killed: set[int] = set()
+        while self.anchor.poll() is None and (found := self.find_processes() - killed):
+            for process in found:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(process, signal.SIGKILL)
+            killed |= found
+        self.namespace = None
+        self.anchor.kill()
+
+
+class Network:
+    """Moves this process into new namespaces. `close` ends all hosts."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.hosts: list[Host] = []
+        # `os.unshare` needs Python 3.12.
+        if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET | CLONE_NEWNS) != 0:
+            raise Failure(f"cannot create namespaces: {os.strerror(ctypes.get_errno())}")
+        run("mount", "--make-rprivate", "/")
+        run("ip", "link", "add", "br0", "type", "bridge")
+        run("ip", "link", "set", "br0", "up")
+
+    def add_host(self, name: str, number: int, mbit: float) -> Host:
+        with defer_stop_signals():
+            host = Host(self.directory / name, f"10.77.0.{number}")
+            self.hosts.append(host)
+        host.connect(mbit)
+        return host
+
+    def close(self) -> None:
+        with defer_stop_signals():
+            # A process that is blocked on another host's mount exits only when that host is off.
+            for host in self.hosts:
+                host.power_off()
+            for host in self.hosts:
+                for process in (*host.processes, host.anchor):
+                    process.wait()
+                with contextlib.suppress(CommandFailure):
+                    run("umount", "-l", host.mount_point)
