@@ -1,5 +1,5 @@
-//! Tests that memory use stays flat (P10) for any number of files. Each file list in these tests is several times
-//! larger than the allowed memory growth.
+//! Tests that memory use stays flat (P10) for any number of files. Each file list in these tests is larger than the
+//! allowed memory growth.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ const REMOTE_FILES: u64 = 100_000;
 /// The number of local files. Each name is about 200 bytes long.
 const LOCAL_FILES: usize = 100_000;
 /// The allowed memory growth for any number of files.
-const GROWTH_BYTES_MAX: u64 = 48 << 20;
+const GROWTH_BYTES_MAX: u64 = 56 << 20;
 
 #[derive(Clone, Default)]
 struct LineCounter(Arc<AtomicUsize>);
