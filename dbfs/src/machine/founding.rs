@@ -109,14 +109,18 @@ pub(super) async fn complete(
         let password = Secret::read_file(file).map_err(|error| Failure::local("cannot read", file, &error))?;
         client.login(&admin.user, &password.text).await?;
     }
-    if client.status().await?.clusters.iter().all(|cluster| cluster.leader.is_none()) {
+    let report = client.report().await?;
+    if report.installation.clusters.iter().all(|cluster| cluster.leader.is_none()) {
         return Err(Failure::of(ErrorCode::Start, format!("the cluster {} has no leader yet", record.cluster)));
     }
     let file = data.home.ca().join("ca.key");
     let keys = common::text::read(&file).map_err(|error| Failure::local("cannot read", &file, &error))?;
     client.set_authority(&record.ca_pem, &keys).await?;
-    let invitation = client.invite(OWN_INVITATION_LIFETIME, &record.roles, &record.cluster).await?;
-    client.join_machine(&invitation.token, request).await?;
+    // The supernodes would refuse a second join, because the machine is running.
+    if report.machines.iter().all(|machine| machine.name != record.name) {
+        let invitation = client.invite(OWN_INVITATION_LIFETIME, &record.roles, &record.cluster).await?;
+        client.join_machine(&invitation.token, request).await?;
+    }
     for bucket in FirstStart::read(data).buckets {
         if client.find_bucket(&bucket).await?.is_some() {
             continue;

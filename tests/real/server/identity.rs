@@ -3,6 +3,20 @@
 use super::machine::{Files, Machine, enter_network};
 
 #[test]
+fn first_start_that_is_interrupted_after_the_machine_has_joined_is_completed() {
+    if !enter_network(4) {
+        return;
+    }
+    let mut machine = Machine::new("m", 1, 1);
+    machine.start("--name first --disk d1");
+    machine.stop();
+    machine.shell(r#"sed -i 's/"is_founding": false/"is_founding": true/' share/dbfs/server/server.json"#).ok();
+    machine.start("");
+    assert!(machine.output().contains("creating an installation"), "{}", machine.output());
+    machine.wait_until_healthy("nothing");
+}
+
+#[test]
 fn reinstalled_machine_is_led_back_to_its_disks() {
     if !enter_network(4) {
         return;
