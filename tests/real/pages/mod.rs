@@ -366,12 +366,12 @@ impl PageRunner {
         let mut attempt = || {
             let (printed, code) = self.shell.run(&command.text);
             println!("$ {}\n{printed}", command.text);
-            command.matches_output(&printed, code).then_some(())
+            if command.matches_output(&printed, code) { Ok(()) } else { Err(printed) }
         };
         if command.needs_wait() {
             until(&command.text, attempt);
-        } else {
-            assert!(attempt().is_some(), "{page} shows a different result for: {}\n{}", command.text, command.shown);
+        } else if let Err(printed) = attempt() {
+            panic!("{page} shows a different result for: {}\n{}\nprinted:\n{printed}", command.text, command.shown);
         }
     }
 }
