@@ -136,10 +136,10 @@ pub trait Transport: Send + Sync {
 pub struct Network(Arc<dyn Transport>);
 
 impl Network {
-    /// Uses TCP. If `congestion_control` is given (for example `cubic`), it is set on each socket. A kernel that does
-    /// not know the algorithm keeps its default.
-    pub fn tcp(congestion_control: Option<String>) -> Self {
-        Self(Arc::new(Tcp { congestion_control }))
+    /// Uses TCP, with the algorithm that [`congestion_control`] chooses. A kernel that does not know the algorithm keeps
+    /// its default.
+    pub fn tcp(wanted_congestion_control: Option<String>) -> Self {
+        Self(Arc::new(Tcp { congestion_control: congestion_control(wanted_congestion_control) }))
     }
 
     /// A network over `transport`, for simulation.
@@ -168,6 +168,18 @@ impl std::fmt::Debug for Network {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Network")
     }
+}
+
+/// The congestion control to set on each socket: `wanted`, or else CUBIC if the kernel's default is BBR
+/// (`docs/internals/decisions.md#spreading-transfers`). `None` keeps the default.
+pub fn congestion_control(wanted: Option<String>) -> Option<String> {
+    wanted.or_else(|| (default_congestion_control()? == "bbr").then(|| "cubic".to_owned()))
+}
+
+/// The name of the kernel's default congestion control.
+pub fn default_congestion_control() -> Option<String> {
+    let name = std::fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control").ok()?;
+    Some(name.trim().to_owned())
 }
 
 /// Ports that the operating system does not use for outgoing connections. After a restart, a process can safely bind

@@ -139,7 +139,7 @@ async fn start_monitoring(
             .hint("configure another address at metrics.listen, or leave it empty"),
         probes::Error::Metrics(_) => Failure::of(ErrorCode::Process, chain(&error)),
     })?;
-    if let Some(name) = config.network.congestion_control()?.or_else(cli::options::usual_congestion_control) {
+    if let Some(name) = config.network.congestion_control()? {
         seams.network = common::net::Network::tcp(Some(name));
     }
     Ok(seams)

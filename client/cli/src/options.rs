@@ -18,13 +18,6 @@ use crate::output::failure::{Exit, Failure};
 pub const ACCESS_KEY_ID: &str = "DBFS_ACCESS_KEY_ID";
 /// The variable with the secret of an access key.
 pub const SECRET_ACCESS_KEY: &str = "DBFS_SECRET_ACCESS_KEY";
-
-/// The TCP congestion control to use if none is set; `None` for the kernel's default. CUBIC replaces BBR
-/// (`docs/internals/decisions.md#spreading-transfers`).
-pub fn usual_congestion_control() -> Option<String> {
-    let default = std::fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control").ok()?;
-    (default.trim() == "bbr").then(|| "cubic".to_owned())
-}
 /// The variables that decide who logs in.
 pub(crate) const CREDENTIALS: [&str; 5] =
     [ACCESS_KEY_ID, SECRET_ACCESS_KEY, "DBFS_TOKEN", "DBFS_USER", "DBFS_PASSWORD"];
@@ -211,9 +204,9 @@ impl Environment {
             .hint("set both to use an access key, or neither to use your login"))
     }
 
-    /// The TCP congestion control of a command's connections; `None` for the kernel's default.
+    /// The TCP congestion control that the user has chosen for a command's connections.
     pub fn congestion_control(&self) -> Option<String> {
-        self.get("DBFS_CONGESTION_CONTROL").map(str::to_owned).or_else(usual_congestion_control)
+        self.get("DBFS_CONGESTION_CONTROL").map(str::to_owned)
     }
 
     pub fn pairs(&self) -> impl Iterator<Item = (String, String)> + '_ {

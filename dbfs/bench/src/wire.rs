@@ -26,13 +26,13 @@ const CONNECTIONS: u64 = 4;
 const MESSAGE_BYTES: usize = 64;
 const CLUSTER: &str = "bench";
 
-/// The name of the sockets' congestion control: `wanted`, or else the kernel's default.
+/// Describes the congestion control of the sockets, if the user has asked for `wanted`.
 pub fn congestion_control(wanted: Option<&str>) -> String {
-    let default = || match std::fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control") {
-        Ok(name) => format!("{} (the kernel's default)", name.trim()),
-        Err(_) => "the kernel's default".to_owned(),
+    let default = || match common::net::default_congestion_control() {
+        Some(name) => format!("{name} (the kernel's default)"),
+        None => "the kernel's default".to_owned(),
     };
-    wanted.map_or_else(default, str::to_owned)
+    common::net::congestion_control(wanted.map(str::to_owned)).unwrap_or_else(default)
 }
 
 /// The route of the data.
