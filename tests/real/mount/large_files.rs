@@ -1,10 +1,12 @@
 //! Large files need neither a full transfer for a small change, nor local space for their content (P10).
 
+use std::time::Duration;
+
 use common::units::ByteCount;
 
 use super::driver::{APPEND, REPLACE, UPDATE};
 use super::merges::truncate;
-use super::{User, assert_same, random_bytes};
+use super::{Mode, User, assert_same, random_bytes};
 use crate::settings::CHUNK;
 
 const MIB: usize = 1 << 20;
@@ -62,6 +64,20 @@ fn file_may_exceed_memory_and_staging_space() {
         mount.unmount();
         user.assert_stored("f", &content);
     });
+}
+
+#[test]
+fn write_that_fits_a_quarter_of_the_memory_is_not_streamed() {
+    let user = User::new("unstreamed");
+    let mount = user.mount_with(Mode::Shared, |it| it.flush_interval = Duration::ZERO);
+    let file = mount.create("f", REPLACE).unwrap();
+    // A stream would have to finish some chunks to accept this many.
+    for index in 0..32 {
+        file.write_at(index * MIB, &vec![7; MIB]).unwrap();
+    }
+    assert_eq!(mount.filesystem.statistics().uploaded_bytes, 0);
+    file.close().unwrap();
+    assert_eq!(user.stat("f").size(), ByteCount::mib(32));
 }
 
 #[test]

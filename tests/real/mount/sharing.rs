@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use common::units::ByteCount;
 use mount::{Errno, LockKind, NodeId};
 
 use super::driver::{APPEND, Driver, READ, REPLACE, UPDATE, block_on};
@@ -10,7 +11,12 @@ use super::{Mode, SIZES, User, assert_same, random_bytes};
 /// The mounts trust their caches for the whole test, so that only `open` and locks can refresh them.
 pub(super) fn two_mounts(user: &User) -> [Driver; 2] {
     ["one", "other"].map(|host| {
-        user.mount_with(Mode::Shared, |it| (it.host, it.cache_ttl) = (host.to_owned(), Duration::from_secs(3600)))
+        user.mount_with(Mode::Shared, |it| {
+            it.host = host.to_owned();
+            it.cache_ttl = Duration::from_secs(3600);
+            // A write is then streamed from 16 MiB.
+            it.memory_bytes_max = ByteCount::mib(64);
+        })
     })
 }
 

@@ -14,7 +14,7 @@ use crate::error::{Errno, Error, PASSING, Result};
 use crate::state::State;
 use crate::state::node::NodeId;
 use crate::state::stream::CHUNKS_IN_FLIGHT_MAX;
-use crate::upload::chunks::{STREAM_AFTER_BYTES, draft_options, has_room};
+use crate::upload::chunks::{draft_options, has_room, stream_after_bytes};
 
 /// How long a write waits before it looks for staging space again.
 const TASK_WAIT: Duration = Duration::from_millis(100);
@@ -33,7 +33,7 @@ impl Publisher {
                 }
                 (file.stream.run.clone(), file.stream.sent)
             };
-            if run.end - run.start < STREAM_AFTER_BYTES {
+            if run.end - run.start < stream_after_bytes(self.context.options.memory_bytes_max.get()) {
                 return Ok(());
             }
             let draft = self.stream_draft(id).await?;

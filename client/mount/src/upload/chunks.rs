@@ -21,10 +21,17 @@ use crate::error::{Error, PASSING, Result};
 use crate::state::node::Location;
 use crate::state::stream::CHUNKS_IN_FLIGHT_MAX;
 
-/// The length of a sequential write after which its chunks are sent.
-pub(crate) const STREAM_AFTER_BYTES: u64 = 16 << 20;
+/// The bounds of [`stream_after_bytes`].
+const STREAM_AFTER_BYTES_MIN: u64 = 16 << 20;
+const STREAM_AFTER_BYTES_MAX: u64 = 64 << 20;
 /// How often the cluster may ask for chunks again before the draft is given up.
 const RESENDS_MAX: usize = 8;
+
+/// The length of a sequential write after which its chunks are sent. Those chunks are large, because the final size is
+/// unknown. A shorter file would have too few of them to load the nodes evenly, so it waits if the memory allows.
+pub(crate) fn stream_after_bytes(memory_bytes_max: u64) -> u64 {
+    (memory_bytes_max / 4).clamp(STREAM_AFTER_BYTES_MIN, STREAM_AFTER_BYTES_MAX)
+}
 
 pub(crate) fn has_room(draft: &Draft, size: u64) -> bool {
     !draft.is_over() && size.div_ceil(draft.chunk_bytes()) <= CHUNKS_PER_VERSION_MAX.into()
@@ -34,7 +41,7 @@ pub(crate) fn has_room(draft: &Draft, size: u64) -> bool {
 fn is_long_stream(job: &Job) -> bool {
     let follows_interim = job.stored.own().is_some_and(|own| own.is_interim);
     (job.is_interim && job.content.size - job.content.base_bytes() > FAST_GROWTH_BYTES)
-        || (follows_interim && job.content.size > STREAM_AFTER_BYTES)
+        || (follows_interim && job.content.size > STREAM_AFTER_BYTES_MIN)
 }
 
 pub(crate) fn draft_options(content: &Content, base: Option<Reader>) -> DraftOptions {

@@ -32,6 +32,13 @@ const LAG_BYTES_MAX: u64 = 8 << 20;
 const PIECE_BYTES_MIN: u64 = 256 << 10;
 /// The window is this many times the bytes that the run has read.
 const WINDOW_PER_READ_BYTE: u64 = 4;
+/// The window holds at most what the run reads in about this time. On a slow link, a larger one would commit to its
+/// nodes long before their load is known.
+const WINDOW_TIME: Duration = Duration::from_secs(5);
+/// The window of the slowest runs.
+const SLOW_WINDOW_BYTES: u64 = 4 << 20;
+/// The rate of a run is that of about this period.
+const RATE_PERIOD: Duration = Duration::from_secs(20);
 /// More pieces spread the window over more nodes.
 const PIECES_PER_WINDOW: u64 = 8;
 /// A file up to this size is fetched as a whole when its first byte is read.
@@ -57,6 +64,7 @@ struct Run {
     span: Extent,
     reads: u64,
     read_bytes: u64,
+    rate: Rate,
     /// The offset up to which pieces were started; `None` until the run is sequential.
     fetched_to: Option<u64>,
     /// In ascending order.
@@ -64,6 +72,13 @@ struct Run {
     used: Instant,
     /// Each read in progress holds a clone. On a slow link, one read can outlast [`IDLE_PERIOD`].
     in_use: Arc<()>,
+}
+
+/// The bytes that a run has read recently, and how long that took.
+#[derive(Default)]
+struct Rate {
+    bytes: u64,
+    time: Duration,
 }
 
 #[derive(Clone)]
@@ -108,8 +123,10 @@ impl ReadAhead {
     fn record_read(&self, ranges: &Arc<RangeReader>, read: Extent) -> (Vec<Piece>, Arc<()>) {
         let (version, mut state) = (ranges.version(), self.0.lock());
         let (clock, size) = (&version.router.settings.seams.clock, version.entry.size().get());
-        let mut run = state.take_run(read).unwrap_or_else(|| Run::at(read.start));
-        run.used = clock.now();
+        let now = clock.now();
+        let mut run = state.take_run(read).unwrap_or_else(|| Run::at(read.start, now));
+        run.rate.record(read.length(), now.since(run.used));
+        run.used = now;
         if read.start == 0 && read.end < size && size <= WHOLE_FILE_BYTES_MAX && run.pieces.is_empty() {
             run.pieces.extend(Piece::start(ranges, Extent::whole(size)));
             run.fetched_to = Some(size);
@@ -148,15 +165,16 @@ impl State {
 }
 
 impl Run {
-    fn at(offset: u64) -> Self {
+    fn at(offset: u64, now: Instant) -> Self {
         let span = Extent { start: offset, end: offset };
         Self {
             span,
             reads: 0,
             read_bytes: 0,
+            rate: Rate::default(),
             fetched_to: None,
             pieces: Vec::new(),
-            used: Instant::default(),
+            used: now,
             in_use: Arc::default(),
         }
     }
@@ -168,7 +186,7 @@ impl Run {
     fn advance(&mut self, read: Extent) {
         // Forget a gap that no read has filled, so that the run can still become sequential.
         if self.fetched_to.is_none() && self.reads >= 2 * REORDERED_READS_MAX {
-            *self = Self { used: self.used, ..Self::at(read.start) };
+            *self = Self::at(read.start, self.used);
         }
         self.span = Extent { start: self.span.start.min(read.start), end: self.span.end.max(read.end) };
         self.reads += 1;
@@ -191,12 +209,16 @@ impl Run {
         found
     }
 
-    /// Fills the window, which doubles whenever the bytes read have doubled.
+    /// The window doubles whenever the bytes read have doubled, as far as the rate requires.
+    fn window(&self) -> u64 {
+        let by_rate = self.rate.bytes_in(WINDOW_TIME).max(SLOW_WINDOW_BYTES);
+        (WINDOW_PER_READ_BYTE * self.read_bytes).min(by_rate).max(2 * PIECE_BYTES_MIN).next_power_of_two()
+    }
+
+    /// Fills the window.
     fn start_pieces(&mut self, ranges: &Arc<RangeReader>) {
         let (version, Some(fetched_to)) = (ranges.version(), self.fetched_to) else { return };
-        let window_max = version.router.settings.limits.download_window_bytes_max.get();
-        let window =
-            (WINDOW_PER_READ_BYTE * self.read_bytes).max(2 * PIECE_BYTES_MIN).next_power_of_two().min(window_max);
+        let window = self.window().min(version.router.settings.limits.download_window_bytes_max.get());
         let rest = Extent { start: fetched_to.max(self.span.end), end: version.entry.size().get() };
         for extent in rest.pieces((window / PIECES_PER_WINDOW).clamp(PIECE_BYTES_MIN, PIECE_BYTES)) {
             let is_due = extent.end <= self.span.end + window;
@@ -204,6 +226,22 @@ impl Run {
             self.pieces.push(piece);
             self.fetched_to = Some(extent.end);
         }
+    }
+}
+
+impl Rate {
+    /// Records a read of `bytes` that began `pause` after the previous one.
+    fn record(&mut self, bytes: u64, pause: Duration) {
+        self.bytes += bytes;
+        self.time += pause;
+        if self.time > RATE_PERIOD {
+            self.bytes /= 2;
+            self.time /= 2;
+        }
+    }
+
+    fn bytes_in(&self, period: Duration) -> u64 {
+        (self.bytes as f64 * period.as_secs_f64() / self.time.as_secs_f64().max(f64::EPSILON)) as u64
     }
 }
 
@@ -233,5 +271,29 @@ async fn drop_idle_runs(state: Weak<Mutex<State>>, clock: Clock) {
         if !state.is_watched {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Continues `run` with `count` reads of 1 MiB, and returns its window in MiB.
+    fn window_after(run: &mut Run, count: u64, pause: Duration) -> u64 {
+        for _ in 0..count {
+            run.rate.record(MIB, pause);
+            run.advance(Extent { start: run.span.end, end: run.span.end + MIB });
+        }
+        run.window() / MIB
+    }
+
+    #[test]
+    fn window_follows_the_recent_rate() {
+        let mut run = Run::at(0, Instant::default());
+        assert_eq!(window_after(&mut run, 4, Duration::ZERO), 16);
+        assert_eq!(window_after(&mut run, 3600, Duration::from_secs(1)), 8);
+        assert!(window_after(&mut run, 100, Duration::from_millis(5)) >= 32);
     }
 }

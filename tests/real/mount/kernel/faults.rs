@@ -30,7 +30,8 @@ fn mount_survives_an_outage_and_its_death_publishes_nothing_partial() {
     check_outage(&mut installation);
     for flags in [&[][..], &["--exclusive"]] {
         run(&installation, "echo old >replaced; cp replaced streamed; dbfs upload replaced streamed /admin/");
-        let mount = Mounted::new(&installation, "mnt", &[flags, &["--flush-interval", "0"]].concat());
+        let mount =
+            Mounted::new(&installation, "mnt", &[flags, &["--memory", "64MiB", "--flush-interval", "0"]].concat());
         let mut writer = shell(&installation, "exec python3 -c \"$CODE\"");
         writer.env("CODE", UNFINISHED_WRITES).stdin(Stdio::piped()).stderr(Stdio::inherit());
         let mut writer = writer.spawn().unwrap();

@@ -38,7 +38,7 @@ fn streamed_files_survive_a_pause_in_which_uploads_expire() {
         Installation::with_one_supernode(Shape::ONE_CLUSTER, &[SMALL_CHUNKS, DROP_SOON, EXPIRE_SOON].concat());
     let mounts = [
         Mounted::new(&installation, "small", &["--memory", "4MiB", "--staging-size", "4MiB", "--flush-interval", "0"]),
-        Mounted::new(&installation, "mnt", &["--flush-interval", "0"]),
+        Mounted::new(&installation, "mnt", &["--memory", "64MiB", "--flush-interval", "0"]),
     ];
     let mut writer = shell(&installation, "exec python3 -c \"$CODE\"");
     let mut writer = writer.env("CODE", PAUSED_WRITES).stdin(Stdio::piped()).stderr(Stdio::inherit()).spawn().unwrap();
