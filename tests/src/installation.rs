@@ -239,7 +239,8 @@ impl Installation {
     fn prepare(processes: u32, environment: &[(&str, &str)]) -> Self {
         let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let reservation = reserve(processes);
-        let directory = tempfile::tempdir().expect("a temporary folder");
+        let parent = std::env::var_os("DBFS_TEST_INSTALLATIONS").map_or_else(std::env::temp_dir, PathBuf::from);
+        let directory = tempfile::tempdir_in(parent).expect("a temporary folder");
         Self {
             _cleanup: Cleanup::at_exit(&directory.path().join(DATA), directory.path()),
             directory,

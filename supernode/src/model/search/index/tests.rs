@@ -103,7 +103,7 @@ impl Supernode {
 
 #[test]
 fn the_index_changes_no_result() {
-    for seed in 0..dbfs_tests::by_tier(1, 8) {
+    for seed in dbfs_tests::seeds_of_tier(0, 8) {
         let (random, mut supernode) = (Random::seeded(seed), Supernode::with_files(10));
         let below = |end: usize| (random.number() % end as u64) as usize;
         let pick = |from: &[&'static str]| from[below(from.len())];
