@@ -54,6 +54,8 @@ pub(crate) struct NodeReport {
     pub(crate) received_bytes: Option<u64>,
     /// The planned bytes that the node has yet to receive.
     backlog_bytes: u64,
+    /// The part of the backlog that was planned since this report.
+    recent_backlog_bytes: u64,
     /// Whether this leadership has compared the node's disks with the log since the node's process started.
     pub(crate) is_compared: bool,
     /// Disks that the running process has newly reported and that have not been compared yet. Each may hold outdated
@@ -77,6 +79,7 @@ impl NodeReport {
             planned_bytes: 0,
             received_bytes: None,
             backlog_bytes: 0,
+            recent_backlog_bytes: 0,
             is_compared: false,
             returned: BTreeSet::new(),
             fresh_latencies: BTreeSet::new(),
@@ -87,11 +90,14 @@ impl NodeReport {
     }
 
     /// The backlog that remains when this report follows `before`. Some plans are never used, so the backlog also
-    /// decays: quickly while the node is idle, and slowly while it receives.
+    /// decays: quickly while the node is idle, and slowly while it receives. The senders of recent plans may still be
+    /// connecting, so those do not decay.
     fn remaining_backlog(&self, before: &Self) -> u64 {
         let received = self.received_bytes.zip(before.received_bytes).map(|(now, then)| now.saturating_sub(then));
         let left = before.backlog_bytes.saturating_sub(received.unwrap_or(0));
-        if received.is_some() && self.load.in_flight_bytes > 0 { left - left / BACKLOG_DECAY } else { left / 2 }
+        let is_receiving = received.is_some_and(|bytes| bytes > 0 || self.load.in_flight_bytes > 0);
+        let older = left.saturating_sub(before.recent_backlog_bytes);
+        left - if is_receiving { older / BACKLOG_DECAY } else { older.div_ceil(2) }
     }
 
     /// Returns the node's report on one of its disks.
@@ -338,6 +344,7 @@ impl Nodes {
         if let Some(said) = self.0.lock().reports.get_mut(&node) {
             said.planned_bytes = said.planned_bytes.saturating_add(bytes);
             said.backlog_bytes = said.backlog_bytes.saturating_add(expected_bytes);
+            said.recent_backlog_bytes = said.recent_backlog_bytes.saturating_add(expected_bytes);
         }
     }
 }
@@ -433,7 +440,8 @@ mod tests {
         };
         assert_eq!(backlog_after(500, 0), 0);
         nodes.add_planned_bytes(node, 800, 100);
-        assert_eq!([backlog_after(500, 1), backlog_after(540, 1), backlog_after(540, 0)], [100, 60, 30]);
+        assert_eq!(backlog_after(500, 0), 100, "the sender is still connecting");
+        assert_eq!([backlog_after(500, 1), backlog_after(540, 0), backlog_after(540, 0)], [100, 60, 30]);
     }
 
     /// A disk that returns may hold outdated data, or may have lost replicas.
