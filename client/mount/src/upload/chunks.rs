@@ -24,6 +24,8 @@ use crate::state::stream::CHUNKS_IN_FLIGHT_MAX;
 /// The bounds of [`stream_after_bytes`].
 const STREAM_AFTER_BYTES_MIN: u64 = 16 << 20;
 const STREAM_AFTER_BYTES_MAX: u64 = 64 << 20;
+/// More small chunks are sent at once, up to this size in total, so that a few busy nodes do not leave the link idle.
+const SMALL_CHUNKS_BYTES_MAX: u64 = 8 << 20;
 /// How often the cluster may ask for chunks again before the draft is given up.
 const RESENDS_MAX: usize = 8;
 
@@ -35,6 +37,11 @@ pub(crate) fn stream_after_bytes(memory_bytes_max: u64) -> u64 {
 
 pub(crate) fn has_room(draft: &Draft, size: u64) -> bool {
     !draft.is_over() && size.div_ceil(draft.chunk_bytes()) <= CHUNKS_PER_VERSION_MAX.into()
+}
+
+fn chunks_at_once(draft: &Draft) -> usize {
+    let usual = u64::from(CHUNKS_IN_FLIGHT_MAX);
+    (SMALL_CHUNKS_BYTES_MAX / draft.chunk_bytes()).clamp(usual, 2 * usual) as usize
 }
 
 /// Whether the job stores a part of a long write. It then gets the chunk size that the whole write would get.
@@ -103,7 +110,7 @@ impl Uploader {
                 let view = content.view(content.chunk_range(index, draft.chunk_bytes()));
                 self.store_chunk(draft, index, view, &job.location).await.map(|chunk| (index, chunk))
             };
-            let stored = stream::iter(needed).map(store).buffer_unordered(CHUNKS_IN_FLIGHT_MAX as usize);
+            let stored = stream::iter(needed).map(store).buffer_unordered(chunks_at_once(draft));
             chunks.extend(stored.boxed().try_collect::<Vec<_>>().await?);
             let finish = || async {
                 match draft.finish(content.size, &chunks, base).await {
