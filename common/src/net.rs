@@ -136,8 +136,8 @@ pub trait Transport: Send + Sync {
 pub struct Network(Arc<dyn Transport>);
 
 impl Network {
-    /// Uses TCP, with the algorithm that [`congestion_control`] chooses. A kernel that does not know the algorithm keeps
-    /// its default.
+    /// Uses TCP, with the algorithm that [`congestion_control`] chooses. A kernel that does not know the algorithm
+    /// keeps its default.
     pub fn tcp(wanted_congestion_control: Option<String>) -> Self {
         Self(Arc::new(Tcp { congestion_control: congestion_control(wanted_congestion_control) }))
     }
