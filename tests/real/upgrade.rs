@@ -291,7 +291,8 @@ fn check_coded(installation: &mut Installation) {
     let node = chunk["fragments"][0]["name"].as_str().unwrap();
     installation.process(node).kill();
     let copy = installation.scratch().join("copy");
-    installation.run(["download", CODED, copy.to_str().unwrap()]).ok();
+    // The installation has just started, so the other fragments may not have been reported yet.
+    until("the other fragments to be read", || installation.try_run(["download", CODED, copy.to_str().unwrap()]));
     assert_eq!(digest_of(&copy), digest);
     installation.restart(node, &KEEP_CACHE);
     until("the node to be ready", || dbfs_tests::is_ready(&installation.process(node).metrics));
