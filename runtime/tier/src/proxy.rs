@@ -6,6 +6,8 @@ use hyper_util::client::proxy::matcher::Matcher;
 
 use crate::{Error, location};
 
+const FORM: &str = "http://[USER:PASSWORD@]HOST:PORT, with %40 for each @ in the user or password";
+
 /// Reads a variable of the environment.
 pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -38,8 +40,8 @@ impl Proxy {
             return Ok(None);
         }
         // The message omits the value, which may contain a password.
-        let invalid = || Error::Invalid(format!("{name} must have the form http://[USER:PASSWORD@]HOST:PORT"));
-        let proxy = proxy.filter(|proxy| proxy.uri().scheme_str() == Some("http")).ok_or_else(invalid)?;
+        let invalid = || Error::Invalid(format!("{name} must have the form {FORM}"));
+        let proxy = proxy.filter(|proxy| is_usable(proxy.uri())).ok_or_else(invalid)?;
         Ok(Some(Self { uri: proxy.uri().clone(), authorization: proxy.basic_auth().cloned(), is_tunnel }))
     }
 
@@ -47,6 +49,11 @@ impl Proxy {
     pub(crate) fn request_authorization(&self) -> Option<HeaderValue> {
         self.authorization.clone().filter(|_| !self.is_tunnel)
     }
+}
+
+/// The matcher ends the credentials at the first `@`, and leaves the rest of them in the address.
+fn is_usable(proxy: &Uri) -> bool {
+    proxy.scheme_str() == Some("http") && proxy.authority().is_some_and(|authority| !authority.as_str().contains('@'))
 }
 
 fn is_loopback(uri: &Uri) -> bool {
@@ -84,7 +91,8 @@ mod tests {
 
     #[test]
     fn unusable_proxy_is_refused_without_showing_its_password() {
-        for value in ["socks5://u:hidden@p:1", "https://u:hidden@p:1", "http://u:hidden word@p"] {
+        for value in ["socks5://u:hidden@p:1", "https://u:hidden@p:1", "http://u:hidden word@p", "http://u:a@hidden@p"]
+        {
             let message = choose("https://s3.example", &format!("HTTPS_PROXY={value}"));
             assert!(message.contains("HTTPS_PROXY must") && !message.contains("hidden"), "{message}");
         }
