@@ -11,7 +11,7 @@ use tier::source::{self, Listed};
 
 use super::error::{Error, source_failure};
 use super::jobs;
-use super::ledger::Seen;
+use super::ledger::{Mark, Seen};
 use super::report::Outcome;
 use super::schedule;
 use super::session::Session;
@@ -33,7 +33,12 @@ pub(super) async fn run(session: &Arc<Session>, is_versioned: bool) -> Result<()
     let keys = stream::try_unfold(String::new(), |after| async move {
         Ok::<_, Failure>(ledger.next_doubted_key(&after)?.map(|key| (key.clone(), key)))
     });
-    keys.try_for_each_concurrent(KEYS_AT_ONCE_MAX, |key| Box::pin(resolve(session, key))).await
+    keys.try_for_each_concurrent(KEYS_AT_ONCE_MAX, |key| Box::pin(resolve(session, key))).await?;
+    // A version has been deleted during the run only if the listing that showed it no longer does.
+    if ledger.has_any(Mark::Unserved)? {
+        compare(session, source.list_by_directory(prefix), report_if_unserved).await?;
+    }
+    Ok(())
 }
 
 /// Returns false if the source has refused the listing, which is an omission.
@@ -82,17 +87,27 @@ fn compare_version(session: &Session, listed: &Listed) -> Result<(), Failure> {
     }
 }
 
+fn report_if_unserved(session: &Session, listed: &Listed) -> Result<(), Failure> {
+    if session.ledger.unmark(Mark::Unserved, listed)? {
+        session.report.record(&session.subject(listed), &Outcome::Omitted(NOT_SERVED.to_owned()));
+    }
+    Ok(())
+}
+
 /// Copies what a listing of `key` alone adds, and reports what is missing even then.
 async fn resolve(session: &Arc<Session>, key: String) -> Result<(), Failure> {
     schedule::copy_key(session, &key).await?;
     while let Some(version_id) = session.ledger.take_missing_version(&key)? {
-        let error = match session.source.exists(&key, version_id.as_deref()).await {
+        let missing = Listed { key: key.clone(), version_id, ..Listed::default() };
+        let error = match session.source.exists(&key, missing.version_id.as_deref()).await {
             Ok(true) => Error::Omitted(NOT_LISTED.to_owned()),
-            Ok(false) => Error::Vanished,
+            Ok(false) => {
+                session.ledger.mark(Mark::Unserved, &missing)?;
+                Error::Vanished
+            }
             Err(error) => error.into(),
         };
-        let subject = session.subject(&Listed { key: key.clone(), version_id, ..Listed::default() });
-        jobs::conclude(session, &subject, Err(error)).await?;
+        jobs::conclude(session, &session.subject(&missing), Err(error)).await?;
     }
     let current = session.ledger.current(&key)?;
     if let Err(error) = check_current(session, &key, current.as_ref()).await {

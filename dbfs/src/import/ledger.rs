@@ -23,7 +23,8 @@ const SCHEMA: &str = "
     ) WITHOUT ROWID;
     CREATE TABLE keys (key TEXT PRIMARY KEY, id TEXT, is_confirmed INTEGER) WITHOUT ROWID;
     CREATE TABLE unlisted (key TEXT, id TEXT, candidate TEXT, PRIMARY KEY (key, id));
-    CREATE TABLE doubts (key TEXT, id TEXT, PRIMARY KEY (key, id)) WITHOUT ROWID;";
+    CREATE TABLE doubts (key TEXT, id TEXT, PRIMARY KEY (key, id)) WITHOUT ROWID;
+    CREATE TABLE marks (mark INTEGER, key TEXT, id TEXT, PRIMARY KEY (mark, key, id)) WITHOUT ROWID;";
 /// The `id` of a doubt about which version is current.
 const CURRENT: &str = "";
 const NULL_ID: &str = "null";
@@ -33,6 +34,15 @@ pub(super) struct Seen {
     pub(super) version: Listed,
     /// The source did not serve it.
     pub(super) has_vanished: bool,
+}
+
+/// A fact about a version, which need not be one that the run handles.
+#[derive(Clone, Copy)]
+pub(super) enum Mark {
+    /// The run has reported that it is in the wrong place in DBFS.
+    Misplaced,
+    /// Only the second listing has shown it, and the source did not serve it.
+    Unserved,
 }
 
 pub(super) struct Ledger(Mutex<Connection>);
@@ -106,6 +116,22 @@ impl Ledger {
                        WHERE key = ?1 AND id != ?2 AND size IS NULL LIMIT 1
                    ) RETURNING id";
         self.one(sql, [key, CURRENT], |row| row.get(0).map(parse_id))
+    }
+
+    /// Returns whether the mark is new.
+    pub(super) fn mark(&self, mark: Mark, version: &Listed) -> Result<bool, Failure> {
+        let sql = "INSERT OR IGNORE INTO marks VALUES (?, ?, ?) RETURNING 1";
+        Ok(self.one(sql, params![mark as u8, version.key, version.id_text()], |_| Ok(()))?.is_some())
+    }
+
+    /// Returns whether the version had the mark.
+    pub(super) fn unmark(&self, mark: Mark, version: &Listed) -> Result<bool, Failure> {
+        let sql = "DELETE FROM marks WHERE mark = ? AND key = ? AND id = ? RETURNING 1";
+        Ok(self.one(sql, params![mark as u8, version.key, version.id_text()], |_| Ok(()))?.is_some())
+    }
+
+    pub(super) fn has_any(&self, mark: Mark) -> Result<bool, Failure> {
+        Ok(self.one("SELECT 1 FROM marks WHERE mark = ? LIMIT 1", [mark as u8], |_| Ok(()))?.is_some())
     }
 
     /// Keeps `candidate` unless the run handles that version, before or after this call.

@@ -17,14 +17,14 @@ const WINDOW_VERSIONS: usize = 2000;
 
 const NULL_CONFLICT: &str = "DBFS has another object with this key, which was not imported from this source";
 const ID_CONFLICT: &str = "DBFS has a version with this id, but with another time or content";
-pub(super) const ORDER_CONFLICT: &str =
-    "it lies above the source's current version in DBFS; delete it there, and repeat the command";
 
 pub(super) enum Step {
     Copy(Listed, Placement),
     /// Both sides have the version. Its tags or its lock may differ.
     Compare(Listed, Stored),
     Conflict(Listed, &'static str),
+    /// DBFS has the version above the source's current one.
+    Misplaced(Listed),
     /// The source has not listed this version, at least not in this place.
     Unlisted(Stored),
 }
@@ -32,7 +32,9 @@ pub(super) enum Step {
 impl Step {
     pub(super) const fn listed(&self) -> Option<&Listed> {
         match self {
-            Self::Copy(listed, _) | Self::Compare(listed, _) | Self::Conflict(listed, _) => Some(listed),
+            Self::Copy(listed, _) | Self::Compare(listed, _) | Self::Conflict(listed, _) | Self::Misplaced(listed) => {
+                Some(listed)
+            }
             Self::Unlisted(_) => None,
         }
     }
@@ -110,7 +112,7 @@ impl Merge {
         match found {
             Some(0) => self.match_front(listed),
             None if self.key.above.iter().any(|stored| is_same_version(stored, &listed)) => {
-                Some(Step::Conflict(listed, ORDER_CONFLICT))
+                Some(Step::Misplaced(listed))
             }
             None if !self.front_stays_above(&listed) => Some(self.place(listed)),
             _ => {

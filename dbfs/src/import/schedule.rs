@@ -20,8 +20,9 @@ use super::content::WHOLE_BYTES_MAX;
 use super::copy;
 use super::error::Error;
 use super::jobs::Jobs;
+use super::ledger::Mark;
 use super::listings::Listings;
-use super::plan::{ORDER_CONFLICT, Placement, Step};
+use super::plan::{Placement, Step};
 use super::removal;
 use super::report::Outcome;
 use super::sequence::{Successor, Turn};
@@ -30,6 +31,7 @@ use super::session::Session;
 /// A shorter run is not worth a second listing for its progress bar.
 const ESTIMATE_AFTER: Duration = Duration::from_secs(3);
 const HIDDEN: &str = "it is only an earlier version in DBFS, where the key has a version that is not from this source";
+const MISPLACED: &str = "it lies above the source's current version in DBFS; delete it there, and repeat the command";
 
 pub(super) async fn copy_all(context: &Context, session: &Arc<Session>) -> Result<(), Failure> {
     let wants_estimate = context.console.shown() != Shown::Nothing && !session.options.dry_run;
@@ -61,7 +63,7 @@ pub(super) async fn copy_key(session: &Arc<Session>, source_key: &str) -> Result
         match step {
             // Its copy has failed, so the next older version takes its place.
             Step::Copy(_, Placement { position: Some(position), .. }) => schedule.next_turn = Turn::first(position),
-            Step::Conflict(_, ORDER_CONFLICT) => schedule.start(step).await?,
+            Step::Misplaced(_) => schedule.start(step).await?,
             _ => {}
         }
     }
@@ -89,6 +91,12 @@ impl Schedule {
             Step::Unlisted(stored) => removal::add(&session, stored),
             Step::Conflict(listed, reason) => {
                 session.report.record(&session.subject(&listed), &Outcome::Omitted(reason.to_owned()));
+                Ok(())
+            }
+            Step::Misplaced(listed) => {
+                if session.ledger.mark(Mark::Misplaced, &listed)? {
+                    session.report.record(&session.subject(&listed), &Outcome::Omitted(MISPLACED.to_owned()));
+                }
                 Ok(())
             }
             Step::Compare(listed, stored) => {

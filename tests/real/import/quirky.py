@@ -38,11 +38,15 @@ class Quirk(enum.Flag):
     HIDES_DELETION = enum.auto()
     LISTS_UNSERVED_KEY = enum.auto()
     DAMAGES = enum.auto()
+    # Only the listing of its directory shows an old version, and the server does not serve it.
+    LOSES_OLD_VERSION = enum.auto()
 
 
-FAULTS = Quirk.HIDES_VERSIONS | Quirk.HIDES_DELETION | Quirk.LISTS_UNSERVED_KEY | Quirk.DAMAGES
+FAULTS = (
+    Quirk.HIDES_VERSIONS | Quirk.HIDES_DELETION | Quirk.LISTS_UNSERVED_KEY | Quirk.DAMAGES | Quirk.LOSES_OLD_VERSION
+)
 # The keys that the faults affect.
-HIDDEN, UNDELETED, UNSERVED, DAMAGED = "z/hidden", "z/undeleted", "z/unserved", "z/damaged"
+HIDDEN, UNDELETED, UNSERVED, DAMAGED, LOST = "z/hidden", "z/undeleted", "z/unserved", "z/damaged", "z/lost"
 
 
 @dataclass(frozen=True)
@@ -93,6 +97,9 @@ class Quirky(ThreadingHTTPServer):
             return versions[1:]
         return sorted(versions, key=lambda it: it.id == "null" and Quirk.NULL_VERSION_LAST in self.quirks)
 
+    def is_lost(self, item: Version | str) -> bool:
+        return Quirk.LOSES_OLD_VERSION in self.quirks and item == self.histories[LOST][-1]
+
     def versions_after(self, query: dict[str, str]) -> list[Version]:
         key_marker, id_marker = query.get("key-marker", ""), query.get("version-id-marker", "")
         versions = [it for key in sorted(self.histories) if key >= key_marker for it in self.listed_versions(key)]
@@ -109,6 +116,8 @@ class Quirky(ThreadingHTTPServer):
     def list_versions(self, query: dict[str, str]) -> str:
         limit, marker = page_limit(query), query.get("key-marker", "")
         items = select(self.versions_after(query), query, marker)
+        if not query.get("prefix", "").endswith("/"):
+            items = [item for item in items if not self.is_lost(item)]
         is_flat_sequel = marker and "delimiter" not in query
         if is_flat_sequel and Quirk.SKIPS_AFTER_MARKER in self.quirks:
             items = items[1:]
@@ -206,7 +215,7 @@ class Handler(BaseHTTPRequestHandler):
     def serve_object(self, key: str, query: dict[str, str]) -> None:
         quirks = self.server.quirks
         versions = [it for it in self.server.histories.get(key, []) if query.get("versionId", it.id) == it.id]
-        if not versions or (key == UNSERVED and Quirk.LISTS_UNSERVED_KEY in quirks):
+        if not versions or self.server.is_lost(versions[0]) or (key == UNSERVED and Quirk.LISTS_UNSERVED_KEY in quirks):
             return self.refuse(404, "NoSuchKey")
         version = versions[0]
         if version.content is None:

@@ -12,6 +12,7 @@ from quirky import (
     DAMAGED,
     FAULTS,
     HIDDEN,
+    LOST,
     PAGE_ENTRIES,
     UNDELETED,
     UNSERVED,
@@ -33,7 +34,7 @@ def create_histories(chance: random.Random) -> Histories:
     writes |= {f"log%3A{number:02} +": chance.choice(["v", "n", "vd", "vv"]) for number in range(PAGE_ENTRIES)}
     writes |= {"long": "v" * (PAGE_ENTRIES + chance.randrange(1, 9)), "packed.gz": "n"}
     writes |= {"null first": "nvv", "null between": "vnv", "suspended": "vvn", "null deleted": "nd"}
-    writes |= {HIDDEN: "v", UNDELETED: "vd", UNSERVED: "v", DAMAGED: "v"}
+    writes |= {HIDDEN: "v", UNDELETED: "vd", UNSERVED: "v", DAMAGED: "v", LOST: "vv"}
     histories = {}
     for key, letters in writes.items():
         versions = []
@@ -83,7 +84,8 @@ def test_quirks_of_real_servers_lose_nothing(quirks: Quirk) -> None:
 def test_each_fault_is_named_and_a_later_run_repairs_it() -> None:
     bucket, histories = new_bucket(), create_histories(random.Random(0))
     with Quirky(histories, FAULTS | Quirk.SSE_S3) as source:
-        assert sorted(move(bucket, url=source.url, status=9)["reasons"]) == [DAMAGED, HIDDEN, UNDELETED, UNSERVED]
+        reasons = move(bucket, url=source.url, status=9)["reasons"]
+        assert sorted(reasons) == [DAMAGED, HIDDEN, LOST, UNDELETED, UNSERVED]
         source.quirks = Quirk(0)
         move(bucket, url=source.url)
     assert_complete(bucket, histories)

@@ -57,7 +57,7 @@ fn describe(steps: &[Step]) -> String {
         Step::Copy(_, Placement { position: Some(position), .. }) => format!("{position:?}"),
         Step::Copy(..) => "next".to_owned(),
         Step::Compare(_, stored) => format!("compare {}", stored.version),
-        Step::Conflict(..) => "conflict".to_owned(),
+        Step::Conflict(..) | Step::Misplaced(_) => "conflict".to_owned(),
         Step::Unlisted(stored) => format!("unlisted {}", stored.version),
     });
     Vec::from_iter(texts).join(", ")
@@ -91,6 +91,7 @@ fn any_two_subsets_of_a_history_with_equal_times_converge() {
                 Step::Unlisted(stored) => unlisted.push(stored.version),
                 Step::Compare(..) => {}
                 Step::Conflict(_, reason) => panic!("{reason}"),
+                Step::Misplaced(listed) => panic!("{} is misplaced", listed.id_text()),
             }
         }
         history.retain(|number| !unlisted.contains(number));
