@@ -1,4 +1,4 @@
-//! Full file systems: a node's disk that another program fills, and a supernode's disk that small files fill.
+//! Full file systems: a node's disk that another program fills, and supernodes' disks that small files fill.
 
 use std::fs::File;
 use std::io::Write;
@@ -35,6 +35,18 @@ impl SmallDisk {
         let directories = format!(r#"[{{"path": "{}/chunks"}}]"#, disk.0.display());
         installation.restart(node, &[SMALL[0], SMALL[1], ("DBFS__CHUNKSERVER__STORE__DIRECTORIES", &directories)]);
         installation.wait_until_healthy();
+        Some(disk)
+    }
+
+    /// Moves the data directory of `supernode` to a 90 MiB tmpfs. Returns `None` if this process may not mount.
+    fn mount_for_supernode(installation: &mut Installation, supernode: &str) -> Option<Self> {
+        let (data, saved) = (installation.data().join(supernode).join("data"), installation.scratch().join(supernode));
+        installation.process(supernode).kill();
+        Ran::from(Command::new("mv").arg(&data).arg(&saved).output().unwrap()).ok();
+        std::fs::create_dir(&data).unwrap();
+        let disk = Self::mount(data, "90m")?;
+        Ran::from(Command::new("cp").arg("-a").arg(saved.join(".")).arg(&disk.0).output().unwrap()).ok();
+        installation.restart(supernode, &[]);
         Some(disk)
     }
 
@@ -127,15 +139,12 @@ fn directories_on_one_file_system_count_its_space_once() {
 fn deleting_small_files_frees_a_full_metadata_disk() {
     let reserve = ("DBFS__SUPERNODE__LIMITS__DISK_RESERVE_BYTES", "32MiB");
     let mut installation = Installation::start_with(Shape { supernodes: 3, clusters: 1, nodes: 2 }, &[reserve]);
-    let (data, saved) = (installation.data().join("supernode-1/data"), installation.scratch().join("saved"));
-    installation.process("supernode-1").kill();
-    Ran::from(Command::new("mv").arg(&data).arg(&saved).output().unwrap()).ok();
-    std::fs::create_dir(&data).unwrap();
-    let Some(_disk) = SmallDisk::mount(data.clone(), "90m") else {
+    // The group would go on if only one of its disks were full.
+    let disks = ["supernode-1", "supernode-2"].map(|name| SmallDisk::mount_for_supernode(&mut installation, name));
+    let [Some(disk), Some(_)] = &disks else {
         return;
     };
-    Ran::from(Command::new("cp").arg("-a").arg(saved.join(".")).arg(&data).output().unwrap()).ok();
-    installation.restart("supernode-1", &[]);
+    let data = disk.path();
 
     let source = installation.scratch().join("source");
     std::fs::create_dir(&source).unwrap();
@@ -149,12 +158,12 @@ fn deleting_small_files_frees_a_full_metadata_disk() {
         round += 1;
         let refused = upload(&format!("/admin/small/{round}")).err.contains("E_NO_SPACE");
         let status = installation.run(["status", "--check"]);
-        (refused && state_size_bytes(&data) > 40 << 20 && status.code == 5 && status.out.contains("supernode-1"))
+        (refused && state_size_bytes(data) > 40 << 20 && status.code == 5 && status.out.contains("supernode-1"))
             .then_some(())
     });
 
     installation.run(["delete", "-r", "--permanent", "--yes", "/admin/small"]).ok();
-    until("the database to shrink", || (state_size_bytes(&data) < 8 << 20).then_some(()));
+    until("the database to shrink", || (state_size_bytes(data) < 8 << 20).then_some(()));
     until("uploads to work again", || (upload("/admin/again").code == 0).then_some(()));
 }
 

@@ -1,4 +1,4 @@
-//! A store that fills the disk of one replica refuses writes, and accepts them again after its keys are deleted.
+//! A store that fills the disks of most replicas refuses writes, and accepts them again after its keys are deleted.
 
 use dbfs_tests::eventually;
 
@@ -15,9 +15,12 @@ const FILLER_BYTES: usize = 25 << 20;
 #[ignore = "soak"]
 async fn a_full_disk_refuses_writes_and_allows_deletes() {
     let installation = start(3, &[("DBFS__CHUNKSERVER__LIMITS__DISK_RESERVE_BYTES", "104MiB")]);
-    let directory = kv_directory(&installation, "alpha-3");
-    std::fs::create_dir_all(&directory).unwrap();
-    let Some(disk) = SmallDisk::mount(directory, "128m") else {
+    let mount = |node: &str| {
+        let directory = kv_directory(&installation, node);
+        std::fs::create_dir_all(&directory).unwrap();
+        SmallDisk::mount(directory, "128m")
+    };
+    let [Some(first), Some(second)] = ["alpha-2", "alpha-3"].map(mount) else {
         return;
     };
     create_store(&installation, "data", 1, 3);
@@ -40,8 +43,10 @@ async fn a_full_disk_refuses_writes_and_allows_deletes() {
     assert_eq!(store.count().await.unwrap(), stored as u64);
     // The shard frees some space when it purges its log. Add a filler file, so that the free space stays below the
     // reserve while the keys are deleted.
-    let filler = disk.path().join("filler");
-    std::fs::write(&filler, vec![0; FILLER_BYTES]).unwrap();
+    let fillers = [&first, &second].map(|disk| disk.path().join("filler"));
+    for filler in &fillers {
+        std::fs::write(filler, vec![0; FILLER_BYTES]).unwrap();
+    }
     eventually("writes to be refused", async || {
         store.put("probe", "").await.is_err_and(|it| it.code() == "E_NO_SPACE")
     })
@@ -50,7 +55,9 @@ async fn a_full_disk_refuses_writes_and_allows_deletes() {
         assert!(store.get(&key).await.unwrap().unwrap() == VALUE);
         assert!(store.delete(&key).await.unwrap());
     }
-    std::fs::remove_file(filler).unwrap();
+    for filler in fillers {
+        std::fs::remove_file(filler).unwrap();
+    }
     eventually("writes to work again", async || store.put("again", VALUE).await).await;
     wait_until_healthy(&installation, "data");
 }
