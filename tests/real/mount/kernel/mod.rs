@@ -56,11 +56,14 @@ pub(crate) fn start(programs: &str) -> Option<Installation> {
     is_isolated(programs).then(|| Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS))
 }
 
+/// Ends a script that hangs. Beside the other tests of the soak, the longest ones take over 15 minutes.
+const SCRIPT_TIME_MAX: &str = "40m";
+
 /// A shell that runs `script` in the scratch directory, where `dbfs` is the command with the installation's profile.
 pub(crate) fn shell(installation: &Installation, script: &str) -> Command {
     let dbfs = installation.command();
     let mut shell = Command::new("timeout");
-    shell.args(["--kill-after", "10", "900", "bash", "-euxo", "pipefail", "-c", script]);
+    shell.args(["--kill-after", "10", SCRIPT_TIME_MAX, "bash", "-euxo", "pipefail", "-c", script]);
     shell.envs(dbfs.get_envs().filter_map(|(name, value)| Some((name, value?))));
     let directory = Path::new(dbfs.get_program()).parent().unwrap();
     shell.env("PATH", format!("{}:{}", directory.display(), std::env::var("PATH").unwrap()));
