@@ -36,7 +36,12 @@ pub(super) async fn run(session: &Arc<Session>, is_versioned: bool) -> Result<()
     keys.try_for_each_concurrent(KEYS_AT_ONCE_MAX, |key| Box::pin(resolve(session, key))).await?;
     // A version has been deleted during the run only if the listing that showed it no longer does.
     if ledger.has_any(Mark::Unserved)? {
-        compare(session, source.list_by_directory(prefix), report_if_unserved).await?;
+        compare(session, source.list_by_directory(prefix), |session, it| report_if_marked(session, Mark::Unserved, it))
+            .await?;
+    }
+    if ledger.has_any(Mark::Absent)? {
+        compare(session, source.list_current(prefix), |session, it| report_if_marked(session, Mark::Absent, it))
+            .await?;
     }
     Ok(())
 }
@@ -87,8 +92,8 @@ fn compare_version(session: &Session, listed: &Listed) -> Result<(), Failure> {
     }
 }
 
-fn report_if_unserved(session: &Session, listed: &Listed) -> Result<(), Failure> {
-    if session.ledger.unmark(Mark::Unserved, listed)? {
+fn report_if_marked(session: &Session, mark: Mark, listed: &Listed) -> Result<(), Failure> {
+    if session.ledger.unmark(mark, listed)? {
         session.report.record(&session.subject(listed), &Outcome::Omitted(NOT_SERVED.to_owned()));
     }
     Ok(())
@@ -110,11 +115,15 @@ async fn resolve(session: &Arc<Session>, key: String) -> Result<(), Failure> {
         jobs::conclude(session, &session.subject(&missing), Err(error)).await?;
     }
     let current = session.ledger.current(&key)?;
-    if let Err(error) = check_current(session, &key, current.as_ref()).await {
-        let subject = session.subject(&current.unwrap_or_else(|| Listed { key, ..Listed::default() }));
-        jobs::conclude(session, &subject, Err(error)).await?;
+    let checked = check_current(session, &key, current.as_ref()).await;
+    // An empty directory of a server that stores files in a tree may be listed like an object.
+    let is_absent = current.is_none() && !key.ends_with('/');
+    let version = current.unwrap_or_else(|| Listed { key, ..Listed::default() });
+    match checked {
+        Ok(()) if is_absent => session.ledger.mark(Mark::Absent, &version).map(drop),
+        Ok(()) => Ok(()),
+        Err(error) => jobs::conclude(session, &session.subject(&version), Err(error)).await,
     }
-    Ok(())
 }
 
 /// Checks that a reader of `key` gets the version that the run has taken for the current one.

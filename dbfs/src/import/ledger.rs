@@ -43,6 +43,8 @@ pub(super) enum Mark {
     Misplaced,
     /// Only the second listing has shown it, and the source did not serve it.
     Unserved,
+    /// The source has neither listed a version of its key nor served one. The null version stands for the key.
+    Absent,
 }
 
 pub(super) struct Ledger(Mutex<Connection>);

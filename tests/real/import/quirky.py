@@ -40,13 +40,15 @@ class Quirk(enum.Flag):
     DAMAGES = enum.auto()
     # Only the listing of its directory shows an old version, and the server does not serve it.
     LOSES_OLD_VERSION = enum.auto()
+    # Only the listing without versions shows a key, and the server does not serve it.
+    LISTS_ABSENT_KEY = enum.auto()
 
 
-FAULTS = (
-    Quirk.HIDES_VERSIONS | Quirk.HIDES_DELETION | Quirk.LISTS_UNSERVED_KEY | Quirk.DAMAGES | Quirk.LOSES_OLD_VERSION
-)
+FAULTS = Quirk.HIDES_VERSIONS | Quirk.HIDES_DELETION | Quirk.LISTS_UNSERVED_KEY | Quirk.DAMAGES
+FAULTS |= Quirk.LOSES_OLD_VERSION | Quirk.LISTS_ABSENT_KEY
 # The keys that the faults affect.
-HIDDEN, UNDELETED, UNSERVED, DAMAGED, LOST = "z/hidden", "z/undeleted", "z/unserved", "z/damaged", "z/lost"
+HIDDEN, UNDELETED, UNSERVED, DAMAGED = "z/hidden", "z/undeleted", "z/unserved", "z/damaged"
+LOST, ABSENT = "z/lost", "z/without versions"
 
 
 @dataclass(frozen=True)
@@ -137,6 +139,8 @@ class Quirky(ThreadingHTTPServer):
     def list_objects(self, query: dict[str, str]) -> str:
         """The keys are not sorted if the server walks a tree. A token is the number of keys before the page."""
         current = [self.histories[key][0] for key in sorted(self.histories) if key > query.get("marker", "")]
+        if Quirk.LISTS_ABSENT_KEY in self.quirks:
+            current.append(Version(ABSENT, "null", 1_700_000_000, b"absent"))
         items = select([it for it in current if it.content is not None], query, query.get("marker", ""))
         has_tokens = "list-type" in query
         if has_tokens and Quirk.TREE_ORDER in self.quirks:

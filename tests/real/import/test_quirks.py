@@ -9,6 +9,7 @@ import pytest
 from harness import dbfs, read
 from moving import environment, list_versions, move, s3
 from quirky import (
+    ABSENT,
     DAMAGED,
     FAULTS,
     HIDDEN,
@@ -85,7 +86,7 @@ def test_each_fault_is_named_and_a_later_run_repairs_it() -> None:
     bucket, histories = new_bucket(), create_histories(random.Random(0))
     with Quirky(histories, FAULTS | Quirk.SSE_S3) as source:
         reasons = move(bucket, url=source.url, status=9)["reasons"]
-        assert sorted(reasons) == [DAMAGED, HIDDEN, LOST, UNDELETED, UNSERVED]
+        assert sorted(reasons) == [DAMAGED, HIDDEN, LOST, UNDELETED, UNSERVED, ABSENT]
         source.quirks = Quirk(0)
         move(bucket, url=source.url)
     assert_complete(bucket, histories)
