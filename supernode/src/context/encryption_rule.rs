@@ -57,6 +57,12 @@ pub(crate) fn excludes(status: &ClusterStatus) -> bool {
     keyless().any(is_writable) || keyless().next().is_some() && !status.nodes.iter().any(|node| node.encrypted)
 }
 
+/// Whether the rule lets the cluster copy files from other clusters. It is not enough that the rule does not exclude
+/// the cluster, because a new leader reports before it has heard from its nodes.
+pub(crate) fn admits(status: &ClusterStatus) -> bool {
+    status.nodes.iter().any(|node| node.encrypted) && !excludes(status)
+}
+
 #[cfg(test)]
 mod tests {
     use proto::names::v1::DiskStatus;

@@ -9,6 +9,7 @@ mod affiliation;
 mod buckets;
 mod changes;
 mod delegations;
+mod encryption;
 mod groups;
 mod hostile;
 mod machines;

@@ -64,8 +64,8 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     let level = FeatureLevel::new(request.feature_level).max(FeatureLevel::FIRST);
     let recorded = registered.releases_recorded;
     let replication = context.read_local(|tables| Ok(Overview::read(tables)?)).await?;
-    let is_excluded = requires_keys && encryption_rule::excludes(&status);
-    if is_excluded {
+    let may_copy = !requires_keys || encryption_rule::admits(&status);
+    if requires_keys && encryption_rule::excludes(&status) {
         (status.accepts_files, status.refuses_because) = (false, proto::no_key::CLUSTER.to_owned());
     }
     if replication.iter().flat_map(|it| &it.clusters).any(|cluster| cluster.id == id && cluster.draining) {
@@ -95,7 +95,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
         }
     };
     let (stores, earlier_stores, dropped_stores) = heartbeat::exchange(context, id, &request.stores_dropped).await?;
-    let replicates = replicates && !is_excluded;
+    let replicates = replicates && may_copy;
     let order = context.cluster_orders.next(id, request.last_order.unwrap_or_default());
     Ok(wire::HeartbeatReply {
         cluster_marks: context.reports.record_mark(ours, id, request.cluster_mark),

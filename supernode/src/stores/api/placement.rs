@@ -59,13 +59,16 @@ pub(super) async fn choose(
 
 fn summarize(report: &ReportView, requires_keys: bool) -> Report {
     let nodes = || report.status.nodes.iter().filter(|node| !(requires_keys && encryption_rule::lacks_key(node)));
+    // A new leader knows that a node is live before it knows whether the node has a key.
+    let is_ready = |node: &&NodeStatus| node.state() == NodeState::Live && (node.encrypted || !requires_keys);
     let is_pending = |node: &&NodeStatus| {
         let silent_millis = node.heartbeat_age_millis.map_or(report.reporting_for.as_millis(), u128::from);
-        matches!(node.state(), NodeState::Joining | NodeState::Suspect) && silent_millis <= STARTUP_MAX.as_millis()
+        let may_become_ready = matches!(node.state(), NodeState::Joining | NodeState::Suspect | NodeState::Live);
+        may_become_ready && !is_ready(node) && silent_millis <= STARTUP_MAX.as_millis()
     };
     Report {
         level: report.level,
-        nodes_live: nodes().filter(|node| node.state() == NodeState::Live).count() as u64,
+        nodes_live: nodes().filter(is_ready).count() as u64,
         nodes_pending: nodes().filter(is_pending).count() as u64,
         is_growing: report.status.automatic_durability && report.status.nodes.len() < 3,
     }

@@ -36,7 +36,7 @@ pub(crate) struct Candidate {
 pub(crate) struct Report {
     pub(crate) level: FeatureLevel,
     pub(crate) nodes_live: u64,
-    /// Nodes that are joining, or have only just become silent.
+    /// Nodes that are joining, have only just become silent, or have yet to report a required master key.
     pub(crate) nodes_pending: u64,
     /// The cluster starts a store of three replicas with one, and adds the others when it has three nodes.
     pub(crate) is_growing: bool,

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use common::encryption::MasterKeys;
 use common::net::{Listen, Network, Pending, Transport};
 use common::random::Random;
 use common::shutdown::Shutdown;
@@ -132,6 +133,10 @@ impl Supernode {
     }
 
     pub async fn start_on(network: Network, config: Config) -> Self {
+        Self::start_with_keys(network, config, None).await
+    }
+
+    pub async fn start_with_keys(network: Network, config: Config, keys: Option<MasterKeys>) -> Self {
         let (told, bound) = oneshot::channel();
         let shutdown = Shutdown::new();
         let metrics = prometheus::Registry::new();
@@ -146,7 +151,7 @@ impl Supernode {
             metrics: metrics.clone(),
             readiness: server::readiness::Readiness::default(),
             reload: common::reload::Reload::default(),
-            keys: None,
+            keys,
         };
         let work = tokio::spawn(dbfs_supernode::run(config, seams));
         let Ok(address) = bound.await else {
