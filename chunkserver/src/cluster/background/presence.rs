@@ -3,11 +3,12 @@
 use common::ids::NodeId;
 use common::lifecycle::NodeEvent;
 use common::time::Instant;
+use parking_lot::Mutex;
 use proto::cluster_log::v1::{MoveNode, MoveNodes, NodeMove, command::Command as C};
 use proto::error::RpcError;
 use server::background::Step;
 
-use crate::cluster::core::presence::{self, SilenceLimits};
+use crate::cluster::core::presence::{self, LeaderPauses, SilenceLimits};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::{Cluster, Leader};
 
@@ -15,16 +16,16 @@ pub(super) async fn run(Leader { cluster, leadership }: Leader) {
     let timings = &cluster.config.timings;
     let patience = SilenceLimits { suspect_after: timings.suspect_after.get(), dead_after: timings.dead_after.get() };
     let period = timings.heartbeat_period.get().min(patience.suspect_after / 4);
-    let mut since = leadership.since;
+    let pauses = Mutex::new(LeaderPauses::default());
     let mut looked = cluster.clock.now();
     let step = || {
         let now = cluster.clock.now();
         if now.since(looked) > patience.suspect_after / 2 {
-            // This process itself was paused and received no heartbeats meanwhile, so silence counts from now.
-            since = now;
+            // This process itself was paused, and received no heartbeats meanwhile.
+            pauses.lock().record(now.since(looked).saturating_sub(period));
         }
         looked = now;
-        check_heartbeats(&cluster, &leadership, patience, since, now)
+        check_heartbeats(&cluster, &leadership, patience, &pauses, now)
     };
     cluster.periodic_loop("presence", period).wait_first().run(step).await;
 }
@@ -34,7 +35,7 @@ async fn check_heartbeats(
     cluster: &Cluster,
     leadership: &Leadership,
     patience: SilenceLimits,
-    since: Instant,
+    pauses: &Mutex<LeaderPauses>,
     now: Instant,
 ) -> Result<Step, RpcError> {
     let topology = cluster.topology.view().await?;
@@ -45,8 +46,9 @@ async fn check_heartbeats(
     let reach = cluster.group.reach();
     let answers_raft =
         |node| node != cluster.node_id() && reach.get(&node).is_some_and(|it| it.silent_for < patience.suspect_after);
-    let heard = leadership.nodes.presence(&topology, answers_raft);
-    let due = presence::due_transitions(now, since, patience, &heard);
+    let mut heard = leadership.nodes.presence(&topology, answers_raft);
+    pauses.lock().discount(now, patience.suspect_after, &mut heard);
+    let due = presence::due_transitions(now, leadership.since, patience, &heard);
     if due.is_empty() {
         return Ok(Step::Idle);
     }

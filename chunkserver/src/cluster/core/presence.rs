@@ -3,8 +3,10 @@
 //! Invariant: the time without heartbeats is measured on the leader's monotonic clock, and only during its leadership.
 //! A new leader has received no heartbeats yet, so it gives every node a grace period first (P7). Heartbeats need
 //! connections to the leader, and Raft uses connections from it. If most nodes that answer Raft send no heartbeats, the
-//! fault is the leader's, and none of them is declared dead (P16).
+//! fault is the leader's, and none of them is declared dead (P16). Pauses of the leader delay a node's death, but
+//! cannot prevent it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::ids::NodeId;
@@ -29,6 +31,42 @@ pub(crate) struct LastHeartbeat {
     pub(crate) at: Option<Instant>,
     /// Whether the node answers the leader's Raft messages; false for the leader itself.
     pub(crate) answers_raft: bool,
+}
+
+/// Keeps the time in which the leader did not run from counting as the silence of its nodes.
+#[derive(Default)]
+pub(crate) struct LeaderPauses {
+    /// The length of the pauses since the last call of [`Self::discount`].
+    pending: Duration,
+    discounts: BTreeMap<NodeId, Discount>,
+}
+
+#[derive(Clone, Copy)]
+struct Discount {
+    /// The node's last heartbeat at the time of the latest pause.
+    heartbeat: Option<Instant>,
+    /// The node's silence does not count before this time.
+    until: Instant,
+}
+
+impl LeaderPauses {
+    pub(crate) fn record(&mut self, pause: Duration) {
+        self.pending += pause;
+    }
+
+    /// Postpones the start of each node's silence. The first pause after a node's heartbeat restarts its silence, with
+    /// a `grace` period. Further pauses deduct only their length, because a busy leader may pause again and again.
+    pub(crate) fn discount(&mut self, now: Instant, grace: Duration, nodes: &mut [LastHeartbeat]) {
+        let pause = std::mem::take(&mut self.pending);
+        for heard in nodes {
+            if !pause.is_zero() {
+                let earlier = self.discounts.get(&heard.node).filter(|earlier| earlier.heartbeat == heard.at);
+                let until = earlier.map_or(now + grace, |earlier| earlier.until + pause);
+                self.discounts.insert(heard.node, Discount { heartbeat: heard.at, until });
+            }
+            heard.at = heard.at.max(self.discounts.get(&heard.node).map(|discount| discount.until));
+        }
+    }
 }
 
 /// Returns the state changes due at `now`, under a leadership that began at `since`.
@@ -111,5 +149,32 @@ mod tests {
         assert_eq!(transition_at(104, Node::Live, None), Some(NodeEvent::Suspect));
         assert_eq!(transition_at(131, Node::Suspect, None), None);
         assert_eq!(transition_at(132, Node::Suspect, None), Some(NodeEvent::Die));
+    }
+
+    /// The first second at which a node in `state` changes its state. The leader looks every second, except that it
+    /// pauses for 3 s in every 10.
+    fn change_under_pausing_leader(state: Node, last_heartbeat: impl Fn(u64) -> u64) -> Option<u64> {
+        let mut pauses = LeaderPauses::default();
+        (110..300).filter(|now| !(1..=3).contains(&(now % 10))).find(|&now| {
+            if now % 10 == 4 {
+                pauses.record(Duration::from_secs(3));
+            }
+            let heard = Some(at(last_heartbeat(now)));
+            let mut nodes = [LastHeartbeat { node: NodeId::new(1), state, at: heard, answers_raft: false }];
+            pauses.discount(at(now), PATIENCE.suspect_after, &mut nodes);
+            !due_transitions(at(now), at(100), PATIENCE, &nodes).is_empty()
+        })
+    }
+
+    #[test]
+    fn leader_that_pauses_often_still_declares_a_silent_node_dead() {
+        // The silence counts from second 116, and four further pauses add 12 s to the limit of 30 s.
+        assert_eq!(change_under_pausing_leader(Node::Suspect, |_| 110), Some(158));
+    }
+
+    #[test]
+    fn every_pause_of_the_leader_gives_a_running_node_time_to_reconnect() {
+        let reconnects_after_4_s = |now: u64| if (4..8).contains(&(now % 10)) { now - now % 10 } else { now };
+        assert_eq!(change_under_pausing_leader(Node::Live, reconnects_after_4_s), None);
     }
 }
