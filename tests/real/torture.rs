@@ -57,7 +57,10 @@ const OWN_FILES_BYTES_MAX: u64 = 8 << 20;
 /// Timers of seconds instead of minutes or days, so that deletion, repair, inventories and scrubbing overlap the
 /// faults. Every cleanup delay in the table "Data left by" of `docs/reference/limits.md` must be shorter than
 /// [`PATIENCE`].
-const FAST: [(&str, &str); 13] = [
+const FAST: [(&str, &str); 15] = [
+    // Only this timer ends the session of a client that died before a cluster had recorded its upload.
+    ("DBFS__SUPERNODE__TIMINGS__SESSION_IDLE_MAX", "150s"),
+    ("DBFS__SUPERNODE__TIMINGS__UPLOAD_TICKET_LIFETIME", "120s"),
     ("DBFS__SUPERNODE__TIMINGS__TRASH_KEEP", "500ms"),
     ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms"),
     ("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "64MiB"),
@@ -434,10 +437,12 @@ impl Torture {
     fn describe_leftovers(&self) -> Vec<String> {
         let Some(status) = self.installation.status() else { return vec!["orphaned: no status".to_owned()] };
         let clusters = status["clusters"].as_array().unwrap();
-        let of_clusters =
-            clusters.iter().flat_map(|cluster| ["uploads_open", "chunks"].map(|name| (name, &cluster[name])));
-        let counts = ["files", "uploads_open"].map(|name| (name, &status[name])).into_iter().chain(of_clusters);
-        let rows = counts.filter(|(_, count)| **count != 0).map(|(name, count)| format!("orphaned: {name} is {count}"));
+        let of_cluster = |cluster: &serde_json::Value| {
+            ["uploads_open", "chunks"].map(|name| (format!("{name} of {}", cluster["name"]), cluster[name].clone()))
+        };
+        let of_supernodes = ["files", "uploads_open"].map(|name| (name.to_owned(), status[name].clone()));
+        let counts = of_supernodes.into_iter().chain(clusters.iter().flat_map(of_cluster));
+        let rows = counts.filter(|(_, count)| *count != 0).map(|(name, count)| format!("orphaned: {name} is {count}"));
         let is_empty = |disk: &serde_json::Value| {
             disk["copies"] == 0 && disk["used_bytes"].as_u64().is_some_and(|used| used <= OWN_FILES_BYTES_MAX)
         };
