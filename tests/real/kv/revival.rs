@@ -183,8 +183,9 @@ async fn a_store_survives_new_keys_and_certificates() {
     installation.start_missing();
     contents.change(&store).await;
 
+    // A step is refused until every group has committed the keys, and one shard may still be electing its leader.
     for step in ["start", "renew", "finish"] {
-        installation.run(["cert", "rotate", step, "--ca-dir", &ca, &data]).ok();
+        until(step, || installation.try_run(["cert", "rotate", step, "--ca-dir", &ca, &data]));
     }
     let (store, direct) = (open_store(&installation, "data").await, DirectClient::connect(&installation, "data").await);
     contents.change(&store).await;
