@@ -124,6 +124,8 @@ pub(crate) const APPENDED_BLOBS: FeatureLevel = SETTINGS;
 pub(crate) const KEPT_LOCKS: FeatureLevel = SETTINGS;
 /// New entries take their owner and their ACLs from their directory, and new content keeps a file's ACL.
 pub(crate) const POSIX_ACCESS: FeatureLevel = SETTINGS;
+/// The version at a removed hard link stays in the trash while a mount may need it.
+pub(crate) const REMOVED_LINKS: FeatureLevel = SETTINGS;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = SETTINGS;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::names::DeleteOptions;
 use mount::{AttributeChange, Errno, LockKind};
 
 use super::driver::{APPEND, Driver, READ, REPLACE, UPDATE, block_on};
@@ -140,4 +141,56 @@ fn queued_link_that_is_refused_goes_to_the_recovery_directory() {
     assert_eq!(mount.sync(), Err(Errno::FBIG));
     assert_eq!((mount.list("").unwrap().len(), mount.stat("a.txt").unwrap().links), (1, 1));
     assert_eq!(mount.unmount_and_read_unsaved(), [("b.txt".to_owned(), b"content".to_vec())]);
+}
+
+/// Gives a new file two names, and returns its content with the names. Name 0 has the content, and name 1 shares it.
+fn upload_with_link(user: &User, prefix: &str, size: usize) -> (Vec<u8>, [String; 2]) {
+    let names = [0, 1].map(|number| format!("{prefix}-{size}-{number}"));
+    let content = random_bytes(size, 1);
+    user.upload(&names[0], &content);
+    let mount = user.mount(Mode::Shared);
+    mount.link(&names[0], &names[1]).unwrap();
+    mount.unmount();
+    (content, names)
+}
+
+#[test]
+fn disjoint_writes_merge_after_either_mount_removes_a_name() {
+    let user = User::new("removed-base");
+    let mounts = [Mode::NoDelegations; 2]
+        .map(|mode| user.mount_with(mode, |options| options.cache_ttl = Duration::from_secs(3600)));
+    for size in SIZES {
+        for (remover, removed) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+            let (mut content, names) = upload_with_link(&user, &format!("{remover}-{removed}"), size);
+            let kept = &names[1 - removed];
+            let [late, early] = mounts.each_ref().map(|mount| mount.open(kept, UPDATE).unwrap());
+            // After this lookup, the open file is based on the version at that name.
+            mounts[0].stat(&names[removed]).unwrap();
+            mounts[remover].remove(&names[removed]).unwrap();
+            content[..size / 2].fill(1);
+            early.write_at(0, &content[..size / 2]).unwrap();
+            early.close().unwrap();
+            late.write_at(size - 4, b"late").unwrap();
+            content[size - 4..].copy_from_slice(b"late");
+            assert_eq!(late.close(), Ok(()), "{kept}");
+            user.assert_stored(kept, &content);
+        }
+    }
+}
+
+#[test]
+fn open_file_stays_readable_after_all_its_names_are_removed() {
+    let user = User::new("removed-links");
+    for size in SIZES {
+        for first in 0..2 {
+            let (content, names) = upload_with_link(&user, &first.to_string(), size);
+            let mount = user.mount(Mode::NoDelegations);
+            let file = mount.open(&names[1 - first], READ).unwrap();
+            mount.remove(&names[first]).unwrap();
+            block_on(user.client.delete(&user.path(&names[1 - first]), DeleteOptions::default())).unwrap();
+            assert_same(&file.read_all().unwrap(), &content, &names[first]);
+            file.close().unwrap();
+            mount.unmount();
+        }
+    }
 }

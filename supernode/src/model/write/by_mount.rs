@@ -26,12 +26,16 @@ impl Authorized<'_> {
             && row.user == self.user
             && self.has_rights(Rights::DELETE)
         {
-            let is_shared = level_of_tables(self.at.tables)? >= levels::SAFEGUARDS
-                && (self.may_be_base_of_other_mount(row)?
-                    || read_lock::exists(self.at.tables, row.bucket, inode::of_version(row).number)?);
+            let is_shared = level_of_tables(self.at.tables)? >= levels::SAFEGUARDS && self.other_mount_may_need(row)?;
             return Ok(Disposal { discarded: Some(row.id), is_open, is_shared });
         }
         Ok(Disposal { is_open, ..Disposal::default() })
+    }
+
+    /// See [`Disposal::is_shared`].
+    pub(super) fn other_mount_may_need(&self, row: &Version) -> rusqlite::Result<bool> {
+        Ok(self.may_be_base_of_other_mount(row)?
+            || read_lock::exists(self.at.tables, row.bucket, inode::of_version(row).number)?)
     }
 
     /// Whether `if_digest`, `if_locked` and `expected` of `target` hold, for a new version with the content `digest`.

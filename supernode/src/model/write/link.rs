@@ -2,6 +2,7 @@
 
 use common::error::Kind;
 use common::ids::VersionId;
+use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::mounts::LINKS_MAX;
 use proto::objects::v1::Attributes;
@@ -10,7 +11,6 @@ use service::row::TableRow;
 use crate::core::node::NameIn;
 use crate::core::publication::Condition;
 use crate::core::refusal::Refusal;
-use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::exists;
 use crate::model::mounts::place;
@@ -23,6 +23,7 @@ use crate::model::versions::{extents, loss};
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Disposal;
 use crate::model::write::new_version::NewVersion;
+use crate::model::{counter, levels};
 
 /// A patch copies the extents of a multipart file for each of its names. This bounds that work (P10).
 pub(crate) const EXTENTS_OF_ALL_NAMES_MAX: u32 = 32 * LINKS_MAX;
@@ -100,12 +101,32 @@ impl Authorized<'_> {
         Err(Refusal::new(Kind::Conflict, ErrorCode::TooManyLinks, message).hint("copy the file").into())
     }
 
-    /// The disposal for the removal of `name`, if the file keeps another name. As after a rename, nothing goes to the
-    /// trash, and only a key that has a history keeps the version.
-    pub(crate) fn disposal_of_link(&self, name: &FileName, slot: &Slot) -> rusqlite::Result<Option<Disposal>> {
+    /// The disposal for the removal of `name`, if the file keeps another name. As after a rename, only a key that has a
+    /// history keeps the version.
+    ///
+    /// An open file may be based on this version even if it was opened under another name, so the trash keeps the
+    /// version for mounts that may need it. One whose content the other names share stays readable without that.
+    pub(crate) fn disposal_of_link(
+        &self,
+        name: &FileName,
+        slot: &Slot,
+        is_open: bool,
+    ) -> rusqlite::Result<Option<Disposal>> {
+        let tables = self.at.tables;
         let is_redundant = self.settings.object_lock.is_none()
-            && LinkCounter::default().count(self.at.tables, name)?.names > 1
+            && LinkCounter::default().count(tables, name)?.names > 1
             && !self.has_history(slot)?;
-        Ok(is_redundant.then(|| Disposal { discarded: slot.current, ..Disposal::default() }))
+        if !is_redundant {
+            return Ok(None);
+        }
+        let mut disposal = Disposal { discarded: slot.current, ..Disposal::default() };
+        if level_of_tables(tables)? >= levels::REMOVED_LINKS
+            && let Some(row) = self.file()?
+            && !extents::is_shared(tables, row.id)?
+        {
+            disposal.is_open = is_open;
+            disposal.is_shared = self.other_mount_may_need(row)?;
+        }
+        Ok(Some(disposal))
     }
 }

@@ -96,7 +96,8 @@ pub(super) fn remove(request: Request<'_>, asked: &Remove) -> Result<Applied, Ap
         PathLookup::File { .. } if asked.is_directory => return Err(Refusal::not_a_directory(path.as_str()).into()),
         PathLookup::File { version, .. } => {
             let slot = target.slot()?.ok_or_else(|| place::absent(path))?;
-            let of_link = name.as_ref().map(|name| target.disposal_of_link(name, &slot)).transpose()?.flatten();
+            let is_open = asked.disposal.is_some_and(|it| it.is_open);
+            let of_link = name.as_ref().map_or(Ok(None), |name| target.disposal_of_link(name, &slot, is_open))?;
             let disposal = of_link.map_or_else(|| target.disposal(asked.disposal), Ok)?;
             if of_link.is_some() {
                 detail = "hard link";

@@ -67,6 +67,30 @@ fn link_and_unlink_leave_no_more_than_a_rename() {
 }
 
 #[test]
+fn removed_link_stays_in_the_trash_only_if_a_mount_would_lose_its_version() {
+    // The file is written as `first`, and `second` shares its content.
+    for (level, path, is_open, has_other_mount, kept) in [
+        (levels::REMOVED_LINKS, "/ada/second", false, false, 0),
+        (levels::REMOVED_LINKS, "/ada/second", true, false, 1),
+        (levels::REMOVED_LINKS, "/ada/second", false, true, 1),
+        (levels::REMOVED_LINKS, "/ada/first", true, true, 0),
+        (levels::SAFEGUARDS, "/ada/second", true, true, 0),
+    ] {
+        let mut group = TestGroup::at_level(level);
+        assert_eq!(group.write(SHARED, "/ada/first", CHOSEN, b"old"), "ok");
+        assert_eq!(group.link(SHARED, "/ada/first", "/ada/second"), "ok");
+        if has_other_mount {
+            assert_eq!(group.mount(("ada", 3, false), Step::Begin, "/ada"), "ok");
+        }
+        let disposal = Some(wire::Disposal { discard_version: 0, is_open });
+        let remove = wire::Remove { place: group.place(path), disposal, ..Default::default() };
+        assert_eq!(group.act_in_place(SHARED, Action::Remove(remove)), "ok");
+        assert_eq!(group.count("trash"), kept, "{level:?} {path} {is_open} {has_other_mount}");
+        group.check_accounts();
+    }
+}
+
+#[test]
 fn link_needs_a_writable_file_and_a_free_name_in_its_bucket() {
     let mut group = TestGroup::with_file(&["/ada/d/f"]);
     assert_eq!(["/ada/d/f", "/ada/e"].map(|to| group.link(SHARED, "/ada/d/f", to)), ["E_EXISTS"; 2]);
