@@ -45,13 +45,16 @@ struct Tests {
     repeats: bool,
 }
 
-const RUNS: [Run; 16] = [
-    // The next three runs have the tests that this run skips, except for those that write fixtures.
+const RUNS: [Run; 17] = [
+    // The next four runs have the tests that this run skips, except for those that write fixtures.
     Run::once(
         "long",
         "--bin dbfs --test model --test real",
-        "--ignored --skip rolling_upgrade --skip a_plan_of_ --skip every_cut_of_ --skip write_the_data_of_this_release",
+        "--ignored --skip workers_claim_ --skip rolling_upgrade --skip a_plan_of_ --skip every_cut_of_ \
+         --skip write_the_data_of_this_release",
     ),
+    // Its transactions follow each other, so it would wait for the processor at every step beside the tests of `long`.
+    Run::once("workers", "--test real", "--ignored --nocapture workers_claim_"),
     Run::once("upgrade", "--test real", "--ignored rolling_upgrade"),
     Run::once("torture", "--test real", "--include-ignored --nocapture a_plan_of_"),
     Run::once("cuts", "--test real", "--ignored --nocapture every_cut_of_"),
