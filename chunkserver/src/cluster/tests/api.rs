@@ -364,6 +364,7 @@ async fn two_copies_need_two_nodes() {
     let member = Member::start_with(|config| config.durability = crate::config::Durability::Full).await;
     let (kind, name) = code(member.plan(1, 1).await.unwrap_err());
     assert_eq!((kind, name.as_str()), (Kind::Retry, "E_NOT_ENOUGH_NODES"));
+    eventually("the first report", async || member.names.received(|received| received.status.is_some())).await;
     let status = member.names.received(|received| received.status.clone()).unwrap();
     assert!(!status.accepts_files && !status.refuses_because.is_empty());
     // An upload without chunks is refused too, because only one voter would store its metadata.
