@@ -70,6 +70,7 @@ fn rolling_upgrade_succeeds_under_load() {
     }
 }
 
+/// Only for tests in a module named `rolling_upgrade`, because only the soak run `upgrade` provides the binary.
 pub(crate) fn previous_release() -> PathBuf {
     PathBuf::from(std::env::var_os(PREVIOUS).expect("`cargo xtask soak upgrade` sets DBFS_PREVIOUS"))
 }

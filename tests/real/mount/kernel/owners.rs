@@ -5,11 +5,10 @@ use dbfs_tests::{Installation, Shape};
 use super::{Mounted, is_isolated, run};
 use crate::gateway::web::Web;
 use crate::interfaces::s3::S3;
-use crate::rolling_upgrade::previous_release;
 
-const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+pub(super) const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 const ACLS: &str = include_str!("acls.py");
-const UNCACHED: [&str; 3] = ["--allow-other", "--cache-ttl", "0s"];
+pub(super) const UNCACHED: [&str; 3] = ["--allow-other", "--cache-ttl", "0s"];
 
 /// `as ID COMMAND` runs as a user, and `same A B` compares the owners, modes and ACLs of two trees.
 const PRELUDE: &str = r#"
@@ -19,7 +18,7 @@ const PRELUDE: &str = r#"
     same() { diff <(access "$1" "${@:3}") <(access "$2" "${@:3}"); }
 "#;
 
-fn run_script(installation: &Installation, script: &str) -> String {
+pub(super) fn run_script(installation: &Installation, script: &str) -> String {
     run(installation, &format!("{PRELUDE}{script}"))
 }
 
@@ -204,32 +203,4 @@ fn check_limits(installation: &Installation) {
         setfacl -m $(names 201) small
         [[ $(dbfs upload --preserve small /admin/long/ 2>&1) == *'more than 200'* ]]";
     run_script(installation, script);
-}
-
-#[test]
-#[ignore = "soak"]
-fn mount_of_the_previous_release_does_not_widen_access() {
-    if !is_isolated("setfacl") {
-        return;
-    }
-    let installation = Installation::start(SHAPE);
-    let old_client = installation.caller().with_program(&previous_release());
-    let _old = Mounted::with_command(&installation, old_client.command(), "old", &UNCACHED, "");
-    let _new = Mounted::new(&installation, "new", &UNCACHED);
-    let script = "
-        echo 1 >new/f
-        chgrp 1001 new/f
-        setfacl -m u:1002:---,u:1003:rw-,g::---,o::r-- new/f
-        check() { for user in 1001 1002; do refused as $user cat old/f; refused as $user cat new/f; done; }
-        check
-        getfacl -n new/f >before
-        echo 2 >>old/f; echo 3 >old/f
-        getfacl -n new/f | diff before -
-        chmod 664 old/f
-        touch new/f # Recalls the delegation, under which the old mount shows the mode that it has set.
-        check
-        as 1003 cat new/f
-        chmod 600 old/f
-        refused as 1003 cat new/f";
-    run_script(&installation, script);
 }

@@ -1,9 +1,10 @@
 //! A program appends throughout an upgrade of the servers. Then the client, the mount and the gateway of the previous
-//! release use files with patches, holes and hard links (P12).
+//! release use files with patches, holes and hard links (P12). Its mount also respects ACLs (P13).
 
 use dbfs_tests::{Installation, Ran, Role, Shape, until};
 
 use super::appenders::{Appenders, LOG};
+use super::owners::{SHAPE, UNCACHED, run_script};
 use super::{Mounted, is_isolated, run, shell};
 use crate::gateway::web::Web;
 use crate::interfaces::s3::S3;
@@ -116,4 +117,32 @@ fn check_writes_of_old_mount(installation: &Installation) {
             &format!("echo more | tee -a {{local,old/written}}/{name}; cmp {{local,new/written}}/{name}"),
         );
     }
+}
+
+#[test]
+#[ignore = "soak"]
+fn mount_of_the_previous_release_does_not_widen_access() {
+    if !is_isolated("setfacl") {
+        return;
+    }
+    let installation = Installation::start(SHAPE);
+    let old_client = installation.caller().with_program(&previous_release());
+    let _old = Mounted::with_command(&installation, old_client.command(), "old", &UNCACHED, "");
+    let _new = Mounted::new(&installation, "new", &UNCACHED);
+    let script = "
+        echo 1 >new/f
+        chgrp 1001 new/f
+        setfacl -m u:1002:---,u:1003:rw-,g::---,o::r-- new/f
+        check() { for user in 1001 1002; do refused as $user cat old/f; refused as $user cat new/f; done; }
+        check
+        getfacl -n new/f >before
+        echo 2 >>old/f; echo 3 >old/f
+        getfacl -n new/f | diff before -
+        chmod 664 old/f
+        touch new/f # Recalls the delegation, under which the old mount shows the mode that it has set.
+        check
+        as 1003 cat new/f
+        chmod 600 old/f
+        refused as 1003 cat new/f";
+    run_script(&installation, script);
 }

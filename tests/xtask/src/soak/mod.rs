@@ -215,14 +215,14 @@ impl Tests {
         ensure!(listed.status.success(), "the build failed");
         let tests = String::from_utf8_lossy(&listed.stdout).lines().filter(|line| line.ends_with(": test")).count();
         ensure!(tests > 0, "the run {name} selects no test");
-        let has_previous = name == "upgrade" || std::env::var_os(PREVIOUS).is_some();
-        let previous = has_previous.then(|| previous_release(root)).transpose()?;
+        let previous = (name == "upgrade").then(|| previous_release(root)).transpose()?;
         let begun = Instant::now();
         loop {
             println!("soak: {name} with seed {seed} ({tests} tests)");
             let mut round = self.cargo_test(root);
             round.env("PATH", search_path(root)?).envs(environment.iter().copied());
-            round.envs(previous.iter().map(|program| (PREVIOUS, program)));
+            // A test in another run must not pass only because the caller has set the variable.
+            round.env_remove(PREVIOUS).envs(previous.iter().map(|program| (PREVIOUS, program)));
             round.envs(["DBFS_SEED", "DBFS_FUZZ_SEED", "PROPTEST_RNG_SEED"].map(|name| (name, seed.to_string())));
             round.envs(["DBFS_TORTURE_SECONDS", "DBFS_SIMULATION_SECONDS"].map(|name| (name, seconds.to_string())));
             let status = round.status().context("run cargo")?;
