@@ -152,14 +152,18 @@ fn previous_release(root: &Path) -> Result<PathBuf> {
     }
     let sources = root.join("target/releases").join(PREVIOUS_RELEASE);
     std::fs::create_dir_all(&sources).with_context(|| format!("create {}", sources.display()))?;
-    let (mut export, mut unpack, mut build) = (Command::new("git"), Command::new("tar"), cargo(&sources));
-    export.current_dir(root).args(["archive", PREVIOUS_RELEASE, "--output"]).arg(sources.join("sources.tar"));
-    unpack.current_dir(&sources).args(["-xf", "sources.tar"]);
-    build.args(["build", "--locked", "--target-dir", "target"]);
-    println!("soak: building {PREVIOUS_RELEASE}; set {PREVIOUS} to use an existing binary");
-    for mut step in [export, unpack, build] {
+    let run = |step: &mut Command| -> Result<()> {
         ensure!(step.status().with_context(|| format!("run {step:?}"))?.success(), "{step:?} failed");
-    }
+        Ok(())
+    };
+    println!("soak: building {PREVIOUS_RELEASE}; set {PREVIOUS} to use an existing binary");
+    let archive = sources.join("sources.tar");
+    run(Command::new("git").current_dir(root).args(["archive", PREVIOUS_RELEASE, "--output"]).arg(&archive))?;
+    run(Command::new("tar").current_dir(&sources).arg("-xf").arg(&archive))?;
+    // Cargo also reads the configuration of the folders above the copy, and refuses one that conflicts with it.
+    let configuration = sources.join(".cargo");
+    std::fs::remove_dir_all(&configuration).with_context(|| format!("remove {}", configuration.display()))?;
+    run(cargo(&sources).args(["build", "--locked", "--target-dir", "target"]))?;
     Ok(sources.join("target/debug/dbfs"))
 }
 
