@@ -36,6 +36,15 @@ fn only_the_upgrade_page_dates_behaviour() {
 }
 
 #[test]
+fn changelog_of_this_version_begins_with_upgrade_steps() {
+    let changelog = read("CHANGELOG.md");
+    let heading = format!("\n## [{}]", env!("CARGO_PKG_VERSION"));
+    let (_, entry) = changelog.split_once(&heading).expect("CHANGELOG.md has an entry for this version");
+    let first_section = entry.lines().find(|line| line.starts_with('#')).unwrap_or_default();
+    assert!(first_section.starts_with("### Upgrade from "), "the entry begins with {first_section:?}");
+}
+
+#[test]
 fn limits_name_the_section_of_each_key() {
     let limits = read("docs/reference/limits.md");
     let known = configuration_keys();
