@@ -20,7 +20,7 @@ const SECONDS_DEFAULT: u64 = 600;
 /// The distance between the seeds of two rounds. It is large because each round of fuzzing uses many consecutive seeds.
 const SEED_STEP: u64 = 1 << 32;
 /// The commit of the release that `upgrade` and `kubernetes` start from. `tests/kubernetes/run` reads it here.
-const PREVIOUS_RELEASE: &str = "a5cde812";
+const PREVIOUS_RELEASE: &str = "d6c9e009";
 /// The environment variable that holds the path of that release's binary.
 const PREVIOUS: &str = "DBFS_PREVIOUS";
 
