@@ -28,5 +28,8 @@ pub const ERASURE: FeatureLevel = FeatureLevel::new(9);
 /// Content and redundancy are given up only on complete evidence (P6).
 pub const SAFEGUARDS: FeatureLevel = FeatureLevel::new(10);
 
+/// Every build that supports this level reads a cluster's copy of a file on request (P6).
+pub const VERIFIED_COPIES: FeatureLevel = FeatureLevel::new(11);
+
 /// The highest feature level that this build knows.
-pub const LATEST: FeatureLevel = SAFEGUARDS;
+pub const LATEST: FeatureLevel = VERIFIED_COPIES;

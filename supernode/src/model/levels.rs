@@ -127,8 +127,11 @@ pub(crate) const POSIX_ACCESS: FeatureLevel = SETTINGS;
 /// The version at a removed hard link stays in the trash while a mount may need it.
 pub(crate) const REMOVED_LINKS: FeatureLevel = SETTINGS;
 
+/// The trash is purged only for a measured need, by a writer who may delete, and never while a file is open (P6).
+pub(crate) const PURGE_RULES: FeatureLevel = FeatureLevel::new(22);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = SETTINGS;
+pub(crate) const LATEST: FeatureLevel = PURGE_RULES;
 
 pub(crate) fn metadata_limits(level: FeatureLevel) -> Limits {
     if level >= SAFEGUARDS { Limits::Size } else { Limits::CountAndSize }

@@ -181,6 +181,8 @@ const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
     include_str!("stripe.sql"),
     // SAFEGUARDS
     concat!(include_str!("safeguard.sql"), include_str!("tolerance.sql"), include_str!("tiering/scrub.sql")),
+    // VERIFIED_COPIES
+    "",
 ];
 
 /// Migrates the tables from the level below `to` to the level `to`.
