@@ -1,7 +1,7 @@
 # DBFS configuration: every key with its default. A process reads only its own sections. Missing keys have these
 # values; unknown keys are refused. Sizes: 4096, 64 KiB, 1.5 GiB. Durations: 200ms, 10s, 5m, 36h, 30d.
 # Every key can also be set in the environment (DBFS__SUPERNODE__LISTEN) and with --set supernode.listen=....
-# A key marked "Scales" shows its value for 2 cores. If you leave it out, it grows with the hardware (docs/sizing.md).
+# A key marked "Scales" shows its value for 2 cores. If you leave it out, it grows with the hardware (docs/reference/config.md).
 
 # Logging, to stderr.
 log:

@@ -8,6 +8,7 @@ mod losses;
 mod machines;
 mod replication;
 mod safety;
+mod space;
 mod stores;
 mod tiers;
 mod tolerance;

@@ -95,6 +95,9 @@ pub mod mounts {
     pub const CHOSEN_NUMBER_MIN: u64 = 1 << 62;
     /// The most paths in [`v1::UnsavedFiles`].
     pub const UNSAVED_PATHS_MAX: usize = 10;
+
+    /// The most closed removals in one renewal of a mount.
+    pub const CLOSED_REMOVALS_MAX: usize = 1000;
     /// The size limit of a `ChangeFilesRequest`.
     pub const REQUEST_BYTES_MAX: usize = 512 << 10;
     /// The largest write that is appended atomically.

@@ -172,6 +172,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         reports: ClusterReports::new(clock.clone()),
         pressure: Default::default(),
         purge_due: Arc::default(),
+        upload_reports: Default::default(),
         cluster_orders: ClusterOrders::default(),
         running_requests: RunningRequests::default(),
         fold_waits: Default::default(),
@@ -233,6 +234,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         tiers: parking_lot::Mutex::default(),
         webhooks: parking_lot::Mutex::default(),
         names: NamesGroup {
+            refused_writes: Arc::default(),
             group,
             recalls: Arc::new(Recalls::new(clock.clone(), config.timings.delegation_trust.get())),
             entries_per_user_max: limits.entries_per_user_max,

@@ -58,6 +58,7 @@ mod pages;
 mod paused_upload;
 mod placement;
 mod platforms;
+mod purges;
 mod quota;
 mod rebuild;
 mod repair;

@@ -10,7 +10,7 @@ use crate::placement::set_capacity;
 use crate::tenant::Tenant;
 
 const FILE_BYTES: u64 = 2 << 20;
-const QUICK_RECLAIM: [(&str, &str); 5] = [
+pub(crate) const QUICK_RECLAIM: [(&str, &str); 5] = [
     ("DBFS__CHUNKSERVER__STORE__RESERVE_BYTES", "16MiB"),
     ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "4s"),
     ("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "4s"),
@@ -18,12 +18,12 @@ const QUICK_RECLAIM: [(&str, &str); 5] = [
     ("DBFS__CHUNKSERVER__TIMINGS__RECLAIM_PERIOD", "500ms"),
 ];
 
-fn bytes(space: &Value, name: &str) -> u64 {
+pub(crate) fn bytes(space: &Value, name: &str) -> u64 {
     space[format!("{name}_bytes")].as_u64().unwrap()
 }
 
 /// Returns `None` while the report leaves out a node, as it does when a busy machine delays heartbeats.
-fn space_of(installation: &Installation) -> Option<Value> {
+pub(crate) fn space_of(installation: &Installation) -> Option<Value> {
     let status = installation.status()?;
     let mut nodes = status["clusters"][0]["nodes"].as_array()?.iter();
     let is_complete = nodes.all(|node| node["state"] == "live" && node["disks"][0].is_object());

@@ -1,54 +1,59 @@
 //! The leader's reports on space, from which the supernodes decide whose trash gives way (P8).
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use common::ids::UploadId;
 use common::time::Instant;
 use parking_lot::Mutex;
 
-/// The buckets in one report. The writes to further buckets are not reported.
-const BUCKETS_MAX: usize = 1000;
+use crate::node::stored_bytes::StoredBytes;
+
+/// The refused uploads in one report.
+const REFUSALS_MAX: usize = 1000;
 /// How long plans wait for space that is being reclaimed. Clients retry for longer.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
-pub(crate) struct SpaceDemand(Mutex<State>);
+pub(crate) struct SpaceDemand {
+    /// The sum of the nodes' reports.
+    pub(crate) stored: StoredBytes,
+    state: Mutex<State>,
+}
 
 #[derive(Default)]
 struct State {
-    /// The bytes that were requested since the last heartbeat, by bucket.
-    written: BTreeMap<String, u64>,
+    /// The uploads that have found no room since the last heartbeat.
+    refused: BTreeSet<UploadId>,
     is_reclaiming: bool,
     /// When the first plan since the last successful one found no room.
     full_since: Option<Instant>,
 }
 
 impl SpaceDemand {
-    pub(crate) fn record_write(&self, bucket: &str, bytes: u64) {
-        let written = &mut self.0.lock().written;
-        if let Some(sum) = written.get_mut(bucket) {
-            *sum = sum.saturating_add(bytes);
-        } else if written.len() < BUCKETS_MAX {
-            written.insert(bucket.to_owned(), bytes);
+    pub(crate) fn record_refusal(&self, upload: UploadId) {
+        let refused = &mut self.state.lock().refused;
+        if refused.len() < REFUSALS_MAX {
+            refused.insert(upload);
         }
     }
 
-    /// Returns the writes for the next heartbeat.
-    pub(crate) fn take_writes(&self) -> BTreeMap<String, u64> {
-        std::mem::take(&mut self.0.lock().written)
+    /// Returns the upload ids for the next heartbeat.
+    pub(crate) fn take_refusals(&self) -> Vec<u64> {
+        std::mem::take(&mut self.state.lock().refused).into_iter().map(|upload| upload.get()).collect()
     }
 
     pub(crate) fn set_reclaiming(&self, is_reclaiming: bool) {
-        self.0.lock().is_reclaiming = is_reclaiming;
+        self.state.lock().is_reclaiming = is_reclaiming;
     }
 
     pub(crate) fn record_room(&self) {
-        self.0.lock().full_since = None;
+        self.state.lock().full_since = None;
     }
 
     /// Whether a plan that has found no room should be retried.
     pub(crate) fn should_wait(&self, now: Instant) -> bool {
-        let state = &mut *self.0.lock();
+        let state = &mut *self.state.lock();
         state.is_reclaiming && now.since(*state.full_since.get_or_insert(now)) < WAIT_MAX
     }
 }

@@ -9,6 +9,8 @@ use parking_lot::RwLock;
 use proto::bulk::dial::Target;
 use proto::bulk::grant::DataPlaneKeys;
 
+use super::stored_bytes::StoredBytes;
+
 /// A cloneable view of the state that this node last received from its leader. Reads are from memory and never block.
 #[derive(Clone)]
 pub struct NodeContext(Arc<Inner>);
@@ -19,6 +21,7 @@ struct Inner {
     clock: Clock,
     /// Guards the view as a whole, so that readers see the keys, time and peers of the same heartbeat.
     view: RwLock<View>,
+    stored: StoredBytes,
 }
 
 #[derive(Default)]
@@ -57,7 +60,7 @@ impl NodeContext {
     /// grant is answered with `Retry`.
     pub fn new(node_id: NodeId, cluster_id: ClusterId, clock: Clock) -> Self {
         let view = View { as_of: clock.now(), ..View::default() };
-        Self(Arc::new(Inner { node_id, cluster_id, clock, view: RwLock::new(view) }))
+        Self(Arc::new(Inner { node_id, cluster_id, clock, view: RwLock::new(view), stored: StoredBytes::default() }))
     }
 
     /// This node's id, which is the log index of the entry that added the node to the cluster.
@@ -103,6 +106,11 @@ impl NodeContext {
     /// Whether `disk` does not respond while enough other disks do.
     pub(crate) fn is_stalled(&self, disk: DiskId) -> bool {
         self.0.view.read().unresponsive.disks.contains(&disk)
+    }
+
+    /// The bytes that this node has stored as a primary, and has yet to report to its leader.
+    pub(crate) fn stored(&self) -> &StoredBytes {
+        &self.0.stored
     }
 
     /// The highest epoch that this process has heard of. It may not be durable yet.

@@ -3,6 +3,7 @@
 
 mod context;
 mod names_view;
+pub(crate) mod stored_bytes;
 
 pub use context::{HeartbeatUpdate, NodeContext, Unresponsive};
 pub use names_view::NamesView;

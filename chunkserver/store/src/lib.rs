@@ -279,6 +279,11 @@ impl Store {
         })
     }
 
+    /// The bytes of `replica` that are holes, and so take no space.
+    pub fn hole_bytes(&self, replica: ReplicaId) -> u64 {
+        self.0.index.read(|content| content.disks.values().filter_map(|disk| disk.hole_bytes.get(&replica)).sum())
+    }
+
     /// Returns at most `limit` records that are marked as damaged.
     pub fn suspects(&self, limit: usize) -> Vec<InventoryItem> {
         self.0.suspects(limit)

@@ -79,6 +79,7 @@ impl Filesystem {
     async fn run(self, renewal_period: Duration) {
         tokio::join!(
             self.renew(renewal_period),
+            self.registration.report_closed_removals(),
             self.prune(),
             self.recovery.run(),
             self.publisher.run(),

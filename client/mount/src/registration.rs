@@ -18,6 +18,8 @@ use crate::state::delegations::Moment;
 
 /// How long a mount that ends waits for the supernodes to remove it. Its lease expires otherwise.
 const END_WAIT: Duration = Duration::from_secs(5);
+/// The pause after a report has failed.
+const REPORT_PAUSE: Duration = Duration::from_secs(5);
 
 pub(crate) struct Registration {
     context: Arc<Context>,
@@ -38,11 +40,30 @@ impl Registration {
     }
 
     pub(crate) async fn renew(&self) -> Result<()> {
+        self.renew_with(Vec::new()).await
+    }
+
+    /// Reports that removed files are closed, so that writes may purge them from the trash.
+    pub(crate) async fn report_closed_removals(&self) {
+        while self.context.failure().is_none() {
+            let closed = self.context.next_closed_removals().await;
+            let count = closed.len();
+            // A removal that is still queued must arrive before its report.
+            if self.context.drain().await.is_ok() && self.renew_with(closed).await.is_ok() {
+                self.context.confirm_closed_removals(count);
+            } else {
+                self.context.clock.sleep(REPORT_PAUSE).await;
+            }
+        }
+    }
+
+    async fn renew_with(&self, closed_removals: Vec<i64>) -> Result<()> {
         let Context { options, staging, .. } = &*self.context;
         let Servers { id, client, cache, .. } = &*self.servers;
         let unsaved = list_unsaved(options.recovery_directory.clone()).await;
         let staged_bytes = staging.memory_bytes() + staging.disk_bytes();
         let request = register_request(*id, options, wire::Step::Renew, staged_bytes, cache, unsaved);
+        let request = wire::RegisterRequest { closed_removals, ..request };
         let attempt = || {
             let sent = self.context.moment();
             client.mounts().register(request.clone()).map_ok(move |_| sent).boxed()
@@ -81,7 +102,7 @@ pub(crate) fn register_request(
         unsaved,
         ..Default::default()
     };
-    wire::RegisterRequest { mount_id, step: step.into(), mount: Some(mount) }
+    wire::RegisterRequest { mount_id, step: step.into(), mount: Some(mount), closed_removals: Vec::new() }
 }
 
 /// A period in which the registration has never been able to expire.

@@ -22,6 +22,7 @@ impl Report {
         self.stores.iter().for_each(|store| super::stores::check(store, &mut found));
         self.tiers.iter().for_each(|tier| super::tiers::check(tier, &mut found));
         found.extend(self.webhooks.iter().flat_map(|webhook| webhook.problems()));
+        found.extend(self.refused_writes.iter().map(super::space::refused_writes));
         for text in self.erasure.iter().filter_map(ErasureStatus::describe_hold) {
             // The chunks keep their replicas or fragments, so no guarantee is at risk.
             let fix = "conversion continues once the cause is removed: see `dbfs erasure status`";

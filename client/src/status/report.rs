@@ -57,6 +57,8 @@ pub struct Report {
     pub patches: Option<PatchStatus>,
     /// `None` if the caller may not write, if the servers are too old, and until a cluster has reported its disks.
     pub space: Option<SpaceStatus>,
+    /// The buckets whose trash is in the way of writers who may not purge it. Only for their owners and administrators.
+    pub(crate) refused_writes: Vec<wire::RefusedWrites>,
     /// The registered gateways, in order of name. Empty while the supernodes have no leader.
     pub gateways: Vec<GatewayStatus>,
     /// The directions in which a running server cannot be reached.
@@ -199,6 +201,7 @@ impl From<Installation> for Report {
             broken_links: Vec::new(),
             stalled_servers: Vec::new(),
             full_servers: Vec::new(),
+            refused_writes: Vec::new(),
             answering_supernodes: Vec::new(),
             stores: Vec::new(),
             dropped_stores: 0,
@@ -256,6 +259,7 @@ impl TryFrom<wire::StatusReply> for Report {
             stalled_servers: broken_links::servers_with(&wire, |member| member.disk_stalled),
             full_servers: broken_links::servers_with(&wire, |member| member.disk_full),
             space: wire.space.take().map(SpaceStatus::from),
+            refused_writes: std::mem::take(&mut wire.refused_writes),
             answering_supernodes: Vec::new(),
             divergences: wire.divergences.drain(..).map(Divergence::from).collect(),
             patches: wire.patches.map(PatchStatus::from),

@@ -89,6 +89,8 @@ pub(super) enum OpenOutcome {
 pub(super) struct UploadHints {
     /// In bytes; `None` if unknown.
     pub(super) size: Option<u64>,
+    /// The content has holes, so it may need much less disk space than `size`.
+    pub(super) is_sparse: bool,
     /// The client can and will send the whole content again if the supernodes lose the session.
     pub(super) repeatable: bool,
     /// The largest chunk size that the client wants.
@@ -110,6 +112,7 @@ pub(super) async fn open(
         key_born_millis: key.born.as_millis(),
         path: path.to_string(),
         size_hint: expected.size,
+        is_sparse: expected.is_sparse,
         condition: Some(options.condition.into()),
         metadata: options.metadata.clone().into_iter().collect(),
         repeatable: expected.repeatable,

@@ -146,7 +146,8 @@ async fn end_previous_mount(connection: &Connection, previous: Option<Record>) {
     {
         // A break would wait for the delegations to expire. It is needed only if the login differs.
         let mounts = connection.client.mounts();
-        let end = RegisterRequest { mount_id: previous.mount_id, step: Step::End.into(), mount: None };
+        let end =
+            RegisterRequest { mount_id: previous.mount_id, step: Step::End.into(), mount: None, ..Default::default() };
         if mounts.register(end).await.is_err() {
             mounts.break_lease(previous.mount_id).await.ok();
         }

@@ -36,7 +36,8 @@ impl Lock {
             lock: Some(self.terms.clone()),
             ..MountDescription::default()
         };
-        let request = RegisterRequest { mount_id: self.id, step: step.into(), mount: Some(mount) };
+        let request =
+            RegisterRequest { mount_id: self.id, step: step.into(), mount: Some(mount), ..Default::default() };
         match caller.mounts().register(request).await.map_err(Problem::from) {
             Err(problem) if problem.code == ErrorCode::LeaseLost => {
                 Err(Problem { status: StatusCode::PRECONDITION_FAILED, ..problem })

@@ -265,7 +265,8 @@ pub struct Disposal {
     /// an hour.
     #[prost(uint64, tag = "1")]
     pub discard_version: u64,
-    /// A program still has the file open. The version stays in the trash for at least a day.
+    /// A program still has the file open. The version stays in the trash for at least a day, and no write purges it while
+    /// the mount is registered and has not reported it in `closed_removals`.
     #[prost(bool, tag = "2")]
     pub is_open: bool,
 }
@@ -476,6 +477,10 @@ pub struct RegisterRequest {
     pub step: i32,
     #[prost(message, optional, tag = "3")]
     pub mount: ::core::option::Option<MountDescription>,
+    /// The `time_nanos` of changes whose Disposal had `is_open`, and whose files are closed now. At most 1000, and only
+    /// for STEP_RENEW. Ignored below feature level 22.
+    #[prost(int64, repeated, tag = "4")]
+    pub closed_removals: ::prost::alloc::vec::Vec<i64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegisterReply {

@@ -253,6 +253,9 @@ pub struct OpenUploadRequest {
     /// 16 bytes: the trace id for the audit record, if a gateway sends items of several requests in one batch.
     #[prost(bytes = "bytes", tag = "10")]
     pub request_id: ::prost::bytes::Bytes,
+    /// The content has holes, so it may need much less disk space than `size_hint`.
+    #[prost(bool, tag = "11")]
+    pub is_sparse: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterLocation {
@@ -870,6 +873,20 @@ pub struct StatusReply {
     /// Absent if the caller may not write, and while no cluster has reported its disks.
     #[prost(message, optional, tag = "240")]
     pub space: ::core::option::Option<SpaceStatus>,
+    /// For the owners of these buckets, and for administrators.
+    #[prost(message, repeated, tag = "250")]
+    pub refused_writes: ::prost::alloc::vec::Vec<RefusedWrites>,
+}
+/// Writes to a bucket that were recently refused for lack of room, by writers who may not purge all of its trash.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefusedWrites {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// The time since the last refusal.
+    #[prost(uint64, tag = "2")]
+    pub age_millis: u64,
+    #[prost(uint64, tag = "3")]
+    pub trash_bytes: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MachineStatus {
@@ -1149,6 +1166,9 @@ pub struct Load {
     pub cache_bytes: u64,
     #[prost(uint64, tag = "9")]
     pub cache_bytes_max: u64,
+    /// The disk space that is reserved for chunks that are being written. Such a chunk may end up much smaller.
+    #[prost(uint64, tag = "10")]
+    pub reserved_bytes: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeStatus {

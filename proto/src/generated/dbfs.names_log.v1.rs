@@ -177,6 +177,10 @@ pub struct Reply {
     /// The encoded reply to the caller's request, without secrets. Only if the command has a `request_digest`.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub rpc_reply: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The id of a bucket in which a limit has refused a writer who may not purge all of the trash. Not part of a stored
+    /// reply.
+    #[prost(uint64, optional, tag = "5")]
+    pub refusing_bucket: ::core::option::Option<u64>,
     #[prost(
         oneof = "reply::Body",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110, 150, 151, 180, 225"
@@ -308,6 +312,9 @@ pub struct MetadataList {
     /// feature level 21.
     #[prost(bool, tag = "9")]
     pub inherited: bool,
+    /// Only for versions that a patch has made: the login of the writer's access key, or 0. Since feature level 22.
+    #[prost(uint64, tag = "20")]
+    pub patch_login_id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUser {
@@ -793,7 +800,7 @@ pub struct Delete {
     #[prost(bool, tag = "7")]
     pub permanent: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExpireTrash {
     #[prost(uint32, tag = "1")]
     pub limit: u32,
@@ -801,7 +808,7 @@ pub struct ExpireTrash {
     #[prost(message, optional, tag = "2")]
     pub purge: ::core::option::Option<PurgeForDisks>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeForDisks {
     #[prost(uint64, tag = "1")]
     pub bucket_id: u64,
@@ -810,6 +817,9 @@ pub struct PurgeForDisks {
     pub bytes: u64,
     #[prost(uint64, tag = "3")]
     pub wall_millis: u64,
+    /// Purges only items from this path and below. Empty: the whole bucket. Since feature level 22.
+    #[prost(string, tag = "4")]
+    pub scope: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreTrash {

@@ -86,6 +86,9 @@ pub struct HeartbeatRequest {
     /// The nodes whose data port this node cannot connect to.
     #[prost(message, repeated, tag = "50")]
     pub broken_links: ::prost::alloc::vec::Vec<BrokenLink>,
+    /// The bytes that this node has stored as a primary since its last heartbeat, without holes, by upload id.
+    #[prost(map = "uint64, uint64", tag = "16")]
+    pub stored_bytes: ::std::collections::HashMap<u64, u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BrokenLink {

@@ -53,9 +53,12 @@ pub struct HeartbeatRequest {
     /// The cluster's current mark.
     #[prost(message, optional, tag = "31")]
     pub cluster_mark: ::core::option::Option<super::super::backup::v1::HistoryMark>,
-    /// The bytes of the chunks that uploads have asked to write since the last heartbeat, by bucket.
-    #[prost(map = "string, uint64", tag = "80")]
-    pub written_bytes: ::std::collections::HashMap<::prost::alloc::string::String, u64>,
+    /// The bytes that the nodes have stored since the last heartbeat, without holes and further replicas, by upload id.
+    #[prost(map = "uint64, uint64", tag = "81")]
+    pub stored_bytes: ::std::collections::HashMap<u64, u64>,
+    /// The uploads for whose chunks the disks have had no room since the last heartbeat.
+    #[prost(uint64, repeated, tag = "82")]
+    pub refused_uploads: ::prost::alloc::vec::Vec<u64>,
 }
 /// An administrator's order to the cluster; repeated until the cluster reports the outcome.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

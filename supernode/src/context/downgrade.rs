@@ -5,6 +5,7 @@
 
 use consensus::FeatureLevel;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::change_mounts::Change as MountChange;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
 
@@ -17,6 +18,11 @@ pub(super) fn downgrade(command: &mut Command, level: FeatureLevel) {
             delete.permanent = false;
         }
         Command::EmptyTrash(empty) if level < levels::TRASH_PARTS => empty.parts = false,
+        Command::ChangeMounts(log::ChangeMounts { change: Some(MountChange::Register(request)), .. })
+            if level < levels::PURGE_RULES =>
+        {
+            request.closed_removals.clear();
+        }
         Command::Publish(publish) => {
             for item in &mut publish.items {
                 item.replica.take_if(|_| level < levels::SAFEGUARDS);
@@ -54,7 +60,10 @@ mod tests {
             kept: Some(Default::default()),
             ..Default::default()
         };
+        let closing = proto::mounts::v1::RegisterRequest { closed_removals: vec![1], ..Default::default() };
+        let renewal = log::ChangeMounts { change: Some(MountChange::Register(closing)), ..Default::default() };
         let commands = [
+            (levels::MOUNTS, Command::ChangeMounts(renewal)),
             (FeatureLevel::FIRST, permanent_deletion()),
             (FeatureLevel::FIRST, Command::EmptyTrash(log::EmptyTrash { parts: true, ..Default::default() })),
             (FeatureLevel::FIRST, Command::Publish(log::Publish { items: vec![hinted], ..Default::default() })),

@@ -92,6 +92,7 @@ pub(crate) struct Context {
     pub(crate) pressure: Mutex<Pressure>,
     /// Wakes the loop that purges trash for the disks.
     pub(crate) purge_due: Arc<tokio::sync::Notify>,
+    pub(crate) upload_reports: memory::upload_reports::UploadReports,
     pub(crate) cluster_orders: ClusterOrders,
     pub(crate) running_requests: RunningRequests,
     pub(crate) copies: CopyProgress,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::{ClusterId, Epoch};
+use common::ids::{BucketId, ClusterId, Epoch};
 use common::time::ClusterTime;
 use consensus::{FeatureLevel, Group, Machine, level_of_tables};
 use futures::future::BoxFuture;
@@ -19,6 +19,7 @@ use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
 
 use crate::context::downgrade::downgrade;
+use crate::context::memory::refused_writes::RefusedWrites;
 use crate::context::recalls::Recalls;
 use crate::core::metadata::Limits;
 use crate::core::refusal::Refusal;
@@ -38,6 +39,7 @@ pub(crate) const DELEGATIONS_PER_COMMAND_MAX: usize = 1000;
 pub(crate) struct NamesGroup {
     pub(crate) group: Group<NamesMachine>,
     pub(crate) recalls: Arc<Recalls>,
+    pub(crate) refused_writes: Arc<RefusedWrites>,
     /// Maximum number of files and directories per user.
     pub(crate) entries_per_user_max: u64,
     pub(crate) buckets_per_user_max: u64,
@@ -194,6 +196,9 @@ impl NamesGroup {
         let command = log::Command { dedupe, entries_per_user_max, source, body: Some(body), buckets_per_user_max };
         let reply = self.group.propose(command).await.map_err(group_error)?;
         self.announce_recall(&reply);
+        if let Some(bucket) = reply.refusing_bucket {
+            self.refused_writes.record(BucketId::new(bucket), self.now());
+        }
         Ok(reply)
     }
 

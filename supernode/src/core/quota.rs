@@ -9,6 +9,9 @@ use proto::error::ErrorCode;
 
 use crate::core::refusal::Refusal;
 
+/// Names the trash in a refusal. The text is the same whether there is such trash or not (P9).
+pub(crate) const TRASH_WITHOUT_RIGHT: &str = "trash, which a write purges only where its writer has the right `delete`";
+
 /// The stored bytes of one or more buckets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
@@ -75,6 +78,8 @@ pub(crate) struct Quota {
     reserved: u64,
     /// Whether the usage is hidden from the caller (P9).
     concealed: bool,
+    /// Whether the writer may purge the whole trash of her bucket.
+    may_purge: bool,
     /// `None` below level `TRASH_RULES`, whose errors must not change.
     breakdown: Option<(Scope, Usage)>,
 }
@@ -82,7 +87,7 @@ pub(crate) struct Quota {
 impl Quota {
     /// A `limit` of `None` means no limit.
     pub(crate) const fn new(limit: Option<u64>, used: u64, reserved: u64) -> Self {
-        Self { limit, used, reserved, concealed: false, breakdown: None }
+        Self { limit, used, reserved, concealed: false, may_purge: true, breakdown: None }
     }
 
     /// Adds the breakdown of the used bytes. Trash that may be purged no longer counts.
@@ -108,11 +113,20 @@ impl Quota {
         Self { concealed: true, ..self }
     }
 
+    /// Makes a refusal say that the writer lacks the right to purge some of the trash.
+    pub(crate) const fn without_right_to_purge(self) -> Self {
+        Self { may_purge: false, ..self }
+    }
+
+    /// The bytes by which `size` more would exceed the quota.
+    pub(crate) fn excess(self, size: u64) -> u64 {
+        self.limit.map_or(0, |limit| self.taken().saturating_add(size).saturating_sub(limit))
+    }
+
     /// Returns whichever quota has less room left.
     pub(crate) fn tighter(self, other: Self) -> Self {
         // Of two exceeded quotas, the one with the larger excess is still tighter after `without`.
-        let excess =
-            |quota: &Self| quota.breakdown.and(quota.limit).map_or(0, |limit| quota.taken().saturating_sub(limit));
+        let excess = |quota: &Self| quota.breakdown.map_or(0, |_| quota.excess(0));
         std::cmp::min_by_key(self, other, |quota| (quota.room().unwrap_or(u64::MAX), Reverse(excess(quota))))
     }
 
@@ -174,9 +188,10 @@ impl Quota {
     fn explain(self, size: u64, limit: u64, room: u64) -> Refusal {
         let [size, limit, room] = [size, limit, room].map(ByteCount::new);
         let Some((scope, usage)) = self.breakdown.filter(|_| !self.concealed) else {
+            let trash = if self.may_purge { "strict trash" } else { TRASH_WITHOUT_RIGHT };
             let message = format!(
                 "cannot store {size}: the quota would be exceeded; it counts files, earlier versions, unfinished \
-                 uploads and strict trash"
+                 uploads and {trash}"
             );
             let hint = "ask the bucket's owner to free space; `dbfs bucket list` shows them what holds it";
             return Refusal::new(Kind::Full, ErrorCode::Quota, message).hint(hint);

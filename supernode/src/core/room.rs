@@ -3,6 +3,7 @@
 //! Invariant (P8): placement and every report use this computation, so room that is reported can be used.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use common::units::CHUNK_BYTES_MAX;
 use proto::names::v1::{ClusterStatus, DiskStatus, NodeState, NodeStatus};
@@ -15,6 +16,8 @@ pub(crate) struct Room {
     pub(crate) now: u64,
     /// Once the space that is being reclaimed is free.
     pub(crate) later: u64,
+    /// What the chunks that are being written may give back, in addition to `later`.
+    pub(crate) reserved: u64,
     /// If the disks held no chunks.
     pub(crate) capacity: u64,
 }
@@ -41,18 +44,14 @@ pub(crate) struct Offer<'a> {
 
 impl Room {
     pub(crate) fn of(offers: &[Offer<'_>], redundancy: Redundancy, policy: Policy) -> Self {
-        let fitting = |freed: fn(&ClusterStatus) -> u64, counts: fn(&Offer<'_>) -> bool| {
-            let counted = Vec::from_iter(offers.iter().filter(|offer| counts(offer)).map(|offer| offer.status));
-            let rooms = counted.iter().map(|status| in_cluster(status, redundancy.copies, freed(status), policy));
-            let clusters = redundancy.clusters.clamp(1, counted.len().max(1) as u32);
-            let copies = counted.iter().map(|status| copies_in(status, redundancy.copies)).min().unwrap_or(1);
-            let free = free_on_file_systems(&counted).saturating_add(counted.iter().map(|it| freed(it)).sum());
-            spread(rooms.collect(), clusters).min(free / u64::from(copies * clusters))
-        };
+        let open = Vec::from_iter(offers.iter().filter(|offer| offer.is_open).map(|offer| offer.status));
+        let all = Vec::from_iter(offers.iter().map(|offer| offer.status));
+        let copies = u64::from(redundancy.copies * redundancy.clusters).max(1);
         Self {
-            now: fitting(|_| 0, |offer| offer.is_open),
-            later: fitting(reclaiming_bytes, |offer| offer.is_open),
-            capacity: fitting(used_bytes, |_| true),
+            now: fitting(&open, redundancy, policy, |_| 0),
+            later: fitting(&open, redundancy, policy, reclaiming_bytes),
+            reserved: open.iter().map(|status| reserved_bytes(status)).fold(0, u64::saturating_add) / copies,
+            capacity: fitting(&all, redundancy, policy, used_bytes),
         }
     }
 
@@ -62,6 +61,7 @@ impl Room {
         rooms.fold(Self::default(), |most, room| Self {
             now: most.now.max(room.now),
             later: most.later.max(room.later),
+            reserved: most.reserved.max(room.reserved),
             capacity: most.capacity.max(room.capacity),
         })
     }
@@ -72,8 +72,49 @@ impl Room {
             let dropped = (u64::BITS - bytes.leading_zeros()).saturating_sub(5);
             bytes >> dropped << dropped
         };
-        Self { now: round(self.now), later: round(self.later), capacity: round(self.capacity) }
+        Self { now: round(self.now), later: round(self.later), reserved: 0, capacity: round(self.capacity) }
     }
+}
+
+/// The bytes of files that must be released until a file of `size_bytes` fits in one cluster. `None` if it never fits.
+/// The room cannot tell, because it is 0 however far the disks are above their high-water mark.
+pub(crate) fn shortfall(offers: &[Offer<'_>], size_bytes: u64, policy: Policy) -> Option<u64> {
+    let copies = u64::from(Redundancy::DEFAULT.copies);
+    let in_one_cluster = |status: &ClusterStatus| {
+        let fits = |released: u64| {
+            let freed = reclaiming_bytes(status).saturating_add(released * copies).min(used_bytes(status));
+            let room = fitting(&[status], Redundancy::DEFAULT, policy, |_| freed);
+            room.saturating_add(reserved_bytes(status) / copies) > size_bytes
+        };
+        let (mut too_few, mut enough) = (0, used_bytes(status).div_ceil(copies));
+        if fits(too_few) || !fits(enough) {
+            return fits(0).then_some(0);
+        }
+        while enough - too_few > 1 {
+            let middle = too_few.midpoint(enough);
+            if fits(middle) { enough = middle } else { too_few = middle }
+        }
+        Some(enough)
+    };
+    offers.iter().filter(|offer| offer.is_open).filter_map(|offer| in_one_cluster(offer.status)).min()
+}
+
+/// The room in `clusters`, if `freed` of each one's used bytes were free.
+fn fitting(
+    clusters: &[&ClusterStatus],
+    redundancy: Redundancy,
+    policy: Policy,
+    freed: impl Fn(&ClusterStatus) -> u64,
+) -> u64 {
+    let rooms = clusters.iter().map(|status| in_cluster(status, redundancy.copies, freed(status), policy));
+    let count = redundancy.clusters.clamp(1, clusters.len().max(1) as u32);
+    let copies = clusters.iter().map(|status| copies_in(status, redundancy.copies)).min().unwrap_or(1);
+    let free = free_on_file_systems(clusters).saturating_add(clusters.iter().map(|it| freed(it)).sum());
+    spread(rooms.collect(), count).min(free / u64::from(copies * count))
+}
+
+fn reserved_bytes(status: &ClusterStatus) -> u64 {
+    status.load.map_or(0, |load| load.reserved_bytes)
 }
 
 pub(crate) fn used_bytes(status: &ClusterStatus) -> u64 {
@@ -110,15 +151,15 @@ pub(crate) fn storage_nodes(status: &ClusterStatus) -> impl Iterator<Item = &Nod
     status.nodes.iter().filter(|node| node.state() == NodeState::Live && !node.disks.is_empty())
 }
 
-/// Whether the room leaves out a node that may be back in a moment: one that has missed a few heartbeats, or has yet to
-/// report to a new leader.
-pub(crate) fn awaits_a_node(status: &ClusterStatus) -> bool {
+/// Whether a report of this `age` shows the whole room of its cluster. It leaves out a node that may be back in a
+/// moment: one that has missed a few heartbeats, or has yet to report to a new leader.
+pub(crate) fn is_complete(status: &ClusterStatus, age: Duration, policy: Policy) -> bool {
     let is_awaited = |node: &NodeStatus| match node.state() {
         NodeState::Suspect => true,
         NodeState::Live => node.load.is_none(),
         _ => false,
     };
-    status.nodes.iter().any(|node| !node.arbiter && is_awaited(node))
+    age <= policy.silence_max && !status.nodes.iter().any(|node| !node.arbiter && is_awaited(node))
 }
 
 pub(crate) fn free_on(disk: &DiskStatus) -> u64 {

@@ -17,6 +17,8 @@
 //! | ExpireTrash | version.released |
 //! | RestoreTrash | version.restored |
 
+use std::cell::Cell;
+
 use consensus::level_of_tables;
 use proto::audit::v1::Source;
 use proto::error::ErrorCode;
@@ -90,6 +92,8 @@ fn apply_body(
     source: Option<Source>,
     dedupe: Option<log::Dedupe>,
 ) -> rusqlite::Result<log::Reply> {
+    let refusing_bucket = Cell::new(None);
+    let at = ApplyContext { refusing_bucket: Some(&refusing_bucket), ..at };
     let cause = review_shares::Cause::of(&body, source.as_ref());
     let mut denied = false;
     let run = |body: Command| {
@@ -121,7 +125,7 @@ fn apply_body(
         }
     };
     review_shares::apply(at, cause)?;
-    Ok(log::Reply { denied, ..reply })
+    Ok(log::Reply { denied, refusing_bucket: refusing_bucket.get().map(|id| id.get()), ..reply })
 }
 
 fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {

@@ -21,6 +21,12 @@ use crate::model::levels;
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(crate) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        Command::ExpireTrash(it) if it.purge.iter().any(|purge| !purge.scope.is_empty()) => levels::PURGE_RULES,
+        Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
+            if !it.closed_removals.is_empty() =>
+        {
+            levels::PURGE_RULES
+        }
         Command::ExpireTrash(it) if it.purge.is_some() => levels::SPACE_RULES,
         Command::Publish(it) if it.items.iter().any(|item| item.kept.is_some()) => levels::SPACE_RULES,
         Command::ChangeDelegations(log::ChangeDelegations {

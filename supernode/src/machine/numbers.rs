@@ -212,7 +212,8 @@ impl LargestNumber {
             Command::RequireEncryption(log::RequireEncryption { required: _ }) => self.observe(None, &[]),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.observe(None, store_ids),
             Command::ExpireTrash(log::ExpireTrash { limit: _, purge }) => {
-                let log::PurgeForDisks { bucket_id, bytes: _, wall_millis } = purge.unwrap_or_default();
+                let log::PurgeForDisks { bucket_id, bytes: _, wall_millis, scope: _ } =
+                    purge.clone().unwrap_or_default();
                 self.observe(None, &[bucket_id, wall_millis]);
             }
             Command::ExpireStores(log::ExpireStores { window_millis: _ }) | Command::StoreReply(log::Done {}) => {}

@@ -1,7 +1,8 @@
 //! The context in which commands of the names log are applied, and the conversion of their outcomes to replies.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
+use common::ids::BucketId;
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::reply::Body as Reply;
@@ -26,6 +27,8 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) mount: MountContext,
     /// `None` if no delegation exists, or none can conflict.
     pub(crate) delegations: Option<&'a DelegationWatch>,
+    /// Receives the `refusing_bucket` of the reply.
+    pub(crate) refusing_bucket: Option<&'a Cell<Option<BucketId>>>,
 }
 
 impl<'a> ApplyContext<'a> {
@@ -37,6 +40,7 @@ impl<'a> ApplyContext<'a> {
             buckets_max: BUCKETS_PER_USER_MAX,
             mount: MountContext::default(),
             delegations: None,
+            refusing_bucket: None,
         }
     }
 

@@ -12,7 +12,10 @@ use proto::names_log::v1::reply::Body as Reply;
 use rusqlite::Connection;
 use server::background::Step;
 
+use super::claims::{Origin, Reported};
+use super::debts::Debts;
 use crate::context::Context;
+use crate::core::pressure::Writers;
 use crate::model::buckets::{bucket, settings, usage};
 use crate::model::names::history;
 use crate::model::versions::edited::{self, Edited};
@@ -23,31 +26,43 @@ const ROWS_PER_STEP: u32 = 500;
 const VERSIONS_PER_STEP: u32 = 100;
 
 pub(crate) async fn purge(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
+    let uploads = Vec::from_iter(context.upload_reports.take().into_iter().map(|(upload, report)| {
+        let session = context.sessions.find(epoch, upload);
+        let origin = session.map(|it| Origin { opener: it.opener(), path: it.path().to_owned() });
+        Reported { upload, report, origin }
+    }));
+    if !uploads.is_empty() {
+        let leader = Arc::clone(&context);
+        context.scan_local(move |tables| Ok(Debts::of(&leader, tables).record_uploads(uploads)?)).await?;
+    }
     let debts = context.pressure.lock().take_debts(context.clock.now());
-    for (name, debt) in debts {
-        let freed = purge_bucket(&context, epoch, name.clone(), debt).await?;
-        context.pressure.lock().record_purge(&name, debt, freed, context.clock.now());
+    for (writers, debt) in debts {
+        let freed = purge_for(&context, epoch, writers.clone(), debt).await?;
+        context.pressure.lock().record_purge(&writers, debt, freed, context.clock.now());
         if freed > 0 {
             context.metrics.purged_bytes.inc_by(freed);
             context.trash_due.notify_one();
-            tracing::info!(bucket = name, bytes = freed, "purged trash, because the disks are filling up");
+            tracing::info!(bucket = %writers.bucket, bytes = freed, "purged trash, because the disks are filling up");
         }
     }
     Ok(Step::Idle)
 }
 
 /// Returns the freed bytes.
-async fn purge_bucket(context: &Context, epoch: Epoch, name: String, debt: u64) -> Result<u64, RpcError> {
-    let find = move |tables: &Connection| {
-        let Some(bucket) = bucket::by_name(tables, &name)? else { return Ok(None) };
-        Ok(usage::on_disks(tables, &bucket)?.filter(|usage| usage.purgeable > 0).map(|_| bucket.id))
+async fn purge_for(context: &Context, epoch: Epoch, writers: Writers, debt: u64) -> Result<u64, RpcError> {
+    let Writers { bucket: id, scope: Some(scope) } = writers else { return Ok(0) };
+    let has_trash = move |tables: &Connection| {
+        let Some(bucket) = bucket::by_id(tables, id)? else { return Ok(false) };
+        Ok(usage::on_disks(tables, &bucket)?.is_some_and(|usage| usage.purgeable > 0))
     };
-    let Some(bucket) = context.read_local(find).await? else { return Ok(0) };
+    if !context.read_local(has_trash).await? {
+        return Ok(0);
+    }
     let mut freed = 0_u64;
     while freed < debt {
         let wall_millis = context.clock.wall().as_millis();
-        let purge = Some(log::PurgeForDisks { bucket_id: bucket.get(), bytes: debt - freed, wall_millis });
-        let command = Command::ExpireTrash(log::ExpireTrash { limit: ROWS_PER_STEP, purge });
+        let purge = log::PurgeForDisks { bucket_id: id.get(), bytes: debt - freed, wall_millis, scope: scope.clone() };
+        let command = Command::ExpireTrash(log::ExpireTrash { limit: ROWS_PER_STEP, purge: Some(purge) });
         let Reply::Worked(worked) = context.propose_in(epoch, command).await? else { break };
         context.metrics.versions_released.inc_by(worked.count);
         freed = freed.saturating_add(worked.bytes);

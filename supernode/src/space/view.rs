@@ -2,17 +2,19 @@
 //!
 //! Invariants: the parts add up to the used space. Only administrators get exact figures of the disks (P9).
 
-use proto::names::v1::{ClusterStatus, LimitingDisk, SpaceStatus};
+use proto::error::RpcError;
+use proto::names::v1::{ClusterStatus, LimitingDisk, RefusedWrites, SpaceStatus};
 use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row;
 
 use crate::context::Context;
+use crate::context::login_session::LoginSession;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::quota::Usage;
 use crate::core::room::{self, Redundancy, Room};
 use crate::model::access::rules;
-use crate::model::buckets::usage;
+use crate::model::buckets::{bucket, usage};
 
 /// The part of the view that comes from the tables.
 #[derive(Clone, Copy)]
@@ -78,6 +80,26 @@ impl Rows {
             ..own
         }
     }
+}
+
+/// The recent refusals in the buckets that `session` controls, as long as their trash holds space.
+pub(crate) async fn refused_writes(context: &Context, session: LoginSession) -> Result<Vec<RefusedWrites>, RpcError> {
+    let recent = context.refused_writes.recent(context.now());
+    if recent.is_empty() {
+        return Ok(Vec::new());
+    }
+    let describe = move |tables: &Connection| {
+        let (caller, mut found) = (session.caller(tables)?, Vec::new());
+        for (id, age) in recent {
+            if let Some(bucket) = bucket::by_id(tables, id)?.filter(|bucket| caller.controls(bucket.owner))
+                && let trash_bytes @ 1.. = usage::of_bucket(tables, &bucket)?.trash
+            {
+                found.push(RefusedWrites { bucket: bucket.name, age_millis: age.as_millis() as u64, trash_bytes });
+            }
+        }
+        Ok(found)
+    };
+    context.scan_local(describe).await
 }
 
 /// The space that one copy of each live chunk takes. Holes are assumed to shrink all copies alike.

@@ -53,7 +53,12 @@ impl Mount {
         eventually("the feature level", async || mount.give_back(Vec::new()).await).await;
         make_directory(client, path).await.unwrap();
         let description = Some(wire::MountDescription { path: path.into(), ..Default::default() });
-        let request = wire::RegisterRequest { mount_id: id, step: wire::Step::Begin.into(), mount: description };
+        let request = wire::RegisterRequest {
+            mount_id: id,
+            step: wire::Step::Begin.into(),
+            mount: description,
+            ..Default::default()
+        };
         let reply = opened(client.mounts.clone().register(client.request(request)).await).unwrap();
         mount.directory = reply.root.unwrap().inode.unwrap().number;
         mount

@@ -246,7 +246,12 @@ async fn protected_volume_stays_usable(driver: &Driver) {
 
     let register = |step: mounts::Step| {
         let mount = mounts::MountDescription { path: format!("/{id}"), host: "host1".into(), ..Default::default() };
-        admin.mounts().register(mounts::RegisterRequest { mount_id: 1, step: step.into(), mount: Some(mount) })
+        admin.mounts().register(mounts::RegisterRequest {
+            mount_id: 1,
+            step: step.into(),
+            mount: Some(mount),
+            ..Default::default()
+        })
     };
     register(mounts::Step::Begin).await.unwrap();
     assert_refused("mounted at host1").await;

@@ -167,5 +167,5 @@ fn lookup(place: Option<Place>, with_content: bool) -> mounts::LookupRequest {
 
 fn register(mount_id: u64, step: Step, path: &str) -> mounts::RegisterRequest {
     let mount = Some(mounts::MountDescription { path: path.into(), ..Default::default() });
-    mounts::RegisterRequest { mount_id, step: step.into(), mount }
+    mounts::RegisterRequest { mount_id, step: step.into(), mount, ..Default::default() }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::{DiskId, NodeId, ReplicaId};
+use common::ids::{DiskId, NodeId, ReplicaId, UploadId};
 use common::lifecycle::Node;
 use common::time::Instant;
 use consensus::Member;
@@ -71,6 +71,9 @@ pub(crate) async fn heartbeat(
         HeartbeatOrigin::Usual => {}
         HeartbeatOrigin::Restarted => tracing::info!(%node, "node restarted"),
         HeartbeatOrigin::Rival => return Err(duplicate_process_error(node)),
+    }
+    for (upload, bytes) in &request.stored_bytes {
+        leadership.space.stored.add(UploadId::new(*upload), *bytes);
     }
     let topology = cluster.topology.view().await?;
     if has_node_changed(&topology, &member, &disk_ids) {

@@ -71,8 +71,6 @@ pub(crate) async fn plan_chunks(
             free_bytes: candidates.iter().map(|node| node.free_bytes).fold(0, u64::saturating_add),
             candidates,
             upload,
-            // Folds and copies have only a path.
-            bucket: Some(ticket.bucket.as_str()).filter(|it| !it.is_empty()).or(ticket.path_hint.split('/').nth(1)),
             host: &request.host,
             size_max: ticket.size_max,
             charged_to: ticket.charged_to.map_or(principal.user, UserId::new),
@@ -192,7 +190,6 @@ struct Planner<'a> {
     /// Free space of all candidates at the beginning of the request.
     free_bytes: u64,
     upload: UploadId,
-    bucket: Option<&'a str>,
     /// The sender's machine, if it prefers its own nodes.
     host: &'a str,
     /// The quota available to the upload; `None` means no limit.
@@ -246,8 +243,8 @@ impl Planner<'_> {
         if is_full && self.leadership.nodes.awaits_a_node(self.topology) {
             return Err(busy("the disks of the nodes that answer are full").retry_after(SPACE_RETRY_PAUSE));
         }
-        if let Some(bucket) = self.bucket.filter(|_| assigned.is_ok() || is_full) {
-            space.record_write(bucket, length);
+        if is_full {
+            space.record_refusal(self.upload);
         }
         if is_full && space.should_wait(self.cluster.clock.now()) {
             return Err(busy("the disks are full, and their space is being reclaimed").retry_after(SPACE_RETRY_PAUSE));

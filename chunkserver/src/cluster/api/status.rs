@@ -363,6 +363,7 @@ fn total_load(topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -
         requests_queued: sum(|load| load.requests_queued),
         cache_bytes: sum(|load| load.cache_bytes),
         cache_bytes_max: sum(|load| load.cache_bytes_max),
+        reserved_bytes: sum(|load| load.reserved_bytes),
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::ReplicaId;
+use proto::bulk::grant::Operation;
 use proto::bulk::message::{Failure, PutEnd};
 use proto::error::ErrorCode;
 
@@ -82,7 +83,13 @@ impl LocalReplica {
     ) -> Result<Stored, Failure> {
         let stored = match self {
             LocalReplica::Writing(writer) => {
-                writer.finish(end.digest).await.map_err(|error| failure::from_store_error(plane.me(), &error))?
+                let stored =
+                    writer.finish(end.digest).await.map_err(|error| failure::from_store_error(plane.me(), &error))?;
+                if matches!(admitted.grant.operation, Operation::WritePrimary { .. }) {
+                    let bytes = stored.length.saturating_sub(plane.store().hole_bytes(stored.replica));
+                    plane.context().stored().add(stored.version.upload(), bytes);
+                }
+                stored
             }
             LocalReplica::Stored(stored) => stored,
         };

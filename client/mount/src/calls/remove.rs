@@ -9,6 +9,7 @@ use crate::delegation::request::Intent;
 use crate::error::{Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
+use crate::state::file::File;
 use crate::state::node::{EntryName, Link, NodeId};
 use crate::state::unsent::Subject;
 
@@ -123,8 +124,15 @@ impl Filesystem {
 
     fn removal(&self, state: &mut State, parent: NodeId, name: &str, is_directory: bool) -> Result<wire::Remove> {
         let file = state.tree.child(parent, name)?.and_then(|id| state.tree.file(id).ok());
-        let disposal = file.map(|file| file.disposal(false, self.context.now()));
+        let disposal = file.map(|file| self.disposal_to_send(file, false));
         Ok(wire::Remove { place: Some(state.tree.place(parent, name)?), is_directory, disposal, expected: None })
+    }
+
+    /// The disposal for a change that takes a name from `file`, and ends with [`Filesystem::remove_name`].
+    pub(super) fn disposal_to_send(&self, file: &mut File, is_replaced: bool) -> wire::Disposal {
+        let disposal = file.disposal(is_replaced, self.context.now());
+        file.removals.is_pending = disposal.is_open;
+        disposal
     }
 
     /// Queues `change`, which frees the name `name`. Until it is sent, the servers still list that name.
@@ -152,6 +160,12 @@ impl Filesystem {
     /// Records that this mount has taken the name `entry` from the node, which still has `names_left` names.
     pub(super) fn remove_name(&self, state: &mut State, id: NodeId, entry: &EntryName, names_left: u32, time: i64) {
         state.tree.node(id).map(|node| node.drop_cached_name(entry)).ok();
+        if let Ok(file) = state.tree.file(id)
+            && std::mem::take(&mut file.removals.is_pending)
+        {
+            file.removals.times.push(time);
+            self.context.release_removals(file);
+        }
         let Some(other_names) = names_left.checked_sub(1) else { return self.mark_removed(state, id, time) };
         if let Ok(node) = state.tree.node(id) {
             node.set_other_names(other_names);

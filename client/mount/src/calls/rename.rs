@@ -190,7 +190,7 @@ impl Filesystem {
 
     fn move_request(&self, state: &mut State, it: Move<'_>) -> Result<wire::Rename> {
         let replaced =
-            it.replaced.and_then(|id| state.tree.file(id).ok()).map(|file| file.disposal(true, self.context.now()));
+            it.replaced.and_then(|id| state.tree.file(id).ok()).map(|file| self.disposal_to_send(file, true));
         let from = state.tree.place(it.from.parent, &it.from.name)?;
         let to = state.tree.place(it.to.parent, &it.to.name)?;
         Ok(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced, expected: None })

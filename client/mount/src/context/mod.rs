@@ -5,6 +5,7 @@
 
 pub(crate) mod changes;
 mod policy;
+mod removals;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -13,7 +14,7 @@ use common::random::Random;
 use common::time::{Clock, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use proto::mounts::CHOSEN_NUMBER_MIN;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::data::staging::Staging;
 use crate::error::{Errno, Error, Result};
@@ -47,6 +48,7 @@ pub(crate) struct Context {
     is_closed: AtomicBool,
     /// The last time that was given to a change.
     last_nanos: Mutex<i64>,
+    closed_removals: watch::Sender<removals::ClosedRemovals>,
 }
 
 /// Why all calls fail.
@@ -71,6 +73,7 @@ impl Context {
             failure: OnceLock::new(),
             is_closed: AtomicBool::new(false),
             last_nanos: Mutex::new(0),
+            closed_removals: watch::Sender::default(),
         }
     }
 

@@ -56,10 +56,19 @@ pub(crate) struct File {
     pub(crate) is_pinned: bool,
     /// The kernel's size or pages may belong to an earlier version, or it may know the file under an earlier name.
     pub(crate) is_stale_in_kernel: bool,
+    pub(crate) removals: OpenRemovals,
     pub(crate) stream: Stream,
     pub(crate) growth: Growth,
     /// Orders the requests that depend on the file's name and version.
     pub(crate) turn: Arc<Mutex<()>>,
+}
+
+/// The changes that took a name from the file while it was open (`context/removals.rs`).
+#[derive(Default)]
+pub(crate) struct OpenRemovals {
+    /// Whether the change that is being made reports the file as open.
+    pub(crate) is_pending: bool,
+    pub(crate) times: Vec<i64>,
 }
 
 /// The content to publish.

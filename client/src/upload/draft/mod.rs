@@ -107,6 +107,7 @@ impl Draft {
             });
             let hints = UploadHints {
                 size,
+                is_sparse: false,
                 repeatable: false,
                 chunk_bytes_max: chunk_bytes.map(|bytes| bytes.max(ASKED_CHUNK_BYTES_MIN)),
                 cluster: base.as_ref().map(|base| base.cluster),

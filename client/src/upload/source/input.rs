@@ -87,7 +87,12 @@ impl Input {
     /// The content's size and whether it can be resent, for the request that opens the upload.
     pub(crate) fn upload_hints(&self) -> UploadHints {
         let size = self.repeatable().map(|source| source.size());
-        UploadHints { size, repeatable: size.is_some_and(|size| size <= REPEATED_BYTES_MAX), ..UploadHints::default() }
+        UploadHints {
+            size,
+            is_sparse: self.repeatable().is_some_and(|source| source.is_sparse()),
+            repeatable: size.is_some_and(|size| size <= REPEATED_BYTES_MAX),
+            ..UploadHints::default()
+        }
     }
 
     /// The source, if it can be read any number of times.

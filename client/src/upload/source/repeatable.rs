@@ -7,7 +7,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,6 +22,9 @@ use crate::buffer::{BufferPool, FRAME_BYTES};
 use crate::error::Error;
 use crate::task::run_blocking;
 
+/// The unit of `st_blocks`.
+const STAT_BLOCK_BYTES: u64 = 512;
+
 pub(crate) enum SeekableSource {
     File {
         file: File,
@@ -30,6 +33,7 @@ pub(crate) enum SeekableSource {
         extent: AtomicU64,
         /// The state of the file when it was opened, or when the bytes already sent were last verified.
         seen: Mutex<FileState>,
+        is_sparse: bool,
     },
     Bytes(Bytes),
     Generated {
@@ -72,6 +76,7 @@ impl SeekableSource {
             path,
             extent: AtomicU64::new(metadata.len()),
             seen: Mutex::new(FileState::of(&metadata)),
+            is_sparse: metadata.blocks() * STAT_BLOCK_BYTES < metadata.len(),
         }))
     }
 
@@ -82,6 +87,11 @@ impl SeekableSource {
             SeekableSource::Bytes(bytes) => bytes.len() as u64,
             SeekableSource::Generated { size, .. } => *size,
         }
+    }
+
+    /// Whether the source is a file that takes less space than its length.
+    pub(crate) fn is_sparse(&self) -> bool {
+        matches!(self, SeekableSource::File { is_sparse: true, .. })
     }
 
     /// Extends the upload to the new length of the file.

@@ -73,7 +73,9 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     }
     context.encryption.record_cluster(id, &status.nodes);
     context.reports.record_report(ours, epoch, level, status, registered)?;
-    crate::space::shortage::record_writes(context, request.written_bytes.into_iter());
+    if context.upload_reports.record(request.stored_bytes.into_iter(), &request.refused_uploads) {
+        context.purge_due.notify_one();
+    }
     let replicates = replication.is_some_and(|it| it.is_active());
     if replicates {
         context.copies.plan_due.notify_one();

@@ -263,17 +263,23 @@ impl ClusterReports {
 
     /// The room in all clusters. `None` until one of them has reported its disks.
     pub(crate) fn room(&self, redundancy: Redundancy, policy: Policy) -> Option<Room> {
-        self.measure_room(policy, |offers| Room::of(offers, redundancy, policy))
+        self.measure(&[], policy, |offers| Room::of(offers, redundancy, policy))
     }
 
-    /// Like [`Self::room`], for a single file.
-    pub(crate) fn room_for_one_file(&self, policy: Policy) -> Option<Room> {
-        self.measure_room(policy, |offers| Room::for_one_file(offers, policy))
-    }
-
-    fn measure_room(&self, policy: Policy, measure: impl FnOnce(&[Offer<'_>]) -> Room) -> Option<Room> {
+    /// Applies `measure` to the reports that show disks. Returns `None` if there are none, or unless every node of the
+    /// clusters `required` has reported or is declared dead.
+    pub(crate) fn measure<T>(
+        &self,
+        required: &[ClusterId],
+        policy: Policy,
+        measure: impl FnOnce(&[Offer<'_>]) -> T,
+    ) -> Option<T> {
         let now = self.clock.now();
         let received = self.received.lock();
+        let is_complete = |report: &Report| room::is_complete(&report.status, now.since(report.received), policy);
+        if !required.iter().all(|id| received.reports.get(id).is_some_and(is_complete)) {
+            return None;
+        }
         let with_disks =
             received.reports.values().filter(|it| it.status.load.is_some_and(|load| load.capacity_bytes > 0));
         let offers = Vec::from_iter(with_disks.map(|report| {

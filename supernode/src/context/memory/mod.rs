@@ -17,5 +17,7 @@ pub(crate) mod keyring;
 pub(crate) mod login_limits;
 pub(crate) mod open_sessions;
 pub(crate) mod passwords;
+pub(crate) mod refused_writes;
 pub(crate) mod running_requests;
+pub(crate) mod upload_reports;
 pub(crate) mod watch_state;

@@ -116,3 +116,11 @@ fn only_suspect_and_unheard_storage_nodes_are_awaited() {
     assert!(!awaits(NodeState::Live, reported, false) && !awaits(NodeState::Dead, None, false));
     assert!(!awaits(NodeState::Suspect, reported, true));
 }
+
+#[test]
+fn shortfall_includes_the_excess_above_the_high_water_mark() {
+    let status = report(&[Disk { used: 9900 * MIB, free: 100 * MIB }; 2]);
+    let shortfall_mib = |size| shortfall(&[Offer { status: &status, is_open: true }], size, POLICY).map(|it| it / MIB);
+    assert_eq!([MIB, 9000 * MIB].map(shortfall_mib), [Some(901), None]);
+    assert_eq!(shortfall(&[Offer { status: &empty(&[500, 500]), is_open: true }], MIB, POLICY), Some(0));
+}

@@ -11,13 +11,10 @@ use rusqlite::Connection;
 use service::row::unreadable;
 
 use crate::core::permission::{Action, Caller, Rules, check};
-use crate::core::quota::{Quota, Scope};
 use crate::core::refusal::Refusal;
 use crate::core::visible::Visible;
-use crate::model::access::user::User;
 use crate::model::access::{access_key, grant, public};
 use crate::model::buckets::bucket::{self, Bucket};
-use crate::model::buckets::usage;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::names::tree::{self, PathLookup};
@@ -46,22 +43,6 @@ impl Permit {
     /// Refuses a snapshot, for changes that need only the right to read.
     pub(crate) fn require_live(self, path: &RemotePath) -> Result<Self, Refusal> {
         if self.bucket.view.is_live() { Ok(self) } else { Err(Refusal::read_only(path)) }
-    }
-
-    /// The quota that limits an upload into a bucket of `owner`. The usage excludes `own_reservation`, the bytes that
-    /// this upload has reserved.
-    pub(crate) fn quota(&self, tables: &Connection, owner: &User, own_reservation: u64) -> rusqlite::Result<Quota> {
-        let details = bucket::details(tables, self.bucket.id)?.unwrap_or_default();
-        let mut of_owner = owner.quota(own_reservation);
-        let mut of_bucket = Quota::new(details.quota_bytes, details.used_bytes, 0);
-        if of_owner.is_limited() && level_of_tables(tables)? >= levels::TRASH_RULES {
-            of_owner = of_owner.with_usage(Scope::Owner, usage::of_owner_for(tables, &self.bucket)?);
-        }
-        if of_bucket.is_limited() && level_of_tables(tables)? >= levels::TRASH_RULES {
-            of_bucket = of_bucket.with_usage(Scope::Bucket, usage::of_bucket(tables, &self.bucket)?);
-        }
-        let quota = of_owner.tighter(of_bucket);
-        Ok(if self.delegated { quota.hide_usage() } else { quota })
     }
 }
 

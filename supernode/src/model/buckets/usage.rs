@@ -89,6 +89,7 @@ pub(crate) fn may_purge_some(
 ) -> rusqlite::Result<bool> {
     Ok((settings.purges_trash || settings.trash_millis == Some(0))
         && safeguard::allows(tables, Target::Deleted)?
-        && spare::next_to_purge(tables, bucket)?
-            .map_or(Ok(true), |item| safeguard::allows(tables, Target::TrashItem(&item)))?)
+        && spare::in_order(tables, bucket, "", 1)?
+            .first()
+            .map_or(Ok(true), |item| safeguard::allows(tables, Target::TrashItem(item)))?)
 }

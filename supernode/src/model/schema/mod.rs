@@ -351,6 +351,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             include_str!("unsent_paths.sql"),
             include_str!("patch_blobs.sql")
         )),
+        levels::PURGE_RULES => connection.execute_batch(include_str!("purge_rules.sql")),
         _ => Ok(()),
     }
 }

@@ -2,7 +2,9 @@
 
 pub(crate) mod deadline;
 pub(crate) mod expire_trash;
+pub(crate) mod open_items;
 pub(crate) mod purge;
+pub(crate) mod purger;
 pub(crate) mod reschedule;
 pub(crate) mod spare;
 pub(crate) mod trash_item;

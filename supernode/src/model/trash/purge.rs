@@ -4,21 +4,19 @@
 //! rows, and leaves the rest to `ExpireTrash`. Refusing the write until then would stop programs that delete many small
 //! files.
 //!
-//! Invariants: a write that a quota refuses purges nothing. Expired items are released before any other item is purged.
-//! A deleted directory is purged as a whole, so that a restore never returns an incomplete tree. A purge stops at an
-//! item that the safeguard holds, which leaves the quota exceeded by one write.
+//! Invariants: a write purges only what its [`Purger`] reaches, and nothing if a quota refuses it. Expired items are
+//! released before any other item is purged. A deleted directory is purged as a whole, so that a restore never returns
+//! an incomplete tree. A purge stops at an item that the safeguard holds, which leaves the quota exceeded by one write.
 
 use common::ids::{BucketId, UserId};
 use consensus::level_of_tables;
 use proto::audit::v1::Source;
 use proto::names_log::v1 as log;
-use proto::rights::Rights;
 use proto::ticket::Principal;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
 use crate::core::node::Content;
-use crate::model::access::rules::Permit;
 use crate::model::access::user;
 use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
@@ -29,12 +27,14 @@ use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::names::subtree_totals;
 use crate::model::safeguard::{self, Target};
+use crate::model::trash::purger::{Demand, Purger, Scope};
 use crate::model::trash::spare;
 use crate::model::trash::trash_item::{self, Item};
 use crate::model::trash::work::Work;
 use crate::model::versions::version;
 
 const TABLES: AddedAt = AddedAt(levels::TRASH_RULES);
+const SCOPES: AddedAt = AddedAt(levels::PURGE_RULES);
 
 /// Maximum number of rows that one write purges.
 const ROWS_PER_WRITE_MAX: u32 = if cfg!(test) { 8 } else { 100 };
@@ -56,46 +56,38 @@ enum Limit {
 service::row! {
     /// A write that may have exceeded a quota.
     #[derive(Clone, Copy, Debug)]
-    pub(crate) struct Purge in trash_purges {
-        bucket: BucketId = bucket_id,
-        user: UserId = user_id,
-        wall_millis: u64,
+    pub(crate) struct Cause in trash_purges {
+        pub(crate) bucket: BucketId = bucket_id,
+        pub(crate) user: UserId = user_id,
+        pub(crate) wall_millis: u64,
     }
 }
 
-/// Call this after `user` has stored a version in `bucket`.
-pub(crate) fn make_room(at: ApplyContext<'_>, bucket: &Bucket, user: UserId, wall_millis: u64) -> rusqlite::Result<()> {
-    if !TABLES.exist(at.tables)? {
-        return Ok(());
-    }
-    run(at, Purge { bucket: bucket.id, user, wall_millis }, bucket, &mut Work::new(ROWS_PER_WRITE_MAX))
-}
-
-/// Call this after `user` has created directories in `bucket`.
-pub(crate) fn make_room_for_entries(
-    at: ApplyContext<'_>,
-    bucket: &Bucket,
-    user: UserId,
-    wall_millis: u64,
-) -> rusqlite::Result<()> {
-    let purge = Purge { bucket: bucket.id, user, wall_millis };
-    purge_to(at, purge, bucket, Limit::Entries, &mut Work::new(ROWS_PER_WRITE_MAX)).map(drop)
+/// The purge for one write.
+#[derive(Clone, Copy)]
+pub(crate) struct Purge<'a> {
+    pub(crate) at: ApplyContext<'a>,
+    pub(crate) bucket: &'a Bucket,
+    pub(crate) scope: &'a Scope,
+    pub(crate) cause: Cause,
 }
 
 pub(super) fn resume(at: ApplyContext<'_>, work: &mut Work) -> rusqlite::Result<()> {
     while work.left > 0
-        && let Some(purge) = next(at.tables)?
+        && let Some(cause) = next(at.tables)?
     {
-        remove(at.tables, purge.bucket)?;
-        if let Some(bucket) = bucket::by_id(at.tables, purge.bucket)? {
-            run(at, purge, &bucket, work)?;
+        let query = "SELECT path FROM purge_scopes WHERE bucket_id = ?1";
+        let scope = SCOPES.first(at.tables, query, [sql(cause.bucket)])?.map_or(Scope::Bucket, Scope::Below);
+        remove(at.tables, cause.bucket)?;
+        if let Some(bucket) = bucket::by_id(at.tables, cause.bucket)? {
+            Purge { at, bucket: &bucket, scope: &scope, cause }.run(work)?;
         }
         work.left = work.left.saturating_sub(1);
     }
     Ok(())
 }
 
-pub(crate) fn next(tables: &Connection) -> rusqlite::Result<Option<Purge>> {
+pub(crate) fn next(tables: &Connection) -> rusqlite::Result<Option<Cause>> {
     TABLES.first(tables, "SELECT * FROM trash_purges ORDER BY bucket_id LIMIT 1", [])
 }
 
@@ -106,25 +98,10 @@ pub(crate) fn admit_restore(at: ApplyContext<'_>, bucket: &Bucket, content: Cont
         && usage::of_bucket(at.tables, bucket)?.purgeable > 0
         && let Some(owner) = user::by_id(at.tables, bucket.owner)?
     {
-        let permit = Permit {
-            bucket: bucket.clone(),
-            rights: Rights::WRITE,
-            sees_entry: true,
-            delegated: true,
-            is_public: false,
-        };
-        permit.quota(at.tables, &owner, 0)?.admit(size_of_content(at.tables, content)?)?;
+        let purger = Purger { tables: at.tables, now: at.now, bucket: bucket.id, scope: &Scope::Bucket };
+        purger.quota(bucket, &owner, Demand::default())?.hide_usage().admit(size_of_content(at.tables, content)?)?;
     }
     Ok(())
-}
-
-/// Whether the trash of `bucket` can make room for `more` entries of its owner.
-pub(crate) fn can_free_entries(at: ApplyContext<'_>, bucket: &Bucket, more: usize) -> rusqlite::Result<bool> {
-    let entries = user::by_id(at.tables, bucket.owner)?.map_or(0, |owner| owner.entries);
-    let excess = entries.saturating_add(more as u64).saturating_sub(at.entries_max);
-    Ok(excess <= EXCESS_ENTRIES_MAX
-        && spare::count_purgeable(at.tables, bucket.id, excess)? == excess
-        && may_purge(at.tables, bucket)?)
 }
 
 /// Purges for the disks. Returns the bytes that this has freed.
@@ -132,49 +109,119 @@ pub(super) fn free_disks(at: ApplyContext<'_>, order: &log::PurgeForDisks, work:
     let Some(bucket) = bucket::by_id(at.tables, BucketId::new(order.bucket_id))? else { return Ok(0) };
     let used = || Ok::<_, rusqlite::Error>(bucket::details(at.tables, bucket.id)?.unwrap_or_default().used_bytes);
     let before = used()?;
-    let purge = Purge { bucket: bucket.id, user: Principal::NOBODY.user, wall_millis: order.wall_millis };
-    purge_to(at, purge, &bucket, Limit::Disks { used_bytes_max: before.saturating_sub(order.bytes) }, work)?;
+    let cause = Cause { bucket: bucket.id, user: Principal::NOBODY.user, wall_millis: order.wall_millis };
+    let purge = Purge { at, bucket: &bucket, scope: &Scope::from_path(&order.scope), cause };
+    purge.purge_to(Limit::Disks { used_bytes_max: before.saturating_sub(order.bytes) }, work)?;
     Ok(before.saturating_sub(used()?))
 }
 
-fn run(at: ApplyContext<'_>, purge: Purge, bucket: &Bucket, work: &mut Work) -> rusqlite::Result<()> {
-    // The bucket's quota comes first, because the trash that it needs also makes room for the owner.
-    for limit in [Limit::BucketQuota, Limit::OwnerQuota, Limit::Entries] {
-        if !purge_to(at, purge, bucket, limit, work)? {
-            remove(at.tables, purge.bucket)?;
-            return purge.insert(at.tables);
-        }
+impl<'a> Purge<'a> {
+    /// Call this after the write has stored a version.
+    pub(crate) fn make_room(self) -> rusqlite::Result<()> {
+        if TABLES.exist(self.at.tables)? { self.run(&mut Work::new(ROWS_PER_WRITE_MAX)) } else { Ok(()) }
     }
-    Ok(())
-}
 
-/// Returns false if `work` ends before the purge does.
-fn purge_to(
-    at: ApplyContext<'_>,
-    purge: Purge,
-    bucket: &Bucket,
-    limit: Limit,
-    work: &mut Work,
-) -> rusqlite::Result<bool> {
-    let sources = sources(at, bucket, limit)?;
-    while !sources.is_empty()
-        && excess(at, bucket, limit)? > 0
-        && let Some(mut item) = next_item(at, &sources)?
-        && safeguard::allows(at.tables, Target::TrashItem(&item))?
-    {
-        if work.left == 0 {
-            return Ok(false);
-        }
-        if item.due > at.now {
-            if !spare::is_leftover(at.tables, &item)? {
-                record(at, purge, &item, limit)?;
-            }
-            trash_item::set_due(at.tables, item.id, at.now)?;
-            item.due = at.now;
-        }
-        work.release_item(at, &item)?;
+    /// Call this after the write has created directories.
+    pub(crate) fn make_room_for_entries(self) -> rusqlite::Result<()> {
+        self.purge_to(Limit::Entries, &mut Work::new(ROWS_PER_WRITE_MAX)).map(drop)
     }
-    Ok(true)
+
+    /// Whether the trash can make room for `more` entries of the bucket's owner.
+    pub(crate) fn can_free_entries(self, more: usize) -> rusqlite::Result<bool> {
+        let Self { at, bucket, .. } = self;
+        let entries = user::by_id(at.tables, bucket.owner)?.map_or(0, |owner| owner.entries);
+        let excess = entries.saturating_add(more as u64).saturating_sub(at.entries_max);
+        Ok(excess <= EXCESS_ENTRIES_MAX
+            && self.purger(bucket.id).count(excess)? == excess
+            && may_purge(at.tables, bucket)?)
+    }
+
+    const fn purger(self, bucket: BucketId) -> Purger<'a> {
+        Purger { tables: self.at.tables, now: self.at.now, bucket, scope: self.scope }
+    }
+
+    fn run(self, work: &mut Work) -> rusqlite::Result<()> {
+        // The bucket's quota comes first, because the trash that it needs also makes room for the owner.
+        for limit in [Limit::BucketQuota, Limit::OwnerQuota, Limit::Entries] {
+            if !self.purge_to(limit, work)? {
+                return self.postpone();
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves the rest to `ExpireTrash`, which releases expired items in any case.
+    fn postpone(self) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        if *self.scope == Scope::Nothing {
+            return Ok(());
+        }
+        remove(tables, self.bucket.id)?;
+        if let Scope::Below(path) = self.scope {
+            let statement = "INSERT INTO purge_scopes (bucket_id, path) VALUES (?1, ?2)";
+            row::execute(tables, statement, (sql(self.bucket.id), path))?;
+        }
+        self.cause.insert(tables)
+    }
+
+    /// Returns false if `work` ends before the purge does.
+    fn purge_to(self, limit: Limit, work: &mut Work) -> rusqlite::Result<bool> {
+        let Self { at, bucket, .. } = self;
+        let sources = self.sources(limit)?;
+        while !sources.is_empty()
+            && excess(at, bucket, limit)? > 0
+            && let Some(mut item) = self.next_item(&sources)?
+            && safeguard::allows(at.tables, Target::TrashItem(&item))?
+        {
+            if work.left == 0 {
+                return Ok(false);
+            }
+            if item.due > at.now {
+                if !spare::is_leftover(at.tables, &item)? {
+                    record(at, self.cause, &item, limit)?;
+                }
+                trash_item::set_due(at.tables, item.id, at.now)?;
+                item.due = at.now;
+            }
+            work.release_item(at, &item)?;
+        }
+        Ok(true)
+    }
+
+    /// The buckets whose trash can make room. Empty if `limit` is not exceeded, or if that trash cannot satisfy it.
+    fn sources(self, limit: Limit) -> rusqlite::Result<Vec<BucketId>> {
+        let Self { at, bucket, .. } = self;
+        let tables = at.tables;
+        let mut missing = excess(at, bucket, limit)?;
+        let buckets = match limit {
+            _ if missing == 0 => Vec::new(),
+            Limit::Entries => return Ok(Vec::from_iter(self.can_free_entries(0)?.then_some(bucket.id))),
+            Limit::Disks { .. } => return Ok(Vec::from_iter(may_purge(tables, bucket)?.then_some(bucket.id))),
+            Limit::OwnerQuota if level_of_tables(tables)? < levels::SPACE_RULES => {
+                bucket::of_owner(tables, bucket.owner)?
+            }
+            Limit::BucketQuota | Limit::OwnerQuota => vec![bucket.clone()],
+        };
+        let mut sources = Vec::new();
+        for bucket in buckets {
+            let purgeable = self.purger(bucket.id).narrow(usage::of_bucket(tables, &bucket)?, missing)?.purgeable;
+            sources.extend((purgeable > 0).then_some(bucket.id));
+            missing = missing.saturating_sub(purgeable);
+        }
+        Ok(if missing == 0 { sources } else { Vec::new() })
+    }
+
+    /// An expired item of `buckets`, or else the oldest of the items that they would purge next.
+    fn next_item(self, buckets: &[BucketId]) -> rusqlite::Result<Option<Item>> {
+        let mut next = Vec::new();
+        for bucket in buckets {
+            if let Some(item) = trash_item::due_in(self.at.tables, *bucket, self.at.now, 1)?.pop() {
+                return Ok(Some(item));
+            }
+            next.extend(self.purger(*bucket).next_items(1)?);
+        }
+        Ok(next.into_iter().min_by_key(|item| item.id))
+    }
 }
 
 fn remove(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
@@ -199,38 +246,6 @@ fn may_purge(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<bool> {
         && usage::may_purge_some(tables, bucket.id, &settings::of_bucket(tables, bucket.id)?)?)
 }
 
-/// The buckets whose trash can make room. Empty if `limit` is not exceeded, or if that trash cannot satisfy it.
-fn sources(at: ApplyContext<'_>, bucket: &Bucket, limit: Limit) -> rusqlite::Result<Vec<BucketId>> {
-    let tables = at.tables;
-    let mut missing = excess(at, bucket, limit)?;
-    let buckets = match limit {
-        _ if missing == 0 => Vec::new(),
-        Limit::Entries => return Ok(Vec::from_iter(can_free_entries(at, bucket, 0)?.then_some(bucket.id))),
-        Limit::Disks { .. } => return Ok(Vec::from_iter(may_purge(tables, bucket)?.then_some(bucket.id))),
-        Limit::OwnerQuota if level_of_tables(tables)? < levels::SPACE_RULES => bucket::of_owner(tables, bucket.owner)?,
-        Limit::BucketQuota | Limit::OwnerQuota => vec![bucket.clone()],
-    };
-    let mut sources = Vec::new();
-    for bucket in buckets {
-        let purgeable = usage::of_bucket(tables, &bucket)?.purgeable;
-        sources.extend((purgeable > 0).then_some(bucket.id));
-        missing = missing.saturating_sub(purgeable);
-    }
-    Ok(if missing == 0 { sources } else { Vec::new() })
-}
-
-/// An expired item of `buckets`, or else the oldest of the items that they would purge next.
-fn next_item(at: ApplyContext<'_>, buckets: &[BucketId]) -> rusqlite::Result<Option<Item>> {
-    let mut next = Vec::new();
-    for bucket in buckets {
-        if let Some(item) = trash_item::due_in(at.tables, *bucket, at.now)? {
-            return Ok(Some(item));
-        }
-        next.extend(spare::next_to_purge(at.tables, *bucket)?);
-    }
-    Ok(next.into_iter().min_by_key(|item| item.id))
-}
-
 fn size_of_content(tables: &Connection, content: Content) -> rusqlite::Result<u64> {
     match content {
         Content::Version(id) => Ok(version::referenced(tables, id)?.size_bytes),
@@ -238,7 +253,7 @@ fn size_of_content(tables: &Connection, content: Content) -> rusqlite::Result<u6
     }
 }
 
-fn record(at: ApplyContext<'_>, purge: Purge, item: &Item, limit: Limit) -> rusqlite::Result<()> {
+fn record(at: ApplyContext<'_>, write: Cause, item: &Item, limit: Limit) -> rusqlite::Result<()> {
     let cause = match limit {
         Limit::BucketQuota => "quota=bucket",
         Limit::OwnerQuota => "quota=owner",
@@ -246,7 +261,7 @@ fn record(at: ApplyContext<'_>, purge: Purge, item: &Item, limit: Limit) -> rusq
         Limit::Disks { .. } => "limit=disks",
     };
     let detail = format!("size={} {cause}", size_of_content(at.tables, item.content()?)?);
-    let caller = log::Caller { user_id: purge.user.get(), ..log::Caller::default() };
-    let source = Some(Source { wall_millis: purge.wall_millis, ..Source::default() });
+    let caller = log::Caller { user_id: write.user.get(), ..log::Caller::default() };
+    let source = Some(Source { wall_millis: write.wall_millis, ..Source::default() });
     store(at, add_caller(at, caller, source, event("trash.purge", &item.path, "", &detail))?, None)
 }

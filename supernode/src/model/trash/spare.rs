@@ -32,15 +32,38 @@ pub(in crate::model) fn offer(
     row::execute(tables, statement, (sql(row.trash_id), sql(bucket), !is_leftover, sql(edited::cost(tables, &row)?)))
 }
 
-/// The item of `bucket` that is purged next, apart from expired ones.
-pub(crate) fn next_to_purge(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Option<Item>> {
-    let has_snapshots = TABLES.exist(tables)? && snapshot::exists_in(tables, bucket)?;
-    let query = "SELECT trash_id FROM spare_trash WHERE bucket_id = ?1 AND turn <= ?2 ORDER BY turn, trash_id LIMIT 1";
-    match TABLES.first(tables, query, (sql(bucket), has_snapshots))? {
-        Some(id) => trash_item::by_id(tables, id),
-        None if has_snapshots => Ok(None),
-        None => trash_item::oldest_after(tables, bucket, 0),
+/// Up to `limit` items of `bucket` from `path` and below, in the order of a purge. The empty path covers all items.
+pub(crate) fn in_order(tables: &Connection, bucket: BucketId, path: &str, limit: u64) -> rusqlite::Result<Vec<Item>> {
+    let has_snapshots = has_snapshots(tables, bucket)?;
+    let prefix = if path.is_empty() { String::new() } else { format!("{path}/") };
+    let query = "SELECT trash_id FROM spare_trash s CROSS JOIN trash USING (trash_id)
+                 WHERE s.bucket_id = ?1 AND turn <= ?2 AND substr(path || '/', 1, length(?3)) = ?3
+                 ORDER BY turn, s.trash_id LIMIT ?4";
+    let listed: Vec<u64> = TABLES.all(tables, query, (sql(bucket), has_snapshots, &prefix, sql(limit)))?;
+    let mut items = Vec::new();
+    for id in &listed {
+        items.extend(trash_item::by_id(tables, *id)?);
     }
+    if !has_snapshots && (items.len() as u64) < limit {
+        let query =
+            "SELECT * FROM trash WHERE bucket_id = ?1 AND path != '' AND substr(path || '/', 1, length(?2)) = ?2
+                     ORDER BY trash_id LIMIT ?3";
+        let oldest: Vec<Item> = row::all(tables, query, (sql(bucket), &prefix, sql(limit)))?;
+        // The listed items are sorted, because they all have the same turn.
+        items.extend(oldest.into_iter().filter(|item| listed.binary_search(&item.id).is_err()));
+        items.truncate(limit as usize);
+    }
+    Ok(items)
+}
+
+/// Whether no snapshot can have the content of `item`.
+pub(super) fn frees_space(tables: &Connection, item: &Item) -> rusqlite::Result<bool> {
+    let query = "SELECT EXISTS (SELECT 1 FROM spare_trash WHERE trash_id = ?1)";
+    Ok(!has_snapshots(tables, item.bucket)? || row::one(tables, query, [sql(item.id)])?)
+}
+
+fn has_snapshots(tables: &Connection, bucket: BucketId) -> rusqlite::Result<bool> {
+    Ok(TABLES.exist(tables)? && snapshot::exists_in(tables, bucket)?)
 }
 
 pub(super) fn is_leftover(tables: &Connection, item: &Item) -> rusqlite::Result<bool> {

@@ -162,10 +162,15 @@ pub(crate) fn items_of_all(connection: &Connection, before: u64, limit: u32) -> 
     row::all(connection, query, (sql(before), limit))
 }
 
-/// Like [`due`], within one bucket.
-pub(super) fn due_in(connection: &Connection, bucket: BucketId, now: ClusterTime) -> rusqlite::Result<Option<Item>> {
-    let query = "SELECT * FROM trash WHERE bucket_id = ?1 AND due_millis <= ?2 ORDER BY due_millis, trash_id LIMIT 1";
-    row::first(connection, query, (sql(bucket), sql(now)))
+/// Up to `limit` items of a bucket that are due, in the order in which they became due.
+pub(super) fn due_in(
+    tables: &Connection,
+    bucket: BucketId,
+    now: ClusterTime,
+    limit: u64,
+) -> rusqlite::Result<Vec<Item>> {
+    let query = "SELECT * FROM trash WHERE bucket_id = ?1 AND due_millis <= ?2 ORDER BY due_millis, trash_id LIMIT ?3";
+    row::all(tables, query, (sql(bucket), sql(now), sql(limit)))
 }
 
 /// The oldest item of a bucket that has a path, and an id above `after`.

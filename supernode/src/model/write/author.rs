@@ -77,6 +77,7 @@ impl<'a> Author<'a> {
         at.demand_lookup(&permit.bucket, &path)?;
         let mut writer = Writer::exempt_from_rights(at, permit.bucket.clone(), caller.id, timing)?;
         writer.rights_of = Some(caller);
+        writer.written_path.clone_from(&path);
         let found = found.map(OnceCell::from).unwrap_or_default();
         Ok(Authorized { writer, caller, path, permit, number: None, moved_to: None, found, file: OnceCell::new() })
     }

@@ -14,7 +14,6 @@ use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::mounts::lease::{self, Expired, Leases};
 use crate::model::names::slot::Slot;
-use crate::model::trash::purge;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::writer::Writer;
 
@@ -126,7 +125,7 @@ impl Editor<'_> {
 
     /// Purges trash if the owner has more entries than allowed.
     pub(super) fn make_room_for_entries(&self) -> rusqlite::Result<()> {
-        purge::make_room_for_entries(self.at, &self.bucket, self.user, self.wall_millis)
+        self.purge(&self.purge_scope()?).make_room_for_entries()
     }
 
     /// Checks that the version may be deleted or moved.

@@ -21,7 +21,7 @@ use crate::model::mounts::lease::Leases;
 use crate::model::names::slot::Slot;
 use crate::model::names::version_id;
 use crate::model::patches::blob;
-use crate::model::trash::purge;
+use crate::model::trash::purger::Demand;
 use crate::model::uploads::session::UploadSession;
 use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version::Version;
@@ -100,7 +100,7 @@ impl<'a> Authorized<'a> {
         Ok(Candidate {
             target: self,
             new,
-            quota: self.permit.quota(tables, &owner, reserved_bytes)?,
+            quota: self.quota_for(&owner, Demand { size_bytes: new.size_bytes, reserved_bytes })?,
             entries: owner.entries,
         })
     }
@@ -149,7 +149,7 @@ impl<'a> Candidate<'a, '_> {
     /// A blob changes no name, so only its patch has to respect leases.
     fn admit_blob(&self) -> Result<Admitted<'a>, ApplyError> {
         let editor = self.target.admit(Leases::Exempt, &[])?;
-        self.quota.admit(self.new.size_bytes)?;
+        self.target.report_refusal(self.quota.admit(self.new.size_bytes))?;
         editor.allow_purge_of_entries(check_more_entries(editor.at, self.entries, 1), 1)?;
         Ok(Admitted {
             editor,
@@ -229,7 +229,8 @@ impl<'a> Candidate<'a, '_> {
             Credit::Parts => 0,
             Credit::Blob(bytes) => of_all_names.saturating_sub(bytes),
         };
-        check_publication(&Publication { path, target: replaced, condition, size_bytes, quota })?;
+        let publication = Publication { path, target: replaced, condition, size_bytes, quota };
+        self.target.report_refusal(check_publication(&publication))?;
         let more = new_entries + others.count();
         editor.allow_purge_of_entries(check_more_entries(editor.at, self.entries, more), more)?;
         Ok(editor)
@@ -298,7 +299,7 @@ impl Admitted<'_> {
             }
         }
         if may_need_room {
-            purge::make_room(editor.at, &editor.bucket, editor.user, editor.wall_millis)?;
+            editor.purge(&editor.purge_scope()?).make_room()?;
         }
         Ok(())
     }

@@ -5,6 +5,7 @@
 use common::error::Kind;
 use common::ids::{Digest, VersionId};
 use common::time::ClusterTime;
+use consensus::level_of_tables;
 use proto::changes::v1::change::Cause;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
@@ -14,7 +15,6 @@ use service::row::{Encoded, NUMBER_MAX, TableRow};
 
 use crate::core::edit::{Edit, TRUNCATION_END};
 use crate::core::refusal::Refusal;
-use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::names::inode;
 use crate::model::patches::base::{self, Base};
@@ -27,6 +27,7 @@ use crate::model::trash::trash_item;
 use crate::model::versions::extents;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::new_version::Admitted;
+use crate::model::{counter, levels};
 
 /// An edit of the current version of a file.
 pub(crate) struct Patch<'a> {
@@ -165,6 +166,10 @@ impl Admitted<'_> {
             ..*patch.current
         };
         let mut row = extents::share(at.tables, &patch.layers.base, row)?;
+        if level_of_tables(at.tables)? >= levels::PURGE_RULES {
+            let key = self.editor.rights_of.and_then(|caller| caller.key);
+            row.metadata.0.patch_login_id = key.map_or(0, |key| key.login());
+        }
         let attributes = row.metadata.0.attributes.get_or_insert_default();
         let patches = Span { chain: chain.id, last: chain.head, ..patch.layers.patches };
         attributes.extents += extents::add_appended(at.tables, id, patches)?;

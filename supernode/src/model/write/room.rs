@@ -8,11 +8,12 @@ use crate::core::publication::Target;
 use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
 use crate::model::access::user::{self, User};
-use crate::model::buckets::usage;
+use crate::model::buckets::{bucket, usage};
 use crate::model::error::ApplyError;
 use crate::model::names::slot::Slot;
 use crate::model::names::subtree_totals::SubtreeTotals;
 use crate::model::snapshots::snapshot;
+use crate::model::trash::purger::{Demand, Purger, Scope};
 use crate::model::versions::version;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Disposal;
@@ -24,7 +25,22 @@ impl Authorized<'_> {
 
     /// The tighter of the bucket's quota and its owner's. The usage excludes `reserved_bytes`.
     pub(crate) fn quota(&self, reserved_bytes: u64) -> Result<Quota, ApplyError> {
-        Ok(self.permit.quota(self.at.tables, &self.owner()?, reserved_bytes)?)
+        Ok(self.quota_for(&self.owner()?, Demand { size_bytes: 0, reserved_bytes })?)
+    }
+
+    pub(super) fn quota_for(&self, owner: &User, demand: Demand) -> rusqlite::Result<Quota> {
+        let tables = self.at.tables;
+        // Without a quota, the scope makes no difference, and is not worth its queries.
+        let is_limited = || {
+            Ok::<_, rusqlite::Error>(
+                bucket::details(tables, self.bucket.id)?.is_some_and(|it| it.quota_bytes.is_some()),
+            )
+        };
+        let needs_scope = self.permit.delegated && (owner.quota_bytes.is_some() || is_limited()?);
+        let scope = if needs_scope { self.purge_scope()? } else { Scope::Bucket };
+        let purger = Purger { tables, now: self.at.now, bucket: self.bucket.id, scope: &scope };
+        let quota = purger.quota(&self.bucket, owner, demand)?;
+        Ok(if self.permit.delegated { quota.hide_usage() } else { quota })
     }
 
     /// The quota that limits the size of an upload, for its ticket.
@@ -61,9 +77,15 @@ impl Authorized<'_> {
             VersioningState::Enabled => false,
         };
         let is_released = disposal.released() == Some(replaced.id) && !snapshot::exists_in(tables, self.bucket.id)?;
-        let is_freed = is_released || (goes_to_trash && usage::may_purge_all(tables, self.bucket.id, &self.settings)?);
+        let is_freed = is_released || (goes_to_trash && self.may_purge_replaced()?);
         let shared_bytes = edit.map_or(0, |edit| edit.changed.shared_bytes(replaced.size_bytes));
         Ok(quota.without(if is_freed { replaced.size_bytes } else { shared_bytes }))
+    }
+
+    /// Whether this write may purge the version that it moves to the trash. If the trash is off, that expires at once.
+    fn may_purge_replaced(&self) -> rusqlite::Result<bool> {
+        Ok(usage::may_purge_all(self.at.tables, self.bucket.id, &self.settings)?
+            && (self.settings.trash_millis == Some(0) || self.purge_scope()? != Scope::Nothing))
     }
 
     /// Checks the limits in advance for a copy of `content` that later steps write to this unused path.
@@ -72,7 +94,7 @@ impl Authorized<'_> {
         if content.version().is_some() {
             self.restrictions()?.check(&self.path, totals.bytes)?;
         }
-        self.quota(0)?.admit(totals.bytes)?;
+        self.quota_for(&self.owner()?, Demand { size_bytes: totals.bytes, reserved_bytes: 0 })?.admit(totals.bytes)?;
         self.check_entries(self.lookup()?.new_entry_count() + totals.files as usize)
     }
 }

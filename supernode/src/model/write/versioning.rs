@@ -26,7 +26,7 @@ use crate::model::names::slot::{self, Slot};
 use crate::model::names::{arrival, below, inode, tree};
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
-use crate::model::trash::{spare, trashed_keys};
+use crate::model::trash::{open_items, spare, trashed_keys};
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{edited, extents, release};
 use crate::model::write::editor::Editor;
@@ -306,6 +306,9 @@ impl Editor<'_> {
                 trashed_keys::insert(tables, id, rest)?;
             }
             _ => trash_item::put_version(tables, id, &origin, trash)?,
+        }
+        if self.disposal.is_open {
+            open_items::record(self.at, id)?;
         }
         let is_leftover = self.disposal.discarded == Some(id) || edited.is_some_and(|edited| edited.is_leftover());
         spare::offer(tables, self.bucket.id, id, is_leftover && !self.disposal.is_open)

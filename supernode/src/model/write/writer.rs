@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use common::error::Kind;
 use common::ids::UserId;
+use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::names_log::v1 as log;
 use proto::objects::v1::{Attributes, BucketSettings, VersioningState};
@@ -20,7 +22,8 @@ use crate::model::fields::check_entries;
 use crate::model::levels;
 use crate::model::names::history;
 use crate::model::names::slot::Slot;
-use crate::model::trash::purge;
+use crate::model::trash::purge::{Cause, Purge};
+use crate::model::trash::purger::Scope;
 use crate::model::trash::trash_item::TrashRetention;
 
 /// The times that the leader has put into a command. A check that writes nothing uses the default.
@@ -41,6 +44,8 @@ pub(crate) struct Writer<'a> {
     pub(crate) wall_millis: u64,
     /// The caller whose rights limit the write. `None` if the writer is exempt from rights.
     pub(super) rights_of: Option<Caller>,
+    /// The path at which `rights_of` writes.
+    pub(super) written_path: RemotePath,
     pub(super) trash: TrashRetention,
 }
 
@@ -56,7 +61,16 @@ impl<'a> Writer<'a> {
         let settings = settings::of_bucket(at.tables, bucket.id)?;
         let keep = Duration::from_millis(settings.trash_millis.unwrap_or(timing.trash_keep_millis));
         let trash = TrashRetention { now: at.now, keep };
-        Ok(Self { at, bucket, settings, user, wall_millis: timing.wall_millis, rights_of: None, trash })
+        Ok(Self {
+            at,
+            bucket,
+            settings,
+            user,
+            wall_millis: timing.wall_millis,
+            rights_of: None,
+            written_path: RemotePath::root(),
+            trash,
+        })
     }
 
     /// Keeps replaced and deleted versions in the trash for at least `period`.
@@ -112,9 +126,34 @@ impl<'a> Writer<'a> {
         more: usize,
     ) -> Result<(), ApplyError> {
         match checked {
-            Err(ApplyError::Refused(_)) if purge::can_free_entries(self.at, &self.bucket, more)? => Ok(()),
-            checked => checked,
+            Err(ApplyError::Refused(_)) if self.purge(&self.purge_scope()?).can_free_entries(more)? => Ok(()),
+            checked => self.report_refusal(checked),
         }
+    }
+
+    /// The part of the trash that this writer may purge.
+    pub(super) fn purge_scope(&self) -> rusqlite::Result<Scope> {
+        Scope::in_command(self.at.tables, || match self.rights_of {
+            Some(caller) => Scope::of_writer(self.at.tables, caller, &self.bucket, &self.written_path),
+            None => Ok(Scope::Nothing),
+        })
+    }
+
+    pub(super) const fn purge<'b>(&'b self, scope: &'b Scope) -> Purge<'b> {
+        let cause = Cause { bucket: self.bucket.id, user: self.user, wall_millis: self.wall_millis };
+        Purge { at: self.at, bucket: &self.bucket, scope, cause }
+    }
+
+    /// Lets the bucket's owner learn of it, if `checked` is a lack of room for a writer who may not purge all trash.
+    pub(crate) fn report_refusal(&self, checked: Result<(), impl Into<ApplyError>>) -> Result<(), ApplyError> {
+        let checked = checked.map_err(Into::into);
+        if let (Err(ApplyError::Refused(refusal)), Some(report)) = (&checked, self.at.refusing_bucket)
+            && refusal.kind() == Kind::Full
+            && self.purge_scope()? != Scope::Bucket
+        {
+            report.set(Some(self.bucket.id));
+        }
+        checked
     }
 
     pub(crate) fn restrictions(&self) -> rusqlite::Result<Restrictions> {

@@ -49,9 +49,13 @@ pub(crate) async fn directory(
 pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<wire::Space, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
     let context = &call.context;
-    let (number, entries_max) = (request.directory, context.entries_per_user_max);
-    let allowance =
-        call.read(move |tables| space::of_directory(tables, session.caller(tables)?, number, entries_max)).await?;
+    let (now, entries_max) = (context.now(), context.entries_per_user_max);
+    let allowance = call
+        .read(move |tables| {
+            let at = ApplyContext::new(tables, now, entries_max);
+            space::of_directory(at, session.caller(tables)?, request.directory)
+        })
+        .await?;
     let Some(redundancy) = allowance.redundancy else { return Ok(allowance.space) };
     // Only the leader has the reports of the clusters.
     context.require_leader()?;

@@ -1,6 +1,7 @@
 //! Registers, renews and removes mounts.
 
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
+use proto::mounts::CLOSED_REMOVALS_MAX;
 use proto::mounts::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
@@ -9,12 +10,17 @@ use proto::names_log::v1::command::Body as Command;
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
+use crate::core::refusal::Refusal;
 use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::names::entry;
 use crate::mounts::read::nodes;
 
 pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Result<wire::RegisterReply, RpcError> {
     let (step, path) = (request.step(), request.mount.as_ref().map(|mount| mount.path.clone()).unwrap_or_default());
+    if request.closed_removals.len() > CLOSED_REMOVALS_MAX {
+        let message = format!("at most {CLOSED_REMOVALS_MAX} closed removals in one request");
+        return Err(Refusal::invalid(ErrorCode::TooMany, message).into());
+    }
     // A renewal can be repeated, so its reply is not stored.
     call.key.take_if(|_| step == wire::Step::Renew);
     if request.mount.as_ref().is_some_and(|mount| mount.lock.is_some()) {

@@ -24,6 +24,7 @@ use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::registration::{self, Mount};
 use crate::model::mounts::{lease, read_lock};
 use crate::model::names::entry;
+use crate::model::trash::open_items;
 
 const MOUNTS_PER_USER_MAX: usize = if cfg!(test) { 4 } else { 1000 };
 /// Small, because each mount may have thousands of locks.
@@ -105,7 +106,10 @@ fn register(
         return lock_path::register(at, caller, step, known, mount);
     }
     match known {
-        Some(known) if known.lease == mount.lease => renew(at, caller, mount).map(|()| false),
+        Some(known) if known.lease == mount.lease => {
+            renew(at, caller, mount)?;
+            Ok(open_items::close(tables, id, &request.closed_removals).map(|()| false)?)
+        }
         _ if step == Step::Renew && mount.lease.is_some() => Err(registration::lost(id).into()),
         Some(_) => Err(Refusal::invalid(ErrorCode::Invalid, "the id belongs to a mount with another lease").into()),
         None => insert(at, caller, &mount, step).map(|()| true),

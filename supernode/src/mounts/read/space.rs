@@ -5,16 +5,18 @@
 
 use proto::mounts::v1::Space;
 use proto::rights::Rights;
-use rusqlite::Connection;
 
 use crate::core::permission::Caller;
 use crate::core::quota::{Quota, Scope};
 use crate::core::room::{Redundancy, Room};
 use crate::model::access::{rules, user};
-use crate::model::buckets::{bucket, usage};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::buckets::usage;
 use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 use crate::model::mounts::place::Directory;
+use crate::model::trash::purger::{self, Purger};
 
 /// The size that is shown to a caller who sees neither a quota nor the room on the disks.
 const NOMINAL_BYTES: u64 = 1 << 50;
@@ -41,30 +43,32 @@ impl Allowance {
     }
 }
 
-pub(crate) fn of_directory(
-    tables: &Connection,
-    caller: Caller,
-    number: u64,
-    entries_max: u64,
-) -> Result<Allowance, ApplyError> {
+pub(crate) fn of_directory(at: ApplyContext<'_>, caller: Caller, number: u64) -> Result<Allowance, ApplyError> {
+    let ApplyContext { tables, now, entries_max, .. } = at;
     let path = Directory::find(tables, caller, number)?.path;
     let bucket = bucket::resolve(tables, &path)?;
     let owner = bucket.as_ref().map_or(caller.id, |bucket| bucket.owner);
     let (scope, rights) = rules::key_scope(tables, caller)?;
     let is_owner = caller.controls(owner) || (caller.id == owner && rights.contains(Rights::LIST));
+    let narrow = |usage, bucket: &Bucket| {
+        let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, bucket, &path))?;
+        Purger { tables, now, bucket: bucket.id, scope }.narrow(usage, u64::MAX)
+    };
     let (mut quota, mut used, mut entries) = (Quota::new(None, 0, 0), 0, 0);
     if let Some(owner) = user::by_id(tables, owner)?.filter(|_| is_owner && scope.is_root()) {
         (used, entries) = (owner.used_bytes, owner.entries);
         if owner.quota_bytes.is_some() {
-            let usage =
-                bucket.as_ref().map_or_else(|| usage::of_owner(tables, owner.id), |it| usage::of_owner_for(tables, it));
+            let usage = match &bucket {
+                Some(bucket) => narrow(usage::of_owner_for(tables, bucket)?, bucket),
+                None => usage::of_owner(tables, owner.id),
+            };
             quota = owner.quota(0).with_usage(Scope::Owner, usage?);
         }
     }
     if let Some(bucket) = bucket.as_ref().filter(|_| is_owner && scope.components().count() <= 1) {
         let details = bucket::details(tables, bucket.id)?.unwrap_or_default();
         let of_bucket = Quota::new(details.quota_bytes, details.used_bytes, 0);
-        quota = quota.tighter(of_bucket.with_usage(Scope::Bucket, usage::of_bucket(tables, bucket)?));
+        quota = quota.tighter(of_bucket.with_usage(Scope::Bucket, narrow(usage::of_bucket(tables, bucket)?, bucket)?));
         (used, entries) = (details.used_bytes, entries.max(details.entries));
     }
     let space = Space {

@@ -252,7 +252,8 @@ fn space_shows_only_the_quotas_that_the_caller_may_see() {
 }
 
 fn allowance(group: &TestGroup, user: &str) -> space::Allowance {
-    space::of_directory(&group.tables, group.as_caller(user), group.inode("/ada/d").number, 9).unwrap()
+    let at = crate::model::apply_context::ApplyContext::new(&group.tables, group.time(), 9);
+    space::of_directory(at, group.as_caller(user), group.inode("/ada/d").number).unwrap()
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod named;
 mod owners;
 pub(crate) mod patches;
 mod path_locks;
+mod purges;
 mod read_locks;
 mod uploads;
 
@@ -179,7 +180,10 @@ impl TestGroup {
     fn mount(&mut self, (user, mount_id, exclusive): Writer<'_>, step: Step, path: &str) -> String {
         let (path, host, directory) = (path.into(), "desk".into(), "/mnt/x".into());
         let mount = Some(wire::MountDescription { path, exclusive, host, directory, ..Default::default() });
-        self.change_mounts(user, Change::Register(wire::RegisterRequest { mount_id, step: step.into(), mount }))
+        self.change_mounts(
+            user,
+            Change::Register(wire::RegisterRequest { mount_id, step: step.into(), mount, ..Default::default() }),
+        )
     }
 }
 

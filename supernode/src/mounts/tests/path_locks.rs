@@ -14,7 +14,10 @@ impl TestGroup {
         let lifetime_millis = if mode.contains("forever") { u64::MAX } else { LIFETIME_MILLIS };
         let lock = Some(wire::PathLock { shared, deep, owner: String::new(), lifetime_millis });
         let mount = Some(wire::MountDescription { path: path.into(), lock, ..Default::default() });
-        self.change_mounts(user, Change::Register(wire::RegisterRequest { mount_id, step: step.into(), mount }))
+        self.change_mounts(
+            user,
+            Change::Register(wire::RegisterRequest { mount_id, step: step.into(), mount, ..Default::default() }),
+        )
     }
 
     fn locks_at(&self, user: &str, path: &str, below: bool) -> Vec<u64> {

@@ -106,6 +106,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         losses: if is_admin { crate::losses::status::read(context).await? } else { None },
         snapshots: facts.snapshots,
         space: facts.space.and_then(|rows| rows.status(context)),
+        refused_writes: view::refused_writes(context, session).await?,
         patches: facts.patches.map(|status| wire::PatchStatus { bytes_max: context.patch_bytes_max(), ..status }),
         broken_links: broken_links::collect(context, &names, is_admin),
         names: Some(names),

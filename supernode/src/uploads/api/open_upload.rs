@@ -62,10 +62,11 @@ pub(crate) async fn open(
     let path = convert::parse_path(&request.path)?;
     let key = parse_idempotency_key(session, &request)?;
     let (repeatable, chunk_bytes) = (request.repeatable, chunk_bytes(context, request.chunk_bytes_max)?);
+    let is_sparse = request.is_sparse;
     let home = ClusterId::try_from(request.home_cluster_id.as_ref()).ok();
     let mut command =
         log::OpenUpload { source: call.trail.source(), ..build_open_command(context, session, &path, request)? };
-    let placement = Placement::read(context, &command, home).await?;
+    let placement = Placement::read(context, &command, home, is_sparse).await?;
     if repeatable && context.sessions.by_key(epoch, user, key).is_some() {
         // Renewing an in-memory session proposes no command, so check the right to write here.
         call.read(move |tables| rules::authorize(tables, session.caller(tables)?, &path, Rights::WRITE)).await?;
@@ -168,7 +169,7 @@ async fn open_in_memory(
 /// Chooses the cluster for a new session. If no cluster can be chosen, returns `None` when the upload already has a
 /// session, and an error otherwise.
 async fn choose_cluster(
-    context: &Context,
+    context: &Arc<Context>,
     epoch: Epoch,
     login: LoginSession,
     upload: &log::OpenUpload,
@@ -182,7 +183,7 @@ async fn choose_cluster(
                 return Ok(None);
             }
             let path = convert::parse_path(&upload.path)?;
-            Err(shortage::refuse_upload(context, login, path, upload.size_hint, refusal).await)
+            Err(shortage::refuse_upload(context, login, path, placement.stored_bytes(), refusal).await?)
         }
     }
 }

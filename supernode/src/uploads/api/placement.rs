@@ -13,6 +13,8 @@ use crate::model::versions::{extents, multipart, version};
 
 pub(super) struct Placement {
     size_hint: Option<u64>,
+    /// The upload may store much less than its size, because it has holes, or keeps chunks of another version.
+    may_be_smaller: bool,
     home: Option<ClusterId>,
     /// Set if the upload is a part.
     multipart: Option<MultipartView>,
@@ -23,21 +25,30 @@ impl Placement {
         context: &Context,
         upload: &log::OpenUpload,
         home: Option<ClusterId>,
+        is_sparse: bool,
     ) -> Result<Self, RpcError> {
         let multipart = match upload.write.as_ref().and_then(|write| write.multipart_id) {
             Some(id) => context.read_local(move |tables| Ok(read_multipart(tables, id)?)).await?,
             None => None,
         };
-        Ok(Self { size_hint: upload.size_hint, home, multipart })
+        let may_be_smaller = is_sparse || upload.write.as_ref().is_some_and(|it| it.is_update() || it.mount.is_some());
+        Ok(Self { size_hint: upload.size_hint, may_be_smaller, home, multipart })
     }
 
-    /// Chooses the cluster, and counts the upload in its load.
+    /// The bytes that the upload will store, if they are known.
+    pub(super) fn stored_bytes(&self) -> Option<u64> {
+        self.size_hint.filter(|_| !self.may_be_smaller)
+    }
+
+    /// Chooses the cluster, and counts the upload in its load. An upload that may be smaller than its size prefers a
+    /// cluster with room for all of it, and is otherwise placed like a stream.
     pub(super) fn assign(&self, context: &Context, epoch: Epoch) -> Result<ClusterId, Refusal> {
         let (reports, policy, random) = (&context.reports, context.policy(), &context.random);
-        match &self.multipart {
-            Some(multipart) => reports.assign_part(epoch, multipart, self.size_hint, self.home, policy, random),
-            None => reports.assign(epoch, self.size_hint, self.home, policy, random),
-        }
+        let assign = |size_hint| match &self.multipart {
+            Some(multipart) => reports.assign_part(epoch, multipart, size_hint, self.home, policy, random),
+            None => reports.assign(epoch, size_hint, self.home, policy, random),
+        };
+        assign(self.size_hint).or_else(|refusal| if self.may_be_smaller { assign(None) } else { Err(refusal) })
     }
 }
 

@@ -189,7 +189,7 @@ fn check_opening(
     let write = command.write.as_ref();
     let quota = if let Some(write) = mount_write(write) {
         let quota = mount_upload::admit(&target, write, candidate.quota)?;
-        quota.admit(size_bytes).map(|()| quota)?
+        target.report_refusal(quota.admit(size_bytes)).map(|()| quota)?
     } else {
         candidate.admit_upload(write)?;
         target.quota_of_upload(candidate.quota, write)?

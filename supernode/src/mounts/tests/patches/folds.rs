@@ -144,3 +144,18 @@ fn multipart_object_is_patched_across_its_parts_and_stays_readable_in_a_snapshot
     let found = site.resolve("ada", "/ada@before/big", None, Reading::default()).unwrap();
     assert!(site.join(PART_BYTES_MIN + 7, |_| found.content.clone()) == expected);
 }
+
+#[test]
+fn fold_counts_as_a_write_of_whoever_made_the_last_patch() {
+    use crate::model::trash::purger::Scope;
+    use proto::rights::Rights;
+    for (rights, scope) in [(Rights::WRITE, Scope::Nothing), (Rights::ALL, Scope::Bucket)] {
+        let mut site = Site::with_log(TestGroup::new());
+        let key = site.group.create_key("ada", "/ada", rights).unwrap();
+        site.send_as(&key, site.appending(LOG, b"more", Growth::Appended)).unwrap();
+        site.group.now += FOLD_AFTER_MILLIS;
+        site.poll(site.planner(None));
+        let fold = site.folds()[0].upload.version();
+        assert_eq!(crate::mounts::tests::purges::scope_of(&site.group, fold), [scope]);
+    }
+}

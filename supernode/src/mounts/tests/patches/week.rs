@@ -10,7 +10,7 @@ use proto::names::v1::{ClusterSpace, ClusterStatus};
 use proto::names_log::v1::reply::Body as Reply;
 
 use super::*;
-use crate::core::pressure::Pressure;
+use crate::core::pressure::{Pressure, Writers};
 use crate::core::room::tests::{Disk, POLICY, report};
 use crate::core::room::{Offer, Redundancy, Room};
 use crate::model::buckets::bucket;
@@ -81,7 +81,9 @@ impl Week {
         self.blobs.insert(id, blob);
         let command = self.site.group.publish_command(id.upload(), bytes);
         assert_eq!(self.site.group.run_publish(log::Publish { trash_keep_millis: WEEK_MILLIS, ..command }), "ok");
-        self.pressure.record_write("ada", bytes, self.room(), self.instant());
+        let bucket = bucket::by_name(&self.site.group.tables, "ada").unwrap().unwrap().id;
+        let writers = Writers { bucket, scope: Some(String::new()) };
+        self.pressure.record_write(writers, bytes, Some(self.room()), self.instant());
     }
 
     fn upload(&mut self, path: &str, bytes: u64) {
@@ -118,12 +120,11 @@ impl Week {
 
     /// Lets one step pass, with the work of the leaders.
     fn advance(&mut self) {
-        for (name, debt) in self.pressure.take_debts(self.instant()) {
-            let bucket_id = bucket::by_name(&self.site.group.tables, &name).unwrap().unwrap().id.get();
-            let purge = Some(log::PurgeForDisks { bucket_id, bytes: debt, wall_millis: 1 });
+        for (writers, debt) in self.pressure.take_debts(self.instant()) {
+            let purge = Some(log::PurgeForDisks { bucket_id: writers.bucket.get(), bytes: debt, ..Default::default() });
             let command = Command::ExpireTrash(log::ExpireTrash { limit: 1000, purge });
             let Ok(Reply::Worked(worked)) = self.site.group.run(command) else { panic!("refused") };
-            self.pressure.record_purge(&name, debt, worked.bytes, self.instant());
+            self.pressure.record_purge(&writers, debt, worked.bytes, self.instant());
         }
         self.site.group.run(Command::TrimPatches(log::TrimPatches { is_urgent: false })).unwrap();
         self.site.group.expire(1000);

@@ -93,6 +93,7 @@ pub fn purge(draw: &Draw) -> Body {
         let purge = draw.maybe(40, || log::PurgeForDisks {
             bucket_id: draw.id("SELECT bucket_id FROM buckets WHERE name = ?1", [draw.bucket()]),
             bytes: draw.one_of([1, 1000]),
+            scope: String::new(),
             wall_millis: draw.wall_millis(),
         });
         return Body::ExpireTrash(log::ExpireTrash { limit: draw.one_of([2, 1000]), purge });

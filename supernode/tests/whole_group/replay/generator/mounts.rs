@@ -46,12 +46,18 @@ pub fn register(draw: &Draw) -> Body {
         2..6 => {
             caller = known.caller;
             let step = draw.one_of([wire::Step::Renew, wire::Step::Renew, wire::Step::End]).into();
-            Change::Register(wire::RegisterRequest { mount_id: known.id, step, mount: Some(known.description) })
+            Change::Register(wire::RegisterRequest {
+                mount_id: known.id,
+                step,
+                mount: Some(known.description),
+                ..Default::default()
+            })
         }
         _ => Change::Register(wire::RegisterRequest {
             mount_id: draw.below(40),
             step: wire::Step::Begin.into(),
             mount: Some(description(draw)),
+            ..Default::default()
         }),
     };
     Body::ChangeMounts(log::ChangeMounts {

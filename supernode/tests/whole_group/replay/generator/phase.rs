@@ -46,6 +46,11 @@ pub fn expired_lease(draw: &Draw) -> Body {
 
 fn lease(draw: &Draw, step: Step, lease_millis: u64) -> Body {
     let mount = Some(MountDescription { path: "/ada".to_owned(), exclusive: true, ..Default::default() });
-    let change = change_mounts::Change::Register(RegisterRequest { mount_id: MOUNT_ID, step: step.into(), mount });
+    let change = change_mounts::Change::Register(RegisterRequest {
+        mount_id: MOUNT_ID,
+        step: step.into(),
+        mount,
+        ..Default::default()
+    });
     Body::ChangeMounts(log::ChangeMounts { caller: draw.login(1), lease_millis, change: Some(change) })
 }
