@@ -248,9 +248,9 @@ impl StoreDisk {
         segment.position >= self.segment_bytes
     }
 
-    /// Takes back a segment whose last record is synced or abandoned.
+    /// Takes back a segment whose last record is synced or abandoned. Seals it if it could not be trimmed.
     pub(super) async fn release(&self, segment: OpenSegment) {
-        if self.is_full_length(&segment) || self.disk.stopped().is_some() {
+        if self.is_full_length(&segment) || self.disk.stopped().is_some() || segment.allocated > segment.position {
             self.seal(segment).await;
         } else if let Some(idle) = self.idle.lock().as_mut() {
             idle.push(segment);
@@ -258,10 +258,8 @@ impl StoreDisk {
     }
 
     /// Takes back a segment and seals it.
-    pub(super) async fn seal(&self, segment: OpenSegment) {
-        if segment.allocated > segment.position
-            && let Err(error) = segment.file.truncate(segment.position).await
-        {
+    pub(super) async fn seal(&self, mut segment: OpenSegment) {
+        if let Err(error) = segment.trim().await {
             tracing::warn!(segment = segment.name.id.0, %error, "failed to truncate a sealed segment");
         }
         let id = segment.name.id;

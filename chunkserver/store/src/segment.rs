@@ -30,9 +30,9 @@
 //! bit rot (before it).
 //!
 //! **Growth.** Space is allocated record by record, before the writes, so that a full disk is detected before the
-//! first byte and records are not fragmented. A segment that reaches `segment_bytes` takes no further record and is
-//! sealed: truncated after its last record. Recovery seals every segment it finds, so that no two processes ever write
-//! to the same file.
+//! first byte and records are not fragmented. A writer frees the space that its record has not used, so an idle segment
+//! ends with its last record (P8). A segment that reaches `segment_bytes` takes no further record and is sealed.
+//! Recovery seals every segment it finds, so that no two processes ever write to the same file.
 //!
 //! **Holes.** Blocks of zeros are not written ([`super::holes`]). A file system that cannot punch holes could not free
 //! their space again, so nothing is preallocated there.
@@ -128,16 +128,25 @@ impl OpenSegment {
         let missing = (self.position + bytes).saturating_sub(self.allocated);
         if missing > 0 {
             let length = missing.max(step);
-            if self.can_punch {
-                self.file.allocate(self.allocated, length).await?;
+            if self.can_punch
+                && let Err(error) = self.file.allocate(self.allocated, length).await
+            {
+                // A file system that runs out of space keeps the part that it could allocate.
+                let _ = self.truncate().await;
+                return Err(error.into());
             }
             self.allocated += length;
         }
         Ok(())
     }
 
-    /// Removes the bytes of an abandoned record, which would otherwise show through the holes of the next one.
-    pub(super) async fn truncate(&mut self) -> Result<(), Error> {
+    /// Frees everything after the last record: unused space, and the bytes of an abandoned record, which would
+    /// otherwise show through the holes of the next one.
+    pub(super) async fn trim(&mut self) -> Result<(), Error> {
+        if self.allocated > self.position { self.truncate().await } else { Ok(()) }
+    }
+
+    async fn truncate(&mut self) -> Result<(), Error> {
         self.file.truncate(self.position).await?;
         self.allocated = self.position;
         Ok(())

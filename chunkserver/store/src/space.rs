@@ -45,10 +45,13 @@ pub(super) enum ReserveError {
     Busy,
 }
 
-/// Space reserved for one record.
+/// Space reserved for one record. Free the unused part on the disk before dropping it, so that the next measurement
+/// finds that space.
 pub(super) struct Reservation {
     space: Arc<Space>,
     bytes: u64,
+    /// The part of `bytes` that the finished record takes.
+    stored_bytes: u64,
     holds_segment: bool,
 }
 
@@ -137,7 +140,7 @@ impl Space {
         *writers += 1;
         counts.reserved += bytes;
         counts.reserved_since += bytes;
-        Ok(Reservation { space: Arc::clone(self), bytes, holds_segment })
+        Ok(Reservation { space: Arc::clone(self), bytes, stored_bytes: 0, holds_segment })
     }
 
     /// Accounts for `bytes` that the directory `other` has reserved, if it is on the same file system.
@@ -170,13 +173,8 @@ impl Space {
 
 impl Reservation {
     /// Converts the reservation into the used space of a record of `bytes`, of which `hole_bytes` are holes.
-    pub(super) fn commit(self, bytes: u64, hole_bytes: u64) {
-        let mut counts = self.space.counts.lock();
-        counts.used += bytes.saturating_sub(hole_bytes);
-        if hole_bytes > 0 {
-            // The file system has more space than the reservations suggest: measure again.
-            counts.measured = None;
-        }
+    pub(super) fn commit(mut self, bytes: u64, hole_bytes: u64) {
+        self.stored_bytes = bytes.saturating_sub(hole_bytes);
     }
 }
 
@@ -184,6 +182,11 @@ impl Drop for Reservation {
     fn drop(&mut self) {
         let mut counts = self.space.counts.lock();
         counts.reserved = counts.reserved.saturating_sub(self.bytes);
+        counts.used += self.stored_bytes;
+        if self.stored_bytes < self.bytes {
+            // The file system has more space than the reservations suggest: measure again.
+            counts.measured = None;
+        }
         let writers = counts.writers_of(self.holds_segment);
         *writers = writers.saturating_sub(1);
     }

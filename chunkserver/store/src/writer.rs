@@ -309,13 +309,15 @@ impl OpenRecord {
         let bytes = Layout::Bulk.record_bytes(length);
         let end = segment.position + bytes;
         let extent = Extent::between(segment.position, end).ok_or(Error::Closed)?;
+        segment.position = end;
+        // After a failure, `release` seals the segment.
+        let _ = segment.trim().await;
         let place = (self.disk.number, segment.name.id, extent);
         let entry = Entry::stored(&self.meta, (Layout::Bulk, length), place);
         let hole_bytes = self.progress.holes.bytes_within(extent.range());
         let outcome = self.disk.index.write(|content| content.insert_record(self.meta.replica, entry, hole_bytes));
         fail::point("replica.stored:after");
         self.reservation.commit(bytes, hole_bytes);
-        segment.position = end;
         self.disk.release(segment).await;
         if outcome.is_err() {
             reclaim::punch_dropped(&self.disk).await;
@@ -330,8 +332,8 @@ impl OpenRecord {
             broken |= write.await.is_err();
         }
         self.disk.index.write(|content| content.writing.remove(&self.meta.replica));
-        if let Some(segment) = self.segment.as_mut().filter(|_| !broken && self.progress.written > 0) {
-            broken = segment.truncate().await.is_err();
+        if let Some(segment) = &mut self.segment {
+            broken |= segment.trim().await.is_err();
         }
         drop(self.reservation);
         if let Some(segment) = self.segment {

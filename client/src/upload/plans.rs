@@ -48,14 +48,16 @@ enum PlannerMessage {
 struct PlanRequest {
     index: u32,
     avoid: Vec<NodeId>,
+    length: Option<u64>,
     reply: oneshot::Sender<Result<Plan, RpcError>>,
 }
 
 impl PlannerHandle {
-    /// Returns a plan for chunk `index`, if possible without the nodes in `avoid`.
-    pub(super) async fn plan(&self, index: u32, avoid: Vec<NodeId>) -> Result<Plan, Error> {
+    /// Returns a plan for chunk `index`, if possible without the nodes in `avoid`. With a `length`, the plan needs room
+    /// for only that many bytes.
+    pub(super) async fn plan(&self, index: u32, avoid: Vec<NodeId>, length: Option<u64>) -> Result<Plan, Error> {
         let (reply, answer) = oneshot::channel();
-        let want = PlanRequest { index, avoid, reply };
+        let want = PlanRequest { index, avoid, length, reply };
         if self.messages.send(PlannerMessage::PlanRequest(want)).await.is_err() {
             return Err(self.planner.exit_reason().await);
         }
@@ -137,7 +139,11 @@ impl Planner {
 
     fn start_request(&mut self, now: Instant) -> Call {
         let wanted = self.wants.iter().map(|want| (want.index, want.avoid.as_slice()));
-        let chunks = self.cache.request(wanted, self.may_plan_ahead, now);
+        let mut chunks = self.cache.request(wanted, self.may_plan_ahead, now);
+        for chunk in &mut chunks {
+            let first = self.wants.iter().find(|want| want.index == chunk.index);
+            chunk.length_hint = chunk.length_hint.or(first.and_then(|want| want.length));
+        }
         Box::pin(request_plans(Arc::clone(&self.session), chunks))
     }
 

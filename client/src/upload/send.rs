@@ -173,6 +173,23 @@ impl ChunkSender {
         Ok((job.index, ChunkOutcome::Stored(stored)))
     }
 
+    /// A chunk of a stream is planned with the largest length, so that it can be sent while it is read. If the disks
+    /// have no room for that, its real length may still fit (P8).
+    async fn plan(&self, job: &ChunkJob, avoid: Vec<NodeId>) -> Result<Plan, Error> {
+        let refusal = match self.plans.plan(job.index, avoid.clone(), None).await {
+            Err(error) if error.error_code() == ErrorCode::NoSpace => error,
+            planned => return planned,
+        };
+        let length = match job.source.length_hint() {
+            Some(length) => length,
+            None => job.source.compute_digests().await?.length,
+        };
+        if length == self.session.chunk_bytes {
+            return Err(refusal);
+        }
+        self.plans.plan(job.index, avoid, Some(length)).await
+    }
+
     /// Sends one chunk, with retries, until it is stored.
     pub(super) async fn send(&self, job: &ChunkJob) -> Result<AckedChunk, Error> {
         let settings = &self.session.router.settings;
@@ -185,7 +202,7 @@ impl ChunkSender {
         let (waits, begun) = (&self.session.router.waits, settings.seams.clock.now());
         loop {
             let unwanted = failed.nodes.iter().copied().chain(busy.take()).collect();
-            let plan = self.plans.plan(job.index, unwanted).await?;
+            let plan = self.plan(job, unwanted).await?;
             let error = match put(&self.session, &plan, &job.source, &self.progress).await {
                 Ok((receipt, end)) => {
                     self.session.cluster.health.record_chunk_stored(settings.seams.clock.now().since(begun));

@@ -32,3 +32,4 @@ mod holes;
 mod lab;
 mod offline;
 mod unindexed;
+mod unused_space;

@@ -1,0 +1,44 @@
+//! An upload of unknown length needs only the space that it stores (P8).
+
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use dbfs_tests::{Installation, Ran, Shape, until, write_generated};
+
+use crate::placement::set_capacity;
+
+const MIB: u64 = 1 << 20;
+
+fn segment_bytes(directory: &Path) -> u64 {
+    let entries = std::fs::read_dir(directory).unwrap().flatten();
+    let bytes = entries.map(|entry| match entry.metadata() {
+        Ok(found) if found.is_dir() => segment_bytes(&entry.path()),
+        Ok(found) if entry.file_name().to_string_lossy().starts_with("segment-") => found.blocks() * 512,
+        _ => 0,
+    });
+    bytes.sum()
+}
+
+#[test]
+fn short_streams_fit_the_reported_room_and_leave_nothing_allocated() {
+    let settings = [("DBFS__CHUNKSERVER__STORE__RESERVE_BYTES", "16MiB")];
+    let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 3 }, &settings);
+    for node in ["alpha-1", "alpha-2", "alpha-3"] {
+        set_capacity(&mut installation, node, "112MiB");
+        installation.wait_until_healthy();
+    }
+    let room = |status: &serde_json::Value| status["space"]["room_bytes"].as_u64().unwrap_or(0);
+    until("the room of the small disks", || installation.status().filter(|it| (24..64).contains(&(room(it) / MIB))));
+    let source = installation.scratch().join("source");
+    write_generated(&source, 2 * MIB, 1);
+
+    let uploads = Vec::from_iter((0..8).map(|number| {
+        let mut command = installation.command();
+        command.args(["upload", "-", &format!("/admin/{number}")]).stdin(File::open(&source).unwrap());
+        std::thread::spawn(move || Ran::from(command.output().unwrap()))
+    }));
+
+    uploads.into_iter().for_each(|upload| drop(upload.join().unwrap().ok()));
+    until("the unused space to be freed", || (segment_bytes(&installation.data()) < 48 * MIB).then_some(()));
+}
