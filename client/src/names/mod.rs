@@ -8,6 +8,7 @@ mod browse;
 mod bucket;
 mod damage;
 mod delete;
+mod forecast;
 mod gateways;
 mod identities;
 mod node_order;
@@ -34,6 +35,7 @@ pub use browse::{BrowseOptions, DetailedEntry, EntryDetails, ListOrder, SearchOp
 pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};
 pub use delete::{DeleteOptions, Deleted, Deletion};
+pub use forecast::{Fate, Removal};
 pub use gateways::{GatewayState, GatewayStatus};
 pub use identities::{SsoIdentities, SsoIdentity};
 pub use node_order::NodeOrder;

@@ -6,6 +6,7 @@ import "./sso.js";
 import "./sso-command.js";
 import "./uploads.js";
 import "./files.js";
+import "./fate.js";
 import "./handling.js";
 import "./viewing.js";
 import "./desktop.js";

@@ -22,7 +22,8 @@ pub(super) enum Versioning {
     Suspended,
 }
 
-/// An earlier version moves to the trash once it exceeds either limit. A limit of null means unlimited.
+/// An earlier version is deleted once it exceeds either limit: it moves to the trash, unless that is off. A limit of
+/// null means unlimited.
 #[derive(Serialize, ToSchema)]
 pub(super) struct History {
     versioning: Versioning,

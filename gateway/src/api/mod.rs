@@ -14,6 +14,7 @@ mod buckets;
 mod changes;
 mod copies;
 mod entries;
+mod forecast;
 mod grants;
 mod groups;
 mod history;
@@ -47,6 +48,7 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(placement::get_placement))
         .routes(routes!(trash::list_trash, trash::empty_trash))
         .routes(routes!(trash::restore_item))
+        .routes(routes!(forecast::forecast_removal))
         .routes(routes!(versions::list_versions))
         .routes(routes!(versions::list_deleted_files))
         .routes(routes!(versions::restore_version))

@@ -147,7 +147,7 @@ async fn find_newest_content(caller: &Caller, path: &RemotePath) -> Result<Versi
         }
     }
     Err(Problem::not_found(format!("the history has no version of {path}"))
-        .hint("versions that exceed the bucket's history limits move to the trash"))
+        .hint("versions that exceed the bucket's history limits move to the trash, unless it is off"))
 }
 
 fn parse_file_path(text: &str) -> Result<RemotePath, Problem> {

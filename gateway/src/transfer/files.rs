@@ -119,9 +119,10 @@ async fn head_file(
     get_file(caller, location, query, request).await
 }
 
-/// Moves a file or directory to the trash, or in a bucket with versioning to the history.
+/// Deletes a file or directory.
 ///
-/// `If-Match` deletes only the version with that ETag.
+/// `/api/v1/trash/forecast` tells whether the trash or the history will keep it. `If-Match` deletes only the version
+/// with that ETag.
 #[utoipa::path(delete, path = "/api/v1/files/{*path}", tag = "files", params(Location, DeleteQuery),
     responses((status = 204, description = "Deleted")))]
 async fn delete_file(

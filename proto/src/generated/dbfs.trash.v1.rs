@@ -93,9 +93,85 @@ pub struct EmptyReply {
     #[prost(uint64, tag = "1")]
     pub items: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForecastRequest {
+    /// A file, or a directory with the files in it.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// The operation changes further files in the bucket. The reply is the worst fate among them.
+    #[prost(bool, tag = "2")]
+    pub several: bool,
+    /// All that the operation writes to the bucket. 0 for a deletion, and for a move within the bucket.
+    #[prost(uint64, tag = "3")]
+    pub written_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub written_files: u64,
+    /// The operation deletes one version from the history of `path`.
+    #[prost(bool, tag = "5")]
+    pub from_history: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForecastReply {
+    #[prost(enumeration = "Fate", tag = "1")]
+    pub fate: i32,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Fate {
+    Unspecified = 0,
+    /// The path has nothing to delete or replace.
+    Nothing = 1,
+    Trash = 2,
+    History = 3,
+    /// Versioning is suspended, so the place differs from file to file.
+    HistoryOrTrash = 4,
+    /// The remaining values say why the content is not kept.
+    TrashOff = 5,
+    /// The limits of the history keep no earlier version, and the trash is off.
+    HistoryLimit = 6,
+    /// The operation fits a quota only if it purges the content. Of several files, the later ones may stay.
+    Quota = 7,
+    /// The same for the limit on the owner's files and directories.
+    EntryLimit = 8,
+}
+impl Fate {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "FATE_UNSPECIFIED",
+            Self::Nothing => "FATE_NOTHING",
+            Self::Trash => "FATE_TRASH",
+            Self::History => "FATE_HISTORY",
+            Self::HistoryOrTrash => "FATE_HISTORY_OR_TRASH",
+            Self::TrashOff => "FATE_TRASH_OFF",
+            Self::HistoryLimit => "FATE_HISTORY_LIMIT",
+            Self::Quota => "FATE_QUOTA",
+            Self::EntryLimit => "FATE_ENTRY_LIMIT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "FATE_NOTHING" => Some(Self::Nothing),
+            "FATE_TRASH" => Some(Self::Trash),
+            "FATE_HISTORY" => Some(Self::History),
+            "FATE_HISTORY_OR_TRASH" => Some(Self::HistoryOrTrash),
+            "FATE_TRASH_OFF" => Some(Self::TrashOff),
+            "FATE_HISTORY_LIMIT" => Some(Self::HistoryLimit),
+            "FATE_QUOTA" => Some(Self::Quota),
+            "FATE_ENTRY_LIMIT" => Some(Self::EntryLimit),
+            _ => None,
+        }
+    }
+}
 crate::control::unary_service! {
     "dbfs.trash.v1.Trash", trash_client::TrashClient, trash_server::{Trash, TrashServer};
     list "/dbfs.trash.v1.Trash/List" (crate::trash::v1::ListRequest) -> crate::trash::v1::ListReply, is_idempotent: true;
     restore "/dbfs.trash.v1.Trash/Restore" (crate::trash::v1::RestoreRequest) -> crate::names::v1::Entry, is_idempotent: false;
     empty "/dbfs.trash.v1.Trash/Empty" (crate::trash::v1::EmptyRequest) -> crate::trash::v1::EmptyReply, is_idempotent: true;
+    forecast "/dbfs.trash.v1.Trash/Forecast" (crate::trash::v1::ForecastRequest) -> crate::trash::v1::ForecastReply, is_idempotent: true;
 }

@@ -172,6 +172,7 @@ fn shape_of(path: &str) -> Option<&'static Shape> {
         "/dbfs.trash.v1.Trash/List" => const { &Shape { bytes: size_of::<crate::trash::v1::ListRequest>(), fields: &[] } },
         "/dbfs.trash.v1.Trash/Restore" => const { &Shape { bytes: size_of::<crate::trash::v1::RestoreRequest>(), fields: &[] } },
         "/dbfs.trash.v1.Trash/Empty" => const { &Shape { bytes: size_of::<crate::trash::v1::EmptyRequest>(), fields: &[] } },
+        "/dbfs.trash.v1.Trash/Forecast" => const { &Shape { bytes: size_of::<crate::trash::v1::ForecastRequest>(), fields: &[] } },
         _ => return None,
     })
 }
@@ -350,5 +351,6 @@ pub(crate) fn fuzz_targets() -> Vec<dbfs_tests::fuzz::Target> {
         crate::fuzz::request::<crate::trash::v1::ListRequest>("/dbfs.trash.v1.Trash/List"),
         crate::fuzz::request::<crate::trash::v1::RestoreRequest>("/dbfs.trash.v1.Trash/Restore"),
         crate::fuzz::request::<crate::trash::v1::EmptyRequest>("/dbfs.trash.v1.Trash/Empty"),
+        crate::fuzz::request::<crate::trash::v1::ForecastRequest>("/dbfs.trash.v1.Trash/Forecast"),
     ]
 }

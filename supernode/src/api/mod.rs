@@ -59,7 +59,7 @@ use crate::files::api::{
 };
 use crate::replication::api::poll_copies;
 use crate::status::api::gateways;
-use crate::trash::api::{empty_trash, list_trash, restore_trash};
+use crate::trash::api::{empty_trash, forecast, list_trash, restore_trash};
 use crate::uploads::api::{abort_upload, batch_open_upload, begin_moves, get_upload, open_upload, publish, put_files};
 use crate::{
     access, audit, backups, buckets, changes, delegations, enrollment, folds, mounts, objects, replication, search,
@@ -225,6 +225,7 @@ calls! { Trash for TrashService {
     list(trash::ListRequest) -> trash::ListReply = "ListTrash" list_trash in clients;
     restore(trash::RestoreRequest) -> wire::Entry = "RestoreTrash" restore_trash in changes, retry replayed;
     empty(trash::EmptyRequest) -> trash::EmptyReply = "EmptyTrash" empty_trash in clients, retry identified;
+    forecast(trash::ForecastRequest) -> trash::ForecastReply = "ForecastTrash" forecast in lookups;
 } }
 
 calls! { Registry for RegistryService {

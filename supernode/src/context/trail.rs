@@ -143,7 +143,7 @@ fn action(call: &str) -> String {
         "LoginWithKey" | "Authenticate" | "FinishSso" | "LoginMachine" => "login",
         "Resolve" | "BatchResolve" | "GetObject" | "BatchGetObject" | "Lookup" => "download",
         "OpenUpload" | "BatchOpenUpload" | "PutFiles" | "GetUpload" | "AbortUpload" => "upload",
-        "BatchStat" | "GetSpace" => "stat",
+        "BatchStat" | "GetSpace" | "ForecastTrash" => "stat",
         "ListObjects" | "ListMultipartUploads" | "ListParts" | "ReadDirectory" => "list",
         "GetBucketSettings" | "GetCorsRules" => "bucket.list",
         "ChangeObjects" => "object.change",

@@ -9,6 +9,7 @@ pub(crate) mod difference;
 pub(crate) mod edit;
 pub(crate) mod fingerprint;
 pub(crate) mod folding;
+pub(crate) mod history_limits;
 pub(crate) mod id_token;
 pub(crate) mod key_id;
 pub(crate) mod limits;

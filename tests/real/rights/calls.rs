@@ -322,6 +322,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "trash.v1.Trash/List" => {
             ask!(TrashClient.list(trash::ListRequest { path: "/owner".to_owned(), ..trash::ListRequest::default() }))
         }
+        "trash.v1.Trash/Forecast" => {
+            ask!(TrashClient.forecast(trash::ForecastRequest { path: path(), ..Default::default() }))
+        }
         // Both restores have a target path that already exists.
         "trash.v1.Trash/Restore" => {
             ask!(TrashClient.restore(trash::RestoreRequest { trash_id: world.trash, ..Default::default() }))

@@ -68,6 +68,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let planning = context.shutdown.guard(Box::pin(plan(context, &args))).await;
     let planned = planning.unwrap_or_else(|| Err(Failure::interrupted()));
     let (client, plan) = planned.map_err(|failure| hint_at_local_paths(failure, &args.paths))?;
+    plan.forecast.announce(console, args.dry_run);
     if args.dry_run {
         return plan
             .transfers()
@@ -87,7 +88,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut parts = plan.run_transfers(context, &client, ("copying", "copied"), transfer, print).await?;
     let sharing = Box::pin(copy_server_side(console, &client, &plan, &options, &mut parts));
     match context.shutdown.guard(sharing).await {
-        Some(result) => result.and_then(|()| parts.finish(None)),
+        Some(result) => result.and_then(|()| parts.finish(None)).map(|()| plan.forecast.report(console)),
         None => Err(Failure::interrupted_while("copying", parts.count_done(), &plan.count().to_string())),
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Invariant: the matches of a pattern are shown and confirmed before anything is deleted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 
 use common::ids::VersionId;
@@ -19,14 +19,14 @@ use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::json::WithExtra;
 use crate::transfer::batch::{BatchResult, RetryCommand, changes_at_once};
-use crate::transfer::destination;
 use crate::transfer::remote::{Remote, parse_writables, profile_of};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;
 use crate::transfer::spool::SpoolStorage;
+use crate::transfer::{destination, forecast};
 use client::Client;
 use client::access::Rights;
-use client::names::{DeleteOptions, Entry};
+use client::names::{DeleteOptions, Entry, Removal};
 
 /// The maximum number of matches listed in a prompt. The rest are only counted.
 const LINES_MAX: usize = 20;
@@ -42,7 +42,7 @@ Examples:
 
 A path that exists is never treated as a pattern. In scripts, use --no-glob, so that a missing path is not \
 treated as one either. `dbfs trash` lists and restores deleted files, unless the bucket's trash is off. In a \
-bucket with versioning they stay in the history instead: see `dbfs versions`.")]
+bucket with versioning they stay in the history instead: see `dbfs versions`. The command warns if neither keeps them.")]
 pub struct Args {
     /// Remote files, directories or patterns in quotes
     #[arg(required = true, value_name = "PATH")]
@@ -89,11 +89,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let client = context.connection(profile).await?.client;
     let plan = plan(context, &client, &SpoolStorage::from_context(context), &args, &remotes).await?;
     let console = &context.console;
+    let is_permanent = args.permanent || warn_if_not_kept(console, &client, &plan).await?;
     if args.dry_run {
         plan.paths().try_for_each(|path| console.print_planned(path?.as_str()))?;
         return plan.trashed.iter().try_for_each(|remote| console.print_planned(remote.path.as_str()));
     }
-    confirm(context, &args, &plan).await?;
+    confirm(context, &args, &plan, is_permanent).await?;
     let options = DeleteOptions {
         recursive: args.recursive,
         permanent: args.permanent,
@@ -190,9 +191,28 @@ async fn find_hidden(context: &Context, client: &Client, remotes: &[Remote]) -> 
     Ok(hidden)
 }
 
-/// Asks for confirmation if a directory is deleted, a pattern chose the files, or the deletion is permanent. Shows the
+/// Warns about each bucket that does not keep the deleted files. Returns whether that holds for all of them.
+async fn warn_if_not_kept(console: &Console, client: &Client, plan: &Plan) -> Result<bool, Failure> {
+    let mut first_in_bucket = BTreeMap::<String, (RemotePath, Removal)>::new();
+    for entry in plan.resolved.entries() {
+        let path = entry?.path;
+        first_in_bucket
+            .entry(path.bucket().unwrap_or_default().to_owned())
+            .and_modify(|(_, removal)| removal.several = true)
+            .or_insert((path, Removal::default()));
+    }
+    let mut is_permanent = plan.hidden.is_empty();
+    for (path, removal) in first_in_bucket.into_values() {
+        let fate = forecast::fetch(client, &path, removal).await?;
+        forecast::warn_about_bucket(console, &path, "deleted", fate);
+        is_permanent &= forecast::cause_of_loss(fate).is_some();
+    }
+    Ok(is_permanent)
+}
+
+/// Asks for confirmation if a directory is deleted, a pattern chose the files, or `--permanent` is given. Shows the
 /// matches of patterns.
-async fn confirm(context: &Context, args: &Args, plan: &Plan) -> Result<(), Failure> {
+async fn confirm(context: &Context, args: &Args, plan: &Plan, is_permanent: bool) -> Result<(), Failure> {
     let resolved = &plan.resolved;
     let may_be_directory = resolved.directory.is_some() || (args.recursive && !plan.hidden.is_empty());
     if !(may_be_directory || args.permanent || resolved.by_pattern) {
@@ -213,7 +233,7 @@ async fn confirm(context: &Context, args: &Args, plan: &Plan) -> Result<(), Fail
         }
     }
     let what = describe(console, plan)?;
-    let how = if args.permanent { " permanently" } else { "" };
+    let how = if is_permanent { " permanently" } else { "" };
     let answer = context.confirm(format!("Delete {what}{how}?")).await;
     answer.map_err(|failure| if console.is_json() { failure.sides(Vec::new(), shown) } else { failure })
 }

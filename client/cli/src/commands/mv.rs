@@ -14,17 +14,19 @@ use serde_json::json;
 use crate::commands::public::PublicPaths;
 use crate::commands::{mv_between_buckets, mv_warnings};
 use crate::context::Context;
+use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::json::WithExtra;
 use crate::transfer::batch::{BatchResult, RetryCommand, changes_at_once};
 use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
+use crate::transfer::forecast::Forecast;
 use crate::transfer::remote::{Remote, hint_at_local_paths, parse_writables, profile_of, sources_and_destination};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;
 use crate::transfer::spool::SpoolStorage;
 use client::Client;
 use client::access::Rights;
-use client::names::{Entry, EntryKind, ListOptions, Pages};
+use client::names::{Entry, EntryKind, ListOptions, Pages, Removal};
 
 /// The maximum number of targets that are checked individually. If there are more, their directory is listed instead.
 const CHECKED_ONE_BY_ONE_MAX: u64 = 64;
@@ -82,6 +84,20 @@ impl Moves {
         self.all()
             .filter(move |pair| !matches!(pair, Ok((entry, to)) if (entry.path.bucket() == to.bucket()) != staying))
     }
+
+    /// The fate of the files that the moves within a bucket replace. Only a file replaces another.
+    async fn forecast_renames(&self) -> Result<Forecast, Failure> {
+        let mut targets =
+            self.filter_by_bucket(true).flatten().filter(|(entry, to)| entry.is_file() && entry.path != *to);
+        let Some((_, first)) = targets.next() else { return Ok(Forecast::default()) };
+        let mut removal = Removal::default();
+        removal.several = targets.next().is_some();
+        let path = if removal.several { &self.to } else { &first };
+        if rights::has_right_without_stat(&self.client, path, Rights::WRITE).await? {
+            return Ok(Forecast::default());
+        }
+        Forecast::of(&self.client, path, removal).await
+    }
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
@@ -102,23 +118,21 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         mv_warnings::print(&context.console, &moves.client, || moves.all()).await?;
         public.wait(context).await;
         public.note_targets(&context.console, moves.all().flatten().map(|(_, target)| target));
-        Ok((moves, copies))
+        let forecast = if args.replace { moves.forecast_renames().await? } else { Forecast::default() };
+        Ok((moves, copies, forecast))
     });
-    let (moves, copies) =
+    let (moves, copies, forecast) =
         context.shutdown.guard(planning).await.unwrap_or_else(|| Err(Failure::interrupted())).map_err(explain)?;
     let console = &context.console;
-    let line = |from: &RemotePath, to: &RemotePath| {
-        format!("{} -> {}", console.name_out(from.as_str()), console.name_out(to.as_str()))
-    };
+    let forecasts = [&forecast, &copies.forecast];
+    forecasts.iter().for_each(|forecast| forecast.announce(console, args.dry_run));
     if args.dry_run {
-        return moves.all().try_for_each(|pair| {
-            let (Entry { path: from, .. }, to) = pair?;
-            let planned = json!({ "path": from.as_str(), "destination": to.as_str(), "dry_run": true });
-            console.item(&planned, || line(&from, &to))
-        });
+        return print_plan(console, &moves);
     }
     let print = |from: &RemotePath, moved: &Entry| {
-        console.item(&WithExtra { extra: json!({ "from": from.as_str() }), object: moved }, || line(from, &moved.path))
+        console.item(&WithExtra { extra: json!({ "from": from.as_str() }), object: moved }, || {
+            line(console, from, &moved.path)
+        })
     };
     let mut parts = match copies.count() {
         0 => BatchResult::new(context, "moved"),
@@ -134,7 +148,21 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         words,
         profile,
         last: args.paths.last().map(String::as_str),
-    }))
+    }))?;
+    forecasts.iter().for_each(|forecast| forecast.report(console));
+    Ok(())
+}
+
+fn line(console: &Console, from: &RemotePath, to: &RemotePath) -> String {
+    format!("{} -> {}", console.name_out(from.as_str()), console.name_out(to.as_str()))
+}
+
+fn print_plan(console: &Console, moves: &Moves) -> Result<(), Failure> {
+    moves.all().try_for_each(|pair| {
+        let (Entry { path: from, .. }, to) = pair?;
+        let planned = json!({ "path": from.as_str(), "destination": to.as_str(), "dry_run": true });
+        console.item(&planned, || line(console, &from, &to))
+    })
 }
 
 async fn rename_all(

@@ -118,6 +118,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     });
     let (comparison, roots) = context.shutdown.guard(comparing).await.unwrap_or_else(|| Err(Failure::interrupted()))?;
     let phases = plan::build_phases(&context.console, &roots, &comparison, args.delete, &place)?;
+    if direction == Direction::Up {
+        plan::warn_if_not_kept(&context.console, client, &roots, &phases).await?;
+    }
     let (preserve, resume) = (args.scan.preserve, !args.no_resume);
     let options = TargetOptions { follow: FollowLinks::Never, preserve, fsync: !args.no_fsync };
     let target = LocalTarget::new(roots.local.clone(), options, &place);

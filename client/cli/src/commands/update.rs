@@ -11,14 +11,16 @@ use serde_json::json;
 
 use crate::commands::upload::receipt_lines;
 use crate::context::Context;
+use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::json::WithExtra;
 use crate::transfer::destination::DestinationKind;
+use crate::transfer::forecast::{Forecast, Replaced};
 use crate::transfer::parallel::{self, Job};
 use crate::transfer::remote::Remote;
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::{attributes, destination, walk};
-use client::names::Entry;
+use client::names::{Entry, Removal};
 use client::upload::{Condition, Source, UploadDetails, UploadOptions, UploadReceipt};
 use client::{Client, Progress};
 
@@ -59,16 +61,13 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection(remote.profile.as_deref()).await?;
     let if_match = args.if_match.map(VersionId::new);
     let current = check(&connection.client, &to, if_match).await?;
+    // An update keeps the chunks that have not changed, so it may need less room than its size.
+    let forecast = Forecast::of(&connection.client, &to, Removal::by_writing(1, size.unwrap_or(u64::MAX))).await?;
+    let replaced = Replaced { entry: Some(current.clone()), forecast: forecast.into_estimate() };
+    replaced.forecast.announce(console, args.dry_run);
     if args.dry_run {
-        let (source, path) = (args.source.display().to_string(), current.path.as_str());
-        let version = current.version();
-        let planned = json!({ "source": source, "path": path, "size": size, "version": version, "dry_run": true });
-        return console.item(&planned, || {
-            let version = version.unwrap_or_default();
-            format!("{} -> {} (now version {version})", console.name_out(&source), console.name_out(path))
-        });
+        return print_plan(console, &args.source, size, &current);
     }
-    let replaced = if is_stdin { current.size().get() } else { 0 };
     let mut metadata = updated_metadata(current.metadata.clone(), (!is_stdin).then_some(args.source.as_path()));
     connection.client.base_metadata_on(&mut metadata, current.metadata).await?;
     let job = Job { name: args.source.display().to_string(), size, work: () };
@@ -86,7 +85,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     };
     let print = |details: UploadDetails| {
         let receipt = &details.receipt;
-        args.stdin.warn_if_emptied(console, replaced, receipt);
+        if is_stdin {
+            args.stdin.warn_if_emptied(console, &replaced, receipt);
+        }
         if console.is_json() {
             let source = args.source.display().to_string();
             console.object(&WithExtra { extra: json!({ "source": source }), object: &details })?;
@@ -101,7 +102,19 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Ok(receipt.path.to_string())
     };
     let parts = parallel::run(context, ("updating", "updated"), parallel::single_job(job), 1, send, print).await?;
-    parts.finish(None)
+    parts.finish(None)?;
+    replaced.report(console, &connection.client).await;
+    Ok(())
+}
+
+fn print_plan(console: &Console, source: &Path, size: Option<u64>, current: &Entry) -> Result<(), Failure> {
+    let (source, path) = (source.display().to_string(), current.path.as_str());
+    let version = current.version();
+    let planned = json!({ "source": source, "path": path, "size": size, "version": version, "dry_run": true });
+    console.item(&planned, || {
+        let version = version.unwrap_or_default();
+        format!("{} -> {} (now version {version})", console.name_out(&source), console.name_out(path))
+    })
 }
 
 /// Returns the metadata for the new content. The modification time is updated or removed, the other entries that

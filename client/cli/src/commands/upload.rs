@@ -23,6 +23,7 @@ use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::batch::BatchResult;
 use crate::transfer::destination;
 use crate::transfer::directory_times::DirectoryTimes;
+use crate::transfer::forecast::Replaced;
 use crate::transfer::parallel::{self, TransferOptions};
 use crate::transfer::remote::{Remote, sources_and_destination};
 use crate::transfer::resume::ResumeStates;
@@ -30,7 +31,7 @@ use crate::transfer::rights;
 use crate::transfer::send::send_one;
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::symlink;
-use crate::transfer::upload_plan::{UploadPlan, Work, check_sources, join_walk};
+use crate::transfer::upload_plan::{UploadPlan, Work, check_sources};
 use crate::transfer::walk::Links;
 use client::access::Rights;
 use client::replication::ClusterAck;
@@ -118,6 +119,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if args.if_match.is_some() && plan.is_several {
         return Err(Failure::usage("--if-match is for one file"));
     }
+    let mut replaced = Replaced::default();
+    if may_stat && !args.if_none_match {
+        let forecast = context.shutdown.guard(Box::pin(plan.forecast(&connection.client, &to.path))).await;
+        replaced.forecast = forecast.unwrap_or_else(|| Err(Failure::interrupted()))?;
+        replaced.forecast.announce(&context.console, args.transfer.dry_run);
+    }
     if args.transfer.dry_run {
         let printing = Box::pin(print_plan(context, plan));
         return context.shutdown.guard(printing).await.unwrap_or_else(|| Err(Failure::interrupted()));
@@ -128,19 +135,22 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         shutdown: context.shutdown.clone(),
         ..UploadOptions::default()
     };
-    let replaced = if is_stdin && may_stat { destination::find(&connection.client, &to.path).await? } else { None };
-    let replaced = replaced.map_or(0, |entry| entry.size().get());
-    upload_all(context, &connection, plan, &options, &args, replaced).await
+    if is_stdin && may_stat {
+        replaced.entry = destination::find(&connection.client, &to.path).await?;
+    }
+    upload_all(context, &connection, plan, &options, &args, &replaced).await?;
+    replaced.report(&context.console, &connection.client).await;
+    Ok(())
 }
 
-/// `replaced` is the size of the file that an upload from stdin replaces. It is 0 for other sources.
+/// `replaced` has an entry only for an upload from stdin.
 async fn upload_all(
     context: &Context,
     connection: &Connection,
     plan: UploadPlan,
     options: &UploadOptions,
     args: &Args,
-    replaced: u64,
+    replaced: &Replaced,
 ) -> Result<(), Failure> {
     let (transfer, stdin) = (&args.transfer, args.stdin);
     let began = context.seams.clock.now();
@@ -173,7 +183,7 @@ async fn upload_all(
     let at_once = transfer.files_at_once(&connection.client);
     let mut parts = parallel::run(context, verbs, jobs, at_once, send, print).await?;
     times.store(context, &connection.client).await;
-    let left_out = join_walk(plan.walking).await.unwrap_or_else(|failure| {
+    let left_out = plan.walking.await.unwrap_or_else(|failure| {
         parts.record_list_failure(failure, None);
         SkippedCounts::default()
     });
@@ -268,7 +278,7 @@ async fn print_plan(context: &Context, plan: UploadPlan) -> Result<(), Failure> 
         })?;
         parts.record_done(&job.name);
     }
-    print_skipped(context, join_walk(plan.walking).await?);
+    print_skipped(context, plan.walking.await?);
     parts.finish(None)
 }
 

@@ -11,10 +11,12 @@ use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::transfer::destination;
+use crate::transfer::forecast::{self, Forecast};
 use crate::transfer::remote::Remote;
+use crate::transfer::{destination, rights};
 use client::Client;
-use client::names::Pages;
+use client::access::Rights;
+use client::names::{Pages, Removal};
 use client::snapshots::SnapshotPath;
 use client::versions::{FileVersion, Versioning};
 
@@ -44,7 +46,7 @@ enum Verb {
     },
     /// Copies an earlier version (by default the newest one), and makes the copy current
     Restore(Selection),
-    /// Moves one version to the trash, or removes a delete marker
+    /// Deletes one version, which moves to the trash unless that is off, or removes a delete marker
     #[command(visible_alias = "rm")]
     Delete(Selection),
 }
@@ -154,25 +156,30 @@ async fn restore(console: &Console, client: &Client, path: &RemotePath, selectio
             Ok(found) if found.lost => return Err(client::Error::content_lost(path).into()),
             // Restoring a known version does not need the right `list`.
             Err(failure) if failure.code == ErrorCode::Denied => {
-                client.stat_version(path, version).await?;
-                (version, false)
+                (version, false, client.stat_version(path, version).await?.size())
             }
-            found => (version, found?.latest),
+            found => found.map(|found| (version, found.latest, found.size))?,
         },
         None => match find_newest(client, path, |version| !version.latest && !version.delete_marker).await? {
             Some(found) if found.lost => {
                 let failure = Failure::from(client::Error::content_lost(path));
                 return Err(failure.hint("name another version; `dbfs versions list` shows which are lost"));
             }
-            Some(found) => (found.version, false),
+            Some(found) => (found.version, false, found.size),
             None => return Err(not_found(client, path, format!("{path} has no earlier version")).await),
         },
     };
-    let ((restored, is_current), name) = (source, console.name_out(path.as_str()));
+    let ((restored, is_current, size), name) = (source, console.name_out(path.as_str()));
+    let forecast = match is_current {
+        true => Forecast::default(),
+        false => Forecast::of(client, path, Removal::by_writing(1, size.get())).await?,
+    };
+    forecast.announce(console, selection.dry_run);
     if selection.dry_run {
         return print_planned(console, "restore", path, restored);
     }
     let version = if is_current { restored } else { client.restore_version(path, restored).await?.version };
+    forecast.report(console);
     let object = json!({ "path": path.as_str(), "version": version, "restored": restored, "changed": !is_current });
     console.answer(&object, || match is_current {
         true => format!("{name}  version {restored} is already current"),
@@ -184,8 +191,16 @@ async fn delete(console: &Console, client: &Client, path: &RemotePath, selection
     let Some(version) = selection.version() else {
         return Err(Failure::usage("name the version to delete").hint("`dbfs versions list PATH` shows the versions"));
     };
+    let loss = find_loss(client, path, version).await?;
+    let warn = |verb: &str| {
+        if let Some(cause) = loss {
+            let path = console.name(path.as_str());
+            console.warn(&format!("version {version} of {path} {verb} removed permanently, because {cause}"));
+        }
+    };
     if selection.dry_run {
         find(client, path, version).await?;
+        warn("would be");
         return print_planned(console, "delete", path, version);
     }
     match client.delete_version(path, version).await.map_err(Failure::from) {
@@ -194,8 +209,21 @@ async fn delete(console: &Console, client: &Client, path: &RemotePath, selection
         }
         result => result?,
     }
+    warn("was");
     let object = json!({ "path": path.as_str(), "version": version });
     console.answer(&object, || format!("{}  version {version} deleted", console.name_out(path.as_str())))
+}
+
+/// Why the trash would not keep `version` after its deletion. A delete marker has no content to keep.
+async fn find_loss(client: &Client, path: &RemotePath, version: VersionId) -> Result<Option<&'static str>, Failure> {
+    if rights::has_right_without_stat(client, path, Rights::DELETE).await? {
+        return Ok(None);
+    }
+    let mut removal = Removal::default();
+    removal.from_history = true;
+    let cause = forecast::cause_of_loss(forecast::fetch(client, path, removal).await?);
+    let is_marker = cause.is_some() && find(client, path, version).await.is_ok_and(|found| found.delete_marker);
+    Ok(cause.filter(|_| !is_marker))
 }
 
 fn print_planned(console: &Console, verb: &str, path: &RemotePath, version: VersionId) -> Result<(), Failure> {

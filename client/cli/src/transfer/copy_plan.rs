@@ -18,11 +18,12 @@ use tokio::sync::Semaphore;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::batch::BatchResult;
+use crate::transfer::forecast::Forecast;
 use crate::transfer::parallel::{self, Job, TransferTotals};
 use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::{destination, rights};
 use client::access::Rights;
-use client::names::{Entry, ListOptions};
+use client::names::{Entry, ListOptions, Removal};
 use client::snapshots::live_bucket;
 use client::{Client, Progress};
 
@@ -73,6 +74,9 @@ struct Record {
     /// Whether this is a directory that is created implicitly when its content is copied.
     #[prost(bool, tag = "5")]
     is_implied: bool,
+    /// Whether the copy replaces a file.
+    #[prost(bool, tag = "6")]
+    replaces: bool,
 }
 
 impl Record {
@@ -94,6 +98,8 @@ pub(crate) struct CopyPlan {
     expected: Arc<TransferTotals>,
     /// All source directories.
     directories: Spool<String>,
+    /// The fate of the replaced files.
+    pub(crate) forecast: Forecast,
 }
 
 impl CopyPlan {
@@ -114,24 +120,38 @@ impl CopyPlan {
             };
             expand(client, source, &to, may_exist, &listed).await?;
         }
-        let plan = Self {
+        let mut plan = Self {
             shared: Spool::new(place),
             transfers: Spool::new(place),
             colliding: Spool::new(place),
             expected: Arc::default(),
             directories: Spool::new(place),
+            forecast: Forecast::default(),
         };
         let checks = futures::stream::iter(listed.reader()).map(|record| compare(client, record, existing));
         let mut checked = pin!(checks.buffered(FILES_AT_ONCE));
+        let mut written = Removal::default();
+        let mut first_replaced = None;
         while let Some(record) = checked.try_next().await? {
-            plan.add(&record)?;
+            let item = record.item()?;
+            if item.source.is_file() && item.same.is_none() {
+                let bytes = written.written_bytes.saturating_add(item.source.size().get());
+                written = Removal::by_writing(written.written_files + 1, bytes);
+            }
+            if record.replaces {
+                first_replaced.get_or_insert(item.to.clone());
+            }
+            plan.add(&record, item)?;
         }
         plan.expected.mark_complete();
+        if let Some(path) = first_replaced {
+            plan.forecast = Forecast::of(client, &path, written).await?;
+        }
         Ok(plan)
     }
 
-    fn add(&self, record: &Record) -> Result<(), Failure> {
-        let Item { source, to, .. } = record.item()?;
+    fn add(&self, record: &Record, item: Item) -> Result<(), Failure> {
+        let Item { source, to, .. } = item;
         if !source.is_file() {
             self.directories.push(&source.path.to_string())?;
         } else if source.may_collide() {
@@ -249,7 +269,8 @@ async fn expand(
         let has_content = next.is_some_and(|next| entry.path.contains(&next.path));
         let is_bucket = target.components().count() < 2;
         let is_implied = !entry.is_file() && (is_bucket || (has_content && entry.metadata.is_empty()));
-        listed.push(&Record { source: Some(entry.into()), to: target.to_string(), same: None, may_exist, is_implied })
+        let source = Some(entry.into());
+        listed.push(&Record { source, to: target.to_string(), may_exist, is_implied, ..Record::default() })
     };
     let mut last = root;
     if !is_file {
@@ -288,6 +309,7 @@ async fn compare(
             let failure = Failure::of(ErrorCode::Exists, format!("{to} already exists"));
             Err(failure.hint("use --replace to replace it").at(to.as_str()))
         }
-        _ => Ok(record),
+        (true, true) => Ok(Record { replaces: existing == OverwritePolicy::Replace, ..record }),
+        (false, false) => Ok(record),
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod destination;
 pub(crate) mod directory_times;
 pub(crate) mod download_plan;
 pub(crate) mod filter;
+pub(crate) mod forecast;
 pub(crate) mod glob;
 pub(crate) mod local_target;
 pub(crate) mod name_collisions;

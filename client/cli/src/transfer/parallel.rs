@@ -98,12 +98,12 @@ impl TransferTotals {
         self.is_complete.load(Ordering::Acquire)
     }
 
-    fn files(&self) -> u64 {
+    pub(crate) fn files(&self) -> u64 {
         self.files.load(Ordering::Relaxed)
     }
 
     /// The total size; `None` until it is known.
-    fn bytes(&self) -> Option<u64> {
+    pub(crate) fn bytes(&self) -> Option<u64> {
         let is_known = self.is_complete() && !self.is_unsized.load(Ordering::Relaxed);
         is_known.then(|| self.bytes.load(Ordering::Relaxed))
     }

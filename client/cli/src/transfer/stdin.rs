@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 
 use crate::output::console::Console;
 use crate::output::failure::Failure;
+use crate::transfer::forecast::Replaced;
 use client::upload::{Source, UploadReceipt};
 
 /// The options for stdin that `upload` and `update` share.
@@ -40,14 +41,18 @@ impl StdinOptions {
         Source::stream(CheckedInput { input: tokio::io::stdin(), options: self, count: 0 })
     }
 
-    /// Warns if empty input replaced a non-empty file, unless `--size 0` was given. `replaced` is the size of the old
-    /// file.
-    pub(crate) fn warn_if_emptied(self, console: &Console, replaced: u64, receipt: &UploadReceipt) {
+    /// Warns if empty input replaced a non-empty file, unless `--size 0` was given.
+    pub(crate) fn warn_if_emptied(self, console: &Console, replaced: &Replaced, receipt: &UploadReceipt) {
+        let Replaced { entry, forecast } = replaced;
+        let replaced = entry.as_ref().map_or(0, |entry| entry.size().get());
         if receipt.size.get() == 0 && replaced > 0 && self.size.is_none() {
             let (path, size) = (console.name(receipt.path.as_str()), ByteCount::new(replaced));
+            let remedy = match forecast.survives_empty_write() {
+                true => "look for the previous version with `dbfs trash list` or `dbfs versions list`, and ",
+                false => "",
+            };
             console.warn(&format!(
-                "stdin was empty and replaced the {size} of {path}; look for the previous version with \
-                 `dbfs trash list` or `dbfs versions list`, and use --no-empty to refuse empty input"
+                "stdin was empty and replaced the {size} of {path}; {remedy}use --no-empty to refuse empty input"
             ));
         }
     }

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use common::path::RemotePath;
-use futures::StreamExt;
+use futures::future::{BoxFuture, Shared};
 use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
 use tokio::task::JoinHandle;
 
 use crate::context::Context;
@@ -19,16 +20,20 @@ use crate::output::failure::Failure;
 use crate::transfer::attributes::SkippedCounts;
 use crate::transfer::destination::{self, DestinationKind};
 use crate::transfer::filter::Filter;
+use crate::transfer::forecast::Forecast;
 use crate::transfer::glob::Selection;
 use crate::transfer::parallel::{Job, TransferTotals};
 use crate::transfer::remote::Remote;
 use crate::transfer::resume;
 use crate::transfer::spool::{Reader, Spool, SpoolStorage};
 use crate::transfer::walk::{Kind, Links, LocalEntry, RENAME_HINT, Walk, base_name};
+use client::names::Removal;
 use client::{Client, Error};
 
 /// The maximum number of targets that are checked before any transfer.
 const ROOTS_CHECKED_MAX: usize = 64;
+/// The number of files that a forecast assumes while the walk is running.
+const FILES_ASSUMED: u64 = 1_000_000;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Item {
@@ -73,7 +78,9 @@ pub(crate) struct UploadPlan {
     /// The jobs, in the order in which the walk finds them.
     pub(crate) jobs: BoxStream<'static, Result<Job<Work>, Failure>>,
     /// Ends when the walk is complete.
-    pub(crate) walking: JoinHandle<Result<SkippedCounts, Failure>>,
+    pub(crate) walking: Shared<BoxFuture<'static, Result<SkippedCounts, Failure>>>,
+    /// The target of the only source.
+    only_target: Option<RemotePath>,
 }
 
 #[derive(Debug)]
@@ -200,6 +207,7 @@ impl UploadPlan {
         let (place, roots) = (SpoolStorage::from_context(context), Arc::<[Root]>::from(roots));
         let (expected, spool) = (Arc::new(TransferTotals::default()), Spool::new(&place));
         let is_several = roots.len() > 1 || roots.iter().any(Root::is_directory);
+        let only_target = roots.first().filter(|_| roots.len() == 1).map(|root| root.to.clone());
         let start = (Arc::clone(&roots), spool.reader());
         let jobs = futures::stream::try_unfold(start, async |(roots, mut found): (Arc<[Root]>, Reader<LocalEntry>)| {
             let next = found.wait_next().await?;
@@ -239,7 +247,30 @@ impl UploadPlan {
                 Ok(left_out)
             }
         };
-        Self { is_several, expected, jobs: jobs.boxed(), walking: tokio::task::spawn_blocking(walking) }
+        let walking = join_walk(tokio::task::spawn_blocking(walking)).boxed().shared();
+        Self { is_several, expected, jobs: jobs.boxed(), walking, only_target }
+    }
+
+    /// The fate of the files that the upload to `destination` replaces. Waits for the walk only if the fate depends on
+    /// the size of the upload.
+    pub(crate) fn forecast<'a>(
+        &self,
+        client: &'a Client,
+        destination: &RemotePath,
+    ) -> impl Future<Output = Result<Forecast, Failure>> + use<'a> {
+        let path = self.only_target.as_ref().unwrap_or(destination).clone();
+        let (is_several, expected, walking) = (self.is_several, Arc::clone(&self.expected), self.walking.clone());
+        async move {
+            let large = Removal::by_writing(if is_several { FILES_ASSUMED } else { 1 }, u64::MAX);
+            let estimate = Forecast::of(client, &path, large).await?.into_estimate();
+            if !estimate.depends_on_size() || walking.await.is_err() {
+                return Ok(estimate);
+            }
+            let Some(bytes) = expected.bytes() else { return Ok(estimate) };
+            let mut removal = Removal::by_writing(expected.files(), bytes);
+            removal.several = is_several;
+            Forecast::of(client, &path, removal).await
+        }
     }
 }
 
@@ -250,6 +281,6 @@ pub(crate) fn relative_path(tree: &Path, inner: &Path) -> Option<PathBuf> {
 }
 
 /// Waits for the walk to end, and returns the counts of skipped entries.
-pub(crate) async fn join_walk(walking: JoinHandle<Result<SkippedCounts, Failure>>) -> Result<SkippedCounts, Failure> {
+async fn join_walk(walking: JoinHandle<Result<SkippedCounts, Failure>>) -> Result<SkippedCounts, Failure> {
     walking.await.map_err(|error| Failure::from(Error::of_task(error)))?
 }

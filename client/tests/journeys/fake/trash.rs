@@ -6,7 +6,9 @@ use common::error::Kind;
 use proto::error::RpcError;
 use proto::names::v1::{Entry, EntryKind};
 use proto::trash::v1::trash_server::Trash as Service;
-use proto::trash::v1::{EmptyReply, EmptyRequest, Item, ListReply, ListRequest, RestoreRequest};
+use proto::trash::v1::{
+    EmptyReply, EmptyRequest, ForecastReply, ForecastRequest, Item, ListReply, ListRequest, RestoreRequest,
+};
 use tonic::{Request, Response, Status};
 
 use super::world::{State, World, idempotency_key, not_found};
@@ -78,5 +80,10 @@ impl Service for Trash {
             Ok(EmptyReply { items })
         };
         self.0.answer("empty trash", empty).await
+    }
+
+    /// As a supernode of release 0.4.0 answers.
+    async fn forecast(&self, _: Request<ForecastRequest>) -> Answer<ForecastReply> {
+        Err(Status::unimplemented(""))
     }
 }

@@ -31,7 +31,11 @@ export function editHistory(before) {
     fields: [
       field("Versioning", versioning, help),
       field("Earlier versions to keep per file", count),
-      field("Days to keep earlier versions", days, "A version that exceeds either limit moves to the trash."),
+      field(
+        "Days to keep earlier versions",
+        days,
+        "A version that exceeds either limit moves to the trash, or is deleted permanently if the trash is off.",
+      ),
       checkField(lock, "Let S3 clients lock versions (cannot be undone)"),
     ],
     submit: () =>

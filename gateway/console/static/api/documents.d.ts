@@ -219,10 +219,14 @@ export interface components {
             rights: components["schemas"]["Right"][];
             user: string;
         };
+        Fate: "unknown" | "nothing" | "trash" | "history" | "history_or_trash" | "trash_off" | "history_limit" | "quota" | "entry_limit";
         Finding: {
             fix: string;
             health: components["schemas"]["Health"];
             text: string;
+        };
+        Forecast: {
+            fate: components["schemas"]["Fate"];
         };
         Fragment: components["schemas"]["Replica"] & {
             number: number;
@@ -934,7 +938,9 @@ export type EntryDetails = components['schemas']['EntryDetails'];
 export type EntryKind = components['schemas']['EntryKind'];
 export type ErasureStatus = components['schemas']['ErasureStatus'];
 export type Explanation = components['schemas']['Explanation'];
+export type Fate = components['schemas']['Fate'];
 export type Finding = components['schemas']['Finding'];
+export type Forecast = components['schemas']['Forecast'];
 export type Fragment = components['schemas']['Fragment'];
 export type Gateway = components['schemas']['Gateway'];
 export type Grant = components['schemas']['Grant'];

@@ -6,9 +6,10 @@ import { ask } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { field, input } from "../ui/forms.js";
 import { finish, runBatch } from "./batch.js";
+import { bucketsOf } from "./buckets.js";
 import { announceChange, can, statIfPresent, subject } from "./entries.js";
+import { deletionNotice, fatesByBucket, placeOf } from "./fate.js";
 import { prepareUndelete } from "./undelete.js";
-import { bucketsOf, recoveryPlace } from "./versioning.js";
 import { warningFor } from "./warnings.js";
 
 /** @import { Entry } from "../api/documents.js" */
@@ -83,14 +84,17 @@ export async function rename(entry) {
 /** @param {Entry[]} entries */
 export async function remove(entries) {
   const paths = entries.map(({ path }) => path);
-  const [buckets, warning] = await Promise.all([bucketsOf(paths), warningFor("delete", entries)]);
-  const place = recoveryPlace(buckets);
-  const text = place ? `You can restore deleted files from ${place} until they expire.` : "This cannot be undone.";
-  const fields = [h("p", {}, text), warning];
+  const [buckets, fates, warning] = await Promise.all([
+    bucketsOf(paths),
+    fatesByBucket(paths),
+    warningFor("delete", entries),
+  ]);
+  const fields = [deletionNotice(fates), warning];
   if (!(await ask({ title: `Delete ${subject(entries)}?`, action: "Delete", style: "danger", fields }))) return;
   await runBatch(entries, ["Deleting", "Deleted"], async (entry) => {
     const bucket = buckets.find(({ name }) => name === bucketOf(entry.path));
-    const undo = can(entry, "list", "write") && (await prepareUndelete(entry, bucket));
+    const isKept = placeOf(fates.get(bucketOf(entry.path)) ?? "unknown") !== undefined;
+    const undo = isKept && can(entry, "list", "write") && (await prepareUndelete(entry, bucket));
     await request(`${contentUrl(entry.path)}?recursive=${entry.kind !== "file"}`, { method: "DELETE" });
     return { undo };
   });

@@ -9,7 +9,7 @@ import { date } from "../ui/format.js";
 import { select } from "../ui/forms.js";
 import { icon } from "../ui/icons.js";
 import { restore } from "./restore.js";
-import { bucketsOf } from "./versioning.js";
+import { bucketsOf } from "./buckets.js";
 
 /** @import { Explanation, Snapshot, SnapshotList } from "../api/documents.js" */
 /** @import { Item } from "./entries.js" */

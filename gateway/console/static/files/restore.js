@@ -6,8 +6,8 @@ import { ask, openDialog } from "../ui/dialogs.js";
 import { fill, h } from "../ui/dom.js";
 import { bytes, count, describe } from "../ui/format.js";
 import { subject } from "./entries.js";
+import { fateOf, placeOf } from "./fate.js";
 import { lockWarning } from "./locks.js";
-import { bucketsOf, recoveryPlace } from "./versioning.js";
 
 /** @import { SnapshotList, SnapshotRestore } from "../api/documents.js" */
 /** @import { Item } from "./entries.js" */
@@ -22,7 +22,7 @@ export async function restore(items) {
   if (!first) return;
   if (items.length > ITEMS_MAX) throw new Error(`Restore at most ${ITEMS_MAX} items at a time, or a whole folder.`);
   const [live, snapshot] = [asOf(first.path), snapshotOf(first.path)];
-  const place = recoveryPlace(await bucketsOf([live]));
+  const place = placeOf(await fateOf(`/${bucketOf(live)}`));
   const fate = place ? `go to ${place}` : "are deleted";
   const added = items.some(({ kind }) => kind !== "file") ? ", including those that were added since," : "";
   const fields = [

@@ -10,14 +10,17 @@ import { toast } from "../ui/feedback.js";
 import { bytes, capitalize, date } from "../ui/format.js";
 import { checkbox, checkField } from "../ui/forms.js";
 import { runBatch } from "./batch.js";
+import { bucketsOf } from "./buckets.js";
 import { can, statIfPresent, subject } from "./entries.js";
+import { consentGroup, fateOf, placeOf, replacementNotice } from "./fate.js";
 import { lockWarning } from "./locks.js";
 import { prepareUndelete } from "./undelete.js";
-import { bucketsOf, recoveryPlace } from "./versioning.js";
 import { warningFor } from "./warnings.js";
 
-/** @import { Bucket, Entry } from "../api/documents.js" */
+/** @import { Entry, Fate } from "../api/documents.js" */
 /** @import { Item } from "./entries.js" */
+/** @import { Operation } from "./fate.js" */
+/** @typedef {{entry: Entry, fate: Fate, operation: Operation}} Replaceable */
 /** @typedef {{verb: "copy" | "move", entries: Entry[]}} Transfer */
 
 const NUMBERED_NAMES_MAX = 1000;
@@ -61,7 +64,7 @@ export async function confirmTransfer(transfer, folder) {
 /** @param {Transfer} transfer @param {Item} folder */
 export async function runTransfer({ verb, entries }, folder) {
   const buckets = await bucketsOf([folder.path]);
-  const decide = conflictPrompt(verb, entries.length, buckets);
+  const decide = conflictPrompt(verb, entries.length);
   const [doing, done] = verb === "move" ? ["Moving", "Moved"] : ["Copying", "Copied"];
   await runBatch(entries, [doing, done, ` to ${nameOf(folder.path)}`], async (entry, stop) => {
     const { path, kind } = entry;
@@ -84,13 +87,16 @@ export async function runTransfer({ verb, entries }, folder) {
       const existing = await statIfPresent(to);
       // A move within a bucket is one step, which cannot merge folders.
       const canReplace = existing?.kind === kind && (kind === "file" || between_buckets !== false);
-      const choice = await decide(entry, canReplace ? existing : undefined);
+      const operation = remainingWrites({ verb, entries }, entry, folder);
+      const replaceable = canReplace ? { entry: existing, fate: await fateOf(to, operation), operation } : undefined;
+      const choice = await decide(entry, replaceable);
       if (choice === "Keep both") continue;
       if (!choice) stop();
       if (!choice || choice === "Skip") return undefined;
       const restore =
         isReversible &&
         existing?.kind === "file" &&
+        placeOf(replaceable?.fate ?? "unknown") !== undefined &&
         (await prepareUndelete(existing, buckets[0], existing.version ?? undefined));
       await run(path, to, true);
       return { created: to, undo: restore && (() => run(to, path).then(restore)) };
@@ -100,43 +106,60 @@ export async function runTransfer({ verb, entries }, folder) {
 }
 
 /**
- * The prompt resolves to the label of the chosen button, or to "" if the user closes it.
- * @param {string} verb @param {number} batchSize @param {Bucket[]} buckets
+ * What the transfer still writes, from `next` on. A move within a bucket writes nothing.
+ * @param {Transfer} transfer @param {Entry} next @param {Item} folder @returns {Operation}
  */
-function conflictPrompt(verb, batchSize, buckets) {
-  const place = recoveryPlace(buckets);
-  const fate = `A replaced file ${place ? `moves to ${place}` : "cannot be restored"}.`;
-  /** Consent to replace the other items does not cover locked ones. */
-  const answers = { other: "", locked: "" };
+function remainingWrites({ verb, entries }, next, folder) {
+  const rest = entries.slice(entries.indexOf(next));
+  const written = rest.filter(({ path }) => verb === "copy" || bucketOf(path) !== bucketOf(folder.path));
+  return {
+    several: next.kind !== "file",
+    bytes: written.reduce((sum, { size, details }) => sum + (size ?? details?.bytes ?? 0), 0),
+    files: written.reduce((sum, { details }) => sum + (details?.files ?? 1), 0),
+  };
+}
+
+/**
+ * The prompt resolves to the label of the chosen button, or to "" if the user closes it.
+ * @param {string} verb @param {number} batchSize
+ */
+function conflictPrompt(verb, batchSize) {
+  /** By consent group. @type {Map<string, string>} */
+  const answers = new Map();
+  /** A choice that replaces nothing applies to every group. */
+  let harmless = "";
   /** @param {string} label @param {Entry} entry */
   const fact = (label, { size, details, modified_millis }) => [
     label,
     `${bytes(size ?? details?.bytes ?? 0)} · ${date(modified_millis)}`,
   ];
-  /** @param {Entry} entry @param {Entry} [replaceable] */
+  /** @param {Entry} entry @param {Replaceable} [replaceable] */
   return async (entry, replaceable) => {
     const isFile = entry.kind === "file";
     const choices = ["Skip", ...(replaceable ? [isFile ? "Replace" : "Merge"] : []), "Keep both"];
-    if (["Skip", "Keep both"].includes(answers.other)) return answers.other;
-    const warning = replaceable && (await lockWarning([replaceable.path]));
-    const group = warning ? "locked" : "other";
-    if (choices.includes(answers[group])) return answers[group];
+    if (harmless) return harmless;
+    const warning = replaceable && (await lockWarning([replaceable.entry.path]));
+    const group = consentGroup(Boolean(warning), replaceable?.fate ?? "unknown");
+    const answer = answers.get(group) ?? "";
+    if (choices.includes(answer)) return answer;
     const forAll = checkbox();
-    const effect = replaceable && (isFile ? fate : `A merge replaces the files that have the same name. ${fate}`);
+    const effect = replaceable && !isFile && "A merge replaces the files that have the same name.";
     const buttons = choices.map((label) =>
       button(label, () => dialog.close(label), { style: label === "Keep both" ? "primary" : "" }),
     );
     const dialog = openDialog(
       `${capitalize(verb)} ${nameOf(entry.path)}?`,
       h("p", {}, "The folder already contains an item with this name. ", effect),
-      replaceable && facts([fact("Existing", replaceable), fact("New", entry)]),
+      replaceable && replacementNotice(replaceable.fate, replaceable.operation),
+      replaceable && facts([fact("Existing", replaceable.entry), fact("New", entry)]),
       warning,
-      batchSize > 1 && checkField(forAll, `Do the same for the ${group} items`),
+      batchSize > 1 && checkField(forAll, `Do the same for the ${warning ? "locked" : "other"} items`),
       h("div", "row end", ...buttons),
     );
     buttons.at(-1)?.focus();
     await new Promise((resolve) => dialog.addEventListener("close", resolve));
-    if (forAll.checked) answers[group] = dialog.returnValue;
+    if (forAll.checked) answers.set(group, dialog.returnValue);
+    if (forAll.checked && !warning && ["Skip", "Keep both"].includes(dialog.returnValue)) harmless = dialog.returnValue;
     return dialog.returnValue;
   };
 }

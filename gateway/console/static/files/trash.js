@@ -20,7 +20,11 @@ export function trashPage({ user, signal }) {
     route: "trash",
     filter: HIDDEN_FILES,
     signal,
-    empty: emptyState("trash", "The trash is empty", "Deleted and replaced files stay here until they expire."),
+    empty: emptyState(
+      "trash",
+      "The trash is empty",
+      "Deleted and replaced files appear here, unless their bucket’s trash is off.",
+    ),
     cells: (/** @type {TrashItem} */ item) => ({
       Path: pathLabel(item.path, item.kind),
       Size: item.lost ? badge("Lost", "bad") : item.size !== undefined && bytes(item.size),

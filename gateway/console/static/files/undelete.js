@@ -15,11 +15,11 @@ const CLOCK_SLACK_MILLIS = 2000;
 const pagesOf = (route, query) => new Pages(route, query, new AbortController().signal);
 
 /**
- * Call it just before the entry is deleted or replaced. Returns false if the bucket keeps nothing.
+ * Call it just before the entry is deleted or replaced, if its content will be kept. Returns false if there is no undo.
  * @param {Entry} entry @param {Bucket | undefined} bucket @param {number} [version] For a replacement, its version.
  */
 export async function prepareUndelete({ path, kind, details }, bucket, version) {
-  if (!bucket || (bucket.versioning !== "on" && bucket.trash_millis === 0)) return false;
+  if (!bucket) return false;
   const { versioning } = bucket;
   const start = Date.now();
   /** @param {string} path */

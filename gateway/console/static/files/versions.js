@@ -8,13 +8,15 @@ import { badge, emptyState } from "../ui/feedback.js";
 import { bytes, date, describe } from "../ui/format.js";
 import { table } from "../ui/table.js";
 import { download } from "./actions.js";
+import { bucketsOf } from "./buckets.js";
+import { causeOf, fateOf, placeOf, replacementNotice } from "./fate.js";
 import { HIDDEN_FILES } from "./hidden.js";
 import { pathLabel } from "./kinds.js";
 import { lockWarning } from "./locks.js";
-import { bucketsOf } from "./versioning.js";
 
 /** @import { Version } from "../api/documents.js" */
 /** @import { MenuItem } from "../ui/buttons.js" */
+/** @typedef {(path: string, version?: number, bytes?: number) => Promise<void>} Restore */
 
 /** Resolves when the dialog closes. @param {string} path */
 export function showVersions(path) {
@@ -30,11 +32,11 @@ export function showVersions(path) {
         Size: !item.delete_marker && bytes(item.size),
         Owner: item.owner,
       }),
-      actions({ version, latest, delete_marker }) {
+      actions({ version, size, latest, delete_marker }) {
         if (delete_marker) return [];
         /** @type {MenuItem[]} */
         const items = [[`Download version ${version}`, "download", () => download({ kind: "file", path }, version)]];
-        if (!latest) items.unshift([`Restore version ${version}`, "restore", () => restore(path, version)]);
+        if (!latest) items.unshift([`Restore version ${version}`, "restore", () => restore(path, version, size)]);
         return items;
       },
     }),
@@ -78,17 +80,18 @@ function badges({ latest, delete_marker, retention, legal_hold, lost }) {
 /**
  * The outcome of a restore appears in the dialog, because a toast would be behind it.
  * @param {string} title @param {string} subject
- * @param {(signal: AbortSignal, restore: (path: string, version?: number) => Promise<void>) => {element: Node}} list
+ * @param {(signal: AbortSignal, restore: Restore) => {element: Node}} list
  */
 function openHistory(title, subject, list) {
   const closed = new AbortController();
   const status = h("div", { role: "status" });
   /** @param {string} tone @param {string} text */
   const notify = (tone, text) => fill(status, h("p", `notice ${tone}`, text));
-  /** @param {string} path @param {number} [version] */
-  async function restore(path, version) {
-    const warning = await lockWarning([path]);
-    if (warning && !(await ask({ title: `Restore ${nameOf(path)}?`, action: "Restore", fields: [warning] }))) return;
+  /** @type {Restore} */
+  async function restore(path, version, bytes) {
+    const [warning, fate] = await Promise.all([lockWarning([path]), fateOf(path, { bytes, files: 1 })]);
+    const fields = [warning, causeOf(fate) !== undefined && replacementNotice(fate)];
+    if (fields.some(Boolean) && !(await ask({ title: `Restore ${nameOf(path)}?`, action: "Restore", fields }))) return;
     try {
       await send("POST", "versions/restore", { path, version });
       notify("good", version ? `Restored version ${version} as a new version.` : `Restored ${path}.`);
@@ -98,10 +101,12 @@ function openHistory(title, subject, list) {
   }
   const dialog = openDialog(title, list(closed.signal, restore).element, status);
   dialog.classList.add("medium");
-  bucketsOf([subject]).then(([bucket]) => {
+  bucketsOf([subject]).then(async ([bucket]) => {
     if (bucket?.versioning !== "off") return;
-    const fate = bucket.trash_millis === 0 ? "cannot be restored" : "go to the trash";
-    notify("accent", `Versioning is off in this bucket. Replaced and deleted files ${fate}.`);
+    const fate = await fateOf(subject);
+    const loss = causeOf(fate) ? " Replaced and deleted files cannot be restored." : "";
+    const outlook = placeOf(fate) ? " Look for replaced and deleted files in the trash." : loss;
+    notify("accent", `Versioning is off in this bucket.${outlook}`);
   });
   return new Promise((resolve) => dialog.addEventListener("close", () => resolve(closed.abort())));
 }

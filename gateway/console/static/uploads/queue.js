@@ -1,5 +1,6 @@
 // Owns the uploads of this tab and runs a few at a time. It dispatches `change` on progress, and `stored` per file.
 
+import { bucketOf } from "../api/paths.js";
 import { describe } from "../ui/format.js";
 import { replacePrompt } from "./replace.js";
 import { keptFile, savedUploads, startedInThisTab } from "./saved.js";
@@ -40,6 +41,11 @@ export class UploadQueue extends EventTarget {
   /** @type {Map<Upload, AbortController>} */
   #running = new Map();
   #changed = () => this.dispatchEvent(new Event("change"));
+  /** @param {string} path */
+  #remainingWrites = (path) => {
+    const active = [...this.uploads.values()].filter((it) => isActive(it) && bucketOf(it.path) === bucketOf(path));
+    return { bytes: active.reduce((sum, { size }) => sum + size, 0), files: active.length };
+  };
 
   /** @param {string} user */
   constructor(user) {
@@ -54,7 +60,7 @@ export class UploadQueue extends EventTarget {
   async restore() {
     const restoring = savedUploads(this.user).map(async (saved) => {
       /** @type {Upload} */
-      const upload = { ...INITIAL, ...saved, mayReplace: replacePrompt(1) };
+      const upload = { ...INITIAL, ...saved, mayReplace: replacePrompt(1, this.#remainingWrites) };
       this.uploads.set(upload.path, upload);
       const [file, sent] = await Promise.all([keptFile(saved.url), storedOffset(saved).catch(() => 0)]);
       upload.file ??= file;
@@ -67,7 +73,7 @@ export class UploadQueue extends EventTarget {
 
   /** A file that matches an unfinished upload continues it. @param {{path: string, file: File}[]} files */
   add(files) {
-    const mayReplace = replacePrompt(files.length);
+    const mayReplace = replacePrompt(files.length, this.#remainingWrites);
     for (const { path, file } of files) {
       let upload = this.uploads.get(path);
       if (!upload || isFinished(upload) || !isSameFile(upload, file)) {

@@ -1,39 +1,48 @@
 // Asks whether an upload may replace an existing file.
 
 import { nameOf, parentOf } from "../api/paths.js";
+import { consentGroup, fateOf, replacementNotice } from "../files/fate.js";
 import { lockWarning } from "../files/locks.js";
-import { bucketsOf, recoveryPlace } from "../files/versioning.js";
 import { ask } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { checkbox, checkField } from "../ui/forms.js";
 
+/** @import { Operation } from "../files/fate.js" */
+
 /** Parallel uploads ask one after another. */
 let lastQuestion = Promise.resolve(false);
 
-/** @param {number} batchSize @returns {(path: string) => Promise<boolean>} */
-export function replacePrompt(batchSize) {
-  /** Consent to replace the other files does not cover locked ones. @type {{other?: boolean, locked?: boolean}} */
-  const answers = {};
+/**
+ * @param {number} batchSize
+ * @param {(path: string) => Operation} remainingWrites What the uploads still write to the bucket of a path.
+ * @returns {(path: string) => Promise<boolean>}
+ */
+export function replacePrompt(batchSize, remainingWrites) {
+  /** By consent group. @type {Map<string, boolean>} */
+  const answers = new Map();
+  let skipsAll = false;
   /** @param {string} path */
   async function prompt(path) {
-    if (answers.other === false) return false;
-    const warning = await lockWarning([path]);
-    const group = warning ? "locked" : "other";
-    if (answers[group] !== undefined) return answers[group];
+    if (skipsAll) return false;
+    const operation = remainingWrites(path);
+    const [warning, fate] = await Promise.all([lockWarning([path]), fateOf(path, operation)]);
+    const group = consentGroup(Boolean(warning), fate);
+    const earlier = answers.get(group);
+    if (earlier !== undefined) return earlier;
     const forAll = checkbox();
-    const place = recoveryPlace(await bucketsOf([path]));
-    const fate = place ? `moves to ${place}` : "cannot be restored";
     const answer = await ask({
       title: `Replace ${nameOf(path)}?`,
       action: "Replace",
       cancel: "Skip",
       fields: [
-        h("p", {}, `${parentOf(path)} already has a file with this name. A replaced file ${fate}.`),
+        h("p", {}, `${parentOf(path)} already has a file with this name.`),
+        replacementNotice(fate, operation),
         warning,
-        batchSize > 1 && checkField(forAll, `Do the same for the ${group} files`),
+        batchSize > 1 && checkField(forAll, `Do the same for the ${warning ? "locked" : "other"} files`),
       ],
     });
-    if (forAll.checked) answers[group] = answer;
+    if (forAll.checked) answers.set(group, answer);
+    skipsAll = forAll.checked && !answer && !warning;
     return answer;
   }
   return (path) => (lastQuestion = lastQuestion.then(() => prompt(path)));

@@ -35,6 +35,7 @@ pub(crate) mod writer;
 pub(crate) mod assemble;
 mod by_mount;
 pub(crate) mod copy;
+mod forecast;
 pub(crate) mod growth;
 mod import;
 mod inherit;

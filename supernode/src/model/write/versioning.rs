@@ -228,7 +228,7 @@ impl Editor<'_> {
         }
         let row = version::referenced(tables, id)?;
         let versioned = row.is_versioned();
-        if self.settings.versioning() == VersioningState::Suspended && !versioned {
+        if !self.moves_to_history(versioned) {
             return self.put_in_trash(slot, id);
         }
         history::push(tables, Record { versioned, marker: false, ..self.marker_record(slot, id) }, row.origin())

@@ -95,6 +95,15 @@ impl<'a> Writer<'a> {
         self.settings.versioning() != VersioningState::Off
     }
 
+    /// Whether a replaced or deleted version goes to the history, rather than to the trash.
+    pub(super) fn moves_to_history(&self, is_versioned: bool) -> bool {
+        match self.settings.versioning() {
+            VersioningState::Off => false,
+            VersioningState::Suspended => is_versioned,
+            VersioningState::Enabled => true,
+        }
+    }
+
     /// Builds the metadata column of a new version. Without attributes, the encoding matches feature levels below 11.
     pub(crate) fn build_metadata(
         &self,

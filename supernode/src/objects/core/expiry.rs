@@ -3,6 +3,7 @@
 use proto::objects::v1::{HistoryLimits, LifecycleRule, Pair};
 
 use crate::core::attributes::DAY_MILLIS;
+use crate::core::history_limits;
 
 /// A version or delete marker.
 #[derive(Clone, Copy, Debug)]
@@ -60,8 +61,7 @@ impl Policy {
                     || rule.expire_wall_millis.is_some_and(|date| date <= wall_millis)
             }),
             VersionRank::Earlier { age_millis, newer } => {
-                self.limits.versions_max.is_some_and(|max| newer >= max)
-                    || self.limits.age_millis_max.is_some_and(|max| age_millis >= max)
+                history_limits::are_exceeded(self.limits, age_millis, newer)
                     || rules.any(|rule| has_passed(rule.noncurrent_days, age_millis) && newer >= rule.noncurrent_kept())
             }
             VersionRank::LoneMarker => {

@@ -1,4 +1,5 @@
 //! Tests the commands for the trash against in-memory tables.
 
+mod forecast;
 mod rules;
 pub(crate) mod trash_parts;

@@ -27,7 +27,7 @@ fn configure(group: &mut TestGroup, user: &str, name: &str, config: BucketConfig
     group.code(Command::ConfigureBucket(log::ConfigureBucket { caller, name, config, create, ..Default::default() }))
 }
 
-fn set(group: &mut TestGroup, config: BucketConfig) {
+pub(super) fn set(group: &mut TestGroup, config: BucketConfig) {
     assert_eq!(configure(group, "root", "ada", config, false), "ok");
 }
 
@@ -42,7 +42,7 @@ fn put_and_delete(group: &mut TestGroup, path: &str, size: usize) {
 }
 
 /// The items that can be restored, oldest first.
-fn trash(group: &TestGroup) -> Vec<String> {
+pub(super) fn trash(group: &TestGroup) -> Vec<String> {
     let query = "SELECT path FROM trash WHERE path != '' AND due_millis > ?1 ORDER BY trash_id";
     row::all(&group.tables, query, [sql(ClusterTime::from_millis(group.now))]).unwrap()
 }

@@ -74,6 +74,7 @@ const FILES: &[Row] = &[
         trash(all, name);
         read("trash?path=/team/docs", name)
     }),
+    ("GET trash/forecast", LIST, |_, _| read("trash/forecast?path=/team/docs/report.pdf", "\"fate\"")),
     ("POST trash/restore", DELETE, |all, name| {
         change("trash/restore").body(json!({"id": trash(all, name)})).with_file_probe(name)
     }),

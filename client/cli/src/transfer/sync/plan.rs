@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use client::Client;
+use client::names::Removal;
 use proto::error::ErrorCode;
 
 use super::compare::Comparison;
@@ -13,6 +15,7 @@ use super::difference::{Difference, Reason};
 use super::roots::{Direction, Roots, is_below};
 use crate::output::console::Console;
 use crate::output::failure::Failure;
+use crate::transfer::forecast;
 use crate::transfer::glob::Selection;
 use crate::transfer::local_target::RENAMING_PREFIX;
 use crate::transfer::name_collisions;
@@ -121,6 +124,27 @@ impl Steps {
             Ok(Job { name: roots.ordered_names(step.difference.relative()).1, size: Some(step.size), work: step })
         })
     }
+}
+
+/// Warns if `phases` replace or delete remote files that are not kept.
+pub(crate) async fn warn_if_not_kept(
+    console: &Console,
+    client: &Client,
+    roots: &Roots,
+    phases: &[Steps],
+) -> Result<(), Failure> {
+    let is_remote_file = |it: &Difference| it.remote.as_ref().is_some_and(|stored| stored.kind() != Kind::Directory);
+    let mut changes = phases.iter().flat_map(|steps| steps.differences.reader()).flatten();
+    let Some(first) = changes.find(|it| is_remote_file(it) && it.failure().is_none()) else { return Ok(()) };
+    let path = roots.remote_path(first.relative())?;
+    let mut removal = match phases.iter().find(|steps| steps.phase == Phase::Files) {
+        Some(Steps { expected, .. }) => Removal::by_writing(expected.files(), expected.bytes().unwrap_or(u64::MAX)),
+        None => Removal::default(),
+    };
+    removal.several = true;
+    let changed = if phases.iter().any(|steps| steps.phase.deletes()) { "replaced and deleted" } else { "replaced" };
+    forecast::warn_about_bucket(console, &path, changed, forecast::fetch(client, &path, removal).await?);
+    Ok(())
 }
 
 /// Returns the phases that have steps, in order. With `delete`, entries that the source lacks are deleted.

@@ -1,0 +1,76 @@
+//! Tells whether content would be kept, so that a client can say so before its user agrees to a change.
+
+use client::names::{self, Removal};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::input::parse_path;
+use crate::auth::Caller;
+use crate::extract::{Json, Query};
+use crate::problem::Problem;
+
+/// `nothing`: the path does not exist. `trash`, `history` and `history_or_trash`: the content is kept there.
+/// `trash_off`, `history_limit`, `quota` and `entry_limit`: it is not kept, for that reason.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Fate {
+    Unknown,
+    Nothing,
+    Trash,
+    History,
+    HistoryOrTrash,
+    TrashOff,
+    HistoryLimit,
+    Quota,
+    EntryLimit,
+}
+
+impl From<names::Fate> for Fate {
+    fn from(fate: names::Fate) -> Self {
+        match fate {
+            names::Fate::Nothing => Self::Nothing,
+            names::Fate::Trash => Self::Trash,
+            names::Fate::History => Self::History,
+            names::Fate::HistoryOrTrash => Self::HistoryOrTrash,
+            names::Fate::TrashOff => Self::TrashOff,
+            names::Fate::HistoryLimit => Self::HistoryLimit,
+            names::Fate::Quota => Self::Quota,
+            names::Fate::EntryLimit => Self::EntryLimit,
+            _ => Self::Unknown,
+        }
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct Forecast {
+    fate: Fate,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ForecastQuery {
+    /// A file, or a directory with the files in it.
+    #[param(example = "/team/docs")]
+    path: String,
+    /// The operation changes further files in the bucket. The answer is the worst fate among them.
+    #[serde(default)]
+    several: bool,
+    /// The size of all files that the operation writes to the bucket. Default: 0, as for a deletion.
+    #[param(format = "uint64")]
+    bytes: Option<u64>,
+    /// The number of those files.
+    #[param(format = "uint64")]
+    files: Option<u64>,
+}
+
+/// Tells what would become of the content at a path if it were deleted or replaced now.
+#[utoipa::path(get, path = "/api/v1/trash/forecast", tag = "trash", params(ForecastQuery),
+    responses((status = OK, description = "The forecast", body = Forecast)))]
+pub(super) async fn forecast_removal(
+    caller: Caller,
+    Query(query): Query<ForecastQuery>,
+) -> Result<Json<Forecast>, Problem> {
+    let mut removal = Removal::by_writing(query.files.unwrap_or(0), query.bytes.unwrap_or(0));
+    removal.several |= query.several;
+    Ok(Json(Forecast { fate: caller.forecast(&parse_path(&query.path)?, removal).await?.into() }))
+}
