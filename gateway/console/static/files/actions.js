@@ -93,7 +93,7 @@ export async function remove(entries) {
   if (!(await ask({ title: `Delete ${subject(entries)}?`, action: "Delete", style: "danger", fields }))) return;
   await runBatch(entries, ["Deleting", "Deleted"], async (entry) => {
     const bucket = buckets.find(({ name }) => name === bucketOf(entry.path));
-    const isKept = placeOf(fates.get(bucketOf(entry.path)) ?? "unknown") !== undefined;
+    const isKept = placeOf(fates.get(bucketOf(entry.path) ?? "") ?? "unknown") !== undefined;
     const undo = isKept && can(entry, "list", "write") && (await prepareUndelete(entry, bucket));
     await request(`${contentUrl(entry.path)}?recursive=${entry.kind !== "file"}`, { method: "DELETE" });
     return { undo };

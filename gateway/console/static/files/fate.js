@@ -37,9 +37,10 @@ export async function fatesByBucket(paths) {
   /** @type {Map<string, Fate>} */
   const fates = new Map();
   for (const path of paths) {
-    if (fates.has(bucketOf(path))) continue;
-    const several = paths.some((other) => other !== path && bucketOf(other) === bucketOf(path));
-    fates.set(bucketOf(path), await fateOf(path, { several }));
+    const bucket = bucketOf(path) ?? "";
+    if (fates.has(bucket)) continue;
+    const several = paths.some((other) => other !== path && bucketOf(other) === bucket);
+    fates.set(bucket, await fateOf(path, { several }));
   }
   return fates;
 }
