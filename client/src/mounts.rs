@@ -53,7 +53,10 @@ impl<'a> Mounts<'a> {
     pub fn register(self, request: wire::RegisterRequest) -> Reply<'a, wire::RegisterReply> {
         let spec = CallSpec::leader("register mount", self.0.0.supernodes());
         Box::pin(async move {
-            self.0.0.require_level(levels::SAFEGUARDS, MOUNTS).await?;
+            // A mount that runs through an upgrade learns of the new level here.
+            if !self.0.0.has_level(levels::KEPT_SAVES).await? {
+                self.0.0.require_level(levels::SAFEGUARDS, MOUNTS).await?;
+            }
             match request.step() {
                 // A renewal is idempotent. With a key, the supernodes would store a reply for each one.
                 wire::Step::Renew => self.0.0.ask(spec, request).await,
@@ -128,6 +131,11 @@ impl<'a> Mounts<'a> {
     /// Whether the supernodes accept `Patch.appended_blob`, as of the last [registration](Mounts::register).
     pub fn appends_blobs(self) -> bool {
         self.0.0.feature_level() >= levels::APPENDED_BLOBS
+    }
+
+    /// Whether the supernodes accept `Target.continued_version`, as of the last [registration](Mounts::register).
+    pub fn continues_versions(self) -> bool {
+        self.0.0.feature_level() >= levels::KEPT_SAVES
     }
 
     /// Whether the lock of another client recalls a delegation of the kind `CREATE`, as last reported.

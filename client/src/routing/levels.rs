@@ -19,6 +19,8 @@ pub(crate) const APPENDED_BLOBS: u32 = 21;
 pub(crate) const KEPT_LOCKS: u32 = 21;
 /// New entries inherit owners and ACLs, and new content keeps ACLs.
 pub(crate) const POSIX_ACCESS: u32 = 21;
+/// A mount's write names the version that its open file continues.
+pub(crate) const KEPT_SAVES: u32 = 22;
 
 impl Router {
     pub(crate) async fn has_level(&self, level: u32) -> Result<bool, Error> {

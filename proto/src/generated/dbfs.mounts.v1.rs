@@ -159,6 +159,9 @@ pub struct Space {
     pub total_entries: u64,
     #[prost(uint64, tag = "4")]
     pub free_entries: u64,
+    /// The bucket has or had versioning, so a mount must send every save, even if a later one is queued too.
+    #[prost(bool, tag = "30")]
+    pub keeps_history: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeFilesRequest {
@@ -245,6 +248,11 @@ pub struct Target {
     /// For a new file. If another file or a directory is at `place`, or the directory is gone, there is a conflict.
     #[prost(message, optional, tag = "10")]
     pub expected: ::core::option::Option<ExpectedFile>,
+    /// The same open file has stored this version, and has not truncated it since. If that version is replaced, it is an
+    /// intermediate state, which may be discarded or thinned. Ignored under object lock, if another user wrote the version,
+    /// or if the caller lacks the right `delete`. Needs feature level 22.
+    #[prost(uint64, tag = "30")]
+    pub continued_version: u64,
 }
 /// The only file that a delayed change may replace or remove. An unused name always meets the condition, and with the
 /// default value nothing else does. A mount that has lost its delegation thus destroys no work of others. Needs feature
@@ -260,9 +268,8 @@ pub struct ExpectedFile {
 /// What becomes of a version that is replaced or deleted. By default it goes to the trash or the history.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Disposal {
-    /// If the version has this id, it is released at once. Ignored under object lock, if another user wrote the version,
-    /// or if the caller lacks the right `delete`. If another mount may be changing the version, it stays in the trash for
-    /// an hour.
+    /// If the version has this id, it is released at once. If another mount may be changing the version, it stays in the
+    /// trash for an hour. From feature level 22 on, this applies only to a `Target.continued_version`.
     #[prost(uint64, tag = "1")]
     pub discard_version: u64,
     /// A program still has the file open. The version stays in the trash for at least a day, and no write purges it while

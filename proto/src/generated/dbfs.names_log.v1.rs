@@ -807,6 +807,9 @@ pub struct ExpireTrash {
     /// Purges the trash of one bucket, instead of releasing the expired items of all. Since feature level 21.
     #[prost(message, optional, tag = "2")]
     pub purge: ::core::option::Option<PurgeForDisks>,
+    /// The trash period of buckets that have none of their own. Since feature level 22.
+    #[prost(uint64, optional, tag = "30")]
+    pub trash_keep_millis: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeForDisks {

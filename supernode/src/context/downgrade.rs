@@ -23,6 +23,7 @@ pub(super) fn downgrade(command: &mut Command, level: FeatureLevel) {
         {
             request.closed_removals.clear();
         }
+        Command::ExpireTrash(expire) if level < levels::KEPT_SAVES => expire.trash_keep_millis = None,
         Command::Publish(publish) => {
             for item in &mut publish.items {
                 item.replica.take_if(|_| level < levels::SAFEGUARDS);
@@ -62,11 +63,13 @@ mod tests {
         };
         let closing = proto::mounts::v1::RegisterRequest { closed_removals: vec![1], ..Default::default() };
         let renewal = log::ChangeMounts { change: Some(MountChange::Register(closing)), ..Default::default() };
+        let expiry = log::ExpireTrash { trash_keep_millis: Some(0), ..Default::default() };
         let commands = [
             (levels::MOUNTS, Command::ChangeMounts(renewal)),
             (FeatureLevel::FIRST, permanent_deletion()),
             (FeatureLevel::FIRST, Command::EmptyTrash(log::EmptyTrash { parts: true, ..Default::default() })),
             (FeatureLevel::FIRST, Command::Publish(log::Publish { items: vec![hinted], ..Default::default() })),
+            (FeatureLevel::FIRST, Command::ExpireTrash(expiry)),
             (levels::BACKUPS, Command::Recovery(backup)),
         ];
         for (first, original) in commands {

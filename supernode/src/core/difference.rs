@@ -1,4 +1,4 @@
-//! The bytes in which a version differs from a later one, and how long the leftovers of small writes are kept.
+//! The bytes in which a version differs from a later one, and how long an intermediate state is kept.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -63,14 +63,14 @@ impl Changed {
 #[derive(Clone, Debug)]
 pub(crate) struct Difference {
     pub(crate) changed: Changed,
-    /// A program has changed the file in place, so nobody has chosen to save the replaced version.
-    pub(crate) leaves_leftover: bool,
+    /// A program has changed the file in place, without truncating it.
+    pub(crate) is_in_place: bool,
 }
 
-/// How long a leftover that is replaced `now` is kept. The file's earlier leftovers show its content up to `covered`.
-/// Every leftover stays for an hour, and the first of each hour for a day. The first of each day gets `None`: it stays
-/// as long as any other version.
-pub(crate) fn leftover_period(covered: ClusterTime, now: ClusterTime) -> Option<Duration> {
+/// How long an intermediate state that is replaced `now` is kept. The earlier ones show the file's content up to
+/// `covered`. Each stays for an hour, and the first of each hour for a day. The first of each day gets `None`: it stays
+/// as long as a save.
+pub(crate) fn thinning_period(covered: ClusterTime, now: ClusterTime) -> Option<Duration> {
     let is_in_same = |period: Duration| {
         let millis = period.as_millis() as u64;
         covered.as_millis() / millis == now.as_millis() / millis

@@ -27,6 +27,8 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         {
             levels::PURGE_RULES
         }
+        Command::ExpireTrash(it) if it.trash_keep_millis.is_some() => levels::KEPT_SAVES,
+        _ if continues_version(command) => levels::KEPT_SAVES,
         Command::ExpireTrash(it) if it.purge.is_some() => levels::SPACE_RULES,
         Command::Publish(it) if it.items.iter().any(|item| item.kept.is_some()) => levels::SPACE_RULES,
         Command::ChangeDelegations(log::ChangeDelegations {
@@ -181,6 +183,21 @@ fn has_appended_blob(command: &Command) -> bool {
     };
     let mut actions = request.changes.iter().filter_map(|change| change.action.as_ref());
     actions.any(|action| matches!(action, FileAction::Patch(patch) if patch.appended_blob.is_some()))
+}
+
+fn continues_version(command: &Command) -> bool {
+    let Command::ChangeFiles(log::ChangeFiles { request: Some(request), .. }) = command else {
+        let writes = uploads(command).flat_map(|upload| &upload.write).flat_map(|write| &write.mount);
+        return writes.flat_map(|write| &write.target).any(|target| target.continued_version != 0);
+    };
+    request.changes.iter().any(|change| match &change.action {
+        Some(
+            FileAction::Put(mounts::Put { target: Some(target), .. })
+            | FileAction::SetTarget(mounts::SetTarget { target: Some(target), .. })
+            | FileAction::Patch(mounts::Patch { target: Some(target), .. }),
+        ) => target.continued_version != 0,
+        _ => false,
+    })
 }
 
 fn target_needs_safeguards(target: &mounts::Target) -> bool {

@@ -317,7 +317,8 @@ impl TestGroup {
     pub(crate) fn expire(&mut self, limit: u32) -> (u64, u32) {
         let (mut released, mut commands) = (0, 0);
         loop {
-            let Ok(Reply::Worked(worked)) = self.run(Command::ExpireTrash(log::ExpireTrash { limit, purge: None }))
+            let Ok(Reply::Worked(worked)) =
+                self.run(Command::ExpireTrash(log::ExpireTrash { limit, purge: None, ..Default::default() }))
             else {
                 panic!("expiry was refused");
             };

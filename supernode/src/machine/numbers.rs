@@ -211,7 +211,7 @@ impl LargestNumber {
             Command::SsoLogin(it) => self.observe(None, &[it.quota_bytes.unwrap_or(0), it.wall_millis]),
             Command::RequireEncryption(log::RequireEncryption { required: _ }) => self.observe(None, &[]),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.observe(None, store_ids),
-            Command::ExpireTrash(log::ExpireTrash { limit: _, purge }) => {
+            Command::ExpireTrash(log::ExpireTrash { limit: _, purge, trash_keep_millis: _ }) => {
                 let log::PurgeForDisks { bucket_id, bytes: _, wall_millis, scope: _ } =
                     purge.clone().unwrap_or_default();
                 self.observe(None, &[bucket_id, wall_millis]);

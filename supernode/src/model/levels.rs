@@ -129,6 +129,8 @@ pub(crate) const REMOVED_LINKS: FeatureLevel = SETTINGS;
 
 /// The trash is purged only for a measured need, by a writer who may delete, and never while a file is open (P6).
 pub(crate) const PURGE_RULES: FeatureLevel = FeatureLevel::new(22);
+/// Only a state that its successor has marked as intermediate is discarded or thinned (P6).
+pub(crate) const KEPT_SAVES: FeatureLevel = PURGE_RULES;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = PURGE_RULES;

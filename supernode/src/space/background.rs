@@ -1,4 +1,4 @@
-//! Purges the trash that writes have claimed, and thins the leftovers in the history.
+//! Purges the trash that writes have claimed, and thins the intermediate states in the history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,7 +62,8 @@ async fn purge_for(context: &Context, epoch: Epoch, writers: Writers, debt: u64)
     while freed < debt {
         let wall_millis = context.clock.wall().as_millis();
         let purge = log::PurgeForDisks { bucket_id: id.get(), bytes: debt - freed, wall_millis, scope: scope.clone() };
-        let command = Command::ExpireTrash(log::ExpireTrash { limit: ROWS_PER_STEP, purge: Some(purge) });
+        let command =
+            Command::ExpireTrash(log::ExpireTrash { limit: ROWS_PER_STEP, purge: Some(purge), ..Default::default() });
         let Reply::Worked(worked) = context.propose_in(epoch, command).await? else { break };
         context.metrics.versions_released.inc_by(worked.count);
         freed = freed.saturating_add(worked.bytes);
@@ -73,7 +74,7 @@ async fn purge_for(context: &Context, epoch: Epoch, writers: Writers, debt: u64)
     Ok(freed)
 }
 
-/// The leftovers in the trash need no loop, because their items expire when they are due.
+/// The intermediate states in the trash need no loop, because their items expire when they are due.
 pub(crate) async fn thin(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let now = context.now();
     let mut after = None;
@@ -95,7 +96,7 @@ pub(crate) async fn thin(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
     }
 }
 
-/// Returns the commands for one page of due leftovers, and the last row of that page.
+/// Returns the commands for one page of due intermediate states, and the last row of that page.
 pub(crate) fn plan_thinning(
     tables: &Connection,
     now: ClusterTime,
@@ -103,10 +104,10 @@ pub(crate) fn plan_thinning(
 ) -> rusqlite::Result<(Vec<log::ExpireObjects>, Option<Edited>)> {
     let mut page = edited::due(tables, now, after, VERSIONS_PER_STEP)?;
     let mut by_bucket: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for leftover in &page {
-        if let Some(record) = history::by_version(tables, leftover.version)? {
+    for state in &page {
+        if let Some(record) = history::by_version(tables, state.version)? {
             let expired = log::ExpiredVersion { key: record.key, version: record.version.get(), latest: false };
-            by_bucket.entry(leftover.bucket).or_default().push(expired);
+            by_bucket.entry(state.bucket).or_default().push(expired);
         }
     }
     let mut commands = Vec::new();

@@ -1,4 +1,4 @@
-//! The room on the disks: purges trash before it runs out, thins leftovers, and reports what holds the space (P8).
+//! The room on the disks: purges trash before it runs out, thins versions, and reports what holds the space (P8).
 
 pub(crate) mod background;
 pub(crate) mod claims;

@@ -31,7 +31,8 @@ pub(crate) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
     let (mut files, mut bytes) = (0_u64, 0_u64);
     while more {
         before(VersionEvent::Release.transition());
-        let command = log::ExpireTrash { limit: ROWS_PER_STEP, purge: None };
+        let trash_keep_millis = Some(context.config.timings.trash_keep.as_millis());
+        let command = log::ExpireTrash { limit: ROWS_PER_STEP, purge: None, trash_keep_millis };
         let Reply::Worked(worked) = context.propose_in(epoch, Command::ExpireTrash(command)).await? else {
             break;
         };

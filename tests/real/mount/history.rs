@@ -1,6 +1,7 @@
 //! What saves through a mount leave in the trash and the history, and what they keep of a file.
 
-use super::driver::{Driver, UPDATE, block_on};
+use super::driver::{Driver, OpenFile, UPDATE, block_on};
+use super::merges::truncate;
 use super::{SIZES, User, assert_same, random_bytes};
 use crate::interfaces::s3::elements;
 use crate::old_reader::OldReader;
@@ -30,28 +31,64 @@ fn versions(user: &User) -> Vec<(String, usize)> {
     all.into_iter().filter(|it| !it.delete_marker).map(|it| (it.key, it.size.get() as usize)).collect()
 }
 
+/// The sizes of the versions of `key`, oldest first.
+fn sizes_of(user: &User, key: &str) -> Vec<usize> {
+    versions(user).into_iter().rev().filter(|(name, _)| name == key).map(|(_, size)| size).collect()
+}
+
 #[test]
-fn repeated_saves_leave_only_the_original_in_the_trash() {
+fn every_stored_save_reaches_the_trash() {
     User::in_each_mode("trash", |user, mode| {
         upload_originals(user);
         save_repeatedly(user, user.mount(mode));
         let trash = block_on(user.client.trash(&user.path("")).all()).unwrap();
-        let mut trash: Vec<_> = trash.into_iter().map(|item| (item.path, item.size.unwrap().get())).collect();
-        trash.sort();
-        assert_eq!(trash, [(user.path("by-rename"), 8), (user.path("in-place"), 8)]);
+        let replaced = [8, SIZES[0], SIZES[1]];
+        for (name, expected) in [("in-place", replaced), ("by-rename", replaced), ("temporary", SIZES)] {
+            let items = trash.iter().rev().filter(|item| item.path == user.path(name));
+            assert_eq!(Vec::from_iter(items.map(|item| item.size.unwrap().get() as usize)), expected, "{name}");
+        }
     });
 }
 
 #[test]
-fn repeated_saves_leave_only_the_original_in_the_history() {
+fn history_has_every_closed_file_even_if_the_next_save_is_queued_too() {
     User::in_each_mode("history", |user, mode| {
         user.set_bucket("--versioning on");
-        upload_originals(user);
-        save_repeatedly(user, user.mount(mode));
-        let expected = ["by-rename", "in-place"].map(|key| [(key.to_owned(), SIZES[2]), (key.to_owned(), 8)]);
-        assert_eq!(versions(user), expected.concat());
-        let all = block_on(user.client.versions_below(&user.path(""), None).all()).unwrap();
-        assert_eq!(all.len(), 4, "temporary files have left delete markers: {all:?}");
+        let mount = user.mount(mode);
+        mount.write("reopened", b"0").and(mount.link("reopened", "link")).unwrap();
+        for size in 2..=4 {
+            mount.write("truncated", &vec![1; size]).unwrap();
+        }
+        for size in 2..=4 {
+            let file = mount.open("reopened", UPDATE).unwrap();
+            file.write_at(0, &vec![size as u8; size]).and(file.close()).unwrap();
+        }
+        for size in 2..=4 {
+            mount.write("new", &vec![1; size]).and(mount.rename("new", "renamed")).unwrap();
+        }
+        for size in 2..=4 {
+            mount.write("removed", &vec![1; size]).and(mount.remove("removed")).unwrap();
+        }
+        mount.unmount();
+        assert_eq!(["truncated", "renamed", "removed"].map(|key| sizes_of(user, key)), [[2, 3, 4]; 3]);
+        assert_eq!(["reopened", "link"].map(|key| sizes_of(user, key)), [[1, 2, 3, 4]; 2]);
+        assert_eq!(sizes_of(user, "new"), [0; 0]);
+    });
+}
+
+#[test]
+fn open_file_leaves_only_the_states_before_a_truncation_and_another_writer() {
+    User::in_each_mode("intermediate", |user, mode| {
+        user.set_bucket("--versioning on");
+        let mount = user.mount(mode);
+        let store = |file: &OpenFile, size| file.write_at(0, &vec![size as u8; size]).and(file.fsync()).unwrap();
+        let file = mount.create("db", UPDATE).unwrap();
+        (1..=3).for_each(|size| store(&file, size));
+        truncate(&file, 0);
+        (4..=6).for_each(|size| store(&file, size));
+        let other = mount.open("db", UPDATE).unwrap();
+        (7..=9).for_each(|size| store(&other, size));
+        assert_eq!(sizes_of(user, "db"), [3, 6, 9]);
     });
 }
 

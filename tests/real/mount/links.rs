@@ -77,7 +77,7 @@ fn open_file_keeps_writing_to_a_name_that_the_mount_has_never_seen() {
 }
 
 #[test]
-fn publishing_and_locking_by_link_leave_nothing_in_the_trash() {
+fn removal_of_a_link_leaves_nothing_in_the_trash_unless_it_is_the_last_name() {
     User::in_each_mode("link-publish", |user, mode| {
         let mount = user.mount(mode);
         for (size, name) in SIZES.into_iter().zip(["a", "b", "c"]) {
@@ -95,7 +95,8 @@ fn publishing_and_locking_by_link_leave_nothing_in_the_trash() {
         assert_eq!(["claim", "lock"].map(|name| mount.remove(name)), [Ok(()); 2]);
         mount.unmount();
         assert_eq!(user.paths(), ["a", "b", "c"]);
-        assert_eq!(block_on(user.client.trash(&user.path("")).all()).unwrap().len(), 0);
+        let trash = block_on(user.client.trash(&user.path("")).all()).unwrap();
+        assert_eq!(Vec::from_iter(trash.into_iter().map(|item| item.path)), [user.path("lock")]);
     });
 }
 

@@ -138,10 +138,7 @@ impl Filesystem {
         let mut node = Node::new(number, new.kind, properties, self.context.now() + self.context.options.cache_ttl);
         node.delegation = state.tree.delegation_of(parent);
         match node.file() {
-            Ok(file) => {
-                file.write(0, &new.link, &self.context.staging);
-                file.is_temporary = true;
-            }
+            Ok(file) => file.write(0, &new.link, &self.context.staging),
             Err(_) => node.directory()?.is_complete = state.tree.policy(parent).trusts_cache(),
         }
         Ok((node, location))

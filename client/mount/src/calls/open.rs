@@ -145,7 +145,7 @@ impl Filesystem {
             needs_saving && !is_tried && (mode.writes || mode.truncates || file.users == 1)
         };
         let mut state = self.context.state();
-        let is_queued = publishes && state.tree.policy(id).queues_changes();
+        let is_queued = publishes && state.tree.policy(id).queues_changes() && !state.must_send_before_submission(id);
         if is_queued {
             self.publisher.submit(&mut state, id, Occasion::Implied);
         }

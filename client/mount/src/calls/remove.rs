@@ -32,7 +32,7 @@ impl Filesystem {
         let entry = EntryName::new(parent, name);
         let change = {
             let state = &mut *self.context.writable_state()?;
-            let action = Action::Remove(self.removal(state, parent, name, is_directory)?);
+            let action = Action::Remove(removal(state, parent, name, is_directory)?);
             let changes: Vec<_> =
                 id.into_iter().chain([parent]).map(|id| self.context.begin_change(state, id)).collect();
             id.into_iter().for_each(|id| state.tree.prepare_removal(id, &entry));
@@ -83,6 +83,9 @@ impl Filesystem {
         if !state.tree.common_policy(parent, [id]).queues_changes() || is_version_unknown(state, id) {
             return Ok(false);
         }
+        if state.must_send_before_removal(id) {
+            return Ok(false);
+        }
         let node = state.tree.node(id)?;
         if !is_directory && node.kind == Kind::Directory {
             return Err(Error::IS_DIRECTORY);
@@ -111,7 +114,7 @@ impl Filesystem {
                 }),
                 None => Action::Remove(wire::Remove {
                     expected: queued_condition(state, Some(id)),
-                    ..self.removal(state, parent, name, is_directory)?
+                    ..removal(state, parent, name, is_directory)?
                 }),
             };
             self.log_departure(state, parent, name, wire::Change { time_nanos: time, action: Some(action) })?;
@@ -120,19 +123,6 @@ impl Filesystem {
         self.publisher.enqueue(state, parent);
         self.remove_name(state, id, entry, names_left, time);
         Ok(true)
-    }
-
-    fn removal(&self, state: &mut State, parent: NodeId, name: &str, is_directory: bool) -> Result<wire::Remove> {
-        let file = state.tree.child(parent, name)?.and_then(|id| state.tree.file(id).ok());
-        let disposal = file.map(|file| self.disposal_to_send(file, false));
-        Ok(wire::Remove { place: Some(state.tree.place(parent, name)?), is_directory, disposal, expected: None })
-    }
-
-    /// The disposal for a change that takes a name from `file`, and ends with [`Filesystem::remove_name`].
-    pub(super) fn disposal_to_send(&self, file: &mut File, is_replaced: bool) -> wire::Disposal {
-        let disposal = file.disposal(is_replaced, self.context.now());
-        file.removals.is_pending = disposal.is_open;
-        disposal
     }
 
     /// Queues `change`, which frees the name `name`. Until it is sent, the servers still list that name.
@@ -191,6 +181,12 @@ impl Filesystem {
         }
         state.tree.release(id, 1);
     }
+}
+
+fn removal(state: &mut State, parent: NodeId, name: &str, is_directory: bool) -> Result<wire::Remove> {
+    let file = state.tree.child(parent, name)?.and_then(|id| state.tree.file(id).ok());
+    let disposal = file.map(File::disposal_to_send);
+    Ok(wire::Remove { place: Some(state.tree.place(parent, name)?), is_directory, disposal, expected: None })
 }
 
 /// Whether a file that is not stored yet has taken a former name of the file `id`.

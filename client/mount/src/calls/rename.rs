@@ -15,7 +15,7 @@ use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
 use crate::state::State;
-use crate::state::file::StoredVersion;
+use crate::state::file::{File, StoredVersion};
 use crate::state::node::{EntryName, NodeId};
 use crate::state::tree::Tree;
 use crate::state::unsent::Subject;
@@ -85,7 +85,7 @@ impl Filesystem {
         let _second_turn = self.context.take_turn(replaced.max(Some(id))).await;
         let change = {
             let state = &mut *self.context.writable_state()?;
-            let action = Action::Rename(self.move_request(state, it)?);
+            let action = Action::Rename(move_request(state, it)?);
             let changes: Vec<_> = replaced
                 .into_iter()
                 .chain([id, from.parent, to.parent])
@@ -136,7 +136,7 @@ impl Filesystem {
         let time = self.context.next_time();
         let expected = queued_condition(state, it.replaced);
         if state.tree.file(it.id)?.stored.exists() {
-            let action = Action::Rename(wire::Rename { expected, ..self.move_request(state, it)? });
+            let action = Action::Rename(wire::Rename { expected, ..move_request(state, it)? });
             self.log_departure(
                 state,
                 it.from.parent,
@@ -170,8 +170,8 @@ impl Filesystem {
             if !it.may_replace {
                 return Err(Error::EXISTS);
             }
-            replaces_used_file = state.tree.file(replaced)?.disposal(true, self.context.now()).is_open
-                || state.tree.node(replaced)?.name_count() > 1;
+            replaces_used_file =
+                state.tree.file(replaced)?.disposal().is_open || state.tree.node(replaced)?.name_count() > 1;
             self.publisher.submit(state, it.id, Occasion::Implied);
         }
         let node = state.tree.node(it.id)?;
@@ -188,18 +188,10 @@ impl Filesystem {
         })
     }
 
-    fn move_request(&self, state: &mut State, it: Move<'_>) -> Result<wire::Rename> {
-        let replaced =
-            it.replaced.and_then(|id| state.tree.file(id).ok()).map(|file| self.disposal_to_send(file, true));
-        let from = state.tree.place(it.from.parent, &it.from.name)?;
-        let to = state.tree.place(it.to.parent, &it.to.name)?;
-        Ok(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced, expected: None })
-    }
-
     /// `names_left`: the number of names that the replaced file still has.
     fn move_node(&self, state: &mut State, it: Move<'_>, names_left: u32, time: i64) -> Result<()> {
         if let Some(replaced) = it.replaced {
-            self.inherit_history(state, it.id, replaced).ok();
+            inherit_version(state, it.id, replaced).ok();
             self.remove_name(state, replaced, it.to, names_left, time);
         }
         state.tree.rename(it.id, it.from, it.to)?;
@@ -207,29 +199,28 @@ impl Filesystem {
         [it.from.parent, it.to.parent].into_iter().for_each(|directory| self.touch_directory(state, directory, time));
         Ok(())
     }
+}
 
-    /// Makes the file `id` continue the saves of the file that it replaces.
-    fn inherit_history(&self, state: &mut State, id: NodeId, replaced: NodeId) -> Result<()> {
-        let old = state.tree.file(replaced)?;
-        let was_stored = old.stored.exists();
-        let was_temporary = old.is_temporary;
-        let discarded = old.discardable_version(self.context.now());
-        let new = state.tree.file(id)?;
-        new.is_temporary &= was_temporary && (discarded.is_some() || !was_stored);
-        match &mut new.stored {
-            // The file's first publication replaces the stored version.
-            StoredVersion::Absent if was_stored => {
-                new.stored = discarded.map_or(StoredVersion::Kept, StoredVersion::Own)
-            }
-            StoredVersion::Own(own) => own.since = discarded.and_then(|it| it.since).or(own.since),
-            StoredVersion::Absent | StoredVersion::Kept => {}
-        }
-        Ok(())
+fn move_request(state: &mut State, it: Move<'_>) -> Result<wire::Rename> {
+    let replaced = it.replaced.and_then(|id| state.tree.file(id).ok()).map(File::disposal_to_send);
+    let from = state.tree.place(it.from.parent, &it.from.name)?;
+    let to = state.tree.place(it.to.parent, &it.to.name)?;
+    Ok(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced, expected: None })
+}
+
+/// The first publication of the file `id` replaces the stored version of `replaced`.
+fn inherit_version(state: &mut State, id: NodeId, replaced: NodeId) -> Result<()> {
+    let was_stored = state.tree.file(replaced)?.stored.exists();
+    let new = state.tree.file(id)?;
+    if was_stored && !new.stored.exists() {
+        new.stored = StoredVersion::Kept;
     }
+    Ok(())
 }
 
 fn may_queue(state: &mut State, it: Move<'_>) -> bool {
     let others = it.replaced.into_iter().chain([it.from.parent, it.to.parent]);
     state.tree.common_policy(it.id, others).queues_changes()
-        && !it.replaced.is_some_and(|id| is_version_unknown(state, id))
+        && !it.replaced.is_some_and(|id| is_version_unknown(state, id) || state.must_send_before_removal(id))
+        && !state.must_send_before_submission(it.id)
 }

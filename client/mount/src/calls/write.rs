@@ -70,7 +70,9 @@ impl Filesystem {
             let time = self.context.next_time();
             let node = state.tree.node(id)?;
             node.properties.touch(time);
-            node.file()?.zero(zeroed);
+            let file = node.file()?;
+            file.record_writer(handle);
+            file.zero(zeroed);
         }
         Ok(())
     }

@@ -151,6 +151,8 @@ pub(crate) struct Content {
     published: u64,
     /// The last change that was the truncation of an `open`.
     truncated: u64,
+    /// From this change on, all were writes through one open file.
+    same_writer_since: u64,
     extents: RangeMap<u64, Source>,
     changes: Changes,
     /// The chunks of the latest upload, by index. Some may have been overwritten since.
@@ -170,6 +172,21 @@ impl Content {
 
     pub(crate) const fn mark_truncated_by_open(&mut self) {
         self.truncated = self.sequence;
+    }
+
+    /// The next change is a truncation, or does not come from the open file that made the last one.
+    pub(crate) const fn mark_new_writer(&mut self) {
+        self.same_writer_since = self.sequence + 1;
+    }
+
+    /// Whether the open file that made the last change of the base has made all later ones, and none is a truncation.
+    pub(crate) const fn continues_base(&self) -> bool {
+        self.same_writer_since <= self.published
+    }
+
+    /// Like [`Content::continues_base`], for an `earlier` submission. Appends continue the appends of any open file.
+    pub(crate) const fn continues(&self, earlier: &Self) -> bool {
+        self.same_writer_since <= earlier.sequence || self.has_only_appends()
     }
 
     /// Drops all changes, and continues with `base`.

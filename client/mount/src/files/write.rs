@@ -44,8 +44,11 @@ impl OpenFiles {
         if offset.saturating_add(bytes.len() as u64) > FILE_BYTES_MAX {
             return Err(TOO_LARGE);
         }
+        if bytes.is_empty() {
+            return Ok(offset);
+        }
+        file.record_writer(handle);
         match is_append {
-            _ if bytes.is_empty() => return Ok(offset),
             true => file.append(bytes, &self.context.staging),
             false => file.write(offset, bytes, &self.context.staging),
         }

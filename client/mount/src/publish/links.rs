@@ -69,9 +69,7 @@ impl Publisher {
         node.set_other_names(node.name_count().saturating_sub(2));
         // A file is absent if its content was refused, which has its own report and its own copy.
         if error.errno != Errno::NOENT {
-            let file = node.file()?;
-            file.is_temporary = false;
-            let content = file.content().clone();
+            let content = node.file()?.content().clone();
             let location = Location {
                 number: node.number,
                 place: state.tree.place(entry.parent, &entry.name)?,

@@ -8,7 +8,7 @@ use common::path::COMPONENT_BYTES_MAX;
 use proto::mounts::v1 as wire;
 
 use super::Publisher;
-use crate::data::content::Progress;
+use crate::data::content::{Content, Progress};
 use crate::error::{Errno, Error, Result};
 use crate::state::State;
 use crate::state::file::{File, OwnVersion, StoredVersion, Submission};
@@ -23,8 +23,17 @@ impl Publisher {
         let place = Some(node.place.clone());
         let inode = Some(wire::Inode { number: node.number, ..Default::default() });
         let file = node.file()?;
-        let replaced = file.superseded_version(file.content(), self.context.now()).map(|own| discard(own.id));
-        Ok(wire::Target { place, inode, replaced, ..Default::default() })
+        let mut target = wire::Target { place, inode, ..Default::default() };
+        self.describe_replaced(&mut target, file, file.content());
+        Ok(target)
+    }
+
+    /// Sets the fields of `target` that say what becomes of the stored version when `content` replaces it.
+    fn describe_replaced(&self, target: &mut wire::Target, file: &File, content: &Content) {
+        if let Some(own) = file.continued_version(content) {
+            self.servers.mark_continued(target, own.id);
+        }
+        target.replaced = file.superseded_version(content, self.context.now()).map(|own| discard(own.id));
     }
 
     /// Begins the publication of the file's ready content, if it has any.
@@ -54,7 +63,7 @@ impl Publisher {
         let has_lost_own_lock = file.lost_lock == Some(job.location.number);
         job.has_lost_lock =
             (has_lost_own_lock || (is_unguarded && !file.is_conflict_copy())) && !job.content.has_only_appends();
-        job.target.replaced = file.superseded_version(&job.content, self.context.now()).map(|own| discard(own.id));
+        self.describe_replaced(&mut job.target, file, &job.content);
         job.describe_base();
         if !file.stored.exists() {
             file.stored = StoredVersion::Kept;
@@ -110,17 +119,17 @@ impl Publisher {
         let keeps_earlier_version = job.stored.exists() && job.target.replaced.is_none();
         let discarded = file.stored.own().filter(|_| !keeps_earlier_version);
         let has_grown = job.target.growth() != wire::Growth::None && job.content.extends_base();
-        let was_worth_keeping = keeps_earlier_version || discarded.is_some_and(|own| own.has_earlier_bytes);
+        let follows_other_writer =
+            job.stored.exists() && file.continued_version(&job.content).is_none_or(|own| own.has_earlier_bytes);
         let is_creation = job.content.size == 0 && !job.stored.exists();
         let own = OwnVersion {
             id: progress.base.version,
             since: discarded.and_then(|own| own.since).or((!is_creation).then(|| self.context.now())),
             is_interim: job.is_interim,
-            has_earlier_bytes: has_grown && (was_worth_keeping || progress.is_merged),
+            has_earlier_bytes: has_grown && (follows_other_writer || progress.is_merged),
         };
         // After a failure, the base may be the version of another client.
         file.stored = if progress.rest.is_none() { StoredVersion::Own(own) } else { StoredVersion::Kept };
-        file.is_temporary &= !keeps_earlier_version;
     }
 
     /// Further writes through the open handles go to the copy, and the name shows the other client's file. A conflict

@@ -88,6 +88,9 @@ impl Publisher {
         }
         let _announced = self.wait_for_room_in_queue(Subject::Node(id)).await?;
         let state = &mut *self.context.working_state()?;
+        if state.must_send_before_submission(id) {
+            return Ok(false);
+        }
         let room = room_for_file(state, id);
         let file = state.tree.file(id)?;
         // Sent chunks may have no local copy that could be rescued after a refusal.
@@ -113,7 +116,7 @@ impl Publisher {
             let state = &mut *context.working_state()?;
             state.queue.has_content() && state.queue.room_in_quota() < state.tree.file(id)?.content().size
         };
-        if may_displace {
+        if may_displace || context.working_state()?.must_send_before_submission(id) {
             context.drain().await?;
         }
         if occasion != Occasion::Interim {

@@ -58,6 +58,7 @@ fn tighter(one: Space, other: Space) -> Space {
     Space {
         free_bytes: one.free_bytes.min(other.free_bytes),
         free_entries: one.free_entries.min(other.free_entries),
+        keeps_history: one.keeps_history || other.keeps_history,
         ..one
     }
 }

@@ -199,6 +199,13 @@ impl Servers {
         wire::ReadDirectoryRequest { directory, in_place: true, mount_id: self.id, ..Default::default() }
     }
 
+    /// Declares that the write to `target` continues the open file that stored `version`.
+    pub(crate) fn mark_continued(&self, target: &mut wire::Target, version: u64) {
+        if self.client.mounts().continues_versions() {
+            target.continued_version = version;
+        }
+    }
+
     /// Whether every upload to `target` leaves a version that cannot be deleted.
     pub(crate) async fn keeps_versions(&self, target: &wire::Target) -> Result<bool> {
         match self.ask_for_limits(target.clone()).await {

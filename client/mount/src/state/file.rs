@@ -13,6 +13,7 @@ use proto::mounts::v1::{Disposal, ExpectedFile};
 use tokio::sync::Mutex;
 
 use super::growth::Growth;
+use super::handles::HandleId;
 use super::stream::Stream;
 use super::write_state::{Failure, WriteState};
 use crate::data::base::Base;
@@ -20,7 +21,7 @@ use crate::data::content::{Content, Data, Extent, Progress};
 use crate::data::staging::Staging;
 use crate::error::{Errno, Error, Result};
 
-/// A mount keeps at most one of its own versions of a file per this period, in the trash or the history.
+/// A mount keeps at most one intermediate state of an open file per this period, in the trash or the history.
 const DISCARD_PERIOD: Duration = Duration::from_secs(60);
 
 pub(crate) const LOST_LOCK: Error =
@@ -44,8 +45,8 @@ pub(crate) struct File {
     pub(crate) stored: StoredVersion,
     /// The stored file that the first publication replaces, because this one was renamed over it.
     pub(crate) replaced: Option<Box<ExpectedFile>>,
-    /// Created by this mount, and has no earlier version that was worth keeping.
-    pub(crate) is_temporary: bool,
+    /// The open file that made the last change, unless that was a truncation.
+    writer: Option<HandleId>,
     /// Open handles, and calls that wait for a publication.
     pub(crate) users: u32,
     /// The handles that may write elsewhere than at the end.
@@ -102,7 +103,7 @@ pub(crate) enum StoredVersion {
     Absent,
     /// A version that goes to the trash or the history when it is replaced.
     Kept,
-    /// A version that this mount may discard while it is recent.
+    /// A version of this mount, which the next write may turn into an intermediate state.
     Own(OwnVersion),
 }
 
@@ -126,7 +127,7 @@ pub(crate) struct OwnVersion {
     /// When the mount last kept a version of the file. `None` for the empty version of a new file.
     pub(crate) since: Option<Instant>,
     pub(crate) is_interim: bool,
-    /// It has grown from a version that was worth keeping, and may be the only copy of those bytes.
+    /// It has grown from the version of another open file, and may be the only copy of those bytes.
     pub(crate) has_earlier_bytes: bool,
 }
 
@@ -158,6 +159,13 @@ impl File {
         self.content.mark_truncated_by_open();
     }
 
+    /// Call this before a write through `handle`.
+    pub(crate) fn record_writer(&mut self, handle: HandleId) {
+        if self.writer.replace(handle) != Some(handle) {
+            self.content.mark_new_writer();
+        }
+    }
+
     pub(crate) fn write(&mut self, offset: u64, bytes: &[u8], staging: &Arc<Staging>) {
         self.growth.is_edited |= offset < self.content.size;
         self.content.write(offset, bytes, staging);
@@ -181,6 +189,8 @@ impl File {
 
     pub(crate) fn truncate(&mut self, size: u64) {
         self.growth.is_edited = size > 0;
+        self.writer = None;
+        self.content.mark_new_writer();
         self.content.truncate(size);
         self.stream.record_write(size..size);
         self.state.mark_dirty();
@@ -188,6 +198,7 @@ impl File {
 
     /// Drops all changes, and continues with `base`.
     pub(crate) fn reset(&mut self, base: Base) {
+        self.writer = None;
         self.content.reset(base);
         self.state.mark_clean();
     }
@@ -208,7 +219,6 @@ impl File {
         if differs {
             self.is_stale_in_kernel = true;
             self.stored = StoredVersion::Kept;
-            self.is_temporary = false;
         }
     }
 
@@ -299,7 +309,6 @@ impl File {
         }
         if progress.is_merged {
             self.is_stale_in_kernel = true;
-            self.is_temporary = false;
             self.stream.restart();
         }
     }
@@ -382,25 +391,36 @@ impl File {
             .filter(|it| self.has_unpublished_changes() && self.content.size < it.size && !self.content.uses_base())
     }
 
-    /// The stored version, if it is so recent that it need not go to the trash when it is replaced.
-    pub(crate) fn discardable_version(&self, now: Instant) -> Option<OwnVersion> {
-        self.stored.own().filter(|own| own.is_recent(now) && !own.has_earlier_bytes)
+    /// Whether the next submission would take the place of a save that has not been sent.
+    pub(crate) fn would_replace_save(&self) -> bool {
+        matches!(self.state, WriteState::Dirty { .. })
+            && self.ready.as_ref().is_some_and(|ready| !self.content.continues(&ready.content))
+    }
+
+    /// The stored version, if `content` makes it an intermediate state. Any content continues the creation of a file.
+    pub(crate) fn continued_version(&self, content: &Content) -> Option<OwnVersion> {
+        let own = self.stored.own()?;
+        let keeps_bytes = content.extends_base() && content.base.version == own.id;
+        (own.since.is_none() || (content.continues_base() && (keeps_bytes || !own.has_earlier_bytes))).then_some(own)
     }
 
     /// The stored version, if `content` may replace it without a trace.
     pub(crate) fn superseded_version(&self, content: &Content, now: Instant) -> Option<OwnVersion> {
-        let own = self.stored.own()?;
-        let is_transient = own.is_recent(now) || (own.is_interim && !content.is_cut());
-        let keeps_bytes = content.extends_base() && content.base.version == own.id;
-        (is_transient && (keeps_bytes || !own.has_earlier_bytes)).then_some(own)
+        self.continued_version(content).filter(|own| own.is_recent(now) || own.is_interim)
     }
 
-    /// What becomes of the stored version when the file loses its name. `is_replaced`: another file takes the name.
-    pub(crate) fn disposal(&self, is_replaced: bool, now: Instant) -> Disposal {
+    /// What becomes of the stored version when the file loses its name.
+    pub(crate) fn disposal(&self) -> Disposal {
         let base = &self.content.base;
         let is_open = self.users > 0 && (self.was_submitted || base.size > 0) && base.bytes().is_none();
-        let discarded = self.discardable_version(now).filter(|_| !is_open && (is_replaced || self.is_temporary));
-        Disposal { discard_version: discarded.map_or(0, |own| own.id), is_open }
+        Disposal { discard_version: 0, is_open }
+    }
+
+    /// The disposal for a change that takes a name from the file, and ends with `Filesystem::remove_name`.
+    pub(crate) fn disposal_to_send(&mut self) -> Disposal {
+        let disposal = self.disposal();
+        self.removals.is_pending = disposal.is_open;
+        disposal
     }
 }
 
@@ -512,18 +532,50 @@ mod tests {
         assert_eq!(file.state, WriteState::Abandoned);
     }
 
-    #[test]
-    fn only_recent_versions_of_this_mount_skip_the_trash() {
-        let at = |seconds| Instant::default() + Duration::from_secs(seconds);
+    /// A file whose handle 1 has stored two bytes as version 1.
+    fn stored_file() -> File {
         let mut file = File::default();
-        file.reset(Base::new(7, bytes::Bytes::new(), 100, Default::default()));
-        assert_eq!(file.disposal(true, at(0)).discard_version, 0);
-        file.stored = StoredVersion::Own(OwnVersion { id: 7, since: Some(at(0)), ..OwnVersion::default() });
-        assert_eq!([59, 60].map(|now| file.disposal(true, at(now)).discard_version), [7, 0]);
-        assert_eq!(file.disposal(false, at(1)).discard_version, 0, "the deletion of an edited file can be undone");
-        file.is_temporary = true;
-        assert_eq!(file.disposal(false, at(1)).discard_version, 7);
-        file.users = 1;
-        assert_eq!(file.disposal(false, at(1)), Disposal { discard_version: 0, is_open: true });
+        overwrite(&mut file, 1);
+        let sent = begin_publication(&mut file);
+        finish_publication(&mut file, &sent);
+        file.stored = StoredVersion::Own(OwnVersion { id: 1, since: Some(NOW), ..OwnVersion::default() });
+        file
+    }
+
+    fn overwrite(file: &mut File, handle: u64) {
+        file.record_writer(HandleId(handle));
+        file.write(0, b"xy", &Staging::new("unused".into(), u64::MAX, 0));
+    }
+
+    #[test]
+    fn only_the_open_file_that_stored_a_version_continues_it() {
+        for (handles, is_continued) in [(&[1, 1][..], true), (&[2], false), (&[1, 2], false), (&[2, 1], false)] {
+            let mut file = stored_file();
+            handles.iter().for_each(|handle| overwrite(&mut file, *handle));
+            assert_eq!(file.continued_version(&file.content).is_some(), is_continued, "{handles:?}");
+        }
+    }
+
+    #[test]
+    fn truncation_or_the_only_copy_of_earlier_bytes_makes_a_save() {
+        let mut file = stored_file();
+        file.truncate(1);
+        overwrite(&mut file, 1);
+        assert!(file.continued_version(&file.content).is_none());
+
+        let mut file = stored_file();
+        file.stored = StoredVersion::Own(OwnVersion { has_earlier_bytes: true, ..file.stored.own().unwrap() });
+        append(&mut file);
+        assert!(file.continued_version(&file.content).is_some());
+        overwrite(&mut file, 1);
+        assert!(file.continued_version(&file.content).is_none());
+    }
+
+    #[test]
+    fn one_intermediate_state_per_minute_is_kept() {
+        let mut file = stored_file();
+        overwrite(&mut file, 1);
+        let is_superseded = |age| file.superseded_version(&file.content, NOW + Duration::from_secs(age)).is_some();
+        assert_eq!([59, 60].map(is_superseded), [true, false]);
     }
 }

@@ -12,6 +12,7 @@ mod links;
 pub(crate) mod node;
 pub(crate) mod policy;
 pub(crate) mod queue;
+mod queued_saves;
 pub(crate) mod stream;
 pub(crate) mod tree;
 pub(crate) mod unsent;

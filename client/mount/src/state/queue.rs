@@ -222,7 +222,8 @@ impl Queue {
     }
 
     pub(crate) const fn set_space(&mut self, space: wire::Space) {
-        self.space = space;
+        // Versioning cannot be turned off, and replies can overtake each other.
+        self.space = wire::Space { keeps_history: self.space.keeps_history || space.keeps_history, ..space };
     }
 
     /// The size of the files that wait for the next round.

@@ -182,6 +182,7 @@ impl Publication<'_> {
         self.stored_end = Some(end);
         self.job.stored = StoredVersion::Kept;
         self.job.target.replaced = Some(discard(progress.base.version));
+        self.uploader.servers.mark_continued(&mut self.job.target, progress.base.version);
         self.job.content.advance(&submission, &Progress { rest: (end < submission.size).then_some(end), ..progress });
         self.job.describe_base();
     }

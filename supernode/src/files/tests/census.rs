@@ -137,7 +137,7 @@ fn apply_step(bench: &mut TestGroup, opened: &mut OpenedUploads, step: &Step) {
         }
         Step::Later => bench.now += KEEP_MILLIS,
         Step::Expire(limit) => {
-            bench.code(Command::ExpireTrash(log::ExpireTrash { limit: *limit, purge: None }));
+            bench.code(Command::ExpireTrash(log::ExpireTrash { limit: *limit, purge: None, ..Default::default() }));
         }
         Step::Record => acknowledge_all(bench),
         Step::Forget => {

@@ -193,7 +193,7 @@ fn costs(mut bench: TestGroup) -> Vec<(&'static str, u64)> {
         "empty trash",
         Command::EmptyTrash(log::EmptyTrash { parts: false, caller: Some(ada), path: "/ada".to_owned(), trash_ids }),
     );
-    measure("expire trash", Command::ExpireTrash(log::ExpireTrash { limit: 3, purge: None }));
+    measure("expire trash", Command::ExpireTrash(log::ExpireTrash { limit: 3, purge: None, ..Default::default() }));
     measure(
         "restore",
         Command::RestoreTrash(log::RestoreTrash { caller: Some(ada), trash_id: 10, ..log::RestoreTrash::default() }),

@@ -31,6 +31,7 @@ use crate::model::clusters::{condition, policy, scan};
 use crate::model::error::ApplyError;
 use crate::model::fields::check_more_entries;
 use crate::model::snapshots::snapshot::View;
+use crate::model::versions::intermediate;
 use crate::model::webhooks;
 
 /// The provisional id of a bucket that has no row yet.
@@ -291,6 +292,9 @@ impl Update {
             tier_table::set_policy(tables, id, new.map(|policy| Policy { bucket: id, ..policy }))?;
         }
         let Some(new) = self.settings else { return Ok(()) };
+        if new.settings.0.object_lock.is_some() && settings::of_bucket(tables, id)?.object_lock.is_none() {
+            intermediate::keep_locked(tables, id)?;
+        }
         let notifications = new.rules.0.notifications.clone();
         settings::store(tables, Configuration { bucket: id, ..new })?;
         webhooks::rules::subscribe(tables, id, &notifications)

@@ -11,6 +11,7 @@ use service::row::{self, sql, unreadable};
 
 use crate::model::levels;
 use crate::model::trash::trashed_keys;
+use crate::model::versions::intermediate;
 
 /// The schema version of the first feature level, stored in the database (P12). Later changes are identified by feature
 /// levels.
@@ -351,7 +352,10 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             include_str!("unsent_paths.sql"),
             include_str!("patch_blobs.sql")
         )),
-        levels::PURGE_RULES => connection.execute_batch(include_str!("purge_rules.sql")),
+        levels::PURGE_RULES => {
+            connection.execute_batch(include_str!("purge_rules.sql"))?;
+            intermediate::migrate(connection)
+        }
         _ => Ok(()),
     }
 }

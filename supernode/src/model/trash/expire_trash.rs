@@ -20,7 +20,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireTrash) -> Result<
         return Ok(log::Worked { count: work.released, more: work.left == 0, bytes });
     }
     grace::end_if_due(at.tables, at.now)?;
-    reschedule::resume(at, &mut work)?;
+    reschedule::resume(at, command.trash_keep_millis, &mut work)?;
     purge::resume(at, &mut work)?;
     while work.left > 0
         && let Some(item) = trash_item::due(at.tables, at.now)?

@@ -10,6 +10,7 @@ use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::settings;
 use crate::model::levels;
 use crate::model::trash::trash_item;
 use crate::model::trash::work::Work;
@@ -18,6 +19,8 @@ const TABLES: AddedAt = AddedAt(levels::TRASH_RULES);
 
 /// Maximum number of items that the change of the period updates. `ExpireTrash` updates the others.
 const ROWS_PER_CHANGE_MAX: u32 = if cfg!(test) { 8 } else { 1000 };
+/// Stands for the bucket's period, which may be a default that only the proposer of `ExpireTrash` knows.
+const CURRENT_PERIOD: u64 = NUMBER_MAX;
 
 service::row! {
     #[derive(Clone, Copy, Debug)]
@@ -33,10 +36,23 @@ pub(crate) fn begin(at: ApplyContext<'_>, bucket: BucketId, keep_millis: u64) ->
     run(at, Reschedule { bucket, keep_millis, after_id: 0 }, &mut Work::new(ROWS_PER_CHANGE_MAX))
 }
 
-pub(super) fn resume(at: ApplyContext<'_>, work: &mut Work) -> rusqlite::Result<()> {
+/// Gives the bucket's period to the items that have a shorter one.
+pub(in crate::model) fn begin_with_current_period(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
+    let statement = "INSERT OR REPLACE INTO trash_reschedules (bucket_id, keep_millis, after_id)
+                     SELECT bucket_id, ?2, 0 FROM trash WHERE bucket_id = ?1 AND path != '' LIMIT 1";
+    row::execute(tables, statement, (sql(bucket), sql(CURRENT_PERIOD)))
+}
+
+/// `default_millis` is the period of buckets that have none of their own.
+pub(super) fn resume(at: ApplyContext<'_>, default_millis: Option<u64>, work: &mut Work) -> rusqlite::Result<()> {
     while work.left > 0
-        && let Some(job) = next(at.tables)?
+        && let Some(mut job) = next(at.tables)?
     {
+        if job.keep_millis == CURRENT_PERIOD {
+            let own_millis = settings::of_bucket(at.tables, job.bucket)?.trash_millis;
+            let Some(keep_millis) = own_millis.or(default_millis) else { break };
+            job.keep_millis = keep_millis;
+        }
         run(at, job, work)?;
     }
     Ok(())

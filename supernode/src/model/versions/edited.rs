@@ -1,7 +1,7 @@
 //! Versions that an edit has replaced: a patch, an update that kept chunks, or a program's change in place.
 //!
 //! Such a version names its *successor*, the next version of the file that still exists, and costs only the bytes in
-//! which they differ. If a program has left it behind, it is a *leftover*, and is thinned as it ages.
+//! which they differ. If it is an [intermediate state](super::intermediate), its row says when it is thinned.
 //!
 //! Invariants (P8): the newest of these versions costs its whole size, so every shared byte is charged once. A version
 //! that is current has no row here.
@@ -14,13 +14,15 @@ use proto::names::v1::ByteRanges;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, amount, sql};
 
-use crate::core::difference::{Changed, Difference, leftover_period};
+use crate::core::difference::{Changed, Difference, thinning_period};
 use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
 use crate::model::levels;
 use crate::model::versions::version::{self, Version};
 
 const TABLES: AddedAt = AddedAt(levels::SPACE_RULES);
+/// At lower levels, a version that is due may be a save.
+const MARKS: AddedAt = AddedAt(levels::KEPT_SAVES);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -30,9 +32,9 @@ service::row! {
         successor: VersionId = successor_id,
         changed: Encoded<ByteRanges>,
         shared_bytes: u64,
-        /// Only for a leftover: the time up to which it and the earlier leftovers show the file's content.
+        /// Only for an intermediate state: the time up to which it and the earlier ones show the file's content.
         covered: Option<ClusterTime> = covered_millis,
-        /// When the leftover is thinned, if ever.
+        /// When the state is thinned, if ever.
         pub(crate) due: Option<ClusterTime> = due_millis,
     }
 }
@@ -45,12 +47,12 @@ pub(in crate::model) struct Succession<'a> {
     pub(in crate::model) difference: &'a Difference,
     /// A mount discards `old`, so it does not count as a kept version of its hour or day.
     pub(in crate::model) is_discarded: bool,
-    /// Object lock keeps `old`, so it is not thinned.
-    pub(in crate::model) is_locked: bool,
+    /// `old` is no save, so it may be thinned.
+    pub(in crate::model) is_intermediate: bool,
 }
 
 impl Edited {
-    pub(crate) const fn is_leftover(&self) -> bool {
+    pub(crate) const fn is_intermediate(&self) -> bool {
         self.covered.is_some()
     }
 
@@ -89,18 +91,17 @@ pub(crate) fn cost(tables: &Connection, row: &Version) -> rusqlite::Result<u64> 
 
 /// Call this while the old version is still current.
 pub(in crate::model) fn record(tables: &Connection, now: ClusterTime, edit: Succession<'_>) -> rusqlite::Result<()> {
-    let Succession { old, difference, .. } = edit;
+    let Succession { old, difference, is_intermediate, .. } = edit;
     let earlier = predecessor(tables, old.id)?.and_then(|earlier| earlier.covered);
     let covered = if edit.is_discarded { earlier } else { Some(now) };
-    let is_leftover = difference.leaves_leftover && !edit.is_locked;
-    let period = earlier.and_then(|earlier| leftover_period(earlier, now)).filter(|_| is_leftover);
+    let period = earlier.and_then(|earlier| thinning_period(earlier, now)).filter(|_| is_intermediate);
     let row = Edited {
         version: old.id,
         bucket: old.bucket,
         successor: edit.new,
         changed: Encoded(difference.changed.encode()),
         shared_bytes: difference.changed.shared_bytes(old.size_bytes),
-        covered: covered.filter(|_| is_leftover),
+        covered: covered.filter(|_| is_intermediate),
         due: period.map(|period| now + period),
     };
     row.insert(tables)?;
@@ -138,7 +139,7 @@ pub(in crate::model) fn separate(
     Ok(())
 }
 
-/// Up to `limit` leftovers that are due at `now`, in the order of their times. Continues after the row `after`.
+/// Up to `limit` intermediate states that are due at `now`, in the order of their times. Continues after the row `after`.
 pub(crate) fn due(
     tables: &Connection,
     now: ClusterTime,
@@ -148,5 +149,5 @@ pub(crate) fn due(
     let query = "SELECT * FROM edited_versions WHERE due_millis <= ?1 AND (due_millis, version_id) > (?2, ?3)
                  ORDER BY due_millis, version_id LIMIT ?4";
     let time = after.and_then(|row| row.due).unwrap_or_default();
-    TABLES.all(tables, query, (sql(now), sql(time), sql(after.map(|row| row.version).unwrap_or_default()), limit))
+    MARKS.all(tables, query, (sql(now), sql(time), sql(after.map(|row| row.version).unwrap_or_default()), limit))
 }

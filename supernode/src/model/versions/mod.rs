@@ -3,6 +3,7 @@
 pub(crate) mod content;
 pub(crate) mod edited;
 pub(crate) mod extents;
+pub(crate) mod intermediate;
 pub(crate) mod locate;
 pub(crate) mod loss;
 pub(crate) mod loss_check;

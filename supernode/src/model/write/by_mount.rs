@@ -1,9 +1,12 @@
 //! The decisions that only the writes of mounts need: whether a version is discarded, and whether a write conflicts.
+//!
+//! Invariant (P6): a save is never discarded, whatever the mount asks for. See `model/versions/intermediate.rs`.
 
 use common::ids::Digest;
 use consensus::level_of_tables;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::{ExpectedFile, Target};
+use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
 
 use crate::model::levels;
@@ -16,20 +19,38 @@ use crate::model::write::editor::Disposal;
 use crate::model::write::versioning::SHARED_KEEP;
 
 impl Authorized<'_> {
-    /// The part of `asked` that applies to the file at this path.
+    /// The part of `asked` that applies to the file at this path, when it is deleted or another file takes its name.
     pub(crate) fn disposal(&self, asked: Option<wire::Disposal>) -> rusqlite::Result<Disposal> {
+        self.disposal_of_state(asked, 0)
+    }
+
+    /// Like [`Authorized::disposal`], for a write whose open file has stored the version `continued`.
+    pub(super) fn disposal_of_state(
+        &self,
+        asked: Option<wire::Disposal>,
+        continued: u64,
+    ) -> rusqlite::Result<Disposal> {
         let wire::Disposal { discard_version, is_open } = asked.unwrap_or_default();
-        if discard_version != 0
+        let level = level_of_tables(self.at.tables)?;
+        let mut disposal = Disposal { is_open, is_intermediate: level < levels::KEPT_SAVES, ..Disposal::default() };
+        if (discard_version != 0 || continued != 0)
             && self.settings.object_lock.is_none()
             && let Some(row) = self.file()?
-            && row.id.get() == discard_version
             && row.user == self.user
             && self.has_rights(Rights::DELETE)
         {
-            let is_shared = level_of_tables(self.at.tables)? >= levels::SAFEGUARDS && self.other_mount_may_need(row)?;
-            return Ok(Disposal { discarded: Some(row.id), is_open, is_shared });
+            disposal.is_intermediate |= row.id.get() == continued && !self.is_last_versioned(row);
+            if disposal.is_intermediate && row.id.get() == discard_version {
+                disposal.discarded = Some(row.id);
+                disposal.is_shared = level >= levels::SAFEGUARDS && self.other_mount_may_need(row)?;
+            }
         }
-        Ok(Disposal { is_open, ..Disposal::default() })
+        Ok(disposal)
+    }
+
+    /// Whether the history would keep `row`, but not the version that replaces it.
+    pub(super) fn is_last_versioned(&self, row: &Version) -> bool {
+        self.settings.versioning() == VersioningState::Suspended && row.is_versioned()
     }
 
     /// See [`Disposal::is_shared`].

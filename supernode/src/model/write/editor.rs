@@ -33,6 +33,8 @@ pub(crate) enum Exemption {
 pub(crate) struct Disposal {
     /// This version bypasses the history and, unless it is open or shared, the trash.
     pub(super) discarded: Option<VersionId>,
+    /// The version is no save, so it may be thinned.
+    pub(super) is_intermediate: bool,
     pub(super) is_open: bool,
     /// Another mount may need the discarded version to complete a conflict copy (P15), or under a read lock.
     pub(super) is_shared: bool,

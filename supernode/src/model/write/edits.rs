@@ -54,8 +54,7 @@ impl<'a> Basis<'a> {
             }
             Self::Chunks(_) | Self::Nothing => None,
         };
-        // A truncation is how programs save a new version on purpose.
-        let leaves_leftover = match self {
+        let is_in_place = match self {
             Self::Patch(edit) => !edit.truncates,
             Self::Chunks(_) | Self::Nothing => {
                 let old = inode::of_version(&old);
@@ -63,8 +62,8 @@ impl<'a> Basis<'a> {
                 target.and_then(|target| target.inode).is_some_and(|new| new.generation == generation)
             }
         };
-        let changed = changed.or_else(|| leaves_leftover.then(Changed::everything));
-        Ok(changed.map(|changed| Difference { changed, leaves_leftover }))
+        let changed = changed.or_else(|| is_in_place.then(Changed::everything));
+        Ok(changed.map(|changed| Difference { changed, is_in_place }))
     }
 }
 
@@ -87,7 +86,7 @@ impl Authorized<'_> {
         let is_edit = level_of_tables(tables)? >= levels::SPACE_RULES
             && (is_update || Basis::Nothing.compare(tables, old.id, target)?.is_some());
         Ok(is_edit
-            .then(|| Difference { changed: Changed::of(std::iter::once(0..CHUNK_BYTES_MAX)), leaves_leftover: false }))
+            .then(|| Difference { changed: Changed::of(std::iter::once(0..CHUNK_BYTES_MAX)), is_in_place: false }))
     }
 }
 
@@ -100,7 +99,9 @@ impl Editor<'_> {
             new,
             difference,
             is_discarded: self.disposal.discarded == Some(old),
-            is_locked: self.settings.object_lock.is_some(),
+            is_intermediate: self.disposal.is_intermediate
+                && difference.is_in_place
+                && self.settings.object_lock.is_none(),
         };
         edited::record(tables, self.at.now, succession)
     }

@@ -29,7 +29,7 @@ pub(crate) enum Derivation {
 impl Authorized<'_> {
     /// The disposal of the file at this path, when a mount's version for `target` replaces it.
     pub(crate) fn disposal_for(&self, target: &Target, derivation: Derivation) -> rusqlite::Result<Disposal> {
-        let mut disposal = self.disposal(target.replaced)?;
+        let mut disposal = self.disposal_of_state(target.replaced, target.continued_version)?;
         // Other mounts still find the replaced content: in the chain of patches, or below by its lineage.
         disposal.is_shared &= derivation == Derivation::Whole;
         if target.growth() == Growth::None {
@@ -44,7 +44,9 @@ impl Authorized<'_> {
             }
             Derivation::Whole | Derivation::OtherPatch => false,
         };
-        if may_supersede && self.is_transient(old) {
+        disposal.is_intermediate |=
+            may_supersede && old.metadata.0.growth() != Growth::None && !self.is_last_versioned(old);
+        if may_supersede && disposal.is_intermediate && self.is_transient(old) {
             disposal.discarded = Some(old.id);
         }
         Ok(disposal)

@@ -92,14 +92,14 @@ impl<'a> Authorized<'a> {
             .mark_denied(self.path.as_str())
     }
 
-    /// A request to discard the version at this path also discards `copy`, the version at another name.
+    /// What a request says about the version at this path also applies to `copy`, the version at another name.
     fn target_at_other_name(&self, asked: &wire::Target, copy: &Version) -> rusqlite::Result<wire::Target> {
         let mut target = asked.clone();
-        if let Some(disposal) = &mut target.replaced
-            && let PathLookup::File { version, .. } = self.lookup()?
-            && version.get() == disposal.discard_version
-        {
-            disposal.discard_version = copy.id.get();
+        if let PathLookup::File { version, .. } = self.lookup()? {
+            let discarded = target.replaced.as_mut().map(|disposal| &mut disposal.discard_version);
+            for id in discarded.into_iter().chain([&mut target.continued_version]).filter(|id| **id == version.get()) {
+                *id = copy.id.get();
+            }
         }
         Ok(target)
     }

@@ -1,9 +1,9 @@
 //! Replaces and deletes files according to their bucket's versioning. These steps check nothing, so only the
 //! editor's operations use them.
 //!
-//! Invariants: with versioning enabled, a replaced or deleted version goes to the history, unless a mount discards it.
-//! A version removed from the history goes to the trash (P6). A locked version stays at its key, as the current version
-//! or in the history.
+//! Invariants: with versioning enabled, a replaced or deleted version goes to the history, unless it is a discarded
+//! intermediate state. A version removed from the history goes to the trash (P6). A locked version stays at its key, as
+//! the current version or in the history.
 
 use std::time::Duration;
 
@@ -310,7 +310,7 @@ impl Editor<'_> {
         if self.disposal.is_open {
             open_items::record(self.at, id)?;
         }
-        let is_leftover = self.disposal.discarded == Some(id) || edited.is_some_and(|edited| edited.is_leftover());
+        let is_leftover = self.disposal.discarded == Some(id) || edited.is_some_and(|edited| edited.is_intermediate());
         spare::offer(tables, self.bucket.id, id, is_leftover && !self.disposal.is_open)
     }
 }

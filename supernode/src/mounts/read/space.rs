@@ -4,6 +4,7 @@
 //! list everything that the figure counts. Only administrators learn the exact room on the disks.
 
 use proto::mounts::v1::Space;
+use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
 
 use crate::core::permission::Caller;
@@ -12,7 +13,7 @@ use crate::core::room::{Redundancy, Room};
 use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
-use crate::model::buckets::usage;
+use crate::model::buckets::{settings, usage};
 use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 use crate::model::mounts::place::Directory;
@@ -71,11 +72,13 @@ pub(crate) fn of_directory(at: ApplyContext<'_>, caller: Caller, number: u64) ->
         quota = quota.tighter(of_bucket.with_usage(Scope::Bucket, narrow(usage::of_bucket(tables, bucket)?, bucket)?));
         (used, entries) = (details.used_bytes, entries.max(details.entries));
     }
+    let settings = bucket.as_ref().map(|bucket| settings::of_bucket(tables, bucket.id)).transpose()?;
     let space = Space {
         total_bytes: quota.limit().unwrap_or(NOMINAL_BYTES),
         free_bytes: quota.room().unwrap_or(NOMINAL_BYTES.saturating_sub(used)),
         total_entries: entries_max,
         free_entries: entries_max.saturating_sub(entries),
+        keeps_history: settings.is_some_and(|it| it.versioning() != VersioningState::Off),
     };
     let redundancy = match bucket {
         Some(bucket) => Redundancy { copies: bucket.copies, clusters: policy::of(tables, bucket.id)?.clusters },

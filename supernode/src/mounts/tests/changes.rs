@@ -25,7 +25,11 @@ fn discard(group: &TestGroup, path: &str, is_open: bool) -> Option<wire::Disposa
 }
 
 fn rewrite(group: &mut TestGroup, writer: Writer<'_>, path: &str, content: &[u8]) -> String {
-    let target = Target { replaced: discard(group, path, false), ..group.target(path, group.inode(path).number) };
+    let target = Target {
+        replaced: discard(group, path, false),
+        continued_version: group.entry(path).version,
+        ..group.target(path, group.inode(path).number)
+    };
     group.act(writer, put(target, content))
 }
 
@@ -114,13 +118,48 @@ fn discarded_versions_leave_no_trash_or_history_and_free_their_quota() {
         group.tables.execute_batch("UPDATE users SET quota_bytes = 10").unwrap();
         group.write(SHARED, "/ada/f", CHOSEN, &[1; 8]);
         assert_eq!([9, 11].map(|size| rewrite(&mut group, SHARED, "/ada/f", &vec![2; size])), ["ok", "E_QUOTA"]);
-        assert_eq!(group.act(SHARED, remove(&group, "/ada/f", false)), "ok");
-        assert_eq!(["versions", "trash", "history", "uploads"].map(|table| group.count(table)), [0; 4]);
-        group.write(SHARED, "/ada/f", CHOSEN, b"open");
-        assert_eq!(group.act(SHARED, remove(&group, "/ada/f", true)), "ok");
-        group.empty_trash_fully();
-        assert_eq!(["trash", "history"].map(|table| group.count(table)), [1, 0]);
+        assert_eq!(["versions", "trash", "history", "uploads"].map(|table| group.count(table)), [1, 0, 0, 0]);
     }
+}
+
+#[test]
+fn save_is_kept_although_its_mount_asks_to_discard_it() {
+    for (versioning, table) in [(None, "trash"), (Some(VersioningState::Enabled), "history WHERE NOT marker")] {
+        let mut group = TestGroup::new();
+        versioning.into_iter().for_each(|state| group.configure(ObjectAction::SetVersioning(state.into())));
+        group.write(SHARED, "/ada/f", CHOSEN, b"rewritten");
+        let target = Target { replaced: discard(&group, "/ada/f", false), ..group.target("/ada/f", CHOSEN) };
+        assert_eq!(group.act(SHARED, put(target, b"renamed over")), "ok");
+        group.write(SHARED, "/ada/new", CHOSEN + 1, b"removed");
+        let rename = wire::Rename {
+            from: group.place("/ada/new"),
+            to: group.place("/ada/f"),
+            replaced: discard(&group, "/ada/f", false),
+            ..Default::default()
+        };
+        assert_eq!(group.act(SHARED, Action::Rename(rename)), "ok");
+        assert_eq!(group.act(SHARED, remove(&group, "/ada/f", false)), "ok");
+        assert_eq!(group.count(table), 3, "{table}");
+    }
+}
+
+#[test]
+fn open_file_outlasts_the_trash_period() {
+    let mut group = TestGroup::new();
+    group.write(SHARED, "/ada/f", CHOSEN, b"open");
+    assert_eq!(group.act(SHARED, remove(&group, "/ada/f", true)), "ok");
+    group.empty_trash_fully();
+    assert_eq!(group.count("trash"), 1);
+}
+
+#[test]
+fn suspension_keeps_the_last_version_of_an_open_file() {
+    let mut group = TestGroup::new();
+    group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+    group.write(SHARED, "/ada/f", CHOSEN, b"1");
+    group.configure(ObjectAction::SetVersioning(VersioningState::Suspended.into()));
+    assert_eq!([b"2", b"3"].map(|content| rewrite(&mut group, SHARED, "/ada/f", content)), ["ok"; 2]);
+    assert_eq!(["history", "trash"].map(|table| group.count(table)), [1, 0]);
 }
 
 #[test]

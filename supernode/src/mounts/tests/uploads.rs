@@ -95,7 +95,7 @@ fn rewrite_releases_its_base_and_postpones_its_copy() {
     let base = group.put("ada", "/ada/f");
     assert_eq!(backlog::find(&group.tables, base).unwrap().unwrap().due, group.time());
     let replaced = Some(wire::Disposal { discard_version: base.get(), is_open: false });
-    let target = Target { replaced, ..group.target("/ada/f", CHOSEN) };
+    let target = Target { replaced, continued_version: base.get(), ..group.target("/ada/f", CHOSEN) };
     let id = open(group, SHARED, "/ada/f", Some(target));
     assert_eq!(group.publish(id, 100), "ok");
     assert!(backlog::find(&group.tables, id.version()).unwrap().unwrap().due > group.time());

@@ -121,5 +121,5 @@ fn discard_some(editor: &Editor<'_>) -> Result<(), ApplyError> {
     for item in trash_item::items(at.tables, bucket.id, service::row::NUMBER_MAX, ROWS_PER_STEP)? {
         trash_item::delete_permanently(at.tables, item.id, item.due.min(at.now))?;
     }
-    expire_trash::apply(at, &log::ExpireTrash { limit: 2 * ROWS_PER_STEP, purge: None }).map(drop)
+    expire_trash::apply(at, &log::ExpireTrash { limit: 2 * ROWS_PER_STEP, purge: None, ..Default::default() }).map(drop)
 }

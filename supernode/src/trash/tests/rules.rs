@@ -135,7 +135,9 @@ fn purge_for_the_disks_frees_what_is_asked_from_one_bucket_unless_it_is_strict()
     let purge = |group: &mut TestGroup, bytes| {
         let bucket_id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id.get();
         let purge = Some(log::PurgeForDisks { bucket_id, bytes, ..Default::default() });
-        let Ok(Reply::Worked(worked)) = group.run(Command::ExpireTrash(log::ExpireTrash { limit: 10, purge })) else {
+        let Ok(Reply::Worked(worked)) =
+            group.run(Command::ExpireTrash(log::ExpireTrash { limit: 10, purge, ..Default::default() }))
+        else {
             panic!("refused");
         };
         worked.bytes

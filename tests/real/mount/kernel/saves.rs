@@ -1,8 +1,8 @@
-//! Programs that save a shared file by moving the old one aside.
+//! What the saves of real programs keep: share links, and earlier versions.
 
 use dbfs_tests::{Installation, Shape, until};
 
-use super::{Mounted, is_isolated, run};
+use super::{Mounted, is_isolated, run, start};
 use crate::settings::SMALL_CHUNKS;
 
 const WORK: &str = r#"
@@ -39,6 +39,30 @@ fn share_link_survives_the_saves_of_programs() {
     for (name, flags) in [("shared", &[][..]), ("exclusive", &["--exclusive"]), ("delayed", &["--write-back"])] {
         let mount = Mounted::new(&installation, "mnt", flags);
         run(&installation, &format!("top={name}{WORK}"));
+        mount.unmount(&installation);
+    }
+}
+
+const VERSIONS: &str = r#"
+    mkdir mnt/$top
+    for n in 1 2 3 4 5; do
+        echo save $n >mnt/$top/truncated
+        echo save $n | dd of=mnt/$top/reopened conv=notrunc,fsync status=none
+        echo save $n >mnt/$top/new; mv mnt/$top/new mnt/$top/renamed
+        echo save $n >local; mv local mnt/$top/removed; rm mnt/$top/removed
+    done
+    sync mnt/$top
+    for name in truncated reopened renamed removed; do
+        [[ $(dbfs versions list /admin/$top/$name | grep -c ' 7 B ') == 5 ]]
+    done"#;
+
+#[test]
+fn versioning_keeps_every_save_of_programs() {
+    let Some(installation) = start("dd") else { return };
+    installation.run(["bucket", "set", "admin", "--versioning", "on"]).ok();
+    for (name, flags) in [("shared", &[][..]), ("exclusive", &["--exclusive"]), ("delayed", &["--write-back"])] {
+        let mount = Mounted::new(&installation, "mnt", flags);
+        run(&installation, &format!("top={name}{VERSIONS}"));
         mount.unmount(&installation);
     }
 }

@@ -34,7 +34,8 @@ fn quota_and_disposal_apply_to_every_name() {
     group.run(Command::SetQuota(quota)).unwrap();
     for (size, expected) in [(11, "E_QUOTA"), (4, "ok"), (10, "ok")] {
         let replaced = Some(wire::Disposal { discard_version: group.entry(NAMES[1]).version, is_open: false });
-        let target = Target { replaced, ..group.target(NAMES[1], CHOSEN) };
+        let continued_version = group.entry(NAMES[1]).version;
+        let target = Target { replaced, continued_version, ..group.target(NAMES[1], CHOSEN) };
         assert_eq!(group.act_in_place(SHARED, put(target, &vec![0; size])), expected);
         assert_eq!(group.count("trash WHERE path != ''"), 0);
     }

@@ -9,9 +9,9 @@ use crate::machine::fixture::KEEP_MILLIS;
 use crate::space::background::plan_thinning;
 use crate::trash::tests::trash_parts::restore;
 
-const DATABASE: &str = "/ada/db";
+pub(super) const DATABASE: &str = "/ada/db";
 const SIZE: u64 = 100_000;
-const WEEK_MILLIS: u64 = 7 * 24 * HOUR_MILLIS;
+pub(super) const WEEK_MILLIS: u64 = 7 * 24 * HOUR_MILLIS;
 
 impl Site {
     fn with_database() -> Self {
@@ -21,9 +21,13 @@ impl Site {
     }
 
     /// Overwrites 100 bytes. The mount discards the replaced version only if `discards`.
-    fn commit(&mut self, offset: u64, discards: bool) {
+    pub(super) fn commit(&mut self, offset: u64, discards: bool) {
         let mut patch = self.patch(DATABASE, vec![range(offset, &[1; 100])]);
         patch.target.as_mut().unwrap().replaced.take_if(|_| !discards);
+        self.send_with_trash_of_a_week(patch);
+    }
+
+    pub(super) fn send_with_trash_of_a_week(&mut self, patch: Patch) {
         let command = self.group.files_command(("ada", 1, false), vec![Action::Patch(patch)]);
         let command = log::ChangeFiles { patch_bytes_max: self.bytes_max, trash_keep_millis: WEEK_MILLIS, ..command };
         self.group.run_files(command).remove(0).unwrap();
@@ -38,7 +42,7 @@ impl Site {
         self.group.tables.execute(&format!("UPDATE users SET quota_bytes = {bytes}"), []).unwrap();
     }
 
-    fn thin(&mut self) {
+    pub(super) fn thin(&mut self) {
         let mut after = None;
         loop {
             let (commands, last) = plan_thinning(&self.group.tables, self.group.time(), after.as_ref()).unwrap();
@@ -106,7 +110,7 @@ fn version_costs_its_whole_size_once_nothing_later_pays_for_it() {
 }
 
 #[test]
-fn fold_charges_the_chunks_that_it_rewrites_and_leftovers_go_before_deleted_files() {
+fn fold_charges_the_chunks_that_it_rewrites_and_intermediate_states_go_before_deleted_files() {
     let mut site = Site::with_database();
     site.group.put("ada", "/ada/deleted");
     site.group.delete("ada", "/ada/deleted", false);
@@ -123,7 +127,7 @@ fn fold_charges_the_chunks_that_it_rewrites_and_leftovers_go_before_deleted_file
 }
 
 #[test]
-fn leftovers_are_thinned_to_one_per_hour_and_then_one_per_day() {
+fn intermediate_states_are_thinned_to_one_per_hour_and_then_one_per_day() {
     for versioning in [false, true] {
         let mut site = Site::with_database();
         if versioning {

@@ -4,6 +4,7 @@ mod blobs;
 mod charges;
 mod folds;
 mod model;
+mod saves;
 mod week;
 mod writes;
 
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::ids::VersionId;
+use consensus::level_of_tables;
 use proto::mounts::v1::change::Action;
 use proto::mounts::v1::{AppendedBlob, Disposal, Growth, Outcome, Patch, Target};
 use proto::names::v1::PatchRange;
@@ -25,6 +27,7 @@ use crate::folds::plan::Planner;
 use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::counter::PATCH_BYTES;
+use crate::model::levels;
 use crate::model::patches::chain::{self, Position};
 use crate::model::patches::fold::{self, Fold};
 use crate::model::patches::layers::Layers;
@@ -77,19 +80,28 @@ impl Site {
         self.group.run_publish(command)
     }
 
-    /// A patch of the current version, which it discards.
+    /// A patch of the current version, which it continues and discards.
     fn patch(&self, path: &str, ranges: Vec<PatchRange>) -> Patch {
         let entry = self.group.entry(path);
         let replaced = Some(Disposal { discard_version: entry.version, is_open: false });
-        let target =
-            Target { if_digest: entry.digest, replaced, ..self.group.target(path, self.group.inode(path).number) };
+        let is_marked = level_of_tables(&self.group.tables).unwrap() >= levels::KEPT_SAVES;
+        let target = Target {
+            if_digest: entry.digest,
+            replaced,
+            continued_version: if is_marked { entry.version } else { 0 },
+            ..self.group.target(path, self.group.inode(path).number)
+        };
         let size = ranges.iter().map(|it| it.offset + it.length).fold(entry.size, u64::max);
         Patch { target: Some(target), base_version: entry.version, ranges, size, ..Patch::default() }
     }
 
     fn appending(&self, path: &str, bytes: &[u8], growth: Growth) -> Patch {
-        let target =
-            self.patch(path, Vec::new()).target.map(|it| Target { growth: growth.into(), replaced: None, ..it });
+        let target = self.patch(path, Vec::new()).target.map(|it| Target {
+            growth: growth.into(),
+            replaced: None,
+            continued_version: 0,
+            ..it
+        });
         Patch { target, appended: bytes.to_vec().into(), ..Patch::default() }
     }
 

@@ -122,7 +122,7 @@ impl Week {
     fn advance(&mut self) {
         for (writers, debt) in self.pressure.take_debts(self.instant()) {
             let purge = Some(log::PurgeForDisks { bucket_id: writers.bucket.get(), bytes: debt, ..Default::default() });
-            let command = Command::ExpireTrash(log::ExpireTrash { limit: 1000, purge });
+            let command = Command::ExpireTrash(log::ExpireTrash { limit: 1000, purge, ..Default::default() });
             let Ok(Reply::Worked(worked)) = self.site.group.run(command) else { panic!("refused") };
             self.pressure.record_purge(&writers, debt, worked.bytes, self.instant());
         }

@@ -97,7 +97,7 @@ impl Disks {
         for (Writers { bucket, scope }, bytes) in self.pressure.lock().take_debts(now) {
             let Some(scope) = scope else { continue };
             let purge = Some(log::PurgeForDisks { bucket_id: bucket.get(), bytes, wall_millis: 1, scope });
-            group.run(Command::ExpireTrash(log::ExpireTrash { limit: 1000, purge })).unwrap();
+            group.run(Command::ExpireTrash(log::ExpireTrash { limit: 1000, purge, ..Default::default() })).unwrap();
         }
     }
 }

@@ -96,7 +96,7 @@ pub fn purge(draw: &Draw) -> Body {
             scope: String::new(),
             wall_millis: draw.wall_millis(),
         });
-        return Body::ExpireTrash(log::ExpireTrash { limit: draw.one_of([2, 1000]), purge });
+        return Body::ExpireTrash(log::ExpireTrash { limit: draw.one_of([2, 1000]), purge, ..Default::default() });
     }
     let (id, path) = trash_item(draw);
     Body::EmptyTrash(log::EmptyTrash {

@@ -154,6 +154,7 @@ fn target(draw: &Draw) -> Option<wire::Target> {
         if_locked: draw.chance(12),
         conflict_path: draw.maybe(70, || draw.path_near(path)).unwrap_or_default(),
         replaced: disposal(draw, path),
+        continued_version: draw.maybe(25, || draw.version_at(path)).unwrap_or_default(),
         seen: seen(draw),
         expected: expected(draw, path),
         ..Default::default()

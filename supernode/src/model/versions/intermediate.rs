@@ -1,0 +1,37 @@
+//! Saves and intermediate states.
+//!
+//! The write that replaces a version marks it as an *intermediate state* if it continues the open file that stored the
+//! version (`write/by_mount.rs`), or appends to a version that was itself appended to (`write/growth.rs`). Every other
+//! version is a *save*.
+//!
+//! Invariant (P6): only intermediate states are discarded or thinned. No later event turns a save into one.
+
+use common::ids::BucketId;
+use consensus::level_of_tables;
+use rusqlite::Connection;
+use service::row::{self, sql};
+
+use crate::model::levels;
+use crate::model::trash::reschedule;
+
+/// Turns the intermediate states of a bucket that has just got object lock into saves.
+pub(in crate::model) fn keep_locked(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? >= levels::KEPT_SAVES { keep(tables, bucket) } else { Ok(()) }
+}
+
+/// Removes the marks of the levels below [`levels::KEPT_SAVES`], which saves have got too.
+pub(in crate::model) fn migrate(tables: &Connection) -> rusqlite::Result<()> {
+    let query = "SELECT bucket_id FROM edited_versions WHERE covered_millis IS NOT NULL
+                 UNION SELECT bucket_id FROM spare_trash WHERE turn = 0 ORDER BY 1";
+    row::all(tables, query, [])?.into_iter().try_for_each(|bucket| keep(tables, bucket))
+}
+
+fn keep(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
+    let statements = [
+        "UPDATE edited_versions SET covered_millis = NULL, due_millis = NULL
+         WHERE bucket_id = ?1 AND covered_millis IS NOT NULL",
+        "UPDATE spare_trash SET turn = 1 WHERE bucket_id = ?1 AND turn = 0",
+    ];
+    statements.into_iter().try_for_each(|statement| row::execute(tables, statement, [sql(bucket)]))?;
+    reschedule::begin_with_current_period(tables, bucket)
+}
