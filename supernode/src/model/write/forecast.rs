@@ -1,6 +1,6 @@
 //! Tells what would become of content that a caller deletes or replaces. It asks the checks of the write itself.
 //!
-//! Invariant (P9): the answer has no amounts. It depends on the usage only for a caller who may write and delete, and
+//! Invariant (P9): the answer has no amounts. It depends on the usage only for a caller who may write and purge, and
 //! then only on whether the write fits, which the refusal of an upload of that size tells too.
 
 use proto::rights::Rights;
@@ -11,6 +11,7 @@ use crate::core::{attributes, history_limits};
 use crate::model::buckets::usage;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::names::tree::PathLookup;
+use crate::model::trash::purger::{Demand, Scope};
 use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Disposal;
@@ -48,12 +49,17 @@ impl Authorized<'_> {
     /// The limit for which the write would purge what it replaces. Older trash is purged first, so that happens only if
     /// the write does not fit without the room of the replaced files.
     fn find_purge(&self, file: Option<&Version>, request: &ForecastRequest) -> Result<Option<Fate>, ApplyError> {
-        let may_purge = self.has_rights(Rights::WRITE.union(Rights::DELETE))
+        let may_purge = self.has_rights(Rights::WRITE)
+            && self.purge_scope()? != Scope::Nothing
             && usage::may_purge_some(self.at.tables, self.bucket.id, &self.settings)?;
         if !may_purge {
             return Ok(None);
         }
-        let quota = self.quota(0)?;
+        let mut quota = self.quota(0)?;
+        // Counting the trash for a size beyond the limit would read all of it in vain.
+        if quota.limit().is_some_and(|limit| request.written_bytes <= limit) {
+            quota = self.quota_for(&self.owner()?, Demand { size_bytes: request.written_bytes, reserved_bytes: 0 })?;
+        }
         let gives_room = match file {
             Some(file) => self.quota_without(quota, &Target::File(file.id), Disposal::default(), None)? != quota,
             None => true,

@@ -1,6 +1,6 @@
 //! The room that the quotas leave for a write.
 
-use proto::objects::v1::{VersioningState, Write};
+use proto::objects::v1::Write;
 
 use crate::core::difference::Difference;
 use crate::core::node::Content;
@@ -71,11 +71,7 @@ impl Authorized<'_> {
             Target::File(id) if quota.is_limited() && self.permit.sees_entry => version::referenced(tables, *id)?,
             _ => return Ok(quota),
         };
-        let goes_to_trash = match self.settings.versioning() {
-            VersioningState::Off => true,
-            VersioningState::Suspended => !replaced.is_versioned(),
-            VersioningState::Enabled => false,
-        };
+        let goes_to_trash = !self.moves_to_history(replaced.is_versioned());
         let is_released = disposal.released() == Some(replaced.id) && !snapshot::exists_in(tables, self.bucket.id)?;
         let is_freed = is_released || (goes_to_trash && self.may_purge_replaced()?);
         let shared_bytes = edit.map_or(0, |edit| edit.changed.shared_bytes(replaced.size_bytes));
