@@ -53,6 +53,7 @@ mod mount;
 mod not_kept;
 mod old_reader;
 mod operation_costs;
+mod outside_readers;
 mod overlay;
 mod package;
 mod pages;

@@ -7,7 +7,7 @@ use client::kv::{Store, VALUE_BYTES_MAX};
 use common::random::Random;
 use dbfs_tests::{Installation, eventually, own_ports, until};
 use proto::kv::v1::operation::Change;
-use rusqlite::{Connection, OpenFlags};
+use rusqlite::Connection;
 
 use super::contents::Contents;
 use super::direct::{DirectClient, Mode, operation};
@@ -158,8 +158,13 @@ async fn lost_and_damaged_replicas_are_restored() {
     });
 }
 
+/// Reads a copy, because the node refuses other readers.
 fn has_purged_log(replica: &Path) -> bool {
-    let log = Connection::open_with_flags(replica.join("log.db"), OpenFlags::SQLITE_OPEN_READ_ONLY);
+    let copy = tempfile::tempdir().unwrap();
+    if ["log.db", "log.db-wal"].iter().any(|name| std::fs::copy(replica.join(name), copy.path().join(name)).is_err()) {
+        return false;
+    }
+    let log = Connection::open(copy.path().join("log.db"));
     log.and_then(|log| log.query_row("SELECT min(idx) > 1 FROM log", [], |row| row.get(0))).unwrap_or(false)
 }
 

@@ -11,37 +11,11 @@ use std::path::Path;
 
 use common::encryption::Cipher;
 
+use crate::vfs::frames::{Checksum, FRAME_HEAD_BYTES as FRAME_HEADER, HEADER_BYTES as HEADER, read_u32};
 use crate::vfs::layout::Layout;
 
-const HEADER: usize = 32;
-const FRAME_HEADER: usize = 24;
 /// The last bit of the magic number says whether checksums read big-endian words.
 const MAGIC: u32 = 0x377f_0682;
-
-/// The running checksum of a write-ahead log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Checksum(u32, u32);
-
-impl Checksum {
-    fn add(mut self, bytes: &[u8], is_big_endian: bool) -> Self {
-        let word = |bytes: [u8; 4]| match is_big_endian {
-            true => u32::from_be_bytes(bytes),
-            false => u32::from_le_bytes(bytes),
-        };
-        for pair in bytes.as_chunks::<8>().0 {
-            let [a, b, c, d, e, f, g, h] = *pair;
-            self.0 = self.0.wrapping_add(word([a, b, c, d])).wrapping_add(self.1);
-            self.1 = self.1.wrapping_add(word([e, f, g, h])).wrapping_add(self.0);
-        }
-        self
-    }
-}
-
-/// The big-endian number at `at`, or 0 if `at` is out of bounds.
-fn read_u32(bytes: &[u8], at: usize) -> u32 {
-    let found = bytes.get(at..).and_then(<[u8]>::first_chunk);
-    found.map_or(0, |found| u32::from_be_bytes(*found))
-}
 
 /// Whether the write-ahead log at `path` lost durable transactions. Returns false if the file does not exist.
 pub(crate) fn has_lost_commits(path: &Path, cipher: &Cipher) -> io::Result<bool> {
@@ -63,8 +37,7 @@ pub(crate) fn lost_commits(wal: &[u8]) -> bool {
     let salts = |bytes: &[u8], at| (read_u32(bytes, at), read_u32(bytes, at + 4));
     let current = salts(header, 16);
     let mut checksum = Checksum::default().add(header.get(..24).unwrap_or_default(), is_big_endian);
-    let is_sound =
-        read_u32(header, 0) & !1 == MAGIC && checksum == Checksum(read_u32(header, 24), read_u32(header, 28));
+    let is_sound = read_u32(header, 0) & !1 == MAGIC && checksum == Checksum::stored_in(header);
     // SQLite syncs the header before it writes the first frame. A bad header followed by a frame with matching salts
     // therefore indicates damage, not a crash.
     if !is_sound {
@@ -72,8 +45,8 @@ pub(crate) fn lost_commits(wal: &[u8]) -> bool {
     }
     let mut frames = frames.chunks_exact(FRAME_HEADER + page).map(|frame| frame.split_at(FRAME_HEADER));
     let mut is_intact = |(frame, page): &(&[u8], &[u8])| {
-        checksum = checksum.add(frame.get(..8).unwrap_or_default(), is_big_endian).add(page, is_big_endian);
-        salts(frame, 8) == current && checksum == Checksum(read_u32(frame, 16), read_u32(frame, 20))
+        checksum = checksum.add_frame(frame, page, is_big_endian);
+        salts(frame, 8) == current && checksum == Checksum::stored_in(frame)
     };
     let Some(damaged) = frames.find(|frame| !is_intact(frame)) else {
         return false;

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use common::encryption::{Cipher, Domain};
 
-use super::PAGE_BYTES;
+use super::{PAGE_BYTES, frames};
 
 /// The encryption domain of all main database files. It cannot depend on the file name, because a received snapshot is
 /// renamed when it is installed.
@@ -17,8 +17,8 @@ pub(crate) const PAGES: Domain = Domain::new(1);
 const WAL: Domain = Domain::new(2);
 
 const PAGE: u64 = PAGE_BYTES as u64;
-const WAL_HEADER: u64 = 32;
-const FRAME_HEADER: u64 = 24;
+const WAL_HEADER: u64 = frames::HEADER_BYTES as u64;
+const FRAME_HEADER: u64 = frames::FRAME_HEAD_BYTES as u64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Layout {

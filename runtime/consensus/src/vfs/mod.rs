@@ -9,8 +9,11 @@
 //! matches. A read also fails if it covers only part of a page, hits a hole, or goes beyond the end of the file. After
 //! a failed fsync a file refuses all writes and fsyncs, so that data dropped by the kernel never looks durable later.
 //!
-//! Not covered: pages that are still in the write-ahead log. That log has its own checksums, but SQLite verifies them
-//! only during recovery, not on reads.
+//! Pages in the write-ahead log have their checksums too (`frames.rs`), but those are not verified on reads. SQLite
+//! verifies that log only during recovery.
+//!
+//! No other process can use a database while it is open here (`guard.rs`). Code of this process may open and close the
+//! files freely.
 //!
 //! With an active [`Cipher`], the main file and the write-ahead log are encrypted after their checksums are added
 //! (`layout.rs`). No content can leak into an unencrypted file: temporary tables stay in memory, and the VFS refuses to
@@ -18,7 +21,7 @@
 //!
 //! If a write finds the disk full, space comes from the ballast (`ballast.rs`).
 //!
-//! `shim.rs` contains the C interface, the only unsafe code of this crate.
+//! `shim.rs` contains the C interface.
 //!
 //! Rejected alternatives: SQLite's `cksumvfs` is not in the bundled build and does not cover the offset. A complete VFS
 //! in Rust would have to reimplement locking and shared memory. Checksums on rows would not cover indexes or identify
@@ -35,6 +38,8 @@
 mod shim;
 
 pub(crate) mod ballast;
+pub(crate) mod frames;
+mod guard;
 pub(crate) mod layout;
 
 #[cfg(test)]

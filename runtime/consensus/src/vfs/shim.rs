@@ -13,6 +13,7 @@
 
 use std::cell::RefCell;
 use std::ffi::{CStr, OsStr, c_int, c_void};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::ptr;
@@ -22,17 +23,20 @@ use common::encryption::Cipher;
 use rusqlite::Connection;
 use rusqlite::ffi;
 
+use super::frames::{self, Checksum, FRAME_BYTES, FRAME_HEAD_BYTES};
+use super::guard::Guard;
 use super::layout::Layout;
 use super::{CHECKSUM_BYTES, PAGE_BYTES, ballast, is_intact, write_checksum};
 
 /// The name under which the VFS is registered.
 pub(super) const NAME: &CStr = c"dbfs-checksum";
+/// The variant of the default VFS for a database of one process. It keeps the index of the write-ahead log and the locks
+/// between connections in memory.
+const EXCLUSIVE: &CStr = c"unix-excl";
 
 /// Offset of the database header field that holds the number of reserved bytes per page.
 const RESERVED_AT: usize = 20;
 
-/// Length of a frame header in the write-ahead log.
-const FRAME_HEAD_BYTES: usize = 24;
 /// The frame header field that holds the database size in pages. The size is nonzero if the frame ends a transaction.
 const FRAME_COMMIT_AT: std::ops::Range<usize> = 4..8;
 /// The buffer is written when it reaches this size. The default VFS takes at most 128 KiB in one write.
@@ -63,6 +67,8 @@ struct ShimFile {
     cipher: Cipher,
     /// The buffer; only a write-ahead log has one.
     gathered: Option<BufferedFrames>,
+    /// Only a main file has one.
+    guard: Option<Guard>,
 }
 
 /// Lets a file take space from the ballast when the disk is full.
@@ -90,7 +96,7 @@ impl SpaceSource {
 /// Buffered frames of the write-ahead log.
 #[derive(Default)]
 struct BufferedFrames {
-    /// Bytes that are not written yet. They end at the offset `end`.
+    /// Unencrypted bytes that are not written yet. They end at the offset `end`.
     bytes: Vec<u8>,
     /// The offset at which SQLite's last write ended.
     end: i64,
@@ -118,10 +124,11 @@ impl BufferedFrames {
             let pages = bytes.get(FRAME_COMMIT_AT);
             self.commits = pages.is_some_and(|pages| pages.iter().any(|byte| *byte != 0));
         }
-        if !follows {
+        // The log's header is written on its own, because the first frame reads its checksum from the file.
+        if !follows || offset == 0 {
             return Step::FlushAndPass;
         }
-        self.append(bytes, offset);
+        self.bytes.extend_from_slice(bytes);
         if is_head {
             Step::Held
         } else if self.commits || self.bytes.len() >= GATHERED_BYTES_MAX {
@@ -129,12 +136,6 @@ impl BufferedFrames {
         } else {
             Step::Held
         }
-    }
-
-    fn append(&mut self, bytes: &[u8], offset: i64) {
-        let start = self.bytes.len();
-        self.bytes.extend_from_slice(bytes);
-        Layout::Wal.encrypt(&self.cipher, offset as u64, self.bytes.split_at_mut(start).1);
     }
 }
 
@@ -235,14 +236,22 @@ unsafe extern "C" fn open(
             space: SpaceSource { name, may_take: flags & ffi::SQLITE_OPEN_WAL != 0 },
             cipher: Cipher::NONE,
             gathered: None,
+            guard: None,
         });
         let default = ffi::sqlite3_vfs_find(ptr::null());
         let Some(real_open) = (*default).xOpen else {
             return ffi::SQLITE_MISUSE;
         };
-        let code = real_open(default, name, real(file), flags, out_flags);
+        let code = real_open(ffi::sqlite3_vfs_find(EXCLUSIVE.as_ptr()), name, real(file), flags, out_flags);
         if code != ffi::SQLITE_OK {
             return code;
+        }
+        if is_main && !name.is_null() {
+            let Ok(guard) = Guard::open(Path::new(OsStr::from_bytes(CStr::from_ptr(name).to_bytes()))) else {
+                close_real(file);
+                return ffi::SQLITE_CANTOPEN;
+            };
+            (*shim).guard = Some(guard);
         }
         // Set these fields only after the open has succeeded. After a failed open nothing drops them, so they would
         // leak.
@@ -290,7 +299,7 @@ fn write_real(
         let code = pass!(file, xWrite, buffer, amount, offset);
         // SQLite reports an exceeded disk quota as an I/O error. It makes no system call after the failed write, so
         // `errno` still holds the cause.
-        let is_over_quota = code == ffi::SQLITE_IOERR_WRITE && common::disk::is_full(&std::io::Error::last_os_error());
+        let is_over_quota = code == ffi::SQLITE_IOERR_WRITE && common::disk::is_full(&io::Error::last_os_error());
         let code = if is_over_quota { ffi::SQLITE_FULL } else { code };
         if code != ffi::SQLITE_FULL || !space.make_room() {
             return code;
@@ -310,15 +319,42 @@ fn flush(file: *mut ffi::sqlite3_file) -> c_int {
 
 /// Writes the buffer, which ends at the offset `end`.
 fn flush_before(file: *mut ffi::sqlite3_file, space: SpaceSource, gathered: &mut BufferedFrames, end: i64) -> c_int {
-    let length = gathered.bytes.len();
-    if length == 0 {
+    if gathered.bytes.is_empty() {
         return ffi::SQLITE_OK;
     }
-    let offset = end.saturating_sub_unsigned(length as u64);
-    let code = write_real(file, space, gathered.bytes.as_ptr().cast(), length as c_int, offset);
+    let code = match add_checksums(file, gathered, end as u64) {
+        Ok(()) => {
+            let length = gathered.bytes.len();
+            let offset = end.saturating_sub_unsigned(length as u64);
+            Layout::Wal.encrypt(&gathered.cipher, offset as u64, &mut gathered.bytes);
+            write_real(file, space, gathered.bytes.as_ptr().cast(), length as c_int, offset)
+        }
+        Err(code) => code,
+    };
     // After a failure SQLite abandons the transaction and writes its frames again.
     gathered.bytes.clear();
     code
+}
+
+/// Adds the checksums to the pages in the buffer, which ends at the offset `end`. If the buffer starts with a page, it
+/// gets the header of that frame too.
+fn add_checksums(file: *mut ffi::sqlite3_file, gathered: &mut BufferedFrames, end: u64) -> Result<(), c_int> {
+    if gathered.bytes.len() < PAGE_BYTES {
+        return Ok(());
+    }
+    let read = |offset, length| match read_decrypted(file, Layout::Wal, &gathered.cipher, offset, length) {
+        (ffi::SQLITE_OK, bytes) => Ok(bytes),
+        _ => Err(ffi::SQLITE_IOERR_WRITE),
+    };
+    let start = end - gathered.bytes.len() as u64;
+    let frame = start - start.saturating_sub(frames::HEADER_BYTES as u64) % FRAME_BYTES as u64;
+    let previous = read(frames::previous_checksum_at(frame), frames::CHECKSUM_BYTES)?;
+    if frame < start {
+        let head = read(frame, FRAME_HEAD_BYTES)?;
+        gathered.bytes.splice(..0, head);
+    }
+    frames::write_checksums(&mut gathered.bytes, Checksum::stored_in(&previous));
+    Ok(())
 }
 
 /// Handles a write to the write-ahead log.
@@ -331,7 +367,8 @@ fn write_wal(
 ) -> c_int {
     let before = gathered.end;
     let range = offset as u64..offset as u64 + bytes.len() as u64;
-    if gathered.cipher.is_active() && Layout::Wal.covering_range(range.start, bytes.len()) != range {
+    // A part of a page could get no checksum, and a part of any unit could not be encrypted.
+    if Layout::Wal.covering_range(range.start, bytes.len()) != range {
         return ffi::SQLITE_IOERR_WRITE;
     }
     match gathered.buffer_write(bytes, offset) {
@@ -339,7 +376,7 @@ fn write_wal(
         Step::Flush => flush_before(file, space, gathered, gathered.end),
         Step::FlushAndPass => match flush_before(file, space, gathered, before) {
             ffi::SQLITE_OK => {
-                gathered.append(bytes, offset);
+                gathered.bytes.extend_from_slice(bytes);
                 flush_before(file, space, gathered, gathered.end)
             }
             code => code,
@@ -362,8 +399,14 @@ unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
     // SAFETY: this VFS opened `file`, and SQLite does not use it again. The default VFS's part is closed below.
     let shim = unsafe { &mut *file.cast::<ShimFile>() };
     (shim.gathered, shim.cipher) = (None, Cipher::NONE);
-    let closed = pass!(file, xClose);
+    let guard = shim.guard.take();
+    let closed = close_real(file);
+    drop(guard);
     if closed == ffi::SQLITE_OK { flushed } else { closed }
+}
+
+fn close_real(file: *mut ffi::sqlite3_file) -> c_int {
+    pass!(file, xClose)
 }
 
 unsafe extern "C" fn read(
@@ -490,7 +533,13 @@ unsafe extern "C" fn file_size(file: *mut ffi::sqlite3_file, size: *mut ffi::sql
 }
 
 unsafe extern "C" fn lock(file: *mut ffi::sqlite3_file, level: c_int) -> c_int {
-    pass!(file, xLock, level)
+    // SAFETY: this VFS opened `file`, and only one thread uses it at a time.
+    let guard = unsafe { &mut (*file.cast::<ShimFile>()).guard };
+    match guard.as_mut().map_or(Ok(()), Guard::lock) {
+        Ok(()) => pass!(file, xLock, level),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => ffi::SQLITE_BUSY,
+        Err(_) => ffi::SQLITE_IOERR_LOCK,
+    }
 }
 
 unsafe extern "C" fn unlock(file: *mut ffi::sqlite3_file, level: c_int) -> c_int {
@@ -524,18 +573,8 @@ unsafe extern "C" fn shm_map(
 ) -> c_int {
     // SAFETY: this VFS opened `file`, and only one thread uses it at a time. SQLite shares memory only for a
     // write-ahead log.
-    let space = unsafe {
-        let space = &mut (*file.cast::<ShimFile>()).space;
-        space.may_take = true;
-        *space
-    };
-    loop {
-        let code = pass!(file, xShmMap, page, size, extend, out);
-        // This error code means that the shared-memory file cannot grow.
-        if code != ffi::SQLITE_IOERR_SHMSIZE || !space.make_room() {
-            return code;
-        }
-    }
+    unsafe { (*file.cast::<ShimFile>()).space.may_take = true };
+    pass!(file, xShmMap, page, size, extend, out)
 }
 
 unsafe extern "C" fn shm_lock(file: *mut ffi::sqlite3_file, offset: c_int, count: c_int, flags: c_int) -> c_int {

@@ -83,6 +83,40 @@ fn commit_and_read_copies(cipher: &Cipher) {
 }
 
 #[test]
+fn checkpoint_by_another_sqlite_after_a_crash_leaves_valid_pages() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut writer = fill(&directory.path().join("a.db"), 20);
+    // Spills rewrite frames, and rollbacks leave frames that later ones replace.
+    writer.pragma_update(None, "cache_size", 3).unwrap();
+    for round in 1..9_u32 {
+        let rows = round * 40;
+        let mut tx = writer.transaction().unwrap();
+        for key in (0..rows).chain(0..rows) {
+            tx.execute("INSERT OR REPLACE INTO t VALUES (?1, randomblob(700))", [key]).unwrap();
+        }
+        tx.savepoint().unwrap().execute_batch("UPDATE t SET v = randomblob(900)").unwrap();
+        tx.commit().unwrap();
+        writer.execute_batch("BEGIN; UPDATE t SET v = randomblob(900); ROLLBACK").unwrap();
+        writer.execute_batch("UPDATE t SET v = randomblob(700) WHERE k = 0").unwrap();
+
+        let image = tempfile::tempdir().unwrap();
+        for name in ["a.db", "a.db-wal"] {
+            std::fs::copy(directory.path().join(name), image.path().join(name)).unwrap();
+        }
+        let crashed = image.path().join("a.db");
+        assert_eq!(count(&Connection::open(&crashed).unwrap()), Ok(rows));
+        assert!(!image.path().join("a.db-wal").exists(), "the reader has checkpointed the log");
+        let reopened = open(&crashed, &Cipher::NONE, OpenFlags::default()).unwrap();
+        assert_eq!(count(&reopened), Ok(rows));
+        let first = |it: &Connection| it.query_row("SELECT v FROM t WHERE k = 0", [], |row| row.get::<_, Vec<u8>>(0));
+        assert_eq!(first(&reopened), first(&writer));
+        if round % 3 == 0 {
+            crate::sqlite::rewind_wal(&writer).unwrap();
+        }
+    }
+}
+
+#[test]
 fn databases_survive_reopening_and_backup() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a.db");

@@ -1,0 +1,55 @@
+//! Another program that opens the servers' databases with SQLite does no harm.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
+use rusqlite::{Connection, ErrorCode};
+use walkdir::WalkDir;
+
+fn databases(installation: &Installation) -> Vec<PathBuf> {
+    let paths = WalkDir::new(installation.data()).into_iter().flatten().map(walkdir::DirEntry::into_path);
+    paths.filter(|path| path.extension().is_some_and(|extension| extension == "db")).collect()
+}
+
+fn count_tables(database: &Path) -> rusqlite::Result<u32> {
+    let connection = Connection::open(database)?;
+    connection.busy_timeout(Duration::ZERO)?;
+    connection.query_row("SELECT count(*) FROM sqlite_master", [], |row| row.get(0))
+}
+
+/// Returns the path and the digest of the file.
+fn upload(installation: &Installation, seed: u64) -> (String, String) {
+    let source = installation.scratch().join("source");
+    let digest = write_generated(&source, 20_000, seed);
+    let path = format!("/admin/{seed}");
+    installation.run(["upload", source.to_str().unwrap(), &path]).ok();
+    (path, digest)
+}
+
+#[test]
+fn reader_is_refused_beside_a_server_and_harmless_after_a_crash() {
+    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let mut files = vec![upload(&installation, 1)];
+    until("the search index", || databases(&installation).iter().any(|it| it.ends_with("search.db")).then_some(()));
+    files.push(upload(&installation, 2));
+    let all = databases(&installation);
+    assert!(all.len() >= 5, "{all:?}");
+    for database in &all {
+        let refusal = count_tables(database).map_err(|error| error.sqlite_error_code());
+        assert_eq!(refusal, Err(Some(ErrorCode::DatabaseBusy)), "{database:?}");
+    }
+
+    files.push(upload(&installation, 3));
+    installation.kill_all();
+    for database in &all {
+        assert!(count_tables(database).is_ok(), "{database:?}");
+    }
+    installation.restart("supernode-1", &[]);
+    installation.restart("alpha-1", &[]);
+    let copy = installation.scratch().join("copy");
+    for (path, digest) in files {
+        until("a download", || installation.try_run(["download", &path, copy.to_str().unwrap()]));
+        assert_eq!(digest_of(&copy), digest, "{path}");
+    }
+}
