@@ -126,20 +126,6 @@ impl<'a> Accounts<'a> {
             .hint("change the bucket's owner in the target, or salvage to a local directory"))
     }
 
-    /// Turns on object lock where the source has it. This also turns on versioning, so the trash must be complete.
-    pub(super) fn enable_object_lock(&self) -> Result<(), Failure> {
-        let query = "SELECT name, settings FROM bucket_settings JOIN buckets USING (bucket_id) ORDER BY bucket_id";
-        for (name, Encoded(settings)) in self.names.readable_rows::<(String, Encoded<BucketSettings>)>(query, ()).0 {
-            let Some(lock) = settings.object_lock else { continue };
-            self.update_bucket(&name, |change| change.object_lock = Some(true))?;
-            // A default retention would lock the salvaged files for longer than the source did.
-            if lock.default_retention.is_some() {
-                self.report.console.warn(&format!("the default retention of bucket {name} is not carried over"));
-            }
-        }
-        Ok(())
-    }
-
     /// Sets the quotas, and creates the groups and grants.
     pub(super) fn finish(&self) -> Result<(), Failure> {
         let client = &self.target.client;
@@ -184,10 +170,9 @@ impl<'a> Accounts<'a> {
         for (name, Encoded(settings), Encoded(rules)) in
             self.rows::<(String, Encoded<BucketSettings>, Encoded<BucketRules>)>("bucket_settings", query)?
         {
-            if settings.versioning != 0 && settings.object_lock.is_none() {
-                self.report.console.warn(&format!("the versioning of bucket {name} is not carried over"));
-            }
-            if settings.requires_encryption || rules != BucketRules::default() {
+            if settings.requires_encryption
+                || (BucketRules { lifecycle: Vec::new(), ..rules }) != BucketRules::default()
+            {
                 self.report.console.warn(&format!("the S3 rules of bucket {name} are not carried over"));
             }
             // The target may have too few nodes for the code.

@@ -10,7 +10,7 @@ use proto::error::ErrorCode;
 use proto::objects::is_name;
 
 use super::directory::LocalDirectory;
-use super::installation::Installation;
+use super::installation::{Installation, Key};
 use super::locks::Lock;
 use super::report::{Outcome, Report};
 use super::tree::{Entry, Visit};
@@ -38,55 +38,74 @@ impl Copier<'_> {
         place: PathMapper<'_>,
         walk: impl FnOnce(Visit<'_>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let (sender, receiver) = sync_channel::<Entry>(WORKERS_MAX);
+        self.copy_with(&|entry| self.copy_entry(entry, &place(&entry.path)?), walk)
+    }
+
+    /// Like [`Copier::copy`], but passes each entry to `copy`.
+    pub(super) fn copy_with(
+        self,
+        copy: &(dyn Fn(&Entry) -> Result<(), Failure> + Sync),
+        walk: impl FnOnce(Visit<'_>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let copy_or_report = |entry: Entry| {
+            copy(&entry).or_else(|failure| self.report.record_lost_entry(entry.path.as_str(), entry.origin, failure))
+        };
+        // A key that collides with a directory must come after it, or it would take the directory's name.
+        let mut colliding = Vec::new();
+        self.in_parallel(&copy_or_report, |send| {
+            walk(&mut |entry| {
+                if !entry.rest.as_deref().is_some_and(is_name) {
+                    return send(entry);
+                }
+                colliding.push(entry);
+                Ok(())
+            })
+        })?;
+        colliding.into_iter().try_for_each(|entry| self.report.check_interrupt().and_then(|()| copy_or_report(entry)))
+    }
+
+    /// Runs `work` on the jobs that `produce` sends, until the first failure.
+    pub(super) fn in_parallel<T: Send>(
+        self,
+        work: &(dyn Fn(T) -> Result<(), Failure> + Sync),
+        produce: impl FnOnce(&mut dyn FnMut(T) -> Result<(), Failure>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let (sender, receiver) = sync_channel::<T>(WORKERS_MAX);
         let (receiver, fatal) = (Mutex::new(receiver), OnceLock::new());
         let check = || fatal.get().cloned().map_or_else(|| self.report.check_interrupt(), Err);
-        let work = || {
-            for entry in std::iter::from_fn(|| receiver.lock().recv().ok()).filter(|_| check().is_ok()) {
-                if let Err(failure) = self.copy_or_report(&entry, place) {
+        let worker = || {
+            for job in std::iter::from_fn(|| receiver.lock().recv().ok()).filter(|_| check().is_ok()) {
+                if let Err(failure) = work(job) {
                     fatal.get_or_init(|| failure);
                 }
             }
         };
-        // A key that collides with a directory must come after it, or it would take the directory's name.
-        let mut colliding = Vec::new();
         std::thread::scope(|scope| {
-            let (mut workers, colliding) = (Vec::new(), &mut colliding);
-            walk(&mut move |entry| {
-                if entry.rest.as_deref().is_some_and(is_name) {
-                    colliding.push(entry);
-                    return check();
-                }
+            let mut workers = Vec::new();
+            produce(&mut move |job| {
                 if workers.len() < WORKERS_MAX {
-                    workers.push(scope.spawn(work));
+                    workers.push(scope.spawn(worker));
                 }
-                sender.send(entry).expect("the receiver outlives the walk");
+                sender.send(job).expect("the receiver outlives the jobs");
                 check()
             })
         })?;
-        colliding.iter().try_for_each(|entry| check().and_then(|()| self.copy_or_report(entry, place)))?;
         check()
     }
 
-    fn copy_or_report(self, entry: &Entry, place: PathMapper<'_>) -> Result<(), Failure> {
-        let copied = self.copy_entry(entry, place);
-        copied.or_else(|failure| self.report.record_lost_entry(entry.path.as_str(), entry.origin, failure))
-    }
-
-    fn copy_entry(self, entry: &Entry, place: PathMapper<'_>) -> Result<(), Failure> {
-        let to = place(&entry.path)?;
+    pub(super) fn copy_entry(self, entry: &Entry, to: &RemotePath) -> Result<(), Failure> {
         let Some(content) = &entry.content else {
             return match self.target {
                 _ if self.report.is_dry_run => Ok(()),
-                Target::Directory(directory) => directory.make_directory(&to, entry),
-                Target::Installation(installation) => installation.make_directory(&to, entry),
+                Target::Directory(directory) => directory.make_directory(to, entry),
+                Target::Installation(installation) => installation.make_directory(to, entry),
             };
         };
         let shutdown = &self.report.shutdown;
         let is_same = match self.target {
             Target::Directory(_) if entry.is_marker() => return Ok(()),
-            Target::Directory(directory) => directory.compare(&to, content, shutdown)?,
-            Target::Installation(installation) => installation.compare(&to, entry, content)?,
+            Target::Directory(directory) => directory.compare(to, content, shutdown)?,
+            Target::Installation(installation) => installation.compare(to, entry, content)?,
         };
         let outcome = match is_same {
             Some(true) => Outcome::Present,
@@ -94,17 +113,18 @@ impl Copier<'_> {
             None => {
                 match self.target {
                     _ if self.report.is_dry_run => content.open(shutdown)?.verify(),
-                    Target::Directory(directory) => directory.write(&to, entry, content.open(shutdown)?),
-                    Target::Installation(installation) => installation.write(&to, entry, content),
+                    Target::Directory(directory) => directory.write(to, entry, content.open(shutdown)?),
+                    Target::Installation(installation) => installation.write(to, entry, content),
                 }?;
                 Outcome::Salvaged
             }
         };
-        self.carry_lock(entry, &to)?;
+        self.carry_lock(entry, to, None)?;
         self.report.add_file(entry.path.as_str(), entry.origin, content.size(), outcome)
     }
 
-    fn carry_lock(self, entry: &Entry, to: &RemotePath) -> Result<(), Failure> {
+    /// Locks the copy of `entry`: the version `number` at `to`, or else the current one.
+    pub(super) fn carry_lock(self, entry: &Entry, to: &RemotePath, number: Option<u64>) -> Result<(), Failure> {
         let Some(lock) = Lock::of(&entry.attributes, entry.origin, self.report.began) else { return Ok(()) };
         let console = &self.report.console;
         match self.target {
@@ -113,10 +133,12 @@ impl Copier<'_> {
                 Ok(())
             }
             Target::Installation(_) if self.report.is_dry_run => Ok(()),
-            Target::Installation(installation) => installation.lock(to, entry, lock).map_err(|mut failure| {
-                failure.message = format!("its content is copied, but not its {lock}: {}", failure.message);
-                failure
-            }),
+            Target::Installation(installation) => {
+                installation.lock(&Key::of(to, entry.rest.as_deref()), number, lock).map_err(|mut failure| {
+                    failure.message = format!("its content is copied, but not its {lock}: {}", failure.message);
+                    failure
+                })
+            }
         }
     }
 }

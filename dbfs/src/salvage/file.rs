@@ -90,6 +90,12 @@ impl FileContent {
         Ok(Digest::new(hasher.finalize().into()))
     }
 
+    /// Whether a version with `digest` has this content.
+    pub(super) fn has_digest(&self, digest: &[u8], shutdown: &Shutdown) -> Result<bool, Failure> {
+        Ok((!self.has_patches() && self.digest_of_parts().bytes() == digest)
+            || self.digest(shutdown)?.bytes() == digest)
+    }
+
     pub(super) fn open(&self, shutdown: &Shutdown) -> Result<FileReader, Failure> {
         let current = self.extents.first().map(|first| first.open(shutdown)).transpose()?;
         Ok(FileReader {

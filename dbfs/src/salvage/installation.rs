@@ -1,10 +1,10 @@
 //! A running installation as the target. Files are ordinary uploads by an administrator.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{self, Poll};
+use std::{fmt, io};
 
 use bytes::Bytes;
 use cli::context::Context;
@@ -18,8 +18,8 @@ use common::shutdown::Shutdown;
 use proto::error::ErrorCode;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{
-    Attributes, ByPath, Change, CompleteMultipart, Description, Digests, GetObjectRequest, Pair, Retention,
-    SetRetention, Write,
+    self as wire, Attributes, ByPath, Change, CompleteMultipart, Description, Digests, GetObjectRequest,
+    ListObjectsRequest, Object, Pair, Retention, SetRetention, Write,
 };
 use proto::objects::{KEY_BYTES_MAX, key_of_path, path_of_key};
 use tokio::io::{AsyncRead, ReadBuf};
@@ -35,6 +35,42 @@ use super::tree::Entry;
 const BUFFERED_BYTES_MAX: u64 = 4 << 20;
 /// The maximum number of concurrent streams. Each stream holds whole chunks in memory (P10).
 const STREAMS_MAX: usize = 2;
+
+/// A listing of one key also returns the keys that continue it, so its pages are small.
+const VERSIONS_PER_PAGE: u32 = 64;
+
+/// An S3 key and its bucket.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    pub(super) bucket: String,
+    pub(super) name: String,
+}
+
+impl Key {
+    /// The key of the file at `path`. `rest` is as in [`Entry`].
+    pub(super) fn of(path: &RemotePath, rest: Option<&str>) -> Self {
+        let key = key_of_path(path);
+        let name = match (rest, key.strip_suffix(path.name().unwrap_or_default())) {
+            (Some(rest), Some(directory)) => format!("{directory}{rest}"),
+            _ => key,
+        };
+        Self { bucket: path.bucket().unwrap_or_default().to_owned(), name }
+    }
+
+    fn request(&self, version: Option<u64>) -> GetObjectRequest {
+        GetObjectRequest { bucket: self.bucket.clone(), key: self.name.clone(), version, ..Default::default() }
+    }
+
+    fn change(&self, action: Action) -> Change {
+        Change { bucket: self.bucket.clone(), key: self.name.clone(), action: Some(action), ..Change::default() }
+    }
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "/{}/{}", self.bucket, self.name)
+    }
+}
 
 pub(super) struct Installation {
     pub(super) client: Client,
@@ -65,11 +101,45 @@ impl Installation {
         Ok(self.runtime.block_on(request)?)
     }
 
-    pub(super) fn stat(&self, path: &RemotePath) -> Result<Option<names::Entry>, Failure> {
-        match self.runtime.block_on(self.client.stat(path)) {
+    /// Like [`Installation::wait`], but returns `None` if the object of the request does not exist.
+    pub(super) fn find<T>(
+        &self,
+        request: impl Future<Output = Result<T, client::Error>>,
+    ) -> Result<Option<T>, Failure> {
+        match self.runtime.block_on(request) {
             Err(error) if error.kind() == Kind::NotFound => Ok(None),
             found => Ok(Some(found?)),
         }
+    }
+
+    pub(super) fn stat(&self, path: &RemotePath) -> Result<Option<names::Entry>, Failure> {
+        self.find(self.client.stat(path))
+    }
+
+    /// The versions and delete markers of `key`, newest first.
+    pub(super) fn versions(&self, key: &Key) -> Result<Vec<Object>, Failure> {
+        let mut request = ListObjectsRequest {
+            bucket: key.bucket.clone(),
+            prefix: key.name.clone(),
+            limit: VERSIONS_PER_PAGE,
+            versions: true,
+            ..ListObjectsRequest::default()
+        };
+        let mut versions = Vec::new();
+        while let Some(page) = self.find(self.client.objects().list(request.clone()))? {
+            versions.extend(page.objects.into_iter().filter(|object| object.key == key.name));
+            if !page.truncated || page.next_key > key.name {
+                break;
+            }
+            request.after_key = page.next_key;
+            request.after_version = page.next_version;
+        }
+        Ok(versions)
+    }
+
+    /// Changes `version` of `key`. Returns the id of the version or the upload that was changed or created.
+    pub(super) fn change(&self, key: &Key, version: Option<u64>, action: Action) -> Result<u64, Failure> {
+        Ok(self.wait(self.client.objects().change(Change { version, ..key.change(action) }))?.version)
     }
 
     /// Whether the file that `entry` would become at `path` has this content; `None` if nothing is there.
@@ -79,27 +149,21 @@ impl Installation {
         entry: &Entry,
         content: &FileContent,
     ) -> Result<Option<bool>, Failure> {
-        let found = match entry.rest {
-            Some(_) => self.stat_key(path, entry)?,
+        let found = match entry.rest.as_deref() {
+            Some(rest) => self.stat_key(&Key::of(path, Some(rest)))?,
             None => self.stat(path)?,
         };
         let Some(found) = found else { return Ok(None) };
-        Ok(Some(
-            found.size().get() == content.size()
-                && ((!content.has_patches() && found.digest() == Some(content.digest_of_parts()))
-                    || found.digest() == Some(content.digest(&self.shutdown)?)),
-        ))
+        match found.digest().filter(|_| found.size().get() == content.size()) {
+            Some(digest) => content.has_digest(digest.bytes(), &self.shutdown).map(Some),
+            None => Ok(Some(false)),
+        }
     }
 
-    fn stat_key(&self, path: &RemotePath, entry: &Entry) -> Result<Option<names::Entry>, Failure> {
-        let (bucket, key) = (path.bucket().unwrap_or_default().to_owned(), key_of(path, entry));
-        match self.runtime.block_on(self.client.objects().get(GetObjectRequest { bucket, key, ..Default::default() })) {
-            Err(error) if error.kind() == Kind::NotFound => Ok(None),
-            reply => {
-                let found = reply?.object.filter(|object| !object.delete_marker).and_then(|object| object.entry);
-                Ok(found.map(names::Entry::try_from).transpose()?)
-            }
-        }
+    fn stat_key(&self, key: &Key) -> Result<Option<names::Entry>, Failure> {
+        let object = self.find(self.client.objects().get(key.request(None)))?.and_then(|reply| reply.object);
+        let found = object.filter(|object| !object.delete_marker).and_then(|object| object.entry);
+        Ok(found.map(names::Entry::try_from).transpose()?)
     }
 
     pub(super) fn make_directory(&self, path: &RemotePath, entry: &Entry) -> Result<(), Failure> {
@@ -112,47 +176,73 @@ impl Installation {
         keys.map(|key| (key.to_owned(), String::new())).chain(metadata).collect()
     }
 
-    /// Writes a file with its S3 key, headers, tags and ETag (P13). An imported file also keeps its id and time.
+    /// Writes a new file with its S3 key, headers, tags and ETag (P13). An imported file also keeps its id and time.
     pub(super) fn write(&self, path: &RemotePath, entry: &Entry, content: &FileContent) -> Result<(), Failure> {
+        let key = Key::of(path, entry.rest.as_deref());
+        let may_import = entry.origin == Origin::Tree && key.name.len() <= KEY_BYTES_MAX;
+        let origin = entry.attributes.origin.clone().filter(|origin| may_import && !origin.source.is_empty());
+        let by_path = (entry.rest.is_none() && origin.is_none()).then_some(path);
+        self.write_version(&key, by_path, entry, content, Attributes { origin, ..Attributes::default() }).map(drop)
+    }
+
+    /// Writes a version with its lock, at the position in `origin`. Returns its number.
+    pub(super) fn import(
+        &self,
+        key: &Key,
+        entry: &Entry,
+        content: &FileContent,
+        origin: wire::Origin,
+    ) -> Result<u64, Failure> {
+        let attributes = Attributes {
+            origin: Some(Box::new(origin)),
+            retention: entry.attributes.retention.map(|retention| Retention { until_millis: 0, ..retention }),
+            legal_hold: entry.attributes.legal_hold,
+            ..Attributes::default()
+        };
+        self.write_version(key, None, entry, content, attributes)
+    }
+
+    /// Adds the headers, tags and digests of `entry` to `attributes`, and writes it at `by_path`, or else at `key`.
+    fn write_version(
+        &self,
+        key: &Key,
+        by_path: Option<&RemotePath>,
+        entry: &Entry,
+        content: &FileContent,
+        attributes: Attributes,
+    ) -> Result<u64, Failure> {
         // Pre-release builds did not reserve any metadata keys. If this build refuses an entry, prefix its key.
         let rename = |(key, value): (&String, &String)| {
             let prefix = if proto::metadata::is_allowed(key, value) { "" } else { "salvaged." };
             (format!("{prefix}{key}"), value.clone())
         };
         let mut metadata = self.decline_inheritance(entry.metadata.iter().map(rename).collect());
-        let Attributes { digests, headers, tags, parts, origin, .. } = entry.attributes.clone();
-        let (bucket, key) = (path.bucket().unwrap_or_default(), key_of(path, entry));
-        let may_import = entry.origin == Origin::Tree && key.len() <= KEY_BYTES_MAX;
-        let origin = origin.filter(|origin| may_import && !origin.source.is_empty());
-        let by_key = entry.rest.is_some() || origin.is_some();
-        let mut attributes = Attributes { headers, tags, origin, ..Attributes::default() };
-        if parts > 0 && !content.has_patches() && key.len() <= KEY_BYTES_MAX {
+        let Attributes { digests, headers, tags, parts, .. } = entry.attributes.clone();
+        let has_position = attributes.origin.as_ref().is_some_and(|origin| origin.position.is_some());
+        let condition = if has_position { Condition::default() } else { Condition::Absent };
+        let mut attributes = Attributes { headers, tags, ..attributes };
+        if parts > 0 && !content.has_patches() && key.name.len() <= KEY_BYTES_MAX {
             let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
-            return self.write_parts(
-                (bucket, &key),
-                Description { metadata, attributes: Some(attributes) },
-                digests,
-                content,
-            );
+            let description = Description { metadata, attributes: Some(attributes) };
+            return self.write_parts(key, description, digests, condition, content);
         }
         attributes.digests = digests.filter(|_| parts == 0);
-        let (is_plain, attributes) = (attributes == Attributes::default(), Some(attributes));
-        let mut path = path.clone();
-        if by_key {
-            path = path_of_key(bucket, &key)?;
-            metadata.extend([Write { key, attributes, ..Write::default() }.to_metadata()]);
-        } else if !is_plain {
-            metadata.extend([Write { attributes, by_path: Some(ByPath::default()), ..Write::default() }.to_metadata()]);
+        let is_plain = attributes == Attributes::default();
+        let write = Write { attributes: Some(attributes), ..Write::default() };
+        let Some(path) = by_path else {
+            metadata.extend([Write { key: key.name.clone(), ..write }.to_metadata()]);
+            return self.upload(&path_of_key(&key.bucket, &key.name)?, metadata, condition, content);
+        };
+        if !is_plain {
+            metadata.extend([Write { by_path: Some(ByPath::default()), ..write }.to_metadata()]);
         }
-        self.upload(&path, metadata, Condition::Absent, content).map(drop)
+        self.upload(path, metadata, condition, content)
     }
 
-    /// Locks the file that `entry` has become at `path`. Never weakens a lock that the file already has.
-    pub(super) fn lock(&self, path: &RemotePath, entry: &Entry, lock: Lock) -> Result<(), Failure> {
-        let bucket = path.bucket().unwrap_or_default().to_owned();
-        let key = key_of(path, entry);
-        let request = GetObjectRequest { bucket: bucket.clone(), key: key.clone(), ..Default::default() };
-        let found = self.wait(self.client.objects().get(request))?.object.and_then(|object| object.attributes);
+    /// Locks `version` of `key`, or else its current version. Never weakens a lock that it already has.
+    pub(super) fn lock(&self, key: &Key, version: Option<u64>, lock: Lock) -> Result<(), Failure> {
+        let found =
+            self.wait(self.client.objects().get(key.request(version)))?.object.and_then(|object| object.attributes);
         let present = found.unwrap_or_default();
         let earlier = Retention { until_millis: 0, ..present.retention.unwrap_or_default() };
         let stronger = |wanted: Retention| Retention {
@@ -165,41 +255,36 @@ impl Installation {
             (lock.legal_hold && !present.legal_hold).then_some(Action::SetLegalHold(true)),
             retention.is_some().then_some(Action::SetRetention(SetRetention { retention })),
         ];
-        for action in actions.into_iter().flatten() {
-            let change = Change { bucket: bucket.clone(), key: key.clone(), action: Some(action), ..Change::default() };
-            self.wait(self.client.objects().change(change))?;
-        }
-        Ok(())
+        actions.into_iter().flatten().try_for_each(|action| self.change(key, version, action).map(drop))
     }
 
     /// Repeats a multipart upload, because its ETag depends on the parts.
     fn write_parts(
         &self,
-        (bucket, key): (&str, &str),
+        key: &Key,
         description: Description,
         digests: Option<Digests>,
+        condition: Condition,
         content: &FileContent,
-    ) -> Result<(), Failure> {
-        let change = |action, condition| {
-            let (bucket, key, action) = (bucket.to_owned(), key.to_owned(), Some(action));
-            self.wait(self.client.objects().change(Change { bucket, key, action, condition, ..Change::default() }))
-        };
-        let path = path_of_key(bucket, key)?;
-        let multipart_id = change(Action::CreateMultipart(description), None)?.version;
+    ) -> Result<u64, Failure> {
+        let path = path_of_key(&key.bucket, &key.name)?;
+        let is_import = description.attributes.as_ref().is_some_and(|attributes| attributes.origin.is_some());
+        let create = if is_import { Action::ImportMultipart } else { Action::CreateMultipart };
+        let multipart_id = self.change(key, None, create(description))?;
         let put = |(part_number, part): (u32, FileContent)| {
             let write =
-                Write { key: key.to_owned(), multipart_id: Some(multipart_id), part_number, ..Write::default() };
+                Write { key: key.name.clone(), multipart_id: Some(multipart_id), part_number, ..Write::default() };
             self.upload(&path, [write.to_metadata()].into(), Condition::default(), &part)
         };
         let completed = (1..).zip(content.parts()).map(put).collect::<Result<_, _>>().and_then(|parts| {
-            let action = Action::CompleteMultipart(CompleteMultipart { multipart_id, parts, digests });
-            change(action, Some(Condition::Absent.into()))
+            let change = key.change(Action::CompleteMultipart(CompleteMultipart { multipart_id, parts, digests }));
+            self.wait(self.client.objects().change(Change { condition: Some(condition.into()), ..change }))
         });
         if completed.is_err() {
             // An upload that cannot be aborted expires.
-            let _ = change(Action::AbortMultipart(multipart_id), None);
+            let _ = self.change(key, None, Action::AbortMultipart(multipart_id));
         }
-        completed.map(drop)
+        Ok(completed?.version)
     }
 
     /// Returns the id of the new version.
@@ -222,15 +307,6 @@ impl Installation {
         };
         let uploaded = self.wait(self.client.upload(source, path, options));
         uploaded.map(|receipt| receipt.version.get()).map_err(|other| failure.get().cloned().unwrap_or(other))
-    }
-}
-
-/// The S3 key that `entry` gets at `path`.
-fn key_of(path: &RemotePath, entry: &Entry) -> String {
-    let key = key_of_path(path);
-    match (&entry.rest, key.strip_suffix(path.name().unwrap_or_default())) {
-        (Some(rest), Some(directory)) => format!("{directory}{rest}"),
-        _ => key,
     }
 }
 

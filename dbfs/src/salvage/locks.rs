@@ -8,7 +8,6 @@ use std::fmt;
 
 use cli::output::human;
 use common::ids::VersionId;
-use common::path::{self, RemotePath};
 use common::time::WallTime;
 use proto::names_log::v1::MetadataList;
 use proto::objects::v1::{Attributes, Retention};
@@ -16,9 +15,6 @@ use service::row::{self, Encoded, sql};
 
 use super::report::Origin;
 use super::tree::{Item, Tree};
-
-/// The directory in each bucket of an installation for locked versions that are not current.
-pub(super) const DIRECTORY: &str = ".dbfs-locked";
 
 /// A retention, a legal hold, or both.
 #[derive(Clone, Copy)]
@@ -64,10 +60,4 @@ pub(super) fn report_snapshots(tree: &Tree<'_>) -> BTreeSet<String> {
         tree.report.console.warn(&format!("the lock of snapshot {bucket}@{name} until {until} is not carried over"));
     }
     locked.into_iter().map(|(bucket, ..)| bucket).collect()
-}
-
-/// Maps `/BUCKET/PATH` to the place of the locked version `id` in an installation.
-pub(super) fn place(path: &RemotePath, id: u64) -> Result<RemotePath, path::Error> {
-    let top = format!("/{}", path.bucket().unwrap_or_default());
-    path.as_str().replacen(&top, &format!("{top}/{DIRECTORY}/{id}"), 1).parse()
 }

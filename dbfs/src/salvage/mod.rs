@@ -32,10 +32,15 @@ mod directory;
 mod installation;
 
 mod accounts;
+mod history;
+mod placement;
+mod snapshot_copies;
 mod trash;
+mod versioning;
 
 mod report;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -50,11 +55,13 @@ use accounts::Accounts;
 use chunks::ChunkIndex;
 use copy::{Copier, Target};
 use directory::LocalDirectory;
+use history::{History, Importer};
 use installation::Installation;
 use report::{Origin, Report};
 use sources::Sources;
 use tiers::{TierAccess, Tiers};
 use tree::Tree;
+use versioning::Versioning;
 
 /// Copies the files out of a stopped installation's data directories, without a quorum.
 #[derive(Clone, Debug, clap::Args)]
@@ -62,8 +69,11 @@ use tree::Tree;
 The data directories are not changed, and no file in the target is replaced. Files that cannot be verified are listed, \
 and the command then exits with status 9.
 
-Files that a snapshot has and its bucket lacks go to BUCKET@NAME/PATH, or to the trash of an installation. In an \
-installation, files keep their object locks, and locked versions that are not current go to BUCKET/.dbfs-locked.
+In an installation, buckets keep their versioning and object lock, and files keep their versions and locks. Lifecycle \
+rules and history limits are printed, and not set.
+
+Files that a snapshot has and its bucket lacks go to BUCKET@NAME/PATH. In an installation they go to \
+BUCKET/.dbfs-snapshots, or to BUCKET/.dbfs-locked if they are locked.
 
 Examples:
   dbfs salvage /var/lib/dbfs /mnt/disk1 --to rescued   write rescued/BUCKET/PATH
@@ -152,7 +162,7 @@ fn salvage(
                 directory.create()?;
             }
             copier.copy(&|path| Ok(path.clone()), |send| tree.walk_buckets(send))?;
-            let held = snapshots::files(&tree, None)?;
+            let held = snapshots::files(&tree, BTreeSet::new(), |bucket, name| format!("/{bucket}@{name}"))?;
             copier
                 .copy(&|path| Ok(path.clone()), |send| held.iter().try_for_each(|item| tree.walk_item(item, send)))?;
             locks::report_snapshots(&tree);
@@ -176,21 +186,18 @@ fn salvage(
         Target::Installation(installation) => {
             let accounts = Accounts::read(&names, installation, report)?;
             accounts.create()?;
+            let history = History::read(&tree)?;
+            let versioning = Versioning::read(&names, installation, &history.buckets())?;
             // The trash comes first, because each item must briefly occupy its original path.
-            let locked = trash::recreate(&mut tree, installation, copier)?;
-            accounts.enable_object_lock()?;
-            if !locked.is_empty() {
-                report
-                    .console
-                    .warn(&format!("locked versions that are not current go to /BUCKET/{}", locks::DIRECTORY));
-            }
-            for item in &locked {
-                copier.copy(&|path| locks::place(path, item.id), |send| tree.walk_item(item, send))?;
-            }
-            copier.copy(&|path| Ok(path.clone()), |send| tree.walk_buckets(send))?;
+            let trashed = trash::recreate(&mut tree, &versioning, installation, copier)?;
+            versioning.enable(installation, report)?;
+            Importer { history: &history, versioning: &versioning, target: installation, copier }.run(&mut tree)?;
+            snapshot_copies::copy(&mut tree, history.versions(), &versioning, installation, copier)?;
             let place = |path: &RemotePath| format!("/{}{path}", installation.user).parse();
             copier.copy(&place, |send| unnamed::walk(&mut tree, sources, &scratch, send))?;
-            accounts.finish()
+            versioning.finish(installation, report)?;
+            accounts.finish()?;
+            trash::report_purged(&trashed, installation, report)
         }
     }
 }

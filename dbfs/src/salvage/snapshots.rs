@@ -40,27 +40,25 @@ struct Walk<'a> {
     found: Vec<Item>,
 }
 
-/// Returns the files under `/BUCKET@NAME/PATH`. If they will join the items `trash` in the trash of an installation,
-/// returns those that are not among these items, under `/BUCKET/PATH`.
-pub(super) fn files(tree: &Tree<'_>, trash: Option<&[&Item]>) -> Result<Vec<Item>, Failure> {
+/// Returns the files, except for the versions `known`. `top_of` gives the path of a snapshot from the names of its bucket
+/// and of itself.
+pub(super) fn files(
+    tree: &Tree<'_>,
+    known: BTreeSet<u64>,
+    top_of: fn(&str, &str) -> String,
+) -> Result<Vec<Item>, Failure> {
     let query = "SELECT snapshot_id, s.name, b.name, directory_id FROM snapshots s JOIN buckets b USING (bucket_id)
                  WHERE s.name IS NOT NULL ORDER BY snapshot_id";
     let (snapshots, is_complete) = tree.names.readable_rows::<Snapshot>(query, ());
     if !is_complete && tree.names.has_table("snapshots") {
         tree.report.record_loss("/", damaged("a part of the list of snapshots is unreadable"))?;
     }
-    let mut walk = Walk { tree, directories: BTreeMap::new(), versions: BTreeSet::new(), found: Vec::new() };
-    for item in trash.into_iter().flatten().filter(|_| !snapshots.is_empty()) {
-        match item.size {
-            Some(_) => walk.versions.extend([item.target]),
-            None => walk.visit(LIVE, item.target, String::new())?,
-        }
-    }
+    let mut walk = Walk { tree, directories: BTreeMap::new(), versions: known, found: Vec::new() };
     for Snapshot { id, name, bucket, top } in snapshots.into_iter().rev() {
         if !walk.directories.contains_key(&top) {
             walk.visit(LIVE, top, String::new())?;
         }
-        walk.visit(id, top, if trash.is_some() { format!("/{bucket}") } else { format!("/{bucket}@{name}") })?;
+        walk.visit(id, top, top_of(&bucket, &name))?;
     }
     walk.found.retain(Item::has_content);
     Ok(walk.found)

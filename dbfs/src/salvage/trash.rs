@@ -1,6 +1,6 @@
 //! Recreates the trash in a running installation: each item is uploaded to a staging directory, moved to its original
-//! path and deleted. Earlier versions from the history and from snapshots become items of the trash too, unless they
-//! are locked.
+//! path and deleted. In a bucket with versioning, only the deletion of a single version reaches the trash, so a
+//! directory becomes one item for each file there.
 //!
 //! Invariant (P6): salvage deletes only the item that it uploaded. The move fails if the path is taken, and the item is
 //! then deleted from the staging directory instead. That directory's metadata records the progress, so that a later run
@@ -12,75 +12,135 @@ use cli::output::failure::{Exit, Failure};
 use client::names::{DeleteOptions, Entry};
 use common::path::RemotePath;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
+use proto::objects::v1::change::Action;
+use proto::objects::v1::{BucketSettings, Unit, VersioningState};
 
 use super::copy::Copier;
-use super::installation::Installation;
-use super::report::Origin;
+use super::file::FileContent;
+use super::installation::{Installation, Key};
+use super::report::Report;
 use super::tree::{Item, Tree};
-use super::{locks, snapshots};
+use super::versioning::Versioning;
 
 /// Metadata keys of a staging directory. `UPLOADED` holds the [`identify`] value of the item once its upload is
 /// complete. `NEW_PARENTS` holds the number of parent directories that the move to the original path creates.
 const UPLOADED: &str = "uploaded";
 const NEW_PARENTS: &str = "new-parents";
 
-/// Returns the versions that must not go to the trash, because they or a snapshot of their bucket are locked.
-pub(super) fn recreate(tree: &mut Tree<'_>, target: &Installation, copier: Copier<'_>) -> Result<Vec<Item>, Failure> {
-    // The trash shows no digests, so the items of an earlier run are recognized by path and size.
-    let mut present: BTreeMap<(String, Option<u64>), u64> = BTreeMap::new();
-    for item in target.wait(target.client.trash(&RemotePath::root()).all())? {
-        *present.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default() += 1;
+/// The number of items in the target's trash, by path and size. The trash shows no digests.
+struct Listing(BTreeMap<(String, Option<u64>), u64>);
+
+impl Listing {
+    fn read(target: &Installation) -> Result<Self, Failure> {
+        let mut counts = BTreeMap::new();
+        for item in target.wait(target.client.trash(&RemotePath::root()).all())? {
+            *counts.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default() += 1;
+        }
+        Ok(Self(counts))
     }
-    let (mut locked, history): (Vec<_>, Vec<_>) =
-        tree.history()?.into_iter().partition(|item| locks::is_locked(tree, item));
-    if !history.is_empty() {
-        let warning =
-            "earlier versions go to the trash and expire there; to keep them, salvage to a directory with --trash";
-        copier.report.console.warn(warning);
-    }
-    let items: Vec<Item> = tree.trash()?.into_iter().chain(history).collect();
-    let frozen_buckets = locks::report_snapshots(tree);
-    let is_frozen = |item: &Item| item.path.bucket().is_some_and(|bucket| frozen_buckets.contains(bucket));
-    // An item in the trash expires, so it cannot stand in for the file of a locked snapshot.
-    let covered = Vec::from_iter(items.iter().filter(|item| !is_frozen(item)).chain(&locked));
-    let mut held = snapshots::files(tree, Some(&covered))?;
-    locked.extend(held.extract_if(.., |item| is_frozen(item) || locks::is_locked(tree, item)));
-    if !held.is_empty() {
-        let warning =
-            "files that only snapshots have go to the trash and expire there; to keep them, salvage to a directory";
-        copier.report.console.warn(warning);
-    }
-    for item in items.into_iter().chain(held) {
-        copier.report.check_interrupt()?;
-        let kind = if item.origin == Origin::Trash { "" } else { "v" };
-        let directory: RemotePath =
-            format!("/{}/.dbfs-salvage-{kind}{}", item.path.bucket().unwrap_or_default(), item.id).parse()?;
-        let staged = directory.join(item.path.name().unwrap_or_default())?;
-        let is_present = [&staged, &item.path].iter().any(|path| {
-            let count = present.get_mut(&(path.to_string(), item.size)).filter(|count| **count > 0);
+
+    /// Whether the trash has a copy of the item that no other item has claimed.
+    fn claim(&mut self, staged: &Staged) -> bool {
+        [&staged.path, &staged.item.path].iter().any(|path| {
+            let count = self.0.get_mut(&(path.to_string(), staged.item.size)).filter(|count| **count > 0);
             count.map(|count| *count -= 1).is_some()
-        });
-        let staging = Staging { target, item: &item, directory, staged };
-        if let Err(failure) = staging.run(tree, copier, is_present) {
-            copier.report.record_lost_entry(item.path.as_str(), item.origin, failure)?;
+        })
+    }
+}
+
+/// An item and its place before the move.
+pub(super) struct Staged {
+    item: Item,
+    directory: RemotePath,
+    /// The item's path in `directory`.
+    path: RemotePath,
+}
+
+impl Staged {
+    fn new(item: Item, label: &str) -> Result<Self, Failure> {
+        let directory: RemotePath =
+            format!("/{}/.dbfs-salvage-{label}", item.path.bucket().unwrap_or_default()).parse()?;
+        let path = directory.join(item.path.name().unwrap_or_default())?;
+        Ok(Self { item, directory, path })
+    }
+
+    /// One item for each file in this directory.
+    fn split(&self, tree: &mut Tree<'_>) -> Result<Vec<Self>, Failure> {
+        let mut files = Vec::new();
+        tree.walk_item(&self.item, &mut |entry| {
+            if let Some(size) = entry.content.as_ref().filter(|_| !entry.is_marker()).map(FileContent::size) {
+                let item =
+                    Item { path: entry.path, target: entry.number, size: Some(size), rest: entry.rest, ..self.item };
+                files.push(Self::new(item, &format!("{}-{}", self.item.id, entry.number))?);
+            }
+            Ok(())
+        })?;
+        Ok(files)
+    }
+}
+
+/// Returns the items that the target's trash should have afterwards.
+pub(super) fn recreate(
+    tree: &mut Tree<'_>,
+    versioning: &Versioning,
+    target: &Installation,
+    copier: Copier<'_>,
+) -> Result<Vec<Staged>, Failure> {
+    let mut listing = Listing::read(target)?;
+    let mut recreated = Vec::new();
+    for item in tree.trash()? {
+        let settings = versioning.of_target(item.path.bucket().unwrap_or_default());
+        let label = item.id.to_string();
+        let whole = Staged::new(item, &label)?;
+        let is_present = listing.claim(&whole);
+        let parts = if !is_present && whole.item.size.is_none() && settings.versioning() != VersioningState::Off {
+            whole.split(tree)?.into_iter().map(|file| (listing.claim(&file), file)).collect()
+        } else {
+            vec![(is_present, whole)]
+        };
+        for (is_present, staged) in parts {
+            copier.report.check_interrupt()?;
+            let staging = Staging { target, settings, staged: &staged };
+            match staging.run(tree, copier, is_present) {
+                Ok(is_deleted) => recreated.extend(is_deleted.then_some(staged)),
+                Err(failure) => {
+                    copier.report.record_lost_entry(staged.item.path.as_str(), staged.item.origin, failure)?
+                }
+            }
         }
     }
-    Ok(locked)
+    Ok(recreated)
+}
+
+/// Reports the items that the target has already purged, because it keeps no trash or has needed the room (P14).
+pub(super) fn report_purged(recreated: &[Staged], target: &Installation, report: &Report) -> Result<(), Failure> {
+    let mut listing = Listing::read(target)?;
+    for Staged { item, .. } in recreated.iter().filter(|staged| !listing.claim(staged)) {
+        let message = "the target's trash has not kept it; salvage to a directory with --trash";
+        report.record_lost_entry(item.path.as_str(), item.origin, Failure::of(ErrorCode::BucketState, message))?;
+    }
+    Ok(())
 }
 
 struct Staging<'a> {
     target: &'a Installation,
-    item: &'a Item,
-    directory: RemotePath,
-    /// The item's path in `directory`.
-    staged: RemotePath,
+    /// Those of the target's bucket.
+    settings: BucketSettings,
+    staged: &'a Staged,
 }
 
 impl Staging<'_> {
-    fn run(&self, tree: &mut Tree<'_>, copier: Copier<'_>, is_present: bool) -> Result<(), Failure> {
-        let Self { target, item, directory, staged } = self;
+    /// Returns whether the item was put into the trash, by this run or an earlier one.
+    fn run(&self, tree: &mut Tree<'_>, copier: Copier<'_>, is_present: bool) -> Result<bool, Failure> {
+        let target = self.target;
+        let Staged { item, directory, path: staged } = self.staged;
         let mut progress = target.stat(directory)?.map(|found| found.metadata).unwrap_or_default();
         if progress.is_empty() && !is_present {
+            if self.settings.object_lock.is_some_and(|lock| lock.default_retention.is_some()) {
+                let message = "the bucket's default retention would lock it; salvage to a directory with --trash";
+                return Err(Failure::of(ErrorCode::BucketState, message));
+            }
             let place = |path: &RemotePath| path.as_str().replacen(item.path.as_str(), staged.as_str(), 1).parse();
             copier.copy(&place, |visit| tree.walk_item(item, visit))?;
             if let Some(uploaded) = target.stat(staged)?.filter(|_| !copier.report.is_dry_run) {
@@ -91,12 +151,20 @@ impl Staging<'_> {
             }
         }
         let Some(uploaded) = progress.get(UPLOADED).filter(|_| !copier.report.is_dry_run) else {
-            return Ok(());
+            return Ok(is_present);
         };
-        ignore_refusal(target.wait(target.client.rename(staged, &item.path, false)))?;
+        let keeps_history = self.settings.versioning() != VersioningState::Off;
+        let key_at = |path| Key::of(path, item.rest.as_deref());
+        // The move would change the history of the original key.
+        if !keeps_history || target.versions(&key_at(&item.path))?.is_empty() {
+            ignore_refusal(target.wait(target.client.rename(staged, &item.path, false)))?;
+        }
         common::fail::point("salvage.moved");
         for path in [&item.path, staged] {
-            if let Some(found) = target.stat(path)?.filter(|found| identify(found) == *uploaded) {
+            let Some(found) = target.stat(path)?.filter(|found| identify(found) == *uploaded) else { continue };
+            if let Some(version) = found.version().filter(|_| keeps_history) {
+                target.change(&key_at(path), Some(version.get()), Action::Delete(Unit {}))?;
+            } else {
                 let options = DeleteOptions { recursive: true, permanent: false, if_version: found.version() };
                 target.wait(target.client.delete(path, options))?;
             }
@@ -107,11 +175,11 @@ impl Staging<'_> {
                 ignore_refusal(target.wait(target.client.delete(&path, DeleteOptions::default())))?;
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     fn parents(&self) -> impl Iterator<Item = RemotePath> {
-        std::iter::successors(self.item.path.parent(), RemotePath::parent)
+        std::iter::successors(self.staged.item.path.parent(), RemotePath::parent)
     }
 }
 

@@ -28,6 +28,8 @@ pub(super) struct Entry {
     pub(super) metadata: BTreeMap<String, String>,
     /// `None` for a directory.
     pub(super) content: Option<FileContent>,
+    /// The id of a file's version; 0 if it is unknown.
+    pub(super) number: u64,
     pub(super) modified_millis: Option<u64>,
     pub(super) origin: Origin,
     /// The S3 key relative to the file's directory, if the file's name is an alias.
@@ -39,7 +41,7 @@ impl Entry {
     /// An entry without metadata and attributes.
     pub(super) fn bare(path: RemotePath, content: Option<FileContent>, origin: Origin) -> Self {
         let (metadata, attributes) = Default::default();
-        Self { path, metadata, content, modified_millis: None, origin, rest: None, attributes }
+        Self { path, metadata, content, number: 0, modified_millis: None, origin, rest: None, attributes }
     }
 
     /// Whether this is the empty S3 object `dir/`, which stands for its directory.
@@ -247,7 +249,13 @@ impl<'a> Tree<'a> {
         };
         let attributes = version.metadata.0.attributes.clone().unwrap_or_default();
         let (metadata, modified_millis) = (to_map(version.metadata), Some(version.modified_wall_millis));
-        visit(Entry { metadata, modified_millis, attributes, ..Entry::bare(path, Some(content), origin) })
+        visit(Entry {
+            metadata,
+            number: id.get(),
+            modified_millis,
+            attributes,
+            ..Entry::bare(path, Some(content), origin)
+        })
     }
 
     fn version(&self, id: VersionId) -> Result<VersionRow, Failure> {

@@ -48,7 +48,7 @@ fn shared_content_and_earlier_versions_are_salvaged() {
     }
     assert_eq!(files_in(&copy.path("out")), expected);
 
-    check_migration(&copy.path("data"), earlier.iter().map(|(_, (path, _))| path.as_str()).collect());
+    check_migration(&copy.path("data"));
     check_damaged_table(&copy);
 
     // Only the files that contain the damaged part are lost.
@@ -63,20 +63,16 @@ fn shared_content_and_earlier_versions_are_salvaged() {
 }
 
 /// A second salvage recognizes the files and earlier versions that the first salvage copied.
-fn check_migration(data: &Path, mut earlier: Vec<&str>) {
+fn check_migration(data: &Path) {
     let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
     for _ in 0..2 {
-        let ran = target.run(["salvage", data.to_str().unwrap(), "--to", "/"]).ok();
-        assert!(ran.err.contains("earlier versions go to the trash") && ran.err.contains(BUCKET), "{}", ran.err);
+        target.run(["salvage", data.to_str().unwrap(), "--to", "/"]).ok();
     }
     let (bucket, download) = (format!("/{BUCKET}"), target.scratch().join("download"));
     target.run(["download", "-r", &bucket, &format!("{}/", download.display())]).ok();
     assert_eq!(files_in(&download), current_files());
-    let trash = json_lines(&target.run(["trash", "list", &bucket, "--json"]).ok().out);
-    let mut trashed: Vec<&str> = trash.iter().map(|item| item["path"].as_str().unwrap()).collect();
-    trashed.sort_unstable();
-    earlier.sort_unstable();
-    assert_eq!(trashed, earlier);
+    assert_eq!(target.run(["trash", "list", &bucket, "--json"]).ok().out, "");
+    assert_eq!(Actor::admin(&target).rows(&format!("versions list {bucket}/report")).len(), 2);
 }
 
 /// Writes a directory marker, a key that collides with it, an alias in the trash, and a file with S3 attributes.
@@ -166,6 +162,7 @@ fn files_that_only_snapshots_have_are_salvaged_once() {
     admin.ok("mv /admin/dir/moved /admin/dir/renamed");
     admin.ok("delete -r --yes /admin/trashed");
     leave_to_snapshots(&source, "/admin/purged", 20_000);
+    let in_trash = admin.column("path", "trash list /admin");
     source.kill_all();
     let copy = StoppedInstallation::copy_of(&source.data());
     drop(source);
@@ -174,11 +171,13 @@ fn files_that_only_snapshots_have_are_salvaged_once() {
     let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
     for _ in 0..2 {
         let ran = target.run(["salvage", copy.path("data").to_str().unwrap(), "--to", "/"]).ok();
-        assert!(ran.err.contains("only snapshots have go to the trash"), "{}", ran.err);
+        assert!(ran.err.contains("only snapshots have go to /admin/.dbfs-snapshots"), "{}", ran.err);
     }
-    let mut trashed = Actor::admin(&target).column("path", "trash list /admin");
-    trashed.sort_unstable();
-    assert_eq!(trashed, ["/admin/dir/changed", "/admin/dir/changed", "/admin/purged/sub/file", "/admin/trashed"]);
+    assert_eq!(Actor::admin(&target).column("path", "trash list /admin"), in_trash);
+    let download = target.scratch().join("download");
+    target.run(["download", "-r", "/admin", &format!("{}/", download.display())]).ok();
+    let moved = expected.into_iter().map(|(path, digest)| (path.replace('@', "/.dbfs-snapshots/"), digest));
+    assert_eq!(files_in(&download), Files::from_iter(moved));
 }
 
 /// If any table is damaged, salvage searches for versions that have no name. That search must skip the parts of

@@ -24,9 +24,11 @@ fn put(installation: &Installation, bucket: &str, content: &str, attributes: Att
     })
 }
 
-fn attributes_in_vault(installation: &Installation, key: &str) -> Attributes {
+fn attributes_in_vault(installation: &Installation, version: Option<u64>) -> Attributes {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let request = GetObjectRequest { bucket: "vault".into(), key: key.into(), ..Default::default() };
+        let version_id = version.map(|id| id.to_string()).unwrap_or_default();
+        let request =
+            GetObjectRequest { bucket: "vault".into(), key: "file".into(), version, version_id, ..Default::default() };
         connect(installation).await.objects().get(request).await.unwrap().object.unwrap().attributes.unwrap()
     })
 }
@@ -56,10 +58,10 @@ fn locked_versions_keep_their_locks_and_stay_out_of_the_trash() {
     let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
     for _ in 0..2 {
         target.run(["salvage", copy.path("data").to_str().unwrap(), "--to", "/"]).ok();
-        let found = attributes_in_vault(&target, "file").retention.unwrap();
+        let found = attributes_in_vault(&target, None).retention.unwrap();
         assert_eq!((found.compliance, found.until_wall_millis), (true, UNTIL_MILLIS));
-        assert!(attributes_in_vault(&target, &format!(".dbfs-locked/{held}/file")).legal_hold);
+        assert!(attributes_in_vault(&target, Some(held)).legal_hold);
         assert_eq!(target.run(["cat", &format!("/admin/.dbfs-locked/{frozen}/file")]).ok().out, "frozen");
-        assert_eq!(target.run(["trash", "list", "/vault", "--json"]).ok().out.lines().count(), 1);
+        assert_eq!(target.run(["trash", "list", "/vault", "--json"]).ok().out, "");
     }
 }

@@ -6,6 +6,7 @@ mod history;
 mod locks;
 mod migration;
 mod stopped;
+mod versions;
 
 use dbfs_tests::{Installation, Shape, until, write_generated};
 

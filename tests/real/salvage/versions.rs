@@ -1,0 +1,288 @@
+//! Salvage into an installation keeps versions, locks and versioning.
+
+use client::Client;
+use client::download::{DownloadOptions, Sink};
+use client::upload::{Source, UploadOptions};
+use common::ids::VersionId;
+use dbfs_tests::{Installation, Ran, Shape};
+use proto::objects::v1::change::Action;
+use proto::objects::v1::{self as wire, Attributes, VersioningState};
+use proto::objects::{etag, path_of_key, version_id};
+use tokio::runtime::Runtime;
+
+use super::stopped::StoppedInstallation;
+use crate::clients::connect;
+use crate::history_fixture;
+use crate::settings::SMALL_SEGMENTS;
+use crate::sharing::actor::Actor;
+
+const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
+
+/// An installation, as its administrator sees it by key.
+struct Store {
+    client: Client,
+    runtime: Runtime,
+    admin: Actor,
+    installation: Installation,
+}
+
+/// A version or delete marker.
+#[derive(Clone, PartialEq, Debug)]
+struct Seen {
+    key: String,
+    id: String,
+    modified_millis: u64,
+    is_latest: bool,
+    /// The start of the content; `None` for a delete marker.
+    text: Option<String>,
+    /// The ETag, the tags, the metadata and the lock.
+    details: String,
+}
+
+impl Store {
+    fn start() -> Self {
+        let installation = Installation::start_with(SHAPE, SMALL_SEGMENTS);
+        let runtime = Runtime::new().unwrap();
+        let client = runtime.block_on(connect(&installation));
+        Self { client, runtime, admin: Actor::admin(&installation), installation }
+    }
+
+    fn stop(mut self) -> StoppedInstallation {
+        self.installation.kill_all();
+        StoppedInstallation::copy_of(&self.installation.data())
+    }
+
+    fn salvage(&self, code: i32, source: &StoppedInstallation, options: &str) -> Ran {
+        self.admin.exits(code, &format!("salvage {} --to / {options}", source.path("data").display()))
+    }
+
+    fn put_with(&self, bucket: &str, key: &str, text: &str, attributes: Attributes) {
+        let tags = vec![wire::Pair::new("length", text.len().to_string())];
+        let attributes = Some(Attributes { tags, ..attributes });
+        let write = wire::Write { key: key.into(), attributes, ..Default::default() };
+        let metadata = [write.to_metadata(), ("colour".into(), text.chars().take(5).collect())].into();
+        let options = UploadOptions { metadata, ..Default::default() };
+        let path = path_of_key(bucket, key).unwrap();
+        self.runtime.block_on(self.client.upload(Source::bytes(text.as_bytes().to_vec()), &path, options)).unwrap();
+    }
+
+    fn put(&self, bucket: &str, key: &str, text: &str) {
+        self.put_with(bucket, key, text, Attributes::default());
+    }
+
+    fn change(&self, bucket: &str, key: &str, action: Action) {
+        let change =
+            wire::Change { bucket: bucket.into(), key: key.into(), action: Some(action), ..Default::default() };
+        self.runtime.block_on(self.client.objects().change(change)).unwrap();
+    }
+
+    fn set_versioning(&self, bucket: &str, state: VersioningState) {
+        self.change(bucket, "", Action::SetVersioning(state.into()));
+    }
+
+    fn settings(&self, bucket: &str) -> (wire::BucketSettings, wire::BucketRules) {
+        let request = wire::GetBucketSettingsRequest { bucket: bucket.into(), with_rules: true, ..Default::default() };
+        let reply = self.runtime.block_on(self.client.objects().bucket_settings(request)).unwrap();
+        (reply.settings.unwrap(), reply.rules.unwrap())
+    }
+
+    fn versions(&self, bucket: &str) -> Vec<Seen> {
+        let request =
+            wire::ListObjectsRequest { bucket: bucket.into(), limit: 1000, versions: true, ..Default::default() };
+        let page = self.runtime.block_on(self.client.objects().list(request)).unwrap();
+        assert!(!page.truncated);
+        page.objects.into_iter().map(|listed| self.runtime.block_on(self.inspect(bucket, listed))).collect()
+    }
+
+    async fn inspect(&self, bucket: &str, listed: wire::Object) -> Seen {
+        let entry = listed.entry.unwrap();
+        let mut seen = Seen {
+            key: listed.key.clone(),
+            id: version_id(entry.version, listed.attributes.as_ref()),
+            modified_millis: entry.modified_wall_millis,
+            is_latest: listed.latest,
+            text: None,
+            details: String::new(),
+        };
+        if listed.delete_marker {
+            return seen;
+        }
+        let version = Some(entry.version);
+        let request = wire::GetObjectRequest { bucket: bucket.into(), key: listed.key, version, ..Default::default() };
+        let object = self.client.objects().get(request).await.unwrap().object.unwrap();
+        let attributes = object.attributes.unwrap_or_default();
+        let retention = attributes.retention.map(|it| (it.compliance, it.until_wall_millis));
+        let colour = object.entry.unwrap().metadata.remove("colour");
+        let tag = etag(Some(&attributes), &entry.digest);
+        seen.details = format!("{:?}", (tag, attributes.tags, colour, retention, attributes.legal_hold));
+        let copy = self.installation.scratch().join("copy");
+        std::fs::write(&copy, "").unwrap();
+        if entry.size > 0 {
+            let options = DownloadOptions { version: version.map(VersionId::new), ..DownloadOptions::default() };
+            self.client.download(&entry.path.parse().unwrap(), Sink::file(&copy), options).await.unwrap();
+        }
+        Seen { text: Some(std::fs::read_to_string(copy).unwrap().chars().take(4).collect()), ..seen }
+    }
+
+    /// The texts of the versions of `key`, with `-` for a delete marker.
+    fn texts(&self, bucket: &str, key: &str) -> Vec<String> {
+        let of_key = self.versions(bucket).into_iter().filter(|seen| seen.key == key);
+        of_key.map(|seen| seen.text.unwrap_or_else(|| "-".to_owned())).collect()
+    }
+
+    fn trash(&self, bucket: &str) -> Vec<String> {
+        let mut paths = self.admin.column("path", &format!("trash list /{bucket}"));
+        paths.sort_unstable();
+        paths
+    }
+}
+
+fn write_histories(source: &Store) {
+    let delete = |bucket, key| source.change(bucket, key, Action::Delete(wire::Unit {}));
+    source.admin.ok("bucket create docs");
+    source.put("docs", "long", "null");
+    source.set_versioning("docs", VersioningState::Enabled);
+    // More than one page of a listing.
+    (0..66).for_each(|number| source.put("docs", "long", &number.to_string()));
+    for key in ["gone", "back", "a//b", "d/", "d"] {
+        source.put("docs", key, if key == "d/" { "" } else { "old" });
+        delete("docs", key);
+        if key != "gone" {
+            source.put("docs", key, if key == "d/" { "" } else { "new" });
+        }
+    }
+    source.admin.ok("bucket set docs --keep-versions 100 --keep-versions-for 90d");
+    let rule =
+        wire::LifecycleRule { id: "tidy".into(), enabled: true, noncurrent_days: Some(30), ..Default::default() };
+    source.change("docs", "", Action::SetLifecycle(wire::LifecycleRules { rules: vec![rule] }));
+    source.admin.ok("grant add /docs --everyone --rights read");
+
+    source.admin.ok("bucket create paused");
+    source.set_versioning("paused", VersioningState::Enabled);
+    source.put("paused", "file", "one");
+    source.put("paused", "gone", "one");
+    source.set_versioning("paused", VersioningState::Suspended);
+    source.put("paused", "file", "null");
+    delete("paused", "gone");
+
+    source.admin.ok("bucket create vault --object-lock");
+    source.put_with("vault", "file", "held", Attributes { legal_hold: true, ..Default::default() });
+    let default_retention = Some(wire::DefaultRetention { compliance: true, days: 7, years: 0 });
+    source.put("vault", "file", "free");
+    source.change("vault", "", Action::SetObjectLock(wire::ObjectLock { default_retention }));
+    source.put("vault", "file", "kept");
+    delete("vault", "file");
+}
+
+#[test]
+fn versions_locks_and_versioning_are_carried_over_despite_a_crash() {
+    const BUCKETS: [&str; 4] = ["docs", "paused", "vault", history_fixture::BUCKET];
+    let describe = |store: &Store| {
+        BUCKETS.map(|bucket| {
+            let settings = store.settings(bucket).0;
+            (store.versions(bucket), settings.versioning, settings.object_lock, store.trash(bucket))
+        })
+    };
+    let source = Store::start();
+    history_fixture::write(&source.installation);
+    write_histories(&source);
+    let expected = describe(&source);
+    let source = source.stop();
+
+    let target = Store::start();
+    target.salvage(0, &source, "-n");
+    assert_eq!(target.admin.column("name", "bucket list"), ["admin"]);
+    let crashing =
+        target.admin.with("DBFS_FAIL_POINTS", "salvage.imported=20").with("TMPDIR", target.installation.scratch());
+    let line = format!("salvage {} --to /", source.path("data").display());
+    assert_eq!(crashing.command(&line).output().unwrap().status.code(), None);
+    for _ in 0..2 {
+        let ran = target.salvage(0, &source, "");
+        assert_eq!(describe(&target), expected);
+        for text in ["bucket set docs --keep-versions 100 --keep-versions-for 90d", "\"tidy\"", "NoncurrentDays 30"] {
+            assert!(ran.err.contains(text), "{text}: {}", ran.err);
+        }
+    }
+    let (settings, rules) = target.settings("docs");
+    assert_eq!((settings.history_limits.unwrap_or_default(), rules), Default::default());
+    assert_eq!(target.admin.rows("grant list /docs").len(), 0);
+}
+
+#[test]
+fn versions_join_those_of_the_target_and_remove_none() {
+    let source = Store::start();
+    for bucket in ["docs", "limited", "untrashed", "open"] {
+        source.admin.ok(&format!("bucket create {bucket}"));
+    }
+    source.put("docs", "dir/inner", "one");
+    source.admin.ok("delete -r --yes /docs/dir");
+    source.put("untrashed", "file", "one");
+    source.admin.ok("delete /untrashed/file");
+    source.put("open", "secret", "one");
+    source.admin.ok("snapshot create open first");
+    source.admin.ok("delete --permanent --yes /open/secret");
+    source.put("docs", "both", "null");
+    source.set_versioning("docs", VersioningState::Enabled);
+    source.set_versioning("limited", VersioningState::Enabled);
+    for text in ["one", "two"] {
+        ["both", "same", "damaged"].iter().for_each(|key| source.put("docs", key, text));
+        source.put("limited", "file", text);
+    }
+    source.put("docs", "damaged", &"lost\n".repeat(4000));
+    let source = source.stop();
+
+    let target = Store::start();
+    target.admin.ok("bucket create docs");
+    target.put("docs", "same", "two");
+    target.put("docs", "both", "mine");
+    target.set_versioning("docs", VersioningState::Enabled);
+    // These get the numbers that the source's versions have as their ids.
+    (0..12).for_each(|_| target.put("docs", "both", "mine"));
+    target.admin.ok("bucket create limited --versioning on --keep-versions-for 1d");
+    target.admin.ok("bucket create untrashed --trash off");
+    target.admin.ok("bucket create open");
+    target.admin.ok("grant add /open --everyone --rights read");
+
+    source.damage("lost", [10, 10]);
+    let ran = target.salvage(9, &source, "");
+    for lost in ["/docs/damaged:", "/limited/file (version", "/untrashed/file (in the trash)", "/open/.dbfs-snapshots"]
+    {
+        assert!(ran.out.contains(&format!("not salvaged: {lost}")), "{lost}: {}", ran.out);
+    }
+    assert_eq!(ran.out.matches("not salvaged: ").count(), 4, "{}", ran.out);
+    assert_eq!(target.texts("docs", "damaged"), ["-", "two", "one"], "no earlier version becomes current");
+
+    source.damage("lost", [10, 10]);
+    target.admin.ok("bucket set limited --keep-versions-for forever");
+    target.admin.ok("bucket set untrashed --trash 1d");
+    target.admin.ok("grant remove /open --everyone");
+    for _ in 0..2 {
+        let ran = target.salvage(0, &source, "");
+        assert_eq!(
+            target.texts("docs", "both"),
+            [vec!["mine"; 13], vec!["two", "one", "null"]].concat(),
+            "{}",
+            ran.err
+        );
+        assert_eq!(target.texts("docs", "same"), ["two", "one"]);
+        assert_eq!(target.texts("docs", "damaged"), ["lost", "two", "one"]);
+        assert_eq!(target.texts("docs", "dir/inner"), [""; 0]);
+        assert_eq!(target.texts("limited", "file"), ["two", "one"]);
+        assert_eq!(target.trash("docs"), ["/docs/dir/inner"]);
+        assert_eq!(target.trash("untrashed"), ["/untrashed/file"]);
+        assert_eq!(target.admin.ok("cat /open/.dbfs-snapshots/first/secret"), "one");
+    }
+}
+
+#[test]
+fn history_of_an_old_release_is_carried_over() {
+    let source = StoppedInstallation::from_fixture("0.2.0.tar.gz");
+    let target = Store::start();
+    for _ in 0..2 {
+        // The fixture's S3 server no longer exists, so its moved file is reported as not salvaged.
+        let ran = target.salvage(9, &source, "--no-tiers");
+        assert_eq!(ran.out.matches("not salvaged: ").count(), 1, "{}", ran.out);
+        assert_eq!(target.texts(history_fixture::BUCKET, "report"), ["fina", "draf"]);
+        assert_eq!(target.texts(history_fixture::BUCKET, "old/deleted"), ["-", "dele"]);
+    }
+}
