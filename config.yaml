@@ -165,6 +165,8 @@ supernode:
     high_water_percent: 90
     # A cluster without a heartbeat for this time gets no new files. Overloaded supernodes wait longer.
     cluster_silence_max: 5s
+    # After a cluster has been silent for this long, its replicated files get another copy in an available cluster.
+    cluster_dead_after: 1h
   # Limits (P10).
   limits:
     # Client requests in progress.

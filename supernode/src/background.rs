@@ -52,6 +52,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(tidy, "patch_trim"), |it| run_as_leader(it, folds::background::trim));
     let plan_copies = every(second, "plan_copies").or_on_notify(&context.copies.plan_due);
     loops.start(plan_copies, |it| run_as_leader(it, replication::background::plan));
+    loops.start(every(second, "verify_copies"), |it| run_as_leader(it, replication::verify::advance));
     let loss_check = every(second, "loss_check").or_on_notify(&context.losses.check_due);
     loops.start(loss_check, |it| run_as_leader(it, losses::background::check));
     let loss_watch = every(second, "loss_watch").or_on_notify(&context.losses.watch_due);

@@ -229,6 +229,9 @@ common::settings! {
         pub high_water_percent: u32 = 90,
         /// A cluster whose last report is older than this receives no new files.
         pub cluster_silence_max: Span = Span::seconds(5),
+        /// After a cluster has been silent for this long, its replicated files get another copy in an available
+        /// cluster.
+        pub cluster_dead_after: Span = Span::seconds(3600),
     }
 }
 
@@ -394,6 +397,7 @@ impl Config {
             ("timings.mount_lease", timings.mount_lease),
             ("timings.tidy_period", timings.tidy_period),
             ("placement.cluster_silence_max", self.placement.cluster_silence_max),
+            ("placement.cluster_dead_after", self.placement.cluster_dead_after),
             ("limits.request_time_max", self.limits.request_time_max),
         ] {
             SECTION.require(!span.get().is_zero(), key, "write a duration above zero")?;

@@ -24,6 +24,7 @@ use service::witness::Witness;
 use tokio::sync::{Notify, watch};
 
 use super::core::strays::Strays;
+use super::core::version_reads::VersionReads;
 use super::core::write_quota::QuotaLimits;
 use super::nodes::Nodes;
 use super::publish::unpublished::PublishQueue;
@@ -66,6 +67,8 @@ pub(crate) struct Leadership {
     pub(crate) tiers: Mutex<TierHealth>,
     /// Guards the replicas that belong to no manifest after a rebuild of the group.
     pub(crate) strays: Mutex<Strays>,
+    /// Guards the progress of the reads that the supernodes have asked for.
+    pub(crate) version_reads: Mutex<VersionReads>,
     keys: RwLock<Arc<DataPlaneKeys>>,
 }
 
@@ -99,6 +102,7 @@ impl Leadership {
             recent_orders: Mutex::default(),
             last_status: Mutex::default(),
             strays: Mutex::default(),
+            version_reads: Mutex::default(),
             keys: RwLock::new(Arc::new(keys)),
         }
     }

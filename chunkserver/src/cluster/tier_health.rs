@@ -1,7 +1,7 @@
 //! A leader's soft state about its tiers: current failures and warnings, completed audits, and objects
 //! that nodes could not read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use common::time::Instant;
 use proto::tier::v1::Survey;
@@ -12,6 +12,8 @@ use super::store::tiering::summary::Summary;
 
 /// The limit on the objects in one [`SuspectObjects`].
 const SUSPECTS_MAX: usize = 64;
+/// The limit on the objects in [`RecentReads`].
+const READS_MAX: usize = 16 * SUSPECTS_MAX;
 /// The limit on the archived objects that are remembered per tier.
 const ARCHIVED_MAX: usize = 1_000_000;
 
@@ -32,6 +34,7 @@ pub(crate) struct TierHealth {
     /// For each tier that is read-only and audited.
     pub(crate) surveys: BTreeMap<u64, Survey>,
     pub(crate) suspects: SuspectObjects,
+    pub(crate) recent_reads: RecentReads,
     /// The objects of each tier that must be written again, because their header or labels are damaged.
     pub(crate) rewrites: BTreeMap<u64, SuspectObjects>,
     /// For each tier that has a replica bucket.
@@ -58,6 +61,16 @@ impl TierHealth {
 
     pub(crate) fn is_archived(&self, tier: u64, object: u64) -> bool {
         self.archived.get(&tier).is_some_and(|archived| archived.contains(&object))
+    }
+
+    /// Has the tier's worker read `object`, unless it cannot. Returns whether it can.
+    pub(crate) fn request_read(&mut self, tier: u64, object: u64) -> bool {
+        let is_readable = !self.problems.contains_key(&(tier, Activity::Probe)) && !self.is_archived(tier, object);
+        // Leave room for the objects in which a read has failed.
+        if is_readable && self.suspects.0.len() < SUSPECTS_MAX / 2 {
+            self.suspects.add(&[object]);
+        }
+        is_readable
     }
 
     pub(crate) fn count_archived(&self, tier: u64) -> u64 {
@@ -109,5 +122,21 @@ impl SuspectObjects {
 
     pub(crate) fn numbers(&self) -> Vec<u64> {
         self.0.iter().copied().collect()
+    }
+}
+
+/// The suspect or requested objects that were verified last, each with the time at which its read began. The tables have
+/// the results.
+#[derive(Clone, Default)]
+pub(crate) struct RecentReads(VecDeque<(u64, Instant)>);
+
+impl RecentReads {
+    pub(crate) fn add(&mut self, object: u64, begun: Instant) {
+        self.0.push_front((object, begun));
+        self.0.truncate(READS_MAX);
+    }
+
+    pub(crate) fn contains_since(&self, object: u64, since: Instant) -> bool {
+        self.0.iter().any(|(number, begun)| *number == object && *begun >= since)
     }
 }

@@ -15,7 +15,7 @@ use server::background::Step;
 use super::audit::Audit;
 use super::node::{Tier, Tiering, retryable_error};
 use super::upload::Uploads;
-use super::verify::Round;
+use super::verify::{Condition, Round};
 use super::{replica_bucket, scrub};
 use crate::cluster::Leadership;
 use crate::cluster::store::tiering::chunks;
@@ -152,14 +152,19 @@ async fn survey(round: &Round<'_>, audit: &Audit) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// Verifies the objects of this tier that nodes have failed to read (P5).
+/// Verifies the objects of this tier that nodes have failed to read (P5), or that the supernodes will rely on (P6).
 async fn verify_suspects(round: &Round<'_>) -> Result<(), RpcError> {
     let suspects = round.leadership.tiers.lock().suspects.numbers();
     for number in suspects {
         let object = round.cluster().read_local(move |tables| objects::find(tables, number)).await?;
         if object.is_none_or(|object| object.tier == round.tier.definition.id) {
-            round.verify_stored(number).await?;
-            round.leadership.tiers.lock().suspects.remove(number);
+            let begun = round.cluster().clock.now();
+            let condition = round.verify_stored(number).await?;
+            let mut health = round.leadership.tiers.lock();
+            health.suspects.remove(number);
+            if condition != Condition::Archived {
+                health.recent_reads.add(number, begun);
+            }
         }
     }
     Ok(())

@@ -27,10 +27,10 @@ pub struct ReplicationStatus {
     pub oldest_age: Option<Duration>,
     /// The number of files that were stored only in retired clusters. They do not count as behind.
     pub files_lost: u64,
-    /// The number of files with a surplus copy. That copy is kept until the clusters that hold the other copies report
-    /// to the supernodes again.
+    /// The number of files with a surplus copy. That copy is kept until all clusters of the file report to the
+    /// supernodes, and the other copies have been read.
     pub files_surplus: u64,
-    /// Whether existing files are being checked after a change. If so, the counts may still grow.
+    /// Whether existing files are being checked or read after a change. If so, the counts may still grow.
     pub scanning: bool,
     /// The recent copy rate of all clusters together.
     #[serde(serialize_with = "json::bytes")]

@@ -243,7 +243,7 @@ pub struct ClusterRequest {
     /// The ids of all tiers. While a recovery is unconfirmed, the cluster must search them before it answers.
     #[prost(uint64, repeated, tag = "151")]
     pub tiers: ::prost::alloc::vec::Vec<u64>,
-    #[prost(oneof = "cluster_request::Question", tags = "4, 5, 6, 7, 110, 111, 130")]
+    #[prost(oneof = "cluster_request::Question", tags = "4, 5, 6, 7, 110, 111, 130, 40")]
     pub question: ::core::option::Option<cluster_request::Question>,
 }
 /// Nested message and enum types in `ClusterRequest`.
@@ -268,7 +268,25 @@ pub mod cluster_request {
         Rebuild(super::RebuildManifests),
         #[prost(message, tag = "130")]
         ResetShards(super::ResetShards),
+        /// Reads up to 1000 versions from the disks and tiers. The caller repeats the question until they are `verified`.
+        /// Versions that cannot be read now are answered as for `find_unreadable`. Needs cluster level 11.
+        #[prost(message, tag = "40")]
+        Verify(super::VerifyVersions),
     }
+}
+/// The cluster stops reading any version that is not listed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VerifyVersions {
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<VersionToVerify>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VersionToVerify {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// When the supernodes decided to rely on this copy, in their cluster time. A read serves only one decision.
+    #[prost(uint64, tag = "2")]
+    pub decided_millis: u64,
 }
 /// Replaces shards of a key-value store with empty ones, or rebuilds them. Those that are not lost stay unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -355,6 +373,12 @@ pub struct ClusterReply {
     /// Versions with a chunk that has only doubtful copies, which repair or an inventory has yet to examine.
     #[prost(uint64, repeated, tag = "102")]
     pub undecided: ::prost::alloc::vec::Vec<u64>,
+    /// With `verify`: the versions whose chunks were all read and found intact.
+    #[prost(uint64, repeated, tag = "40")]
+    pub verified: ::prost::alloc::vec::Vec<u64>,
+    /// With `verify`: the versions that are being read.
+    #[prost(uint64, repeated, tag = "41")]
+    pub reading: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupStatus {

@@ -1523,10 +1523,10 @@ pub struct ReplicationStatus {
     /// Files that only retired clusters stored. They do not count as behind.
     #[prost(uint64, tag = "5")]
     pub files_lost: u64,
-    /// Files whose surplus copy is kept until the clusters with the other copies report again.
+    /// Files whose surplus copy is kept until all their clusters report, and the other copies have been read.
     #[prost(uint64, tag = "6")]
     pub files_surplus: u64,
-    /// Existing files are being checked after a change, so the counts may still grow.
+    /// Existing files are being checked or read after a change, so the counts may still grow.
     #[prost(bool, tag = "7")]
     pub scanning: bool,
     /// The recent rate of all clusters together.

@@ -1256,6 +1256,20 @@ pub struct PlanCopies {
     /// How many versions to check if a scan is in progress.
     #[prost(uint32, tag = "2")]
     pub scan_limit: u32,
+    /// Needs feature level 22.
+    #[prost(message, repeated, tag = "40")]
+    pub verdicts: ::prost::alloc::vec::Vec<CopyVerdict>,
+}
+/// The result of reading the copies that remain of a version with a surplus copy. The lists have the ids under which the
+/// clusters store the version.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyVerdict {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(uint64, repeated, tag = "2")]
+    pub intact: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "3")]
+    pub damaged: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterCondition {
@@ -1270,6 +1284,9 @@ pub struct ClusterCondition {
     /// Files with an unreadable chunk, by the ids under which the cluster stores them.
     #[prost(uint64, repeated, tag = "4")]
     pub damaged: ::prost::alloc::vec::Vec<u64>,
+    /// It has been silent for so long that other clusters supplement its copies. Needs feature level 22.
+    #[prost(bool, tag = "40")]
+    pub dead: bool,
 }
 /// Aborts a cluster's failed copies, and opens uploads for its next ones.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,8 +1,8 @@
 //! Decides the next step for one version whose locations (the clusters that store it) differ from its bucket's policy.
 //!
 //! Invariant (P6): a location is released only if enough intact locations remain to satisfy the policy. Their clusters
-//! must be reporting and not draining. A silent cluster's locations still count as copies until an administrator
-//! retires the cluster.
+//! must be reporting and not draining, and must have read them. A silent cluster's location is never released. Once the
+//! cluster is dead, another cluster receives an additional copy.
 //!
 //! The state machine calls this code, so a change in its results needs a new feature level.
 
@@ -34,6 +34,8 @@ pub(crate) struct Candidate<'a, Id> {
     pub(crate) id: Id,
     pub(crate) site: &'a str,
     pub(crate) reports: bool,
+    /// Whether it has been silent for so long that its copies are supplemented.
+    pub(crate) dead: bool,
     pub(crate) draining: bool,
     /// Its relative share of new copies; 0 if it accepts none.
     pub(crate) weight: u32,
@@ -62,7 +64,12 @@ pub(crate) enum NextStep<Id> {
     NoTarget {
         source: Id,
     },
-    /// A location is surplus, but too few of the other locations are in clusters that are reporting.
+    /// Release the `surplus` locations once the `kept` ones have been read.
+    Verify {
+        kept: Vec<Id>,
+        surplus: Vec<Id>,
+    },
+    /// A location is surplus, but its cluster is silent, or too few of the other clusters are reporting.
     KeepSurplus,
     /// Only retired clusters stored the version.
     Lost,
@@ -81,7 +88,9 @@ pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], wanted: u
         return NextStep::Lost;
     };
     let wanted = wanted.max(1) as usize;
-    let counted: Vec<_> = holders().filter(|one| one.counts_as_copy()).collect();
+    // Without a source, a copy in a dead cluster cannot be supplemented.
+    let has_source = holders().any(|one| !one.dead);
+    let counted: Vec<_> = holders().filter(|one| one.counts_as_copy() && !(one.dead && has_source)).collect();
     if counted.len() < wanted {
         let target = choose_target(clusters, &counted, chance);
         return target.map_or(NextStep::NoTarget { source }, |target| NextStep::Copy { source, target });
@@ -102,6 +111,13 @@ pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], wanted: u
         kept.retain(|one| Some(one.id) != most_redundant);
     }
     NextStep::Release(holders().map(|one| one.id).filter(|id| kept.iter().all(|one| one.id != *id)).collect())
+}
+
+/// The step that precedes the release of the `surplus` locations, which [`next_step`] has chosen.
+pub(crate) fn step_before_release<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], surplus: &[Id]) -> NextStep<Id> {
+    let reporting = clusters.iter().filter(|one| one.content != CopyState::Absent && one.reports);
+    let (surplus, kept): (Vec<Id>, Vec<Id>) = reporting.map(|one| one.id).partition(|id| surplus.contains(id));
+    if surplus.is_empty() { NextStep::KeepSurplus } else { NextStep::Verify { kept, surplus } }
 }
 
 /// Prefers an available cluster, then a site without a copy, then a cluster with a damaged copy, because the intact
@@ -130,7 +146,7 @@ mod tests {
     use crate::core::next_step::CopyState::{Absent, Damaged, Intact};
 
     fn cluster(id: u8, site: &str, content: CopyState) -> Candidate<'_, u8> {
-        Candidate { id, site, reports: true, draining: false, weight: 10, content, has_sibling: false }
+        Candidate { id, site, reports: true, dead: false, draining: false, weight: 10, content, has_sibling: false }
     }
 
     #[test]

@@ -22,7 +22,7 @@ use crate::core::refusal::Refusal;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::condition::{self, ClusterCondition};
-use crate::model::clusters::location;
+use crate::model::clusters::{location, policy};
 use crate::model::patches::layers::Layers;
 use crate::model::patches::{chain, fold};
 use crate::model::versions::locate::{ContentLocation, Located, Reading};
@@ -98,12 +98,16 @@ fn open_folds(tables: &Connection, cluster: ClusterNumber) -> rusqlite::Result<V
         let Some((_, base)) = open_session(tables, fold)?.zip(fold::base_of_upload(tables, fold.upload)?) else {
             continue;
         };
-        let locations = location::of(tables, base, version::referenced(tables, base)?.cluster)?;
+        let row = version::referenced(tables, base)?;
+        let locations = location::of(tables, base, row.cluster)?;
+        // The result replaces a base with a surplus copy by fewer copies, so it must not keep chunks unread (P6).
+        let has_surplus = locations.len() > policy::of(tables, row.bucket)?.clusters as usize;
+        let local = locations.iter().find(|it| it.cluster == cluster && !has_surplus);
         folds.push(wire::Fold {
             upload_id: fold.upload.get(),
             size: fold.size_bytes,
             copies: bucket::copies_of(tables, base)?,
-            base_version: locations.iter().find(|it| it.cluster == cluster).map_or(0, |it| it.stored_as.get()),
+            base_version: local.map_or(0, |it| it.stored_as.get()),
             path: chain::referenced(tables, fold.chain)?.path,
             ..wire::Fold::default()
         });

@@ -84,6 +84,9 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         | Command::TrimChanges(_)
         | Command::ChangeDelegations(_) => levels::SAFEGUARDS,
         Command::SaveProgress(_) => levels::UPLOAD_PROGRESS,
+        Command::PlanCopies(it) if !it.verdicts.is_empty() || it.conditions.iter().any(|seen| seen.dead) => {
+            levels::VERIFIED_COPIES
+        }
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => levels::REPLICATION,
         Command::AppendAudit(_) | Command::TrimAudit(_) => levels::AUDIT_LOG,
         _ if uploads(command).any(|upload| upload.source.is_some()) => levels::AUDIT_LOG,

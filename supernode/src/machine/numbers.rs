@@ -219,8 +219,10 @@ impl LargestNumber {
             Command::ExpireStores(log::ExpireStores { window_millis: _ }) | Command::StoreReply(log::Done {}) => {}
             // `change_replication.rs` checks the limit, and `location.rs` checks the ids of damaged files.
             Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.observe(*caller, &[]),
-            Command::PlanCopies(log::PlanCopies { conditions: _, scan_limit: _ })
-            | Command::TrimPatches(log::TrimPatches { is_urgent: _ })
+            Command::PlanCopies(log::PlanCopies { conditions: _, scan_limit: _, verdicts }) => {
+                verdicts.iter().for_each(|verdict| self.observe(None, &[verdict.version]));
+            }
+            Command::TrimPatches(log::TrimPatches { is_urgent: _ })
             | Command::TrimChanges(log::TrimChanges { bucket_id: _, through: _ })
             | Command::LeaseCopies(log::LeaseCopies { cluster_id: _, running: _ })
             | Command::CloseUploads(log::CloseUploads {})

@@ -131,6 +131,8 @@ pub(crate) const REMOVED_LINKS: FeatureLevel = SETTINGS;
 pub(crate) const PURGE_RULES: FeatureLevel = FeatureLevel::new(22);
 /// Only a state that its successor has marked as intermediate is discarded or thinned (P6).
 pub(crate) const KEPT_SAVES: FeatureLevel = PURGE_RULES;
+/// A cluster's copy is released only after the others were read, and the copies in a dead cluster are supplemented.
+pub(crate) const VERIFIED_COPIES: FeatureLevel = PURGE_RULES;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = PURGE_RULES;

@@ -14,8 +14,9 @@ use service::cluster_levels;
 use crate::context::Context;
 use crate::context::memory::cluster_reports::ReportView;
 use crate::model::clusters::condition::ClusterCondition;
-use crate::model::clusters::location;
 use crate::model::clusters::overview::Overview;
+use crate::model::clusters::reconcile::Reconciler;
+use crate::model::clusters::{location, scan};
 
 /// Versions per command. The limit is small, so that the command does not delay requests.
 const VERSIONS_PER_STEP: u32 = 500;
@@ -39,22 +40,39 @@ pub(crate) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
     let (mut conditions, mut scans) = (Vec::new(), overview.scanning);
     for known in &overview.clusters {
         let report = reports.get(&known.id);
-        let seen = observe(&context, epoch, known, report).await?;
-        // A scan releases surplus locations, which is safe only if the clusters with the remaining copies are alive
-        // (P6). Scan only if every cluster that counts as alive has sent a report since the administrator's last
-        // change.
+        let mut seen = observe(&context, epoch, known, report).await?;
+        seen.dead &= overview.verifies_copies;
+        if overview.scanning && !overview.verifies_copies {
+            // The scan may not have reached a surplus location yet, which this report would release.
+            seen.damaged.clear();
+        }
+        // A scan chooses the locations that remain. Scan only if every cluster that counts as alive has sent a report
+        // since the administrator's last change.
         scans &= seen.damaged.is_empty() && (!seen.reports || report.is_some_and(|report| report.age < age_max));
         let has_other_load = seen.weight.abs_diff(known.weight) > seen.weight.min(known.weight) / 2;
-        if seen.reports != known.reports || has_other_load || !seen.damaged.is_empty() {
+        if (seen.reports, seen.dead) != (known.reports, known.dead) || has_other_load || !seen.damaged.is_empty() {
             conditions.push(seen);
         }
     }
+    if scans && !overview.verifies_copies {
+        scans = conditions.is_empty() && !scan_releases_unread(&context).await?;
+    }
     if scans || !conditions.is_empty() {
-        let command = log::PlanCopies { conditions, scan_limit: if scans { VERSIONS_PER_STEP } else { 0 } };
+        let scan_limit = if scans { VERSIONS_PER_STEP } else { 0 };
+        let command = log::PlanCopies { conditions, scan_limit, verdicts: Vec::new() };
         context.propose_in(epoch, Command::PlanCopies(command)).await?;
         context.copies.backlog_changed.notify_waiters();
     }
     Ok(if scans { Step::More } else { Step::Idle })
+}
+
+/// Whether the scan must wait for the end of a rolling upgrade (P6).
+async fn scan_releases_unread(context: &Context) -> Result<bool, RpcError> {
+    let now = context.now();
+    let read = move |tables: &rusqlite::Connection| {
+        Ok(scan::releases_unread(tables, &Reconciler::new(tables, now)?, VERSIONS_PER_STEP)?)
+    };
+    context.scan_local(read).await
 }
 
 async fn observe(
@@ -64,12 +82,15 @@ async fn observe(
     report: Option<&ReportView>,
 ) -> Result<log::ClusterCondition, RpcError> {
     let silent = log::ClusterCondition { cluster_id: known.id.bytes().to_vec().into(), ..Default::default() };
-    if context.reports.silence(epoch, known.id) > context.policy().silence_max {
-        return Ok(silent);
+    let silence = context.reports.silence(epoch, known.id);
+    if silence > context.policy().silence_max {
+        // A new leader measures the silence from its own start.
+        let dead = known.dead || silence > context.config.placement.cluster_dead_after.get();
+        return Ok(log::ClusterCondition { dead, ..silent });
     }
     let Some(report) = report else {
         // This leader is new, and the first report may still arrive.
-        return Ok(log::ClusterCondition { reports: known.reports, weight: known.weight, ..silent });
+        return Ok(log::ClusterCondition { reports: known.reports, dead: known.dead, weight: known.weight, ..silent });
     };
     let since_change = context.clock.now().since(*context.copies.changed_at.lock());
     let weight = match report.refuses_because {

@@ -9,6 +9,7 @@
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;
+pub(crate) mod verify;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,5 +1,7 @@
 //! Tests cross-cluster replication. The clusters are simulated, and store whatever the names group publishes.
 
+mod verification;
+
 use std::collections::BTreeSet;
 
 use common::ids::{UploadId, VersionId};
@@ -14,9 +16,9 @@ use proto::objects::v1::change::Action;
 use service::row;
 
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
-use crate::model::clusters::backlog::{self, TaskKind};
+use crate::model::clusters::backlog::{self, Position, TaskKind};
 use crate::model::clusters::cluster::{self, ClusterNumber};
-use crate::model::clusters::reconcile::StoredFile;
+use crate::model::clusters::reconcile::{Reconciler, StoredFile};
 use crate::model::clusters::{condition, location, scan};
 use crate::model::versions::version;
 use crate::model::{counter, levels};
@@ -61,14 +63,39 @@ impl World {
     }
 
     pub(crate) fn report(&mut self, at: usize, reports: bool, damaged: Vec<u64>) {
-        let seen =
-            log::ClusterCondition { cluster_id: IDS[at].to_vec().into(), reports, weight: reports.into(), damaged };
-        self.group.run(Command::PlanCopies(log::PlanCopies { conditions: vec![seen], scan_limit: 2 })).unwrap();
+        self.observe(at, log::ClusterCondition { reports, weight: reports.into(), damaged, ..Default::default() });
+    }
+
+    fn report_dead(&mut self, at: usize) {
+        self.observe(at, log::ClusterCondition { dead: true, ..Default::default() });
+    }
+
+    fn observe(&mut self, at: usize, seen: log::ClusterCondition) {
+        let conditions = vec![log::ClusterCondition { cluster_id: IDS[at].to_vec().into(), ..seen }];
+        let command = log::PlanCopies { conditions, scan_limit: 2, verdicts: Vec::new() };
+        self.group.run(Command::PlanCopies(command)).unwrap();
+    }
+
+    /// The clusters read the copies that the pending verifications need. Those in the cluster `rotten` are damaged.
+    fn verify(&mut self, rotten: Option<usize>) {
+        let tables = &self.group.tables;
+        let reconciler = Reconciler::new(tables, ClusterTime::from_millis(self.group.now)).unwrap();
+        let mut verdicts = Vec::new();
+        for task in backlog::verifications(tables, Position::default(), 1000).unwrap() {
+            let mut verdict = log::CopyVerdict { version: task.version.get(), ..Default::default() };
+            for location in reconciler.locations_to_verify(task.version).unwrap() {
+                let is_rotten = rotten.map(number) == Some(location.cluster);
+                let list = if is_rotten { &mut verdict.damaged } else { &mut verdict.intact };
+                list.push(location.stored_as.get());
+            }
+            verdicts.push(verdict);
+        }
+        self.group.run(Command::PlanCopies(log::PlanCopies { verdicts, ..Default::default() })).unwrap();
     }
 
     fn finish_scan(&mut self) {
         while scan::is_running(&self.group.tables).unwrap() {
-            self.group.run(Command::PlanCopies(log::PlanCopies { conditions: Vec::new(), scan_limit: 2 })).unwrap();
+            self.group.run(Command::PlanCopies(log::PlanCopies { scan_limit: 2, ..Default::default() })).unwrap();
         }
     }
 
@@ -134,6 +161,7 @@ impl World {
             self.group.now += 31_000;
             self.finish_scan();
             self.copy(at).iter().for_each(|copy| assert_eq!(self.publish(copy), "ok"));
+            self.verify(None);
         }
         self.check();
     }
@@ -142,7 +170,7 @@ impl World {
         let (at, path) = (random.below(3) as usize, format!("/ada/{}", random.below(4)));
         let chosen = random.below(pending.len().max(1) as u64) as usize;
         self.group.now += random.below(300);
-        match random.below(40) {
+        match random.below(44) {
             0..6 => pending.extend(self.upload(at, &path)),
             6..12 => pending.extend(self.copy(at)),
             12..27 if !pending.is_empty() => {
@@ -163,6 +191,8 @@ impl World {
                 let retire = log::RetireCluster { caller: Some(self.group.caller("root")), name: "gamma".into() };
                 self.group.run(Command::RetireCluster(retire)).unwrap();
             }
+            40 => self.report_dead(at),
+            41..44 => self.verify((random.below(4) == 0).then_some(at)),
             _ => self.report(at, random.below(5) > 0, (0..10).map(|_| random.below(100)).collect()),
         }
     }
@@ -361,9 +391,9 @@ fn upload_parts(world: &mut World, parts: u32) -> Vec<VersionId> {
             cluster_id: IDS[1].to_vec().into(),
             reports: true,
             weight: 1 + (part_number - 1) % 3,
-            damaged: Vec::new(),
+            ..Default::default()
         };
-        world.group.run(Command::PlanCopies(log::PlanCopies { conditions: vec![seen], scan_limit: 0 })).unwrap();
+        world.group.run(Command::PlanCopies(log::PlanCopies { conditions: vec![seen], ..Default::default() })).unwrap();
         let write = Some(Write { key: "big".into(), multipart_id, part_number, ..Write::default() });
         let opening = log::OpenUpload { write, ..world.group.open_command("ada", "/ada/big") };
         let id = world.group.open_with(opening).unwrap();

@@ -44,6 +44,18 @@ async fn fold_regains_its_copies_after_a_cluster_is_retired() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "soak"]
+async fn fold_keeps_no_chunk_unread_while_its_base_has_a_surplus_copy() {
+    let mut fixture = FoldFixture::start(shape(2, 1), &[]).await;
+    fixture.run("bucket set admin --clusters 2 --cluster-ack sync");
+    fixture.upload(FILE, LENGTH).await;
+    kill_cluster(&mut fixture.installation, "beta");
+    fixture.run("bucket set admin --clusters 1");
+    fixture.write(FILE, 5, 10).await;
+    assert_eq!(fixture.fold(FILE).await, LENGTH);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "soak"]
 async fn drain_moves_folded_and_patched_files() {
     let mut fixture = FoldFixture::start(Shape::FULL, &[]).await;
     fixture.upload(FILE, LENGTH).await;

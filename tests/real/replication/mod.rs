@@ -2,6 +2,7 @@
 mod crashes;
 mod disasters;
 mod upkeep;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

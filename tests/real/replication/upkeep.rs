@@ -62,6 +62,9 @@ fn space_is_freed_in_a_cluster_that_was_offline() {
     destroy_cluster(&mut sites.installation, "alpha");
     sites.run("bucket set admin --clusters 1").ok();
     wait_for_copies(&sites.installation);
+    sites.files.keys().for_each(|path| assert_eq!(sites.clusters_of(path), ["beta", "alpha"]));
+    sites.run("cluster retire alpha --yes").ok();
+    wait_for_copies(&sites.installation);
     sites.files.keys().for_each(|path| assert_eq!(sites.clusters_of(path), ["beta"]));
     sites.check_files();
 }

@@ -102,6 +102,27 @@ fn moved_file_is_read_through_and_copied_to_another_cluster() {
 }
 
 #[test]
+#[ignore = "soak"]
+fn fewer_clusters_keep_the_copy_whose_object_is_intact() {
+    let Some(mut tiered) = TierFixture::start(Shape { clusters: 2, ..ONE_NODE }, &[RECLAIM_SOON]) else { return };
+    tiered.run("bucket set admin --clusters 2 --cluster-ack sync").ok();
+    (0..6).for_each(|number| tiered.upload(&format!("/admin/{number}"), CHUNK));
+    tiered.set_mode("move");
+    tiered.wait_for_status("both copies to be moved", |status| status["moved_bytes"] == 12 * CHUNK);
+    tiered.wait_until_dropped();
+    // Each cluster has its own directory.
+    let objects = tiered.objects.read_all("chunks");
+    let (directory, _) = objects[0].0.rsplit_once('/').unwrap();
+    for (name, content) in objects.iter().filter(|(name, _)| name.starts_with(directory)) {
+        tiered.objects.put_damaged(name, content);
+    }
+    tiered.run("bucket set admin --clusters 1").ok();
+    wait_for_copies(&tiered.installation);
+    assert_eq!(tiered.run("replication status --json").ok().json()["files_surplus"], 0);
+    tiered.assert_readable();
+}
+
+#[test]
 fn bad_tiers_and_policies_are_refused_and_secrets_are_not_shown() {
     let Some(tiered) = TierFixture::start(ONE_NODE, &[]) else { return };
     let (endpoint, file) = (tiered.server.endpoint(), tiered.server.credentials_file());

@@ -14,6 +14,7 @@ use server::control::Peer;
 use super::examination;
 use super::find_unreadable;
 use super::strays;
+use super::verify_versions;
 use crate::cluster::store::recovery;
 use crate::cluster::{Cluster, divergences};
 
@@ -70,6 +71,9 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
         Some(Question::FindUnreadable(asked)) if asked.ids.len() <= VERSIONS_MAX as usize => {
             reply = find_unreadable::answer(&cluster, &leadership, asked.ids).await?;
         }
+        Some(Question::Verify(asked)) if asked.versions.len() <= VERSIONS_MAX as usize => {
+            reply = verify_versions::answer(&cluster, &leadership, &asked.versions).await?;
+        }
         Some(Question::Confirm(_)) => {
             if overview.recovery_unconfirmed {
                 examination::confirm(&cluster, &leadership).await?;
@@ -80,7 +84,8 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
         Some(Question::Rebuild(asked)) if asked.versions.len() <= strays::VERSIONS_MAX => {
             reply.versions = strays::rebuild(&cluster, leadership, asked).await?;
         }
-        Some(Question::FindUnreadable(_) | Question::Rebuild(_) | Question::ResetShards(_)) | None => {
+        Some(Question::FindUnreadable(_) | Question::Verify(_) | Question::Rebuild(_) | Question::ResetShards(_))
+        | None => {
             return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the query is unknown or too large"));
         }
     }

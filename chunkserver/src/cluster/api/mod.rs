@@ -19,6 +19,7 @@ pub(crate) mod plan_chunks;
 mod report_copies;
 pub(crate) mod report_inventory;
 pub(crate) mod seal;
+mod verify_versions;
 
 mod formation;
 pub(crate) mod kept_chunks;

@@ -23,3 +23,4 @@ pub(crate) mod reported_copies;
 pub(crate) mod strays;
 pub(crate) mod stripe;
 pub(crate) mod verifications;
+pub(crate) mod version_reads;

@@ -29,13 +29,15 @@ pub(crate) enum Purpose {
     Commit,
     /// The order that erases a copy which the log does not record.
     Inventory,
+    /// The answer that allows the supernodes to release another cluster's copy.
+    Release,
 }
 
 impl Purpose {
     /// How long the caller may take to ask again.
     const fn patience(self) -> Duration {
         match self {
-            Self::Erase => Duration::from_secs(30),
+            Self::Erase | Self::Release => Duration::from_secs(30),
             Self::Commit => Duration::from_secs(600),
             Self::Inventory => AGE_MAX,
         }

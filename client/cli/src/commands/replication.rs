@@ -170,7 +170,7 @@ fn print_status(console: &Console, status: &ReplicationStatus) -> Result<(), Fai
     let exceptions = [
         (status.files_lost, "lost with a retired cluster"),
         (status.files_blocking_drain, "cannot be drained: the content is lost (see `dbfs heal write-off`)"),
-        (status.files_surplus, "with a surplus copy, which is kept until the other clusters report"),
+        (status.files_surplus, "with a surplus copy, which is kept until all clusters report and the rest are read"),
     ];
     for (files, state) in exceptions.into_iter().filter(|(files, _)| *files > 0) {
         console.line(&format!("{} {state}", human::count(files, "file")))?;

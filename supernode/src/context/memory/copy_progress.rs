@@ -9,6 +9,7 @@ use common::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::model::clusters::backlog::Position;
 use crate::model::clusters::overview::Overview;
 
 /// The rate is averaged over at most this time.
@@ -28,6 +29,8 @@ pub(crate) struct CopyProgress {
     pub(crate) changed_at: Mutex<Instant>,
     /// Guards the planning loop's last overview, for metrics.
     pub(crate) overview: Mutex<Option<Overview>>,
+    /// Guards the first pending verification that the clusters are asked about.
+    pub(crate) verifying_from: Mutex<Position>,
     /// Guards the number of bytes that the target clusters received in each recent second.
     samples: Mutex<VecDeque<(Instant, u64)>>,
     /// Guards the last error of each target cluster.

@@ -22,7 +22,7 @@ use crate::core::refusal::Refusal;
 use crate::losses::verify::verify;
 use crate::losses::{background, status};
 use crate::model::buckets::tier_table;
-use crate::model::clusters::backlog::{self, TaskKind};
+use crate::model::clusters::backlog;
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::condition;
 use crate::model::clusters::reconcile::StoredFile;
@@ -134,7 +134,7 @@ impl Filter {
                     && file.locations.iter().all(|location| location.damaged || !others.contains(&location.cluster))
             }),
             Self::Behind { with_lost } => {
-                backlog::find(tables, blob)?.is_some_and(|task| task.need != TaskKind::Release)
+                backlog::find(tables, blob)?.is_some_and(|task| task.need.lacks_copy())
                     || (*with_lost && self.cause(tables, blob)?.is_some_and(Cause::is_loss))
             }
             Self::Blobs(ids) => ids.contains(&blob.get()),

@@ -1,4 +1,4 @@
-//! Rows of the versions that wait for a copy or a release.
+//! Rows of the versions that wait for a copy, a verification or a release.
 
 use common::ids::{UploadId, VersionId};
 use common::time::ClusterTime;
@@ -19,12 +19,27 @@ const RUNNING_MAX: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TaskKind {
     Copy,
-    /// A surplus location waits for its release.
+    /// A surplus location waits for a silent cluster, or for the end of a recovery.
     Release,
     /// Only retired clusters stored the version.
     Lost,
+    /// A surplus location waits until the other locations have been read.
+    Verify,
 }
-service::coded_column!(TaskKind { Copy = 1, Release = 2, Lost = 3 });
+service::coded_column!(TaskKind { Copy = 1, Release = 2, Lost = 3, Verify = 4 });
+
+impl TaskKind {
+    pub(crate) const fn lacks_copy(self) -> bool {
+        matches!(self, Self::Copy | Self::Lost)
+    }
+}
+
+/// A position among the tasks of one kind, which are ordered by age.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Position {
+    pub(crate) since: ClusterTime,
+    pub(crate) version: VersionId,
+}
 
 service::row! {
     #[derive(Clone, Copy, Debug, PartialEq)]
@@ -112,6 +127,13 @@ pub(crate) fn due(tables: &Connection, target: ClusterNumber, now: ClusterTime) 
 
 pub(crate) fn page(tables: &Connection, after: VersionId, limit: u32) -> rusqlite::Result<Vec<Task>> {
     row::all(tables, "SELECT * FROM backlog WHERE version_id > ?1 ORDER BY version_id LIMIT ?2", (sql(after), limit))
+}
+
+/// The pending verifications at and after `first`.
+pub(crate) fn verifications(tables: &Connection, first: Position, limit: u32) -> rusqlite::Result<Vec<Task>> {
+    let query = "SELECT * FROM backlog WHERE need = ?1 AND (since_millis, version_id) >= (?2, ?3)
+                 ORDER BY since_millis, version_id LIMIT ?4";
+    row::all(tables, query, (sql(TaskKind::Verify), sql(first.since), sql(first.version), limit))
 }
 
 pub(crate) fn totals(tables: &Connection) -> rusqlite::Result<Vec<Total>> {

@@ -22,8 +22,15 @@ service::row! {
         /// Its relative share of new copies; 0 if it accepts none.
         pub(crate) weight: u32,
         pub(crate) draining: bool,
+        /// Whether it has been silent for so long that its copies are supplemented.
+        pub(crate) dead: bool,
     }
 }
+
+/// The values of the column `reports`.
+const SILENT: u32 = 0;
+const REPORTING: u32 = 1;
+const DEAD: u32 = 2;
 
 impl ClusterCondition {
     pub(crate) const fn accepts_copies(&self) -> bool {
@@ -33,14 +40,19 @@ impl ClusterCondition {
 
 /// All clusters that are not retired.
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<ClusterCondition>> {
-    let query =
-        "SELECT cluster, cluster_id, name, site, coalesce(reports, 1), coalesce(weight, 50), coalesce(draining, 0)
+    let query = "SELECT cluster, cluster_id, name, site, coalesce(reports, ?1) = ?1, coalesce(weight, 50),
+                        coalesce(draining, 0), reports IS ?2
                  FROM clusters LEFT JOIN cluster_conditions USING (cluster) WHERE retired = 0 ORDER BY cluster";
-    row::all(tables, query, [])
+    row::all(tables, query, [REPORTING, DEAD])
 }
 
 pub(crate) fn set(tables: &Connection, to: &ClusterCondition) -> rusqlite::Result<()> {
     let statement =
         "INSERT OR REPLACE INTO cluster_conditions (cluster, reports, weight, draining) VALUES (?1, ?2, ?3, ?4)";
-    row::execute(tables, statement, (sql(to.number), to.reports, to.weight, to.draining))
+    let presence = match (to.reports, to.dead) {
+        (true, _) => REPORTING,
+        (false, false) => SILENT,
+        (false, true) => DEAD,
+    };
+    row::execute(tables, statement, (sql(to.number), presence, to.weight, to.draining))
 }

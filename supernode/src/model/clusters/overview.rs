@@ -9,7 +9,7 @@ use crate::model::clusters::backlog::{self, TaskKind, Total};
 use crate::model::clusters::cluster::{self, Cluster};
 use crate::model::clusters::condition::{self, ClusterCondition};
 use crate::model::clusters::location::Location;
-use crate::model::clusters::{policy, scan};
+use crate::model::clusters::{policy, reconcile, scan};
 use crate::model::versions::loss::{self, Cause};
 use crate::model::{counter, levels};
 
@@ -47,6 +47,8 @@ pub(crate) struct Overview {
     pub(crate) oldest: Option<ClusterTime>,
     pub(crate) replicated_buckets: u64,
     pub(crate) scanning: bool,
+    /// False until the upgrade of the supernodes has ended.
+    pub(crate) verifies_copies: bool,
     /// How many of the oldest pending copies out of draining clusters have lost content.
     pub(crate) blocking_drain: u64,
     pub(crate) bytes_per_second_max: Option<u64>,
@@ -67,6 +69,7 @@ impl Overview {
             oldest: backlog::oldest(tables)?,
             replicated_buckets: policy::count_replicated(tables)?,
             scanning: scan::is_running(tables)?,
+            verifies_copies: reconcile::verifies_copies(tables)?,
             bytes_per_second_max: bytes_per_second_max(tables)?,
         }))
     }

@@ -1,16 +1,23 @@
 //! Compares one version with its bucket's policy: releases surplus locations, and records needed copies in the backlog.
+//!
+//! Invariant (P6): damage is silent until a copy is read, so only [`Reconciler::apply_verdict`] releases a location in a
+//! cluster that is not retired. Below level `VERIFIED_COPIES`, any command does so, and the leader withholds those that
+//! would.
 
 use common::ids::{BucketId, Digest, UploadId, VersionId};
 use common::lifecycle::Session;
 use common::time::ClusterTime;
+use consensus::level_of_tables;
+use proto::names_log::v1 as log;
 use rusqlite::Connection;
 
-use crate::core::next_step::{Candidate, CopyState, NextStep, next_step};
+use crate::core::next_step::{Candidate, CopyState, NextStep, next_step, step_before_release};
 use crate::model::clusters::backlog::{self, Task, TaskKind};
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::condition::{self, ClusterCondition};
 use crate::model::clusters::location::{self, Location};
 use crate::model::clusters::{held, policy, siblings};
+use crate::model::levels;
 use crate::model::safeguard::{self, Target};
 use crate::model::uploads::session::{self, End};
 use crate::model::versions::version;
@@ -48,9 +55,35 @@ impl StoredFile {
             Some(location) if location.damaged && !self.held => CopyState::Damaged,
             Some(_) => CopyState::Intact,
         };
-        let &ClusterCondition { number, reports, draining, weight, .. } = cluster;
-        Candidate { id: number, site: &cluster.site, reports, draining, weight, content, has_sibling }
+        let &ClusterCondition { number, reports, dead, draining, weight, .. } = cluster;
+        Candidate { id: number, site: &cluster.site, reports, dead, draining, weight, content, has_sibling }
     }
+
+    fn locations_in(&self, clusters: &[ClusterNumber]) -> Vec<Location> {
+        self.locations.iter().filter(|location| clusters.contains(&location.cluster)).copied().collect()
+    }
+
+    /// Whether a new copy in `target` would release another location at once, because of the feature level.
+    pub(crate) fn copy_releases_unread(&self, tables: &Connection, target: ClusterNumber) -> rusqlite::Result<bool> {
+        if self.held || verifies_copies(tables)? {
+            return Ok(false);
+        }
+        let others = self.locations.iter().filter(|location| location.cluster != target).count();
+        Ok(others >= policy::of(tables, self.bucket)?.clusters as usize)
+    }
+}
+
+/// Whether the group knows verdicts about copies, and dead clusters.
+pub(crate) fn verifies_copies(tables: &Connection) -> rusqlite::Result<bool> {
+    Ok(level_of_tables(tables)? >= levels::VERIFIED_COPIES)
+}
+
+/// A version with its next step.
+struct Plan {
+    file: StoredFile,
+    earlier: Option<Task>,
+    failures: u32,
+    step: NextStep<ClusterNumber>,
 }
 
 /// Reconciles versions within one command.
@@ -73,8 +106,8 @@ impl<'a> Reconciler<'a> {
         self.clusters.iter().any(|one| one.number == cluster && one.draining)
     }
 
-    /// Returns the version's row in the backlog, if it still needs one.
-    pub(crate) fn reconcile(&self, id: VersionId) -> rusqlite::Result<Option<Task>> {
+    /// Writes nothing.
+    fn plan(&self, id: VersionId) -> rusqlite::Result<Option<Plan>> {
         let Some(file) = StoredFile::find(self.tables, id)? else {
             return Ok(None);
         };
@@ -84,12 +117,50 @@ impl<'a> Reconciler<'a> {
         let has_sibling = |number| siblings.as_ref().is_some_and(|it| it.clusters.contains(&number));
         let candidates: Vec<_> = self.clusters.iter().map(|one| file.candidate(one, has_sibling(one.number))).collect();
         let seed = siblings.as_ref().map_or_else(|| placement_seed(id, failures), |it| placement_seed(it.object, 0));
-        let step = next_step(&candidates, policy::of(self.tables, file.bucket)?.clusters, seed);
-        let releases = matches!(&step, NextStep::Release(surplus) if !surplus.is_empty());
-        let step = if releases && !safeguard::allows(self.tables, Target::SurplusCopy)? {
-            NextStep::KeepSurplus
-        } else {
-            step
+        let step = match next_step(&candidates, policy::of(self.tables, file.bucket)?.clusters, seed) {
+            NextStep::Release(surplus) if surplus.is_empty() => NextStep::Release(surplus),
+            NextStep::Release(_) if !safeguard::allows(self.tables, Target::SurplusCopy)? => NextStep::KeepSurplus,
+            NextStep::Release(surplus) if !file.held && verifies_copies(self.tables)? => {
+                step_before_release(&candidates, &surplus)
+            }
+            step => step,
+        };
+        Ok(Some(Plan { file, earlier, failures, step }))
+    }
+
+    /// The locations that must be read before the version's surplus ones are released. Empty if none is due for release.
+    pub(crate) fn locations_to_verify(&self, id: VersionId) -> rusqlite::Result<Vec<Location>> {
+        Ok(match self.plan(id)? {
+            Some(Plan { file, step: NextStep::Verify { kept, .. }, .. }) => file.locations_in(&kept),
+            _ => Vec::new(),
+        })
+    }
+
+    /// Whether [`Self::reconcile`] would release a location at once, because of the feature level.
+    pub(crate) fn releases_unread(&self, id: VersionId) -> rusqlite::Result<bool> {
+        Ok(matches!(self.plan(id)?, Some(Plan { step: NextStep::Release(surplus), .. }) if !surplus.is_empty()))
+    }
+
+    /// Records the damage in `verdict`. Releases the surplus locations if all others are among the intact ones.
+    pub(crate) fn apply_verdict(&self, verdict: &log::CopyVerdict) -> rusqlite::Result<()> {
+        let id = VersionId::new(verdict.version);
+        for found in location::rows(self.tables, id)? {
+            if verdict.damaged.contains(&found.stored_as.get()) {
+                location::set(self.tables, Location { damaged: true, ..found })?;
+            }
+        }
+        if let Some(Plan { file, step: NextStep::Verify { kept, surplus }, .. }) = self.plan(id)?
+            && file.locations_in(&kept).iter().all(|location| verdict.intact.contains(&location.stored_as.get()))
+        {
+            self.release_locations(id, &file, &NextStep::Release(surplus))?;
+        }
+        self.reconcile(id).map(drop)
+    }
+
+    /// Returns the version's row in the backlog, if it still needs one.
+    pub(crate) fn reconcile(&self, id: VersionId) -> rusqlite::Result<Option<Task>> {
+        let Some(Plan { file, earlier, failures, step }) = self.plan(id)? else {
+            return Ok(None);
         };
         self.release_locations(id, &file, &step)?;
         let is_useful = |task: &Task| matches!(step, NextStep::Copy { .. }) && self.accepts_copies(task.target);
@@ -102,6 +173,7 @@ impl<'a> Reconciler<'a> {
             NextStep::Release(_) => return backlog::remove(self.tables, id).map(|()| None),
             NextStep::Copy { source, target } => (TaskKind::Copy, source, target),
             NextStep::NoTarget { source } => (TaskKind::Copy, source, ClusterNumber::NONE),
+            NextStep::Verify { .. } => (TaskKind::Verify, ClusterNumber::NONE, ClusterNumber::NONE),
             NextStep::KeepSurplus => (TaskKind::Release, ClusterNumber::NONE, ClusterNumber::NONE),
             NextStep::Lost => (TaskKind::Lost, ClusterNumber::NONE, ClusterNumber::NONE),
         };

@@ -3,11 +3,18 @@
 use common::ids::VersionId;
 use consensus::level_of_tables;
 use rusqlite::Connection;
+use service::counter::Counter;
 use service::row::{self, NUMBER_MAX, sql};
 
 use crate::model::clusters::reconcile::Reconciler;
 use crate::model::counter::{BACKLOG_SCAN, VERSION_SCAN};
 use crate::model::levels;
+
+/// The position of each scan, and the query for its next page.
+const SCANS: [(Counter, &str); 2] = [
+    (BACKLOG_SCAN, "SELECT version_id FROM backlog WHERE version_id < ?1 ORDER BY version_id DESC LIMIT ?2"),
+    (VERSION_SCAN, "SELECT version_id FROM versions WHERE version_id < ?1 ORDER BY version_id DESC LIMIT ?2"),
+];
 
 /// Begins a scan of all versions. Does nothing below level `REPLICATION`.
 pub(crate) fn restart(tables: &Connection) -> rusqlite::Result<()> {
@@ -29,13 +36,22 @@ pub(crate) fn is_running(tables: &Connection) -> rusqlite::Result<bool> {
 
 /// Advances each scan by up to `limit` versions. `limit` must not be 0.
 pub(crate) fn advance(tables: &Connection, reconciler: &Reconciler<'_>, limit: u32) -> rusqlite::Result<()> {
-    for (position, query) in [
-        (BACKLOG_SCAN, "SELECT version_id FROM backlog WHERE version_id < ?1 ORDER BY version_id DESC LIMIT ?2"),
-        (VERSION_SCAN, "SELECT version_id FROM versions WHERE version_id < ?1 ORDER BY version_id DESC LIMIT ?2"),
-    ] {
+    for (position, query) in SCANS {
         let page: Vec<VersionId> = row::all(tables, query, (sql(position.get(tables)?), limit))?;
         page.iter().try_for_each(|id| reconciler.reconcile(*id).map(drop))?;
         position.set(tables, page.last().filter(|_| page.len() == limit as usize).map_or(0, |last| last.get()))?;
     }
     Ok(())
+}
+
+/// Whether [`advance`] would release a location before the others were read, because of the feature level.
+pub(crate) fn releases_unread(tables: &Connection, reconciler: &Reconciler<'_>, limit: u32) -> rusqlite::Result<bool> {
+    for (position, query) in SCANS {
+        for id in row::all(tables, query, (sql(position.get(tables)?), limit))? {
+            if reconciler.releases_unread(id)? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }

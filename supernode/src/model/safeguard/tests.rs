@@ -65,8 +65,8 @@ fn confirm(group: &mut TestGroup) {
 }
 
 fn set_reporting(group: &mut TestGroup, reports: bool) {
-    let seen = log::ClusterCondition { cluster_id: ALPHA.to_vec().into(), reports, weight: 1, damaged: Vec::new() };
-    group.run(Command::PlanCopies(log::PlanCopies { conditions: vec![seen], scan_limit: 0 })).unwrap();
+    let seen = log::ClusterCondition { cluster_id: ALPHA.to_vec().into(), reports, weight: 1, ..Default::default() };
+    group.run(Command::PlanCopies(log::PlanCopies { conditions: vec![seen], ..Default::default() })).unwrap();
 }
 
 fn configure(group: &mut TestGroup, config: BucketConfig) {

@@ -68,7 +68,7 @@ pub(crate) async fn list_backlog(
         let (page, clusters) = (backlog::page(tables, after, PAGE_ENTRIES_MAX)?, condition::all(tables)?);
         let next = page.last().filter(|_| page.len() == PAGE_ENTRIES_MAX as usize).map(|last| last.version.get());
         let mut entries = Vec::new();
-        for task in page.into_iter().filter(|task| task.need != TaskKind::Release) {
+        for task in page.into_iter().filter(|task| task.need.lacks_copy()) {
             let Some(file) = StoredFile::find(tables, task.version)? else { continue };
             let holders = clusters.iter().filter(|one| file.locations.iter().any(|held| held.cluster == one.number));
             entries.push(wire::BacklogEntry {
@@ -114,9 +114,10 @@ pub(crate) fn status(context: &Context, overview: &Overview) -> names::Replicati
         bytes_behind: overview.bytes_behind(),
         oldest_age_millis: overview.lag_millis(context.now()),
         files_lost: overview.files(TaskKind::Lost),
-        files_surplus: overview.files(TaskKind::Release),
+        files_surplus: overview.files(TaskKind::Release) + overview.files(TaskKind::Verify),
         files_blocking_drain: overview.blocking_drain,
-        scanning: overview.scanning,
+        // A verification may find that a file needs another copy.
+        scanning: overview.scanning || overview.files(TaskKind::Verify) > 0,
         bytes_per_second: context.copies.bytes_per_second(context.clock.now()),
         bytes_per_second_max: overview.bytes_per_second_max,
         routes: overview.with_need(TaskKind::Copy).map(|total| route(context, overview, total)).collect(),

@@ -89,6 +89,9 @@ fn running_copies(
     let mut copies = Vec::new();
     for task in backlog::running(tables, target)? {
         let Some((upload, file)) = task.upload.zip(StoredFile::find(tables, task.version)?) else { continue };
+        if file.copy_releases_unread(tables, target)? {
+            continue;
+        }
         let copy = wire::ClusterCopy {
             upload_id: upload.get(),
             version: task.version.get(),

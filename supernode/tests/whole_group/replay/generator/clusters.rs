@@ -40,6 +40,12 @@ pub fn replicate(draw: &Draw) -> Body {
         reports: !draw.fault(),
         weight: draw.unless_fault(1, 0),
         damaged: Vec::from_iter(draw.maybe(20, || blob(draw))),
+        dead: draw.fault(),
+    };
+    let verdict = || {
+        let version = draw.id("SELECT version_id FROM backlog WHERE need = 4", []);
+        let copy = || draw.id("SELECT stored_as FROM locations WHERE version_id = ?1", [version as i64]);
+        log::CopyVerdict { version, intact: draw.batch(copy), damaged: Vec::from_iter(draw.maybe(20, copy)) }
     };
     match draw.below(12) {
         0 if draw.chance(30) => Body::RetireCluster(log::RetireCluster { caller, name: "beta".to_owned() }),
@@ -52,7 +58,10 @@ pub fn replicate(draw: &Draw) -> Body {
             let change = if draw.chance(85) { Change::Policy(policy) } else { Change::Drain("beta".to_owned()) };
             Body::ChangeReplication(log::ChangeReplication { caller, change: Some(change) })
         }
-        4..8 => Body::PlanCopies(log::PlanCopies { conditions: CLUSTERS.map(condition).into(), scan_limit: 100 }),
+        4..8 => {
+            let verdicts = Vec::from_iter(draw.maybe(20, verdict));
+            Body::PlanCopies(log::PlanCopies { conditions: CLUSTERS.map(condition).into(), scan_limit: 100, verdicts })
+        }
         _ => Body::LeaseCopies(log::LeaseCopies { cluster_id, running: Vec::new() }),
     }
 }
