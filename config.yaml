@@ -145,7 +145,7 @@ supernode:
     # A mount relies on a delegation for this long after it has renewed it. Other clients wait twice as long for a mount
     # that has died, and at most 28 times as long for a queue. 0s turns delegations off.
     delegation_trust: 5s
-    # The patches of a file are folded into chunks once it has not changed for this long.
+    # The patches of a file are folded into chunks once it has not changed for this long, unless they add a large hole.
     fold_after: 5m
     # How often expired trash and idle sessions are cleaned up.
     tidy_period: 5s

@@ -2,6 +2,7 @@
 
 mod document;
 mod erasure;
+mod folds;
 mod gateways;
 mod links;
 mod losses;

@@ -5,6 +5,28 @@ use std::ops::Range;
 use crate::mounts::WINDOW_BYTES_MAX;
 use crate::names::v1::{PatchRange, PatchWindow};
 
+/// How much a fold writes. Folds compete only with others of their class, so that a short one never waits for long ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FoldClass {
+    /// Up to 128 MiB.
+    Small,
+    /// Up to 16 GiB, which covers the appends that one file can have before its fold.
+    Large,
+    /// More than 16 GiB.
+    Huge,
+}
+
+impl FoldClass {
+    /// The class of a fold that writes `bytes`, including zeros.
+    pub const fn of(bytes: u64) -> Self {
+        match bytes.div_ceil(1 << 20) {
+            0..=128 => Self::Small,
+            129..=16_384 => Self::Large,
+            _ => Self::Huge,
+        }
+    }
+}
+
 /// Whether `ranges` are ascending, disjoint and `within` that part of the file. None may be empty, and each has either
 /// all of its content, or none for zeros.
 pub fn are_valid(ranges: &[PatchRange], within: Range<u64>) -> bool {

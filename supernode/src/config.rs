@@ -213,7 +213,8 @@ common::settings! {
         /// A mount relies on a delegation for this long after it has renewed it. Other clients wait twice as long for a
         /// mount that has died. 0 turns delegations off.
         pub delegation_trust: Span = Span::seconds(5),
-        /// The patches of a file are folded into chunks once it has not changed for this long.
+        /// The patches of a file are folded into chunks once it has not changed for this long, unless they add a large
+        /// hole.
         pub fold_after: Span = Span::seconds(300),
         /// How often the leader expires trash and sessions.
         pub tidy_period: Span = Span::seconds(5),

@@ -21,6 +21,7 @@ impl Report {
         super::voters::check(self, &mut found);
         self.stores.iter().for_each(|store| super::stores::check(store, &mut found));
         self.tiers.iter().for_each(|tier| super::tiers::check(tier, &mut found));
+        found.extend(self.stuck_folds.iter().map(super::folds::problem));
         found.extend(self.webhooks.iter().flat_map(|webhook| webhook.problems()));
         found.extend(self.refused_writes.iter().map(super::space::refused_writes));
         for text in self.erasure.iter().filter_map(ErasureStatus::describe_hold) {

@@ -55,6 +55,8 @@ pub struct Report {
     pub snapshots: Option<SnapshotStatus>,
     /// `None` if the caller is not an administrator, or until all supernodes support patches.
     pub patches: Option<PatchStatus>,
+    /// Empty if the caller is not an administrator.
+    pub(crate) stuck_folds: Vec<wire::StuckFold>,
     /// `None` if the caller may not write, if the servers are too old, and until a cluster has reported its disks.
     pub space: Option<SpaceStatus>,
     /// The buckets whose trash is in the way of writers who may not purge it. Only for their owners and administrators.
@@ -192,6 +194,7 @@ impl From<Installation> for Report {
             losses: None,
             snapshots: None,
             patches: None,
+            stuck_folds: Vec::new(),
             space: None,
             group_conflicts: Vec::new(),
             retired_clusters: Vec::new(),
@@ -263,6 +266,7 @@ impl TryFrom<wire::StatusReply> for Report {
             answering_supernodes: Vec::new(),
             divergences: wire.divergences.drain(..).map(Divergence::from).collect(),
             patches: wire.patches.map(PatchStatus::from),
+            stuck_folds: std::mem::take(&mut wire.stuck_folds),
             webhooks: wire.webhooks.drain(..).map(WebhookStatus::from).collect(),
             installation: Installation::try_from(wire)?,
             safety,

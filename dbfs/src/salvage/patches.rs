@@ -4,6 +4,7 @@
 //! database's pages.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use common::ids::VersionId;
@@ -52,15 +53,19 @@ pub(super) fn read(tables: &Connection, chain: u64, sequence: u64) -> rusqlite::
     let span = [chain, folded, sequence].map(sql);
     let mut blobs = BTreeMap::new();
     if tables.table_exists(None, "patch_blobs")? {
-        let query =
-            "SELECT sequence, version_id FROM patch_blobs WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3";
-        blobs.extend(row::all::<(u64, VersionId)>(tables, query, span)?);
+        let query = "SELECT sequence, version_id, coalesce(size_bytes, 0)
+                     FROM patch_blobs LEFT JOIN versions USING (version_id)
+                     WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3";
+        let rows: Vec<(u64, VersionId, u64)> = row::all(tables, query, span)?;
+        blobs.extend(rows.into_iter().map(|(sequence, blob, size)| (sequence, (blob, size))));
     }
     let query = "SELECT * FROM patches WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3 ORDER BY patch_id";
     let mut patches = Patches::default();
     for PatchRow { sequence, start, end, content } in row::all(tables, query, span)? {
         match blobs.get(&sequence) {
-            Some(blob) => patches.add_blob(start, end, *blob),
+            // A fold has replaced the blob with the whole file.
+            Some((blob, size)) if *size > end.saturating_sub(start) => patches.add_blob_at(start..end, *blob, 0),
+            Some((blob, _)) => patches.add_blob(start, end, *blob),
             None => patches.add(start, end, content.into()),
         }
     }
@@ -81,8 +86,13 @@ impl Patches {
 
     /// Replaces the bytes from `start` to `end` with those of `blob`.
     pub(super) fn add_blob(&mut self, start: u64, end: u64, blob: VersionId) {
-        if start < end {
-            self.ranges.insert(start..end, Patch::Blob { index: self.blobs.len(), start });
+        self.add_blob_at(start..end, blob, start);
+    }
+
+    /// Replaces `range` with the bytes of `blob`, which begins at `start` in the file.
+    fn add_blob_at(&mut self, range: Range<u64>, blob: VersionId, start: u64) {
+        if !range.is_empty() {
+            self.ranges.insert(range, Patch::Blob { index: self.blobs.len(), start });
             self.blobs.push(blob);
         }
     }

@@ -861,6 +861,9 @@ pub struct StatusReply {
     /// Only for administrators, from feature level 20.
     #[prost(message, optional, tag = "200")]
     pub patches: ::core::option::Option<PatchStatus>,
+    /// Only for administrators: some of the files whose folds do not finish.
+    #[prost(message, repeated, tag = "50")]
+    pub stuck_folds: ::prost::alloc::vec::Vec<StuckFold>,
     /// The divergences of all groups that no administrator has confirmed.
     #[prost(message, repeated, tag = "30")]
     pub divergences: ::prost::alloc::vec::Vec<super::super::backup::v1::Divergence>,
@@ -967,6 +970,62 @@ pub struct PatchStatus {
     /// The files whose latest fold has failed.
     #[prost(uint64, tag = "4")]
     pub failing_files: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StuckFold {
+    /// The path of the file's latest patch.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(enumeration = "stuck_fold::Cause", tag = "2")]
+    pub cause: i32,
+}
+/// Nested message and enum types in `StuckFold`.
+pub mod stuck_fold {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cause {
+        Unspecified = 0,
+        /// Several folds in a row have failed.
+        Failing = 1,
+        /// The file has reached its limit of patches, and its fold has not begun or takes long.
+        Blocking = 2,
+        /// The fold has run for a long time.
+        Slow = 3,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "CAUSE_UNSPECIFIED",
+                Self::Failing => "CAUSE_FAILING",
+                Self::Blocking => "CAUSE_BLOCKING",
+                Self::Slow => "CAUSE_SLOW",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+                "CAUSE_FAILING" => Some(Self::Failing),
+                "CAUSE_BLOCKING" => Some(Self::Blocking),
+                "CAUSE_SLOW" => Some(Self::Slow),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotStatus {
@@ -1648,6 +1707,9 @@ pub struct KeptContent {
     /// May omit some of the kept ranges.
     #[prost(message, optional, tag = "2")]
     pub ranges: ::core::option::Option<ByteRanges>,
+    /// The chunk size of both versions, or 0 if it is unknown. In the log since feature level 22.
+    #[prost(uint64, tag = "50")]
+    pub chunk_bytes: u64,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

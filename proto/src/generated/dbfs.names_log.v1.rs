@@ -1602,6 +1602,9 @@ pub struct PatchPosition {
     /// 0: the latest patch, unless its version is in the trash.
     #[prost(uint64, tag = "2")]
     pub sequence: u64,
+    /// No fold begins, and the file waits for none until its next patch. Since feature level 22.
+    #[prost(bool, tag = "50")]
+    pub is_postponed: bool,
 }
 /// Deletes folded patches that no version needs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -28,6 +28,9 @@ pub(super) fn downgrade(command: &mut Command, level: FeatureLevel) {
             for item in &mut publish.items {
                 item.replica.take_if(|_| level < levels::SAFEGUARDS);
                 item.kept.take_if(|_| level < levels::SPACE_RULES);
+                if let Some(kept) = item.kept.as_mut().filter(|_| level < levels::FOLD_RULES) {
+                    kept.chunk_bytes = 0;
+                }
             }
         }
         Command::Recovery(log::Recovery { step: Some(step), .. }) => match step {
@@ -58,7 +61,7 @@ mod tests {
         let backup = log::Recovery { step: Some(Step::RecordBackup(record)), ..Default::default() };
         let hinted = log::PublishItem {
             replica: Some(Default::default()),
-            kept: Some(Default::default()),
+            kept: Some(proto::names::v1::KeptContent { chunk_bytes: 1 << 20, ..Default::default() }),
             ..Default::default()
         };
         let closing = proto::mounts::v1::RegisterRequest { closed_removals: vec![1], ..Default::default() };

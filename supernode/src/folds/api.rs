@@ -19,6 +19,7 @@ use super::plan::{Planner, open_session};
 use crate::context::call::Call;
 use crate::context::{Context, content_reply, convert};
 use crate::core::refusal::Refusal;
+use crate::core::room::Room;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::condition::{self, ClusterCondition};
@@ -41,7 +42,8 @@ pub(crate) async fn poll(call: Call, request: wire::PollFoldsRequest) -> Result<
         return Err(RpcError::new(Kind::Invalid, ErrorCode::TooMany, message));
     }
     let cluster = context.registered_cluster(ours, id).await?.number;
-    if let Some(begun) = wait_for_work(context, ours, cluster, &request.running).await? {
+    let room = context.reports.room_of(id, context.policy());
+    if let Some(begun) = wait_for_work(context, ours, cluster, room, &request.running).await? {
         let command = log::LeaseFolds { cluster_id: request.cluster_id, running: request.running, begun };
         context.propose_in(ours, Command::LeaseFolds(command)).await?;
     }
@@ -58,6 +60,7 @@ async fn wait_for_work(
     context: &Context,
     ours: Epoch,
     cluster: ClusterNumber,
+    room: Option<Room>,
     running: &[u64],
 ) -> Result<Option<Vec<log::PatchPosition>>, RpcError> {
     let begun = context.clock.now();
@@ -69,6 +72,7 @@ async fn wait_for_work(
             running: running.to_vec(),
             accepting: clusters.iter().filter(|it| may_accept(context, ours, it)).map(|it| it.number).collect(),
             awaited: context.fold_waits.positions(context.clock.now()),
+            room,
             now: context.now(),
             fold_after: context.config.timings.fold_after.get(),
             patch_bytes_max: context.patch_bytes_max(),

@@ -20,7 +20,6 @@ use crate::model::patches::fold::{self, Fold};
 use crate::model::patches::{member, trim};
 use crate::model::safeguard::{self, Target};
 use crate::model::uploads::session::{self, End};
-use crate::model::versions::version;
 use crate::uploads::apply::open_upload::open_internal;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);
@@ -46,23 +45,14 @@ pub(crate) fn lease(at: ApplyContext<'_>, command: &log::LeaseFolds) -> Result<l
     for asked in &command.begun {
         let Some(chain) = chain::by_id(at.tables, asked.chain_id)? else { continue };
         match asked.sequence {
-            0 if is_head_in_trash(at.tables, &chain)? => {
-                Chain { idle_since: None, failures: 0, ..chain }.store(at.tables)?
-            }
+            sequence if asked.is_postponed && sequence == chain.head => chain.postpone(at.tables)?,
+            _ if asked.is_postponed => {}
+            0 if member::is_head_in_trash(at.tables, &chain)? => chain.postpone(at.tables)?,
             0 => begin(at, &cluster, chain.position())?,
             sequence => begin(at, &cluster, Position { chain: chain.id, sequence })?,
         }
     }
     Ok(log::Done {})
-}
-
-fn is_head_in_trash(tables: &Connection, chain: &Chain) -> rusqlite::Result<bool> {
-    for member in member::live(tables, chain.id, chain.head..chain.head + 1, u32::MAX)? {
-        if version::referenced(tables, member.version)?.trash_id == 0 {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 fn begin(at: ApplyContext<'_>, cluster: &Cluster, position: Position) -> rusqlite::Result<()> {

@@ -7,3 +7,4 @@ pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;
 pub(crate) mod plan;
+mod slots;

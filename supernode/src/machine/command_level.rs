@@ -29,6 +29,10 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         }
         Command::ExpireTrash(it) if it.trash_keep_millis.is_some() => levels::KEPT_SAVES,
         _ if continues_version(command) => levels::KEPT_SAVES,
+        Command::LeaseFolds(it) if it.begun.iter().any(|position| position.is_postponed) => levels::FOLD_RULES,
+        Command::Publish(it) if it.items.iter().flat_map(|item| &item.kept).any(|kept| kept.chunk_bytes > 0) => {
+            levels::FOLD_RULES
+        }
         Command::ExpireTrash(it) if it.purge.is_some() => levels::SPACE_RULES,
         Command::Publish(it) if it.items.iter().any(|item| item.kept.is_some()) => levels::SPACE_RULES,
         Command::ChangeDelegations(log::ChangeDelegations {

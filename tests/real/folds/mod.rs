@@ -4,6 +4,7 @@ mod bases;
 mod disk_cache;
 mod faults;
 mod recovery;
+mod space;
 
 use std::collections::BTreeMap;
 

@@ -131,5 +131,5 @@ pub(super) fn describe(base: u64, kept: &BTreeMap<u32, KeptChunk>, chunk_bytes: 
         bounds.push(start + chunk.length);
     }
     bounds.truncate(2 * RANGES_MAX);
-    KeptContent { base, ranges: Some(ByteRanges { bounds }) }
+    KeptContent { base, ranges: Some(ByteRanges { bounds }), chunk_bytes }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use common::ids::{UploadId, VersionId};
 use proto::error::RpcError;
+use proto::patches::FoldClass;
 use proto::registry::v1::Fold;
 use proto::{CHUNKS_PER_VERSION_MAX, chunk_size};
 use tokio::sync::watch;
@@ -20,16 +21,24 @@ use crate::control::upload::links::Links;
 use crate::control::upload::{Kept, Upload};
 use crate::peers::transfer_error;
 
-/// A fold that writes at most this much never queues behind larger ones.
-const URGENT_BYTES_MAX: u64 = 128 << 20;
+/// Gives each [`FoldClass`] its own streams. Small folds take the urgent ones of `ordinary`.
+#[derive(Default)]
+pub(super) struct Budgets {
+    ordinary: Budget,
+    huge: Budget,
+}
 
 struct FoldedFile {
     source: Arc<FoldSource>,
-    new_bytes: u64,
+    class: FoldClass,
 }
 
 /// Runs until the fold is published or fails, or the sender of `order` is dropped.
-pub(super) async fn fold(links: Arc<Links>, budget: Arc<Budget>, order: watch::Receiver<Fold>) -> Result<(), RpcError> {
+pub(super) async fn fold(
+    links: Arc<Links>,
+    budgets: Arc<Budgets>,
+    order: watch::Receiver<Fold>,
+) -> Result<(), RpcError> {
     let fold = order.borrow().clone();
     let id = UploadId::new(fold.upload_id);
     let source = Arc::new(FoldSource::new(Arc::clone(&links), id));
@@ -41,10 +50,10 @@ pub(super) async fn fold(links: Arc<Links>, budget: Arc<Budget>, order: watch::R
         None => None,
     };
     let kept_bytes = kept.as_ref().map_or(0, |kept| kept.digests.len() as u64 * chunk_bytes);
-    let file = FoldedFile { source, new_bytes: fold.size.saturating_sub(kept_bytes) };
+    let file = FoldedFile { source, class: FoldClass::of(fold.size.saturating_sub(kept_bytes)) };
     let upload = Upload {
         links: &links,
-        budget: &budget,
+        budget: if file.class == FoldClass::Huge { &budgets.huge } else { &budgets.ordinary },
         id,
         size: fold.size,
         chunk_bytes,
@@ -95,7 +104,7 @@ impl Content for FoldedFile {
     }
 
     fn is_urgent(&self) -> bool {
-        self.new_bytes <= URGENT_BYTES_MAX
+        self.class == FoldClass::Small
     }
 }
 

@@ -20,7 +20,6 @@ use proto::error::RpcError;
 use proto::registry::v1 as wire;
 use server::background::Step;
 
-use super::upload::budget::Budget;
 use super::upload::jobs::Jobs;
 use super::upload::links::Links;
 
@@ -28,13 +27,13 @@ const PERIOD: Duration = Duration::from_millis(500);
 
 struct FoldWorker {
     links: Arc<Links>,
-    budget: Arc<Budget>,
+    budgets: Arc<file::Budgets>,
     running: Jobs<wire::Fold>,
 }
 
 pub(crate) async fn run(links: Arc<Links>) {
     let mut pace = links.cluster.periodic_loop("folds", PERIOD);
-    let mut worker = FoldWorker { links, budget: Arc::default(), running: Jobs::default() };
+    let mut worker = FoldWorker { links, budgets: Arc::default(), running: Jobs::default() };
     loop {
         let outcome = Box::pin(worker.poll()).await;
         match worker.links.cluster.require_leadership() {
@@ -68,7 +67,7 @@ impl FoldWorker {
         };
         let folds = cluster.supernodes.poll_folds(&request).await?.folds;
         let orders = folds.into_iter().map(|fold| (fold.upload_id, fold)).collect();
-        self.running.follow(orders, |order| file::fold(Arc::clone(&self.links), Arc::clone(&self.budget), order));
+        self.running.follow(orders, |order| file::fold(Arc::clone(&self.links), Arc::clone(&self.budgets), order));
         Ok(Step::More)
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn add_as_base(at: ApplyContext<'_>, found: &Found) -> rusqlite::Resu
         digest: found.digest,
         ..version::referenced(at.tables, earlier.version)?
     };
-    fold::add_base(at, member.position(), blob)?;
+    fold::add_base(at, member.position(), blob, None)?;
     found.record_locations(at.tables)?;
     Ok(true)
 }

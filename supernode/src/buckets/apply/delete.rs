@@ -14,6 +14,7 @@ use crate::model::buckets::kv_store;
 use crate::model::error::ApplyError;
 use crate::model::mounts::lease::Leases;
 use crate::model::names::{history, tree};
+use crate::model::patches::blob;
 use crate::model::snapshots::snapshot;
 use crate::model::trash::trash_item;
 use crate::model::versions::multipart;
@@ -54,6 +55,7 @@ pub(crate) fn is_releasing(
         && tree::is_empty(tables, bucket.directory)?
         && !has_history(tables, bucket.id)?
         && !snapshot::exists_in(tables, bucket.id)?
+        && !blob::any_waiting(tables, bucket.id, now)?
         && !trash_item::has_restorable(tables, bucket.id, now)?)
 }
 

@@ -266,6 +266,15 @@ impl ClusterReports {
         self.measure(&[], policy, |offers| Room::of(offers, redundancy, policy))
     }
 
+    /// Like [`Self::room`], within the cluster `id`.
+    pub(crate) fn room_of(&self, id: ClusterId, policy: Policy) -> Option<Room> {
+        let measure = |offers: &[Offer<'_>]| {
+            let own = offers.iter().filter(|offer| offer.status.cluster_id.as_ref() == id.bytes());
+            Room::of(&Vec::from_iter(own.copied()), Redundancy::DEFAULT, policy)
+        };
+        self.measure(&[], policy, measure).filter(|room| room.capacity > 0)
+    }
+
     /// Applies `measure` to the reports that show disks. Returns `None` if there are none, or unless every node of the
     /// clusters `required` has reported or is declared dead.
     pub(crate) fn measure<T>(

@@ -1,5 +1,7 @@
 //! Rows of the stored versions on which the patches of a chain lie.
 
+use std::ops::Range;
+
 use common::ids::VersionId;
 use common::time::ClusterTime;
 use rusqlite::Connection;
@@ -66,9 +68,18 @@ pub(crate) fn next_due(tables: &Connection, time: ClusterTime) -> rusqlite::Resu
     TABLES.first(tables, "SELECT * FROM patch_bases WHERE due_millis <= ?1 ORDER BY due_millis LIMIT 1", [sql(time)])
 }
 
-/// Up to `limit` bases whose patches a version needs, oldest first. Skips the chains that may begin no fold `now`.
-pub(crate) fn needed(tables: &Connection, now: ClusterTime, limit: u32) -> rusqlite::Result<Vec<Base>> {
+/// The bases that are trimmed after `time`.
+pub(super) fn due_after(tables: &Connection, time: ClusterTime) -> rusqlite::Result<Vec<Base>> {
+    row::all(tables, "SELECT * FROM patch_bases WHERE due_millis > ?1", [sql(time)])
+}
+
+pub(crate) fn count_needed(tables: &Connection) -> rusqlite::Result<u64> {
+    row::one(tables, "SELECT count(*) FROM patch_bases WHERE due_millis IS NULL", [])
+}
+
+/// A page of the bases whose patches a version needs, oldest first. Skips the chains that may begin no fold `now`.
+pub(crate) fn needed(tables: &Connection, now: ClusterTime, page: Range<u64>) -> rusqlite::Result<Vec<Base>> {
     let query = "SELECT b.* FROM patch_bases b CROSS JOIN patch_chains USING (chain_id)
-                 WHERE due_millis IS NULL AND retry_millis <= ?1 ORDER BY chain_id, sequence LIMIT ?2";
-    row::all(tables, query, (sql(now), limit))
+                 WHERE due_millis IS NULL AND retry_millis <= ?1 ORDER BY chain_id, sequence LIMIT ?3 - ?2 OFFSET ?2";
+    row::all(tables, query, (sql(now), sql(page.start), sql(page.end)))
 }

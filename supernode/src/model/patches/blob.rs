@@ -3,6 +3,9 @@
 //! The writer uploads a *blob*, which waits in the trash without a path. A patch then takes it from there. In
 //! `patches`, that patch is a range of zeros, so it overrides earlier patches like any other.
 //!
+//! Once a fold has copied a blob, its patch names the result of the fold instead. The blob is then released, and the
+//! readers of superseded versions find its bytes at the same offsets in that result.
+//!
 //! Invariant (P6, P8): a blob is in the trash, from which it soon expires, or it is retained while a patch has it.
 
 use std::ops::Range;
@@ -11,6 +14,7 @@ use std::time::Duration;
 use common::ids::{BucketId, DirectoryId, UserId, VersionId};
 use common::time::ClusterTime;
 use proto::mounts::v1::AppendedBlob;
+use rangemap::RangeMap;
 use rusqlite::{Connection, Row};
 use service::row::{self, Column, FromRow, NUMBER_MAX, sql};
 
@@ -18,8 +22,10 @@ use super::chain::{PENDING_BYTES_MAX, Position};
 use super::ranges::Span;
 use crate::model::added::AddedAt;
 use crate::model::levels;
+use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
 use crate::model::versions::version::{self, Version};
+use crate::model::versions::{extents, release};
 
 const TABLES: AddedAt = AddedAt(levels::APPENDED_BLOBS);
 
@@ -35,15 +41,34 @@ const WAITING: &str = "/append";
 pub(crate) struct Appended {
     /// The id of its row in `patches`.
     pub(crate) patch: u64,
+    pub(crate) sequence: u64,
     pub(crate) blob: VersionId,
-    /// The position of the blob in the file.
+    /// The position of the appended bytes in the file.
     pub(crate) range: Range<u64>,
+    /// `blob` is the result of a later fold. It begins at the start of the file, and has other bytes too.
+    pub(crate) is_folded: bool,
+}
+
+impl Appended {
+    pub(crate) const fn length(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+
+    /// Whether no later patch has changed the appended bytes. `written` is a result of [`Span::written`].
+    pub(super) fn is_intact(&self, written: &RangeMap<u64, u64>) -> bool {
+        written.get_key_value(&self.range.start) == Some((&self.range, &self.patch))
+    }
 }
 
 impl FromRow for Appended {
     fn from_row(row: &Row<'_>) -> rusqlite::Result<Self> {
-        let range = u64::read(row, 2)?..u64::read(row, 3)?;
-        Ok(Self { patch: u64::read(row, 0)?, blob: VersionId::read(row, 1)?, range })
+        Ok(Self {
+            patch: u64::read(row, 0)?,
+            sequence: u64::read(row, 1)?,
+            blob: VersionId::read(row, 2)?,
+            range: u64::read(row, 3)?..u64::read(row, 4)?,
+            is_folded: bool::read(row, 5)?,
+        })
     }
 }
 
@@ -68,6 +93,11 @@ pub(crate) fn find_waiting(
     Ok((is_waiting && is_own && blob.size_bytes > 0).then_some(blob))
 }
 
+pub(crate) fn any_waiting(tables: &Connection, bucket: BucketId, now: ClusterTime) -> rusqlite::Result<bool> {
+    let query = "SELECT EXISTS (SELECT 1 FROM trash WHERE bucket_id = ?1 AND due_millis > ?2 AND name = ?3)";
+    TABLES.one(tables, query, (sql(bucket), sql(now), WAITING))
+}
+
 /// Makes the blobs that wait in `bucket` due for release.
 pub(crate) fn discard_waiting(tables: &Connection, bucket: BucketId, now: ClusterTime) -> rusqlite::Result<()> {
     let statement = "UPDATE trash SET due_millis = ?2 WHERE bucket_id = ?1 AND due_millis > ?2 AND name = ?3";
@@ -88,7 +118,9 @@ pub(crate) fn of_span(tables: &Connection, span: Span) -> rusqlite::Result<Vec<A
     if span.is_empty() {
         return Ok(Vec::new());
     }
-    let query = "SELECT patch_id, version_id, start_bytes, end_bytes
+    let query = "SELECT patch_id, b.sequence, version_id, start_bytes, end_bytes,
+                        EXISTS (SELECT 1 FROM versions v
+                                WHERE v.version_id = b.version_id AND size_bytes > end_bytes - start_bytes)
                  FROM patch_blobs b CROSS JOIN patches USING (chain_id, sequence)
                  WHERE b.chain_id = ?1 AND b.sequence > ?2 AND b.sequence <= ?3 ORDER BY b.sequence";
     TABLES.all(tables, query, (sql(span.chain), sql(span.after), sql(span.last)))
@@ -103,6 +135,36 @@ pub(crate) fn copy(tables: &Connection, span: Span, target: u64) -> rusqlite::Re
         return Ok(());
     }
     TABLES.execute(tables, statement, (sql(span.chain), sql(span.after), sql(span.last), sql(target)))
+}
+
+/// Replaces the blobs of `span` with `folded`, which has the content at the end of `span`. A blob stays if a later patch
+/// has changed its bytes.
+pub(super) fn replace_with_fold(tables: &Connection, span: Span, folded: VersionId) -> rusqlite::Result<()> {
+    let appended = of_span(tables, span)?;
+    let end = appended.iter().map(|it| it.range.end).max().unwrap_or(0);
+    let written = span.written(tables, 0..end)?;
+    for copied in appended.iter().filter(|it| it.is_intact(&written)) {
+        let statement = "UPDATE patch_blobs SET version_id = ?3 WHERE chain_id = ?1 AND sequence = ?2";
+        row::execute(tables, statement, (sql(span.chain), sql(copied.sequence), sql(folded)))?;
+        release_if_unused(tables, copied.blob)?;
+    }
+    Ok(())
+}
+
+/// In the trash, the blob would count against the quota a second time.
+fn release_if_unused(tables: &Connection, blob: VersionId) -> rusqlite::Result<()> {
+    extents::review_retained(tables, blob)?;
+    let trash_id = version::referenced(tables, blob)?.trash_id;
+    if trash_id != 0 && safeguard::allows(tables, Target::Deleted)? {
+        trash_item::remove(tables, trash_id)?;
+        release::release(tables, blob)?;
+    }
+    Ok(())
+}
+
+/// The bytes that the blobs of `span` append.
+pub(crate) fn appended_bytes(tables: &Connection, span: Span) -> rusqlite::Result<u64> {
+    Ok(of_span(tables, span)?.iter().map(Appended::length).sum())
 }
 
 /// Deletes the rows of `span`, and returns their blobs. Call this before the patches are removed.

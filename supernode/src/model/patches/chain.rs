@@ -1,5 +1,7 @@
 //! Rows of the chains of patches.
 
+use std::ops::Range;
+
 use common::ids::BucketId;
 use common::time::ClusterTime;
 use proto::names::v1::PatchStatus;
@@ -52,11 +54,21 @@ impl Chain {
         Position { chain: self.id, sequence: self.head }
     }
 
+    /// Whether the file has so many patches that its fold cannot wait.
+    pub(crate) const fn is_due(&self) -> bool {
+        self.pending_bytes >= PENDING_BYTES_MAX / 2
+    }
+
+    /// Ends the wait for a fold, until the next patch.
+    pub(crate) fn postpone(self, tables: &Connection) -> rusqlite::Result<()> {
+        Self { idle_since: None, failures: 0, ..self }.store(tables)
+    }
+
     pub(crate) fn set_pending(&mut self, bytes: u64, now: ClusterTime) {
         self.pending_bytes = bytes;
         self.idle_since = match bytes {
             0 => None,
-            _ if bytes >= PENDING_BYTES_MAX / 2 => Some(ClusterTime::default()),
+            _ if self.is_due() => Some(ClusterTime::default()),
             _ => Some(now),
         };
     }
@@ -80,16 +92,21 @@ pub(super) fn remove(tables: &Connection, id: u64) -> rusqlite::Result<()> {
     row::execute(tables, "DELETE FROM patch_chains WHERE chain_id = ?1", [sql(id)])
 }
 
-/// Up to `limit` chains whose heads have waited for a fold `since` that time, and may begin one `now`.
+/// The number of chains whose heads have waited for a fold `since` that time.
+pub(crate) fn count_idle(tables: &Connection, since: ClusterTime) -> rusqlite::Result<u64> {
+    row::one(tables, "SELECT count(*) FROM patch_chains WHERE idle_millis <= ?1", [sql(since)])
+}
+
+/// A page of the chains whose heads have waited for a fold `since` that time, and may begin one `now`.
 pub(crate) fn idle(
     tables: &Connection,
     since: ClusterTime,
     now: ClusterTime,
-    limit: u32,
+    page: Range<u64>,
 ) -> rusqlite::Result<Vec<Chain>> {
-    let query =
-        "SELECT * FROM patch_chains WHERE idle_millis <= ?1 AND retry_millis <= ?2 ORDER BY idle_millis LIMIT ?3";
-    row::all(tables, query, (sql(since), sql(now), limit))
+    let query = "SELECT * FROM patch_chains WHERE idle_millis <= ?1 AND retry_millis <= ?2
+                 ORDER BY idle_millis LIMIT ?4 - ?3 OFFSET ?3";
+    row::all(tables, query, (sql(since), sql(now), sql(page.start), sql(page.end)))
 }
 
 /// Whether the patches take so much of `bytes_max` that all of them should be folded and trimmed.

@@ -103,7 +103,7 @@ impl Fold {
             return Ok(Progress::Held);
         }
         self.remove(at.tables)?;
-        add_base(at, self.position(), blob)?;
+        add_base(at, self.position(), blob, item.kept.as_ref().map(|kept| kept.chunk_bytes))?;
         replicate::record_copies(at, self.upload, self.upload.version())
     }
 }
@@ -116,12 +116,18 @@ pub(crate) fn finish_inline(at: ApplyContext<'_>, member: Member) -> rusqlite::R
     let digest = Digest::new(*blake3::hash(&bytes).as_bytes());
     content::insert(at.tables, id, &bytes)?;
     let blob = Version { id, cluster: ClusterNumber::NONE, size_bytes: member.size_bytes, digest, ..layers.base };
-    add_base(at, member.position(), blob)?;
+    add_base(at, member.position(), blob, None)?;
     Ok(true)
 }
 
-/// Stores `blob` as the base at `position`, and moves the later members onto it.
-pub(crate) fn add_base(at: ApplyContext<'_>, position: Position, blob: Version) -> rusqlite::Result<()> {
+/// Stores `blob` as the base at `position`, and moves the later members onto it. `chunk_bytes` is the size of the chunks
+/// that `blob` shares with the earlier base, if its cluster has reported that.
+pub(crate) fn add_base(
+    at: ApplyContext<'_>,
+    position: Position,
+    blob: Version,
+    chunk_bytes: Option<u64>,
+) -> rusqlite::Result<()> {
     let tables = at.tables;
     let blob = Version { state: State::Trashed, metadata: Encoded::default(), trash_id: 0, ..blob };
     blob.insert(tables)?;
@@ -133,10 +139,11 @@ pub(crate) fn add_base(at: ApplyContext<'_>, position: Position, blob: Version) 
     let folded = Base { chain: position.chain, sequence: position.sequence, version: blob.id, due: None };
     folded.insert(tables)?;
     let moved = member::live(tables, position.chain, position.sequence..end, u32::MAX)?;
-    // A fold rewrites whole chunks, whose size only the cluster knows.
+    // A fold rewrites whole chunks.
+    let chunk_bytes = chunk_bytes.filter(|bytes| (1..CHUNK_BYTES_MAX).contains(bytes)).unwrap_or(CHUNK_BYTES_MAX);
     let span = Span { chain: position.chain, after: earlier.sequence, last: position.sequence };
     let written = Changed::of(span.written(tables, 0..NUMBER_MAX)?.into_iter().map(|(range, _)| range));
-    edited::separate(tables, &moved.iter().map(|it| it.version).collect(), &written.widened_to(CHUNK_BYTES_MAX))?;
+    edited::separate(tables, &moved.iter().map(|it| it.version).collect(), &written.widened_to(chunk_bytes))?;
     for member in moved {
         let later = Span { chain: position.chain, after: position.sequence, last: member.sequence };
         extents::replace(tables, member.version, blob.id, later)?;
@@ -151,5 +158,6 @@ pub(crate) fn add_base(at: ApplyContext<'_>, position: Position, blob: Version) 
     }
     chain.failures = 0;
     chain.store(tables)?;
+    trim::release_copied_blobs(tables, earlier, folded)?;
     trim::schedule(tables, earlier, folded, at.now)
 }

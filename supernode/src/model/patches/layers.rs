@@ -6,9 +6,11 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::unreadable;
 
-use super::chain::{self, Position};
+use super::blob::Appended;
+use super::chain::{self, Chain, Position};
+use super::member::Member;
 use super::ranges::Span;
-use super::{base, blob};
+use super::{base, blob, member};
 use crate::core::permission::Caller;
 use crate::model::access::rules;
 use crate::model::versions::content;
@@ -47,22 +49,37 @@ impl Layers {
     }
 
     /// Whether a reader of the content may also read the base and the appended blobs, which may have bytes that were
-    /// overwritten before the file reached that reader (P9).
+    /// overwritten before the file reached that reader (P9). A folded blob also has the bytes of later writes.
     pub(crate) fn may_reveal_base(&self, tables: &Connection, reader: Caller) -> rusqlite::Result<bool> {
         let chain = chain::referenced(tables, self.patches.chain)?;
         let mut path: RemotePath = chain.path.parse().map_err(unreadable)?;
         if self.patches.after < chain.path_since {
             path = RemotePath::root().join(path.bucket().unwrap_or_default()).map_err(unreadable)?;
         }
-        Ok(rules::rights(tables, reader.with_public(false), &path)?.contains(Rights::READ)
-            || !self.hides_stored_bytes(tables)?)
+        if rules::rights(tables, reader.with_public(false), &path)?.contains(Rights::READ) {
+            return Ok(true);
+        }
+        let appended = blob::of_span(tables, self.patches)?;
+        if self.hides_stored_bytes(tables, &appended)? {
+            return Ok(false);
+        }
+        Ok(!appended.iter().any(|it| it.is_folded)
+            || (rules::rights(tables, reader, &path)?.contains(Rights::READ)
+                && self.is_prefix_of_head(tables, &chain)?))
     }
 
-    fn hides_stored_bytes(&self, tables: &Connection) -> rusqlite::Result<bool> {
-        let appended = blob::of_span(tables, self.patches)?;
+    /// Whether all later patches have only appended.
+    fn is_prefix_of_head(&self, tables: &Connection, chain: &Chain) -> rusqlite::Result<bool> {
+        let own = member::at(tables, Position { chain: chain.id, sequence: self.patches.last })?;
+        let head = member::at(tables, chain.position())?;
+        let is_unbroken = |(own, head): (Member, Member)| own.lineage == head.lineage;
+        Ok(self.patches.after >= chain.path_since && own.zip(head).is_some_and(is_unbroken))
+    }
+
+    fn hides_stored_bytes(&self, tables: &Connection, appended: &[Appended]) -> rusqlite::Result<bool> {
         let end = appended.iter().map(|it| it.range.end).fold(self.base.size_bytes, u64::max);
         let written = self.patches.written(tables, 0..end)?;
         Ok(written.iter().any(|(range, _)| range.start < self.base.size_bytes)
-            || appended.iter().any(|it| written.get_key_value(&it.range.start) != Some((&it.range, &it.patch))))
+            || appended.iter().any(|it| !it.is_intact(&written)))
     }
 }

@@ -7,8 +7,8 @@ use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
 use super::base::{self, Base};
-use super::chain::{Position, TABLES};
-use crate::model::versions::version::Version;
+use super::chain::{Chain, Position, TABLES};
+use crate::model::versions::version::{self, Version};
 
 service::row! {
     #[derive(Clone, Copy, Debug)]
@@ -74,10 +74,20 @@ pub(crate) fn first_unfolded(tables: &Connection, base: Base) -> rusqlite::Resul
     Ok(live(tables, base.chain, base.sequence + 1..base.end(tables)?, 1)?.pop())
 }
 
-/// The highest sequence of a member that is not released.
-pub(super) fn last_live_sequence(tables: &Connection, chain: u64) -> rusqlite::Result<Option<u64>> {
-    let query = "SELECT max(sequence) FROM patched_versions WHERE chain_id = ?1 AND is_released = 0";
-    row::one(tables, query, [sql(chain)])
+/// Whether every version with the latest content of `chain` is in the trash.
+pub(crate) fn is_head_in_trash(tables: &Connection, chain: &Chain) -> rusqlite::Result<bool> {
+    for member in live(tables, chain.id, chain.head..chain.head + 1, u32::MAX)? {
+        if version::referenced(tables, member.version)?.trash_id == 0 {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// The highest sequence below `end` of a member that is not released.
+pub(super) fn last_live_sequence(tables: &Connection, chain: u64, end: u64) -> rusqlite::Result<Option<u64>> {
+    let query = "SELECT max(sequence) FROM patched_versions WHERE chain_id = ?1 AND is_released = 0 AND sequence < ?2";
+    row::one(tables, query, (sql(chain), sql(end)))
 }
 
 pub(super) fn mark_released(tables: &Connection, version: VersionId) -> rusqlite::Result<()> {

@@ -19,7 +19,9 @@ pub(crate) mod chain;
 pub(crate) mod member;
 pub(crate) mod ranges;
 
+pub(crate) mod cost;
 pub(crate) mod fold;
 pub(crate) mod layers;
+pub(crate) mod stuck;
 pub(crate) mod superseded;
 pub(crate) mod trim;

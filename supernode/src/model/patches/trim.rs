@@ -1,8 +1,11 @@
 //! Removes the bases and patches that no version needs (P8).
+//!
+//! Superseded versions keep them for a while, but never longer than the versions that came after them.
 
 use std::time::Duration;
 
 use common::time::ClusterTime;
+use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, sql};
 
@@ -10,6 +13,8 @@ use super::base::{self, Base};
 use super::chain::{self, Position};
 use super::ranges::Span;
 use super::{blob, member};
+use crate::model::levels;
+use crate::model::safeguard::{self, Target};
 use crate::model::versions::extents;
 use crate::model::versions::version::Version;
 
@@ -19,6 +24,24 @@ const KEEP: Duration = Duration::from_secs(3600);
 const KEEP_SHORT: Duration = Duration::from_secs(60);
 /// The number of a chain's bases that get [`KEEP`].
 const BASES_KEPT_MAX: usize = 4;
+
+/// Releases the blobs that the new base `folded` has copied, except those of earlier versions that are not released.
+/// `earlier` was the base below it.
+pub(super) fn release_copied_blobs(tables: &Connection, earlier: Base, folded: Base) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? < levels::FOLD_RULES || !safeguard::allows(tables, Target::SurplusCopy)? {
+        return Ok(());
+    }
+    let after = member::last_live_sequence(tables, folded.chain, folded.sequence)?.unwrap_or(0).max(earlier.sequence);
+    blob::replace_with_fold(tables, Span { chain: folded.chain, after, last: folded.sequence }, folded.version)
+}
+
+/// The bytes of the blobs that the folds of the last `period` have copied.
+pub(crate) fn recently_copied_bytes(tables: &Connection, now: ClusterTime, period: Duration) -> rusqlite::Result<u64> {
+    let copied = |base: Base| {
+        blob::appended_bytes(tables, Span { chain: base.chain, after: base.sequence, last: base.end(tables)? })
+    };
+    base::due_after(tables, now + KEEP.saturating_sub(period))?.into_iter().map(copied).sum()
+}
 
 /// Schedules the trims that the new base `folded` allows. `earlier` was the base below it.
 pub(super) fn schedule(tables: &Connection, earlier: Base, folded: Base, now: ClusterTime) -> rusqlite::Result<()> {
@@ -38,8 +61,25 @@ pub(crate) fn next(tables: &Connection, now: ClusterTime, is_urgent: bool) -> ru
     base::next_due(tables, if is_urgent { now + KEEP.saturating_sub(URGENT_KEEP) } else { now })
 }
 
-/// Removes `base`, and the patches and members up to the next base. Members at its sequence remain as plain copies.
+/// Removes `base`, and the superseded versions before it that nothing else would remove in time.
 pub(crate) fn remove(tables: &Connection, base: Base) -> rusqlite::Result<()> {
+    remove_base(tables, base)?;
+    if level_of_tables(tables)? < levels::FOLD_RULES {
+        return Ok(());
+    }
+    let chain = base.chain;
+    let before = member::last_live_sequence(tables, chain, base.sequence)?;
+    let was_last = before == member::last_live_sequence(tables, chain, NUMBER_MAX)?;
+    let previous =
+        base::since(tables, Position { chain, sequence: 0 })?.into_iter().find(|it| it.sequence < base.sequence);
+    if was_last || previous.is_some_and(|it| it.due.is_none()) {
+        remove_between(tables, chain, before, base.sequence)?;
+    }
+    Ok(())
+}
+
+/// Removes `base`, and the patches and members up to the next base. Members at its sequence remain as plain copies.
+fn remove_base(tables: &Connection, base: Base) -> rusqlite::Result<()> {
     let end = base.end(tables)?;
     remove_span(tables, Span { chain: base.chain, after: base.sequence, last: end })?;
     member::remove_range(tables, base.chain, base.sequence..end)?;
@@ -71,7 +111,7 @@ pub(crate) fn release(tables: &Connection, row: &Version) -> rusqlite::Result<()
     let Some(released) = member::of_version(tables, row)? else { return Ok(()) };
     let chain = released.chain;
     member::mark_released(tables, row.id)?;
-    let last = member::last_live_sequence(tables, chain)?;
+    let last = member::last_live_sequence(tables, chain, NUMBER_MAX)?;
     if row.trash_id != 0 || last < Some(released.sequence) {
         member::remove(tables, row.id)?;
     }
@@ -83,15 +123,20 @@ pub(crate) fn release(tables: &Connection, row: &Version) -> rusqlite::Result<()
         return Ok(());
     }
     // The file's latest content is deleted, and with it the superseded versions that led there.
-    let first_unused = last.map_or(0, |sequence| sequence + 1);
-    for base in base::since(tables, Position { chain, sequence: first_unused })? {
-        remove(tables, base)?;
+    remove_between(tables, chain, last, NUMBER_MAX)
+}
+
+/// Removes everything after the sequence `after`, or else from the start, up to the content at `end`.
+fn remove_between(tables: &Connection, chain: u64, after: Option<u64>, end: u64) -> rusqlite::Result<()> {
+    let first = after.map_or(0, |sequence| sequence + 1);
+    for base in base::since(tables, Position { chain, sequence: first })?.into_iter().filter(|it| it.sequence < end) {
+        remove_base(tables, base)?;
     }
-    if let Some(after) = last
+    if let Some(after) = after
         && chain::by_id(tables, chain)?.is_some()
     {
-        remove_span(tables, Span { chain, after, last: NUMBER_MAX })?;
-        member::remove_range(tables, chain, first_unused..NUMBER_MAX)?;
+        remove_span(tables, Span { chain, after, last: end })?;
+        member::remove_range(tables, chain, first..end)?;
     }
     Ok(())
 }

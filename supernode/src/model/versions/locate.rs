@@ -104,7 +104,11 @@ impl Located {
         let located = match written.get(&start).and_then(|patch| appended.remove(patch)) {
             Some(own) => {
                 written = written.into_iter().filter(|(_, patch)| *patch != own.patch).collect();
-                Self::of_blob(tables, &version::referenced(tables, own.blob)?, own.range.start)?
+                if own.is_folded {
+                    end = own.range.end.min(end);
+                }
+                let offset = if own.is_folded { 0 } else { own.range.start };
+                Self::of_blob(tables, &version::referenced(tables, own.blob)?, offset)?
             }
             None => {
                 let located = Self::of_blob_at(tables, &layers.base, start)?;

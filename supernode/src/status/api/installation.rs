@@ -28,7 +28,7 @@ use crate::model::clusters::overview::Overview;
 use crate::model::clusters::{cluster_link, location};
 use crate::model::error::ApplyError;
 use crate::model::names::subtree_totals;
-use crate::model::patches::chain;
+use crate::model::patches::{chain, stuck};
 use crate::model::totals::{AccessTotals, Total, UPLOADS_COUNTED_MAX, access_totals, installation};
 use crate::model::uploads::session::open_count;
 use crate::replication;
@@ -108,6 +108,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         space: facts.space.and_then(|rows| rows.status(context)),
         refused_writes: view::refused_writes(context, session).await?,
         patches: facts.patches.map(|status| wire::PatchStatus { bytes_max: context.patch_bytes_max(), ..status }),
+        stuck_folds: if is_admin { find_stuck_folds(context).await? } else { Vec::new() },
         broken_links: broken_links::collect(context, &names, is_admin),
         names: Some(names),
         clusters,
@@ -163,6 +164,11 @@ async fn resolve_moved_version_ids(
         report.copies = context.read_local(name).await?;
     }
     Ok(clusters)
+}
+
+async fn find_stuck_folds(context: &Context) -> Result<Vec<wire::StuckFold>, RpcError> {
+    let now = context.now();
+    context.read_local(move |tables| Ok(stuck::find(tables, now)?)).await
 }
 
 fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64) -> Result<StatusRows, ApplyError> {

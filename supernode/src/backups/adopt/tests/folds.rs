@@ -49,7 +49,7 @@ fn append(group: &mut TestGroup, current: VersionId, text: &'static str) -> Vers
 
 fn begin_fold(group: &mut TestGroup, version: VersionId) -> fold::Fold {
     let member = member::by_id(&group.tables, version).unwrap().unwrap();
-    let begun = vec![log::PatchPosition { chain_id: member.chain, sequence: member.sequence }];
+    let begun = vec![log::PatchPosition { chain_id: member.chain, sequence: member.sequence, is_postponed: false }];
     group
         .run(Command::LeaseFolds(log::LeaseFolds { cluster_id: ALPHA.to_vec().into(), begun, running: Vec::new() }))
         .unwrap();

@@ -127,6 +127,16 @@ fn fold_charges_the_chunks_that_it_rewrites_and_intermediate_states_go_before_de
 }
 
 #[test]
+fn fold_charges_only_the_rewritten_chunks_if_the_cluster_reports_their_size() {
+    let mut site = Site::with_database();
+    site.chunk_bytes = Some(4096);
+    site.commit(10_000, false);
+    site.begin_idle_folds();
+    site.finish_folds();
+    assert_eq!(site.used(), SIZE + 4096);
+}
+
+#[test]
 fn intermediate_states_are_thinned_to_one_per_hour_and_then_one_per_day() {
     for versioning in [false, true] {
         let mut site = Site::with_database();
@@ -152,7 +162,8 @@ fn update_shares_the_chunks_that_it_has_kept_from_the_replaced_file_only() {
         let base = base.map_or(site.group.entry(DATABASE).version, VersionId::get);
         let upload = site.group.open("ada", DATABASE);
         let mut command = site.group.publish_command(upload, SIZE);
-        command.items[0].kept = Some(KeptContent { base, ranges: Some(ByteRanges { bounds: vec![1000, SIZE] }) });
+        command.items[0].kept =
+            Some(KeptContent { base, ranges: Some(ByteRanges { bounds: vec![1000, SIZE] }), chunk_bytes: 0 });
         assert_eq!(site.group.run_publish(command), "ok");
         site.used() - 100
     };

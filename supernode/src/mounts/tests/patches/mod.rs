@@ -5,6 +5,8 @@ mod charges;
 mod folds;
 mod model;
 mod saves;
+mod slots;
+mod trims;
 mod week;
 mod writes;
 
@@ -15,7 +17,7 @@ use common::ids::VersionId;
 use consensus::level_of_tables;
 use proto::mounts::v1::change::Action;
 use proto::mounts::v1::{AppendedBlob, Disposal, Growth, Outcome, Patch, Target};
-use proto::names::v1::PatchRange;
+use proto::names::v1::{KeptContent, PatchRange};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::Write;
@@ -45,6 +47,8 @@ struct Site {
     /// The content of the cluster's versions.
     stored: BTreeMap<VersionId, Vec<u8>>,
     bytes_max: u64,
+    /// The chunk size that the cluster reports with each version.
+    chunk_bytes: Option<u64>,
 }
 
 fn range(offset: u64, content: &[u8]) -> PatchRange {
@@ -58,7 +62,7 @@ const fn window_at(offset: u64) -> Reading {
 
 impl Site {
     fn new(group: TestGroup) -> Self {
-        Self { group, stored: BTreeMap::new(), bytes_max: 1 << 30 }
+        Self { group, stored: BTreeMap::new(), bytes_max: 1 << 30, chunk_bytes: None }
     }
 
     /// A site whose cluster stores `0123456789` at [`LOG`].
@@ -76,6 +80,7 @@ impl Site {
     fn publish(&mut self, id: VersionId, content: Vec<u8>) -> String {
         let mut command = self.group.publish_command(id.upload(), content.len() as u64);
         command.items[0].digest = digest(&content);
+        command.items[0].kept = self.chunk_bytes.map(|chunk_bytes| KeptContent { chunk_bytes, ..Default::default() });
         self.stored.insert(id, content);
         self.group.run_publish(command)
     }
@@ -196,6 +201,7 @@ impl Site {
             running: self.folds().iter().map(|fold| fold.upload.get()).collect(),
             accepting: [CLUSTER].into(),
             awaited: awaited.into_iter().collect(),
+            room: None,
             now: self.group.time(),
             fold_after: Duration::from_millis(FOLD_AFTER_MILLIS),
             patch_bytes_max: self.bytes_max,
@@ -237,6 +243,13 @@ impl Site {
         self.group.now += HOUR_MILLIS;
         self.group.run(Command::TrimPatches(log::TrimPatches { is_urgent: false })).unwrap();
         self.group.empty_trash_fully();
+    }
+
+    /// Empties the trash before any base is due for its trim.
+    fn purge_trash(&mut self) {
+        self.group.tables.execute("UPDATE trash SET due_millis = 0", []).unwrap();
+        self.group.expire(1000);
+        self.group.check_accounts();
     }
 
     fn assert_no_patches(&self) {

@@ -176,7 +176,7 @@ proptest! {
         for path in PATHS {
             site.group.delete("ada", path, false);
         }
-        site.trim();
+        site.purge_trash();
         site.assert_no_patches();
         assert_eq!((site.group.count("versions"), site.group.count("outbox")), (0, site.stored.len() as i64));
     }

@@ -115,6 +115,7 @@ pub fn publish(draw: &Draw) -> Body {
             kept: draw.maybe(if draw.member.level >= 21 { 30 } else { 0 }, || KeptContent {
                 base: draw.version_at(&draw.path),
                 ranges: Some(ByteRanges { bounds: vec![0, draw.one_of([5, 10, 100])] }),
+                chunk_bytes: if draw.member.level >= 22 { 4 } else { 0 },
             }),
         }
     };
