@@ -23,6 +23,7 @@ pub(crate) enum Activity {
     Probe,
     Round,
     ReplicaProbe,
+    Ownership,
 }
 
 /// Tiers are identified by their ids.
@@ -31,6 +32,8 @@ pub(crate) struct TierHealth {
     pub(crate) problems: BTreeMap<(u64, Activity), String>,
     /// The tiers whose buckets this leader has compared with the tables.
     pub(crate) audited: BTreeSet<u64>,
+    /// The tiers that another installation had taken over at the last check.
+    pub(crate) taken_over: BTreeSet<u64>,
     /// For each tier that is read-only and audited.
     pub(crate) surveys: BTreeMap<u64, Survey>,
     pub(crate) suspects: SuspectObjects,

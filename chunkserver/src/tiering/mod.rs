@@ -4,7 +4,8 @@
 //! (`worker.rs`). A worker commits the intent to write an object, uploads it (`upload.rs`), reads it back
 //! (`verify.rs`), and commits the result. Only the second commit drops replicas. `audit.rs` compares the bucket with
 //! the tables, `scrub.rs` verifies the content in the background, and `replica_bucket.rs` waits for the provider's
-//! copies. Every node serves reads from a tier through its cache (`read.rs`).
+//! copies. `ownership.rs` checks that no other installation has taken the tier over. Every node serves reads from a
+//! tier through its cache (`read.rs`).
 //!
 //! The tables and their invariants are in `cluster/store/tiering/`.
 //!
@@ -28,6 +29,7 @@ pub(crate) mod node;
 mod policies;
 
 mod audit;
+mod ownership;
 mod recovery;
 mod replica_bucket;
 mod scrub;

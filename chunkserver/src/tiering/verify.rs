@@ -20,6 +20,7 @@ use tier::deletion::Retained;
 use tier::object::{Header, Record, RecordReader};
 
 use super::node::{ChunkDescriptor, Tier, Tiering};
+use super::ownership;
 use crate::cluster::store::tiering::chunks;
 use crate::cluster::store::tiering::objects::{self, ObjectRow};
 use crate::cluster::tier_health::Activity;
@@ -33,7 +34,8 @@ pub(super) struct Round<'a> {
     pub(super) tiering: &'a Tiering,
     pub(super) leadership: &'a Leadership,
     pub(super) tier: Arc<Tier>,
-    /// Whether the tier must not be changed, because nobody has taken it over since a rebuild.
+    /// Whether the tier must not be changed, because nobody has taken it over since a rebuild, or because another
+    /// installation has.
     pub(super) is_read_only: bool,
 }
 
@@ -57,13 +59,23 @@ impl Round<'_> {
         self.cluster().config.tier.transfers_max as usize
     }
 
-    pub(super) async fn commit(&self, step: Step) -> Result<Reply, RpcError> {
+    /// A verification drops replicas only if this installation still owns the tier, whose owner may delete the object.
+    pub(super) async fn commit(&self, mut step: Step) -> Result<Reply, RpcError> {
+        if let Step::Verified(verified) | Step::EndObject(log::EndObject { verified: Some(verified), .. }) = &mut step
+            && self.cluster().group.level() >= cluster_levels::SAFEGUARDS
+        {
+            verified.keeps_replicas |= self.is_owner().await != Ok(true);
+        }
         self.cluster().commit_tier_step(self.leadership, step).await
     }
 
     /// Whether objects may be deleted, and replicas given up (P6).
     pub(super) async fn may_destroy(&self) -> Result<bool, RpcError> {
-        Ok(!self.is_read_only && !self.cluster().overview.current().await?.tiering.is_held)
+        Ok(!self.is_read_only && !self.cluster().overview.current().await?.tiering.is_held && self.is_owner().await?)
+    }
+
+    async fn is_owner(&self) -> Result<bool, Error> {
+        Box::pin(ownership::check(self.cluster(), self.leadership, &self.tier)).await
     }
 
     /// The replica bucket, if there is one and it has passed its last probe.
@@ -100,8 +112,11 @@ impl Round<'_> {
         }
     }
 
-    /// Deletes the object `number` from the S3 bucket.
+    /// Deletes the object `number` from the S3 bucket, unless the tier was taken over since [`Round::may_destroy`].
     pub(super) async fn delete(&self, number: u64) -> Result<(), Error> {
+        if !self.is_owner().await? {
+            return Err(ownership::taken_over_error());
+        }
         let retained = Box::pin(self.tier.buckets.primary.delete(&self.tier.object_name(number))).await?;
         self.record_retained(retained);
         self.leadership.tiers.lock().forget_object(self.tier.definition.id, number);

@@ -16,7 +16,7 @@ use super::audit::Audit;
 use super::node::{Tier, Tiering, retryable_error};
 use super::upload::Uploads;
 use super::verify::{Condition, Round};
-use super::{replica_bucket, scrub};
+use super::{ownership, replica_bucket, scrub};
 use crate::cluster::Leadership;
 use crate::cluster::store::tiering::chunks;
 use crate::cluster::store::tiering::objects::{self, ObjectState};
@@ -37,7 +37,7 @@ struct Worker {
 /// Never returns.
 pub(super) async fn run(tiering: Arc<Tiering>, leadership: Arc<Leadership>, id: u64) {
     let worker = Worker { tiering, leadership, id };
-    tokio::join!(Box::pin(worker.probe()), Box::pin(worker.work()));
+    tokio::join!(Box::pin(worker.probe()), Box::pin(worker.claim()), Box::pin(worker.work()));
 }
 
 impl Worker {
@@ -76,6 +76,25 @@ impl Worker {
         cluster.periodic_loop("tier_probe", PROBE_PERIODS * cluster.config.tier.period.get()).run(step).await;
     }
 
+    /// Refreshes the claim to the tier at an even pace, even after a failure or during a slow round.
+    async fn claim(&self) {
+        let cluster = &self.tiering.cluster;
+        let step = || async {
+            let outcome = if self.awaits_takeover().await? {
+                Ok(())
+            } else {
+                ownership::refresh(cluster, &self.leadership, &*self.tier().await?).await.map_err(RpcError::from)
+            };
+            self.record(Activity::Ownership, &outcome);
+            Ok(Step::Idle)
+        };
+        cluster.periodic_loop("tier_claim", ownership::refresh_period(cluster)).run(step).await;
+    }
+
+    async fn awaits_takeover(&self) -> Result<bool, RpcError> {
+        Ok(self.tiering.cluster.overview.current().await?.tiering.read_only.contains(&self.id))
+    }
+
     async fn work(&self) {
         let (cluster, period) = (&self.tiering.cluster, self.tiering.cluster.config.tier.period.get());
         let (mut pace, mut uploads, mut audit) =
@@ -94,7 +113,7 @@ impl Worker {
 
     /// Runs every step even if an earlier one fails, because a server may refuse only one kind of request.
     async fn round(&self, uploads: &mut Uploads, audit: &mut Audit) -> Result<Step, RpcError> {
-        let is_read_only = self.tiering.cluster.overview.current().await?.tiering.read_only.contains(&self.id);
+        let is_read_only = self.awaits_takeover().await? || self.leadership.tiers.lock().taken_over.contains(&self.id);
         let tier = self.tier().await?;
         let round = Round { tiering: &self.tiering, leadership: &self.leadership, tier, is_read_only };
         let outcomes = [

@@ -65,7 +65,7 @@ pub mod change {
 pub struct TakeOver {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Proceeds even if the tier was written to after the rebuild, or has unexamined objects.
+    /// Proceeds even if another installation may still use the tier, or if it has unexamined objects.
     #[prost(bool, tag = "2")]
     pub force: bool,
 }
@@ -94,7 +94,7 @@ pub struct SetPolicy {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeTiersReply {
-    /// Only for `take_over`. Absent if the tier was not read-only.
+    /// Only for `take_over`. Absent if this installation already owned the tier.
     #[prost(message, optional, tag = "120")]
     pub takeover: ::core::option::Option<Takeover>,
     /// About the S3 bucket of an added tier.
@@ -109,7 +109,7 @@ pub struct Takeover {
     pub objects: u64,
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
-    /// Names of objects that were written after the rebuild, and so by another installation. At most one per group.
+    /// Names of objects that were written after the rebuild, and so by another installation. At most two per group.
     #[prost(string, repeated, tag = "3")]
     pub foreign_writes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// As in Survey.

@@ -48,6 +48,18 @@ impl Body {
         Ok(())
     }
 
+    /// Returns the rest of the body, but at most `limit` bytes.
+    pub(crate) async fn read_up_to(&mut self, limit: usize) -> Result<Vec<u8>, Error> {
+        let mut bytes = Vec::new();
+        loop {
+            let piece = self.next(limit - bytes.len()).await?;
+            if piece.is_empty() {
+                return Ok(bytes);
+            }
+            bytes.extend_from_slice(&piece);
+        }
+    }
+
     /// Discards the bytes before `position`.
     pub async fn skip_to(&mut self, position: u64) -> Result<(), Error> {
         while self.position < position {

@@ -106,6 +106,16 @@ impl Bucket {
         Ok(())
     }
 
+    /// Deletes the versions that later writes of the object `name` have replaced. Stops at the first refusal.
+    pub(crate) async fn delete_replaced_versions(&self, name: &str) -> Result<(), Failure> {
+        let key = self.path(name).to_string();
+        let page = self.list_versions(&key, "").await?;
+        for version in page.versions.iter().rev().filter(|version| version.key == key && !version.is_latest) {
+            self.delete_version(name, version).await?;
+        }
+        Ok(())
+    }
+
     async fn delete_version(&self, name: &str, version: &Version) -> Result<(), Failure> {
         match self.request(Method::DELETE, Some(name), &[("versionId", &version.version_id)]).await {
             Ok(_) | Err(Failure { cause: Cause::NotFound, .. }) => Ok(()),

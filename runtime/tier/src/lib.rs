@@ -1,8 +1,8 @@
 //! Access to the S3 buckets of a tier.
 //!
-//! **Owns**: the S3 client with its timeouts, the format of the objects that hold chunks, and the copies of metadata
-//! backups and of the tier's secret. The supernodes call their identity provider and webhooks over the same
-//! connections ([`web`]).
+//! **Owns**: the S3 client with its timeouts, the format of the objects that hold chunks, the copies of metadata
+//! backups and of the tier's secret, and the objects that name the tier's [`owner`]. The supernodes call their identity
+//! provider and webhooks over the same connections ([`web`]).
 //! `dbfs import` reads other buckets through [`source`].
 //!
 //! **Never knows**: which chunks belong in a tier, and when an object may be deleted. The cluster's log decides that.
@@ -31,6 +31,7 @@ pub mod backups;
 pub mod object;
 
 pub mod contents;
+pub mod owner;
 pub mod secret;
 
 pub use error::Error;

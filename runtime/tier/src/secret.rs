@@ -57,14 +57,8 @@ impl SecretCopy {
     /// Reads the copy of the installation `group`.
     pub async fn fetch(bucket: &Bucket, group: &str) -> Result<Self, Error> {
         let mut body = bucket.get(&object_name(group), None).await?;
-        let mut bytes = Vec::new();
-        loop {
-            let piece = body.next(COPY_BYTES_MAX - bytes.len()).await?;
-            if piece.is_empty() {
-                return Self::decode(&bytes).ok_or_else(|| body.damaged_error());
-            }
-            bytes.extend_from_slice(&piece);
-        }
+        let bytes = body.read_up_to(COPY_BYTES_MAX).await?;
+        Self::decode(&bytes).ok_or_else(|| body.damaged_error())
     }
 
     pub async fn store(&self, bucket: &Bucket, group: &str) -> Result<(), Error> {

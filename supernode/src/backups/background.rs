@@ -19,6 +19,7 @@ use crate::model::backups::backup;
 use crate::model::buckets::{tier_ownership, tier_table};
 use crate::model::counter::TIER_ADDED;
 use crate::stores::stranded;
+use crate::tiers::claim;
 
 /// The longest wait after a failure. Each attempt may copy gigabytes.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -123,10 +124,13 @@ async fn copy_to_tier(context: &Context, backup: &stored::Backup) -> Result<(), 
         tracing::warn!(tier = found.name, "the backup is not copied, because the tier is read-only");
         return Ok(());
     }
+    claim::require(context, &bucket).await?;
     tier::backups::store(&bucket, &group, &backup.path).await?;
     // Delete older backups only if this backup includes every key-value store. Otherwise an older backup may hold the
     // only copy of a missing store. The local backup directory has the same safeguard.
     if backup.manifest.missing_stores.is_empty() {
+        // The copy may have taken long.
+        claim::require(context, &bucket).await?;
         let warnings = Box::pin(tier::backups::prune(&bucket, &group, keep)).await?;
         *context.backups.tier_warnings.lock() = warnings;
     }

@@ -11,12 +11,13 @@ use proto::registry::v1 as registry;
 use proto::tier::v1 as wire;
 use proto::tier::v1::change::Change;
 use rusqlite::Connection;
+use server::admission::busy;
 use service::row::NUMBER_MAX;
 use tier::bucket::Buckets;
 use tier::deletion::Retained;
 
 use super::apply::validate as validate_tier_change;
-use super::{secrets, takeover, tier_status};
+use super::{rivals, secrets, takeover, tier_status};
 use crate::context::Context;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
@@ -29,6 +30,8 @@ use crate::model::counter::TIER_POLICY;
 
 /// The timeout of each request that checks a new tier.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a takeover reads the refreshes of the owner.
+const WATCH_PERIOD: Duration = Duration::from_secs(1);
 const VERSIONS_MAX: usize = 1000;
 
 pub(crate) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Result<wire::ChangeTiersReply, RpcError> {
@@ -106,26 +109,43 @@ async fn find(call: &Call, name: &str) -> Result<(Option<Tier>, Vec<GroupTimelin
     call.read(query).await
 }
 
-/// Whether the location has no chunks, and no backups of this installation.
+/// Whether the location has no chunks, no owner, and no backups of this installation.
 async fn is_empty(context: &Context, Buckets { primary, .. }: &Buckets) -> Result<bool, RpcError> {
     Ok(!primary.has_objects(tier::object::DIRECTORY).await?
+        && !primary.has_objects(tier::owner::DIRECTORY).await?
         && tier::backups::newest(primary, &context.backup_group()).await?.is_none())
 }
 
-/// Checks that the tier can be taken over. Returns `None` if it is not read-only. A dry run reports the writes of
-/// another installation instead of failing.
+/// Checks that the tier can be taken over, and writes its owner objects. Returns `None` if this installation owns it. A
+/// dry run reports the writes of another installation instead of failing.
 async fn prepare_takeover(
     call: &Call,
     wanted: &wire::TakeOver,
     dry_run: bool,
 ) -> Result<Option<wire::Takeover>, RpcError> {
     let (context, (known, rebuilt)) = (&call.context, find(call, &wanted.name).await?);
-    let Some(known) = known.filter(|_| !rebuilt.is_empty()) else { return Ok(None) };
+    let Some(known) = known else { return Ok(None) };
     let buckets = Buckets::open(&known.location.0, &context.clock, CHECK_TIMEOUT)?;
-    let found = takeover::examine(context, known.id, &buckets.primary, &rebuilt).await?;
+    let rivals = Box::pin(rivals::find(context, known.id, &buckets.primary, &rebuilt)).await?;
+    if rebuilt.is_empty() && !rivals.is_taken {
+        return Ok(None);
+    }
+    let mut found = takeover::examine(context, known.id, &buckets.primary, &rebuilt).await?;
+    found.foreign_writes.extend(rivals.refreshed);
+    if found.foreign_writes.is_empty() && !rivals.wait.is_zero() && !wanted.force {
+        let seconds = rivals.wait.as_secs() + 1;
+        let message =
+            format!("tier {} must be watched for another {seconds} s to see that its owner has stopped", known.name);
+        return Err(busy(&message).retry_after(rivals.wait.min(WATCH_PERIOD)));
+    }
     if let Some(object) = found.foreign_writes.first().filter(|_| !dry_run && !wanted.force) {
-        let message = format!("another installation wrote {object} to tier {} after the restore", known.name);
-        let hint = "the original would lose its files; if it is now permanently stopped, use --force";
+        let message = format!("another installation wrote {object} to tier {}, and may still run", known.name);
+        let hint = "it would lose its files; if it is now permanently stopped, use --force";
+        return Err(RpcError::new(Kind::Conflict, ErrorCode::TierReadOnly, message).hint(hint));
+    }
+    if rivals.is_unknown && !dry_run && !wanted.force {
+        let message = format!("tier {} does not show whether the original still runs", known.name);
+        let hint = "releases up to 0.4.0 leave no such sign; if the original is permanently stopped, use --force";
         return Err(RpcError::new(Kind::Conflict, ErrorCode::TierReadOnly, message).hint(hint));
     }
     if found.unexamined_objects > 0 && !dry_run && !wanted.force {
@@ -135,6 +155,9 @@ async fn prepare_takeover(
         return Err(RpcError::new(Kind::Conflict, ErrorCode::TierReadOnly, message).hint(hint));
     }
     check_access(context, &buckets, dry_run).await?;
+    if !dry_run {
+        Box::pin(rivals::displace(context, known.id, &buckets.primary)).await?;
+    }
     Ok(Some(found))
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Read `model/buckets/tier_table.rs` first, then `apply.rs`.
 
+pub(crate) mod claim;
+mod rivals;
 pub(crate) mod secrets;
 mod takeover;
 pub(crate) mod tier_status;

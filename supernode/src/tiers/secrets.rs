@@ -15,6 +15,7 @@ use server::background::Step;
 use tier::bucket::Buckets;
 use tier::secret::{Secret, SecretCopy};
 
+use super::claim;
 use crate::context::Context;
 use crate::context::memory::backup_state::SecretCheck;
 use crate::model::buckets::tier_ownership;
@@ -81,6 +82,7 @@ async fn store(context: &Context, tier: &Tier, keys: &MasterKeys) -> Result<(), 
     match SecretCopy::fetch(&bucket, &group).await {
         Ok(copy) if copy.master() == keys.current() && copy.open(keys) == Some(tier.secret) => Ok(()),
         Ok(_) | Err(tier::Error::Missing(_) | tier::Error::Damaged(_) | tier::Error::Archived(_)) => {
+            claim::require(context, &bucket).await?;
             SecretCopy::seal(&tier.secret, keys).store(&bucket, &group).await
         }
         Err(error) => Err(error),

@@ -10,6 +10,7 @@ use proto::backup::v1::BackupStatus;
 use proto::control::RemoteGroup;
 use proto::tier::v1::Location;
 use service::backup::exports::Exports;
+use tier::owner::Refresh;
 
 #[derive(Default)]
 pub(crate) struct BackupState {
@@ -30,6 +31,8 @@ pub(crate) struct BackupState {
     pub(crate) tier_warnings: Mutex<Vec<String>>,
     /// Guards the last check of each tier's secret, by tier id.
     pub(crate) tier_secrets: Mutex<BTreeMap<u64, SecretCheck>>,
+    /// Guards the first refresh that a takeover has seen of each group, with the time, by tier id and group.
+    pub(crate) tier_refreshes: Mutex<BTreeMap<(u64, ClusterId), (Refresh, Instant)>>,
     /// Guards the status that the metrics show.
     pub(crate) last_status: Mutex<Option<BackupStatus>>,
 }

@@ -49,6 +49,13 @@ pub(crate) fn rebuilt_groups(tables: &Connection, tier: u64) -> rusqlite::Result
     Ok(rebuilt)
 }
 
+/// The owner that the object of `group` names after a takeover by this installation.
+pub(crate) fn own_timelines(tables: &Connection, group: ClusterNumber) -> rusqlite::Result<Owner> {
+    let names_timeline = TIMELINE.get(tables)?;
+    let cluster_timeline = if group == SUPERNODES { 0 } else { cluster_timeline(tables, group)? };
+    Ok(Owner { names_timeline, cluster_timeline })
+}
+
 pub(crate) fn take_over(tables: &Connection, tier: u64) -> rusqlite::Result<()> {
     let statement = "INSERT OR REPLACE INTO tier_owners (tier_id, cluster, timeline) VALUES (?1, ?2, ?3)";
     let record =

@@ -55,14 +55,14 @@ enum Verb {
     #[command(
         alias = "takeover",
         after_help = "After `dbfs backup restore` or `dbfs node recover`, tiers are read-only, because the original \
-installation may still use them. Run this after `dbfs backup confirm`, and never in a trial restore."
+installation may still use them. Run this after `dbfs backup confirm`. It is refused if the original has run since the \
+restore. It also takes a tier back from another installation."
     )]
     TakeOver {
         /// The name of the tier
         #[arg(value_parser = parse_name)]
         name: String,
-        /// Proceed even if another installation has written to the tier since the restore, or if the recovery has not
-        /// examined some objects
+        /// Proceed even if another installation may still use the tier, or if the recovery has not examined some objects
         #[arg(long)]
         force: bool,
         /// Print what would be deleted

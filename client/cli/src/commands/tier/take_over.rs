@@ -1,4 +1,5 @@
-//! `dbfs tier take-over`: ends the read-only state of a tier after a restore or recovery.
+//! `dbfs tier take-over`: ends the read-only state of a tier after a restore or recovery, or after another installation
+//! has taken it over.
 
 use client::Client;
 use client::tier::Takeover;
@@ -17,11 +18,14 @@ pub(super) async fn run(
     dry_run: bool,
 ) -> Result<(), Failure> {
     let console = &context.console;
+    if !force {
+        console.message("Checking that no other installation uses the tier. This can take half a minute.");
+    }
     let mut found = client.take_over_tier(name, force, true).await?;
     if let Some(preview) = &found {
         for object in &preview.foreign_writes {
             let object = human::plain(object);
-            console.warn(&format!("the original seems to be running: {object} was written after the restore"));
+            console.warn(&format!("another installation seems to be running: it has written {object}"));
         }
         if preview.unexamined_objects > 0 {
             let objects = human::count(preview.unexamined_objects, "object");
