@@ -138,7 +138,7 @@ supernode:
     # How often the key that signs tickets is replaced.
     signing_key_period: 7d
     # If all known nodes of a cluster are silent for this long, any node with a certificate of the cluster is accepted.
-    # Shorten it only while you restore a cluster onto nodes with new identities.
+    # Shorten it only while you restore a cluster onto nodes with new identities or addresses.
     new_identity_wait: 10m
     # The lease and the locks of a mount may be taken over if it is silent for this long.
     mount_lease: 30s

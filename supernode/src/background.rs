@@ -31,6 +31,8 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(second, "peer_encryption"), peer_encryption::inspect);
     loops.start(every(second, "caller_links"), caller_links::check);
     loops.start_own(clusters::background::run);
+    let succession = every(second * 600, "succession").or_on_notify(&context.conflicts.replacement_claimed);
+    loops.start(succession, clusters::succession::fence_if_replaced);
     loops.start(every(second * 10, "census"), |it| run_as_leader(it, census::count));
 
     loops.start(every(second * 10, "admin_bootstrap"), |it| run_as_leader(it, admin_bootstrap::create));
@@ -59,6 +61,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(loss_watch, |it| since(levels::LOST_CONTENT, it, |it| run_as_leader(it, losses::background::watch)));
     loops.start_own(webhooks::background::scheduler::run);
     loops.start(every(second, "watch_tiers"), |it| run_as_leader(it, tiers::background::watch));
+    loops.start(every(tiers::claim::period(context), "tier_claim"), |it| run_as_leader(it, tiers::claim::refresh));
     loops.start(every(second, "tier_secrets"), |it| run_as_leader(it, tiers::secrets::maintain));
     loops.start(every(second, "backup"), |it| run_as_leader(it, backups::background::write_if_due));
     loops.start(every(tidy, "backup_status"), |it| run_as_leader(it, backups::background::refresh_metrics));

@@ -206,7 +206,7 @@ common::settings! {
         /// How often the leader replaces the key that signs tickets.
         pub signing_key_period: Span = Span::seconds(7 * 24 * 3600),
         /// If all known members of a cluster are silent for this long, their keys may have changed. Any process with a
-        /// certificate of the cluster is then accepted.
+        /// certificate of the cluster is then accepted, and so is a restored cluster at a new address.
         pub new_identity_wait: Span = Span::seconds(600),
         /// The lease and the locks of a mount may be taken over if it is silent for this long.
         pub mount_lease: Span = Span::seconds(30),

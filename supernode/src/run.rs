@@ -40,6 +40,7 @@ use crate::api::{
     MachinesService, MountsService, NamesService, ObjectsService, RegistryService, ReplicationService, StoresService,
     TiersService, TrashService, WebhooksService,
 };
+use crate::clusters::succession;
 use crate::config::Config;
 use crate::context::identity::provider::Provider;
 use crate::context::memory::active_users::ActiveUsers;
@@ -111,6 +112,10 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     let identity_dir = config.identity_dir.clone();
     let context = Arc::new(context(config, &seams, process.group.clone(), metrics));
     metric_sources::register(&seams.metrics, &context)?;
+    // Former supernodes could elect a leader and serve clients before a cluster calls them.
+    if let Err(error) = Box::pin(succession::fence_if_replaced(Arc::clone(&context))).await {
+        tracing::warn!(%error, "cannot ask the clusters whether the supernodes were rebuilt");
+    }
     process.serve(listener, tls.clone(), routes(&context))?;
     let mut loops = background::start(&context);
     process.run("the background loops", async move { loops.panicked().await });

@@ -9,12 +9,14 @@
 //! bind to the first group that answers a heartbeat. Until the id is committed, only a group that has already
 //! registered the cluster accepts its requests.
 
+use common::error::Kind;
 use common::ids::{ClusterId, Epoch};
 use consensus::level_of_tables;
 use prost::bytes::Bytes;
+use proto::backup::v1::Timelines;
 use proto::cluster_log::v1::{BindNamesGroup, FollowNames, command::Command as C};
-use proto::error::RpcError;
-use proto::registry::v1::{Affiliation, HeartbeatReply, TicketRulesRequest};
+use proto::error::{ErrorCode, RpcError};
+use proto::registry::v1::{Affiliation, HeartbeatReply, TicketRules, TicketRulesRequest};
 use rusqlite::Connection;
 use service::cluster_levels;
 
@@ -46,7 +48,11 @@ impl Cluster {
             command.names_divergence = reply.names_divergence;
             command.names_mark = reply.names_mark;
         }
+        if self.group.level() >= cluster_levels::TIMELINE_PROOF && reply.names_proof != known.names_proof {
+            command.names_proof = reply.names_proof;
+        }
         if names_timeline > known.names_timeline
+            || command.names_proof != 0
             || releases_forgotten > known.releases_recorded
             || command.names_divergence > known.names_divergence
         {
@@ -54,6 +60,23 @@ impl Cluster {
             tracing::warn!(names_timeline, "realigned the cluster with the supernodes after a rebuild or a divergence");
         }
         Ok(())
+    }
+
+    /// Fetches the ticket rules from the supernodes that this cluster follows. Fences this member if they have accepted
+    /// a later timeline of the cluster.
+    pub(crate) async fn ticket_rules(&self, request: &TicketRulesRequest) -> Result<TicketRules, RpcError> {
+        let is_leader = self.group.epoch().is_some();
+        let outcome = self.supernodes.ticket_rules(request, self.group.delay_allowance(), is_leader).await;
+        if outcome.as_ref().is_err_and(|error| error.kind == Kind::Stale && error.code == ErrorCode::ClusterEpoch) {
+            self.group.fence();
+        }
+        outcome
+    }
+
+    pub(crate) async fn timelines(&self) -> Result<Timelines, RpcError> {
+        let overview = self.overview.view().await?;
+        let cluster = self.group.timeline().get();
+        Ok(Timelines { cluster, names: overview.names_timeline, names_proof: overview.names_proof })
     }
 
     pub(crate) async fn ticket_rules_request(&self) -> Result<TicketRulesRequest, RpcError> {

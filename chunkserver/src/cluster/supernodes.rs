@@ -3,8 +3,11 @@
 //! Invariant: one supernode that answers is enough. Further addresses are learned from redirects and replies; the
 //! configured ones are never forgotten. Every call has a deadline (P10).
 
+mod originals;
+
 use std::time::Duration;
 
+use common::error::Kind;
 use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
@@ -16,6 +19,8 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::ResolveReply;
 use proto::registry::v1 as wire;
 use rustls::ClientConfig;
+
+use originals::Originals;
 
 /// Retries are short, because the callers are loops that try again with newer state.
 const PATIENCE: Patience = Patience::of(Duration::from_secs(5));
@@ -36,6 +41,26 @@ pub(crate) struct Supernodes {
     foreign: Mutex<Vec<String>>,
     /// Guards the result of the last [`Supernodes::find_unreachable`].
     unreachable: Mutex<Vec<String>>,
+    /// Guards the supernodes that were last seen running beside a restored copy.
+    originals: Mutex<Option<Originals>>,
+    clock: Clock,
+}
+
+struct ProbeAnswer {
+    address: String,
+    /// The supernode's timeline.
+    outcome: Result<u64, RpcError>,
+}
+
+impl ProbeAnswer {
+    /// The refusal of a supernode that belongs to another names group, or to an earlier timeline than the request.
+    fn refusal(&self) -> Option<&RpcError> {
+        self.outcome.as_ref().err().filter(|error| error.code == ErrorCode::NamesGroup)
+    }
+}
+
+fn followed_timeline(request: &wire::TicketRulesRequest) -> u64 {
+    request.affiliation.as_ref().map_or(0, |said| said.names_timeline)
 }
 
 impl Supernodes {
@@ -47,12 +72,14 @@ impl Supernodes {
         clock: Clock,
         random: Random,
     ) -> Self {
-        let client = GroupClient::new(network, tls, clock, random);
+        let client = GroupClient::new(network, tls, clock.clone(), random);
         Self {
             client,
             group: RemoteGroup::new("supernodes", Role::Supernode, configured),
             foreign: Mutex::default(),
             unreachable: Mutex::default(),
+            originals: Mutex::default(),
+            clock,
         }
     }
 
@@ -72,27 +99,41 @@ impl Supernodes {
         self.client.ask(call, PATIENCE, request).await
     }
 
-    /// Returns the data that a node needs to validate tickets and grants. Any supernode may answer.
+    /// Returns the data that a node needs to validate tickets and grants. Any supernode may answer. An answer on a later
+    /// timeline makes the node follow it, so only the cluster's leader gets one, and only if no original runs.
     /// Errors: no supernode with a quorum could be reached.
     pub(crate) async fn ticket_rules(
         &self,
         request: &wire::TicketRulesRequest,
         allowance: Duration,
+        is_leader: bool,
     ) -> Result<wire::TicketRules, RpcError> {
         let call = CallSpec { server_wait: allowance, ..CallSpec::any("ticket rules", &self.group) };
-        let rules = self.client.ask(call, PATIENCE, request).await?;
+        let mut rules = self.client.ask(call, PATIENCE, request).await?;
+        if let Some(addresses) = Box::pin(self.find_originals(request, rules.names_timeline)).await {
+            let group = RemoteGroup::new("supernodes", Role::Supernode, addresses);
+            rules = self.client.ask(CallSpec { group: &group, ..call }, PATIENCE, request).await?;
+        }
+        if rules.names_timeline > followed_timeline(request) && !is_leader {
+            let message = "the supernodes were rebuilt, and the cluster's leader does not follow them yet";
+            return Err(RpcError::new(Kind::Retry, ErrorCode::NamesGroup, message));
+        }
         self.group.learn(&rules.supernodes);
         Ok(rules)
     }
 
     /// Asks each known address once whether its supernode belongs to another names group. Logs each newly found foreign
-    /// supernode.
+    /// supernode. Also notices a restored copy of the supernodes while their original still runs.
     pub(crate) async fn find_foreign(&self, request: &wire::TicketRulesRequest) {
-        let asked: Vec<_> = self.group.order(false).into_iter().map(|address| self.probe(address, request)).collect();
-        let found = join_all(asked).await;
+        let answers = self.probe_all(request).await;
+        if let Some(latest) = answers.iter().filter_map(|answer| answer.outcome.as_ref().ok()).max() {
+            Box::pin(self.find_originals(request, *latest)).await;
+        }
         let mut foreign = self.foreign.lock();
         let known = std::mem::take(&mut *foreign);
-        for (address, error) in found.into_iter().flatten() {
+        for answer in answers {
+            let Some(error) = answer.refusal() else { continue };
+            let address = answer.address.clone();
             if !known.contains(&address) {
                 tracing::error!(%address, %error, hint = error.hint, "refusing a supernode of another names group");
             }
@@ -116,12 +157,15 @@ impl Supernodes {
         self.unreachable.lock().clone()
     }
 
-    /// If the supernode at `address` belongs to another names group, returns the address and that supernode's refusal.
-    async fn probe(&self, address: String, request: &wire::TicketRulesRequest) -> Option<(String, RpcError)> {
+    /// Sends `request` once to each known address.
+    async fn probe_all(&self, request: &wire::TicketRulesRequest) -> Vec<ProbeAnswer> {
+        join_all(self.group.order(false).into_iter().map(|address| self.probe(address, request))).await
+    }
+
+    async fn probe(&self, address: String, request: &wire::TicketRulesRequest) -> ProbeAnswer {
         let alone = RemoteGroup::new("supernodes", Role::Supernode, vec![address.clone()]);
         let outcome = self.client.ask(CallSpec::any("probe", &alone), ONE_ATTEMPT, request).await;
-        let error = outcome.err()?;
-        (error.code == ErrorCode::NamesGroup).then_some((address, error))
+        ProbeAnswer { address, outcome: outcome.map(|rules| rules.names_timeline) }
     }
 
     /// Asks the names group for small files to move to this cluster.

@@ -32,7 +32,7 @@ async fn fetch_rules(cluster: &Cluster, pace: &mut PeriodicLoop) -> Result<Step,
     }
     let asked = cluster.clock.now();
     let request = cluster.ticket_rules_request().await?;
-    let rules = cluster.supernodes.ticket_rules(&request, cluster.group.delay_allowance()).await?;
+    let rules = cluster.ticket_rules(&request).await?;
     let step = if rules.more || rules.names_timeline > cluster.names.timeline() { Step::More } else { Step::Idle };
     if rules.unsettled_millis > 0 {
         pace.set_period(cluster.config.timings.registry_period.get().max(QUIET_PERIOD));

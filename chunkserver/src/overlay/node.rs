@@ -110,7 +110,7 @@ impl Overlay {
     async fn fetch_peers_by_distance(&self) -> Result<PeersByDistance, RpcError> {
         let config = &self.cluster.config;
         let request = TicketRulesRequest { wants_graph: true, ..self.cluster.ticket_rules_request().await? };
-        let graph = self.cluster.supernodes.ticket_rules(&request, self.cluster.group.delay_allowance()).await?.graph;
+        let graph = self.cluster.ticket_rules(&request).await?.graph;
         let graph = graph.ok_or_else(|| transfer_error("a supernode runs a version without the cluster graph"))?;
         let peers: Vec<_> =
             graph.clusters.iter().map(|one| self.peers.update_location(one)).collect::<Result<_, _>>()?;

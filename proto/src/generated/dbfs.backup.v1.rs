@@ -243,7 +243,10 @@ pub struct ClusterRequest {
     /// The ids of all tiers. While a recovery is unconfirmed, the cluster must search them before it answers.
     #[prost(uint64, repeated, tag = "151")]
     pub tiers: ::prost::alloc::vec::Vec<u64>,
-    #[prost(oneof = "cluster_request::Question", tags = "4, 5, 6, 7, 110, 111, 130, 40")]
+    #[prost(
+        oneof = "cluster_request::Question",
+        tags = "4, 5, 6, 7, 110, 111, 130, 40, 45"
+    )]
     pub question: ::core::option::Option<cluster_request::Question>,
 }
 /// Nested message and enum types in `ClusterRequest`.
@@ -272,6 +275,9 @@ pub mod cluster_request {
         /// Versions that cannot be read now are answered as for `find_unreadable`. Needs cluster level 11.
         #[prost(message, tag = "40")]
         Verify(super::VerifyVersions),
+        /// Any member answers from its local state, whichever timelines the request names.
+        #[prost(message, tag = "45")]
+        Timelines(super::GetTimelines),
     }
 }
 /// The cluster stops reading any version that is not listed.
@@ -287,6 +293,21 @@ pub struct VersionToVerify {
     /// When the supernodes decided to rely on this copy, in their cluster time. A read serves only one decision.
     #[prost(uint64, tag = "2")]
     pub decided_millis: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetTimelines {}
+/// The timelines that one member of a cluster knows.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Timelines {
+    /// Of its own group.
+    #[prost(uint64, tag = "1")]
+    pub cluster: u64,
+    /// Of the supernodes that its group follows.
+    #[prost(uint64, tag = "2")]
+    pub names: u64,
+    /// As in the supernodes' HeartbeatReply.
+    #[prost(uint64, tag = "3")]
+    pub names_proof: u64,
 }
 /// Replaces shards of a key-value store with empty ones, or rebuilds them. Those that are not lost stay unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -379,6 +400,8 @@ pub struct ClusterReply {
     /// With `verify`: the versions that are being read.
     #[prost(uint64, repeated, tag = "41")]
     pub reading: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, optional, tag = "45")]
+    pub timelines: ::core::option::Option<Timelines>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupStatus {

@@ -678,11 +678,14 @@ pub struct FollowNames {
     pub reclaim_paused: bool,
     #[prost(uint64, tag = "3")]
     pub releases_forgotten: u64,
-    /// The remaining fields need feature level 10.
+    /// These two need feature level 10.
     #[prost(message, optional, tag = "30")]
     pub names_mark: ::core::option::Option<super::super::backup::v1::HistoryMark>,
     #[prost(uint64, tag = "31")]
     pub names_divergence: u64,
+    /// Feature level 11.
+    #[prost(uint64, tag = "45")]
+    pub names_proof: u64,
 }
 /// Records replicas that were written on an earlier timeline. Feature level 4.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

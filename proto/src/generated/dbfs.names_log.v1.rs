@@ -1341,7 +1341,10 @@ pub struct Recovery {
     /// The cluster that the step concerns, if any.
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
-    #[prost(oneof = "recovery::Step", tags = "2, 3, 4, 5, 6, 7, 8, 110, 111, 112, 30")]
+    #[prost(
+        oneof = "recovery::Step",
+        tags = "2, 3, 4, 5, 6, 7, 8, 110, 111, 112, 30, 45"
+    )]
     pub step: ::core::option::Option<recovery::Step>,
 }
 /// Nested message and enum types in `Recovery`.
@@ -1377,6 +1380,9 @@ pub mod recovery {
         /// The cluster reports an unconfirmed divergence. Feature level 20.
         #[prost(message, tag = "30")]
         ClusterDiverged(super::Done),
+        /// A cluster has reported on this timeline while its original was running. Feature level 22.
+        #[prost(uint64, tag = "45")]
+        TrialTimeline(u64),
     }
 }
 /// Gives names to the oldest of the staged versions. Feature level 14.

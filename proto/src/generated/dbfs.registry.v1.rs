@@ -10,10 +10,11 @@ pub struct Affiliation {
     /// registered it.
     #[prost(bool, tag = "2")]
     pub has_stored_files: bool,
-    /// The latest timeline of the names group that the caller knows. Supernodes on an earlier one refuse the request.
+    /// The timeline of the names group that the caller follows. Supernodes on an earlier one refuse the request, and those
+    /// on a later one answer only GetTicketRules.
     #[prost(uint64, tag = "70")]
     pub names_timeline: u64,
-    /// The cluster's own timeline. The request is refused if the supernodes know a later one.
+    /// The cluster's own timeline. The request is refused unless the supernodes have accepted it, and no later one.
     #[prost(uint64, tag = "71")]
     pub cluster_timeline: u64,
 }
@@ -170,6 +171,9 @@ pub struct HeartbeatReply {
     pub replicates: bool,
     #[prost(uint64, tag = "70")]
     pub names_timeline: u64,
+    /// Proves to the supernodes of an earlier timeline that `names_timeline` exists. 0 if there is no proof.
+    #[prost(uint64, tag = "47")]
+    pub names_proof: u64,
     /// The supernodes were restored from a backup, and no administrator has confirmed the result.
     #[prost(bool, tag = "71")]
     pub reclaim_paused: bool,

@@ -30,6 +30,8 @@ pub const SAFEGUARDS: FeatureLevel = FeatureLevel::new(10);
 
 /// Every build that supports this level reads a cluster's copy of a file on request (P6).
 pub const VERIFIED_COPIES: FeatureLevel = FeatureLevel::new(11);
+/// A cluster keeps the proof of the supernodes' timeline, for the supernodes that it has replaced (P7).
+pub const TIMELINE_PROOF: FeatureLevel = VERIFIED_COPIES;
 
 /// The highest feature level that this build knows.
 pub const LATEST: FeatureLevel = VERIFIED_COPIES;

@@ -9,6 +9,7 @@ use super::adopt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::backups::{backup, recovery, staged};
 use crate::model::clusters::cluster::add_release;
+use crate::model::counter::TRIAL_TIMELINE;
 use crate::model::error::ApplyError;
 use crate::model::fields::cluster;
 
@@ -18,6 +19,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<Repl
         Some(Step::RecordBackup(record)) => backup::record(at.tables, record, at.now)?,
         Some(Step::ForgetBackup(record)) => backup::forget(at.tables, record)?,
         Some(Step::ClusterTimeline(timeline)) => recovery::raise_cluster_timeline(at.tables, number()?, timeline)?,
+        Some(Step::TrialTimeline(timeline)) => TRIAL_TIMELINE.raise(at.tables, timeline)?,
         Some(Step::ReleaseUnreferenced(versions)) => {
             let cluster = number()?;
             for id in versions.ids.into_iter().map(VersionId::new) {
@@ -49,7 +51,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<Repl
 /// The integers in `step` that are passed to SQLite.
 pub(crate) fn numbers(step: &Option<Step>) -> &[u64] {
     match step {
-        Some(Step::ClusterTimeline(timeline)) => std::slice::from_ref(timeline),
+        Some(Step::ClusterTimeline(timeline) | Step::TrialTimeline(timeline)) => std::slice::from_ref(timeline),
         Some(Step::ReleaseUnreferenced(versions) | Step::CopyAgain(versions)) => &versions.ids,
         // The steps that adopt versions check their numbers.
         Some(

@@ -5,6 +5,7 @@
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;
+pub(crate) mod succession;
 
 #[cfg(test)]
 mod tests;

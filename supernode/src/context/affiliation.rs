@@ -1,28 +1,24 @@
-//! Refuses a cluster that belongs to another names group, or that uses the name of another registered cluster.
+//! Refuses a cluster that belongs to another names group or timeline, or that uses the name of another registered
+//! cluster.
 //!
 //! Invariant (P6): this group never sends keys, releases, orders or upload outcomes to a refused cluster. The refusals
-//! are transient errors, so that the cluster tries its other addresses and reaches its own group.
+//! are transient errors, so that the cluster tries its other addresses and reaches its own group. Only the former
+//! members of a rebuilt cluster get a permanent one.
+
+use std::cmp::Ordering;
 
 use common::error::Kind;
 use common::ids::ClusterId;
-use common::time::WallTime;
-use consensus::Timeline;
 use proto::error::{ErrorCode, RpcError};
-use proto::names_log::v1::recovery::Step;
 use proto::registry::v1::Affiliation;
 
 use crate::context::Context;
 use crate::model::backups::recovery;
 use crate::model::clusters::cluster::{self, Cluster};
-use crate::model::levels;
 
 /// Limits on the number and length of the foreign supernode addresses accepted from one heartbeat.
 const ADDRESSES_MAX: usize = 8;
 const ADDRESS_BYTES_MAX: usize = 300;
-
-/// A cluster's timeline number encodes a start time. This constant limits how far that time may be ahead of this
-/// machine's clock. If a timeline far in the future were recorded, the real cluster would be refused as outdated.
-const TIMELINE_AHEAD_MILLIS_MAX: u64 = 600_000;
 
 const REJOIN: &str = "if the supernode lost its data, stop it, empty its data_dir and start it with the other \
                       supernodes in `join`, or restore its data";
@@ -39,19 +35,21 @@ pub(crate) async fn check_group(context: &Context, name: &str, said: Option<&Aff
     }
 }
 
-/// Like [`check_group`], for calls that do not state the cluster's name. The conflict is recorded only later, when
-/// the cluster sends a heartbeat.
+/// Refuses a cluster that does not follow this timeline of this group. Unlike [`check_group`], it records no conflict.
 pub(crate) fn require_group(context: &Context, said: Option<&Affiliation>) -> Result<(), RpcError> {
-    foreign_group(context, said).map_or_else(
-        || check_names_timeline(context, said),
-        |group| {
-            Err(RpcError::new(
-                Kind::Retry,
-                ErrorCode::NamesGroup,
-                format!("the cluster belongs to names group {group}"),
-            ))
-        },
-    )
+    check_names_timeline(context, said)?;
+    let message = match foreign_group(context, said) {
+        Some(group) => format!("the cluster belongs to names group {group}"),
+        None if follows(context, said) => return Ok(()),
+        None => "the cluster follows the supernodes from before the rebuild: stop those, if they still run".to_owned(),
+    };
+    Err(RpcError::new(Kind::Retry, ErrorCode::NamesGroup, message))
+}
+
+/// Whether the cluster follows this timeline. These supernodes may be a trial restore, so a cluster that follows an
+/// earlier one gets only the ticket rules, from which it learns of the rebuild.
+pub(crate) fn follows(context: &Context, said: Option<&Affiliation>) -> bool {
+    said.is_none_or(|said| said.names_timeline == context.group.timeline().get())
 }
 
 /// Refuses the unregistered cluster `name` if it already has files, because it must then belong to another names group.
@@ -109,47 +107,40 @@ async fn refuse(context: &Context, name: &str) -> Result<(), RpcError> {
     Err(refusal)
 }
 
-/// Refuses a cluster that follows a later timeline of this group.
+/// Refuses a cluster that follows a later timeline of this group. The caller may be a trial restore, so its claim only
+/// starts a check (`clusters/succession.rs`).
 fn check_names_timeline(context: &Context, said: Option<&Affiliation>) -> Result<(), RpcError> {
     if said.is_none_or(|said| said.names_timeline <= context.group.timeline().get()) {
         return Ok(());
     }
-    let message = "the supernodes were rebuilt without this one: stop it, empty its data_dir and let it join them";
-    context.conflicts.record(message);
-    Err(RpcError::new(Kind::Retry, ErrorCode::NamesGroup, message))
+    context.conflicts.replacement_claimed.notify_one();
+    Err(RpcError::new(Kind::Retry, ErrorCode::NamesGroup, "the cluster follows a later timeline of the supernodes"))
 }
 
-/// Refuses the former members of a rebuilt cluster. `position` is the caller's timeline or its epoch. Either works,
-/// because an epoch is a log index, and a timeline's log indexes start at the timeline's number. Returns the recorded
-/// timeline.
-pub(crate) async fn check_cluster_timeline(
-    context: &Context,
-    cluster: &Cluster,
-    position: u64,
-) -> Result<u64, RpcError> {
+/// The timeline of `cluster` that this group has accepted.
+pub(crate) async fn accepted_timeline(context: &Context, cluster: &Cluster) -> Result<u64, RpcError> {
     let number = cluster.number;
-    let known = context.read_lagging(move |tables| Ok(recovery::cluster_timeline(tables, number)?)).await?;
-    if position >= known {
-        return Ok(known);
-    }
-    let message = format!("nodes from before the rebuild of cluster {} are refused: restart them", cluster.name);
-    context.conflicts.record(&message);
-    Err(RpcError::new(Kind::Retry, ErrorCode::ClusterEpoch, message))
+    context.read_lagging(move |tables| Ok(recovery::cluster_timeline(tables, number)?)).await
 }
 
-/// Checks the timeline in a member's heartbeat, and commits it if it is new.
-pub(crate) async fn update_cluster_timeline(
+/// Refuses a caller that is not on the accepted timeline of `cluster`. A former member fences itself when it gets the
+/// permanent refusal.
+pub(crate) async fn check_cluster_timeline(
     context: &Context,
     cluster: &Cluster,
     said: Option<&Affiliation>,
 ) -> Result<(), RpcError> {
-    let timeline = said.map_or(0, |said| said.cluster_timeline);
-    let latest = WallTime::from_millis(context.clock.wall().as_millis() + TIMELINE_AHEAD_MILLIS_MAX);
-    if timeline > check_cluster_timeline(context, cluster, timeline).await?
-        && timeline <= Timeline::starting_at(latest).get()
-        && context.group.level() >= levels::BACKUPS
-    {
-        context.commit_recovery(Some(cluster.id), Step::ClusterTimeline(timeline)).await?;
+    let name = &cluster.name;
+    match said.map_or(0, |said| said.cluster_timeline).cmp(&accepted_timeline(context, cluster).await?) {
+        Ordering::Equal => Ok(()),
+        Ordering::Less => {
+            let message = format!("nodes from before the rebuild of cluster {name} are refused: restart them");
+            context.conflicts.record(&message);
+            Err(RpcError::new(Kind::Stale, ErrorCode::ClusterEpoch, message))
+        }
+        Ordering::Greater => {
+            let message = format!("the supernodes have not accepted this rebuild of cluster {name}");
+            Err(RpcError::new(Kind::Retry, ErrorCode::ClusterExists, message))
+        }
     }
-    Ok(())
 }

@@ -168,7 +168,7 @@ impl Call {
         let cluster = self.context.registered_cluster(ours, id).await?;
         self.require_cluster(&cluster.name)?;
         self.require_member(ours, &cluster)?;
-        affiliation::check_cluster_timeline(&self.context, &cluster, epoch).await?;
+        affiliation::check_cluster_timeline(&self.context, &cluster, said).await?;
         self.context.reports.check_epoch(ours, id, Epoch::new(epoch))?;
         Ok((id, ours))
     }

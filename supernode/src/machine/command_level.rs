@@ -144,6 +144,7 @@ fn level_of_recovery(command: &log::Recovery) -> FeatureLevel {
             levels::BACKUP_KEYS
         }
         Some(Step::StageAdoptions(_) | Step::AdoptFiles(_)) => levels::ADOPTION,
+        Some(Step::TrialTimeline(_)) => levels::TRIAL_TIMELINES,
         Some(Step::Reopen(_) | Step::ClusterDiverged(_)) => levels::SAFEGUARDS,
         _ => levels::BACKUPS,
     }

@@ -35,6 +35,8 @@ pub(crate) const REVOCATION: Counter = Counter("revocation");
 /// Set to 1 when any group is rebuilt, and cleared when the rebuild is confirmed. In between, a cluster may lack a copy
 /// that the tables list, so no location is treated as surplus (P6).
 pub(crate) const LOCATIONS_IN_DOUBT: Counter = Counter("locations_in_doubt");
+/// The latest timeline on which a restored cluster has reported while its original was running.
+pub(crate) const TRIAL_TIMELINE: Counter = Counter("trial_timeline");
 /// 1 while only nodes with a master key may receive data (`context/encryption_rule.rs`).
 pub(crate) const ENCRYPTION_REQUIRED: Counter = Counter("encryption_required");
 /// After a rebuild, the lowest id of an upload whose outcome may have been lost.

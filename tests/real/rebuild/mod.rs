@@ -4,7 +4,9 @@ pub(crate) mod backups;
 mod divergence;
 mod evidence;
 mod losses;
+mod rivals;
 mod survivor;
+pub(crate) mod trial;
 
 use std::path::{Path, PathBuf};
 

@@ -5,14 +5,14 @@ use serde_json::json;
 
 use super::*;
 
-fn recover(installation: &Installation, name: &str, flags: &[&str], fail_point: &str) -> Ran {
+pub(super) fn recover(installation: &Installation, name: &str, flags: &[&str], fail_point: &str) -> Ran {
     let mut command = installation.command();
     command.args(["node", "recover", "--config"]).arg(installation.data().join(name).join("config.yaml"));
     command.args(flags).env("DBFS_FAIL_POINTS", fail_point).output().unwrap().into()
 }
 
 /// Waits until all members have all log entries. `pointer` is the JSON pointer to the member list in the status.
-fn wait_until_replicated(installation: &Installation, pointer: &str) {
+pub(super) fn wait_until_replicated(installation: &Installation, pointer: &str) {
     until("all members to catch up", || {
         installation
             .status()?
@@ -24,17 +24,23 @@ fn wait_until_replicated(installation: &Installation, pointer: &str) {
     });
 }
 
-/// Runs members 1 and 2 without the recovered member 3. The status must show that both are refused. When member 3
-/// returns, both must stop and then rejoin.
-fn check_fence(installation: &mut Installation, group: &str, refusal: &str) {
+/// Runs members 1 and 2 without the recovered member 3. Both must learn of the rebuild from `witness`, and stop. After a
+/// restart without the witness, both must wait for member 3, and then rejoin.
+pub(super) fn check_fence(installation: &mut Installation, group: &str, witness: &str) {
     let [first, second, survivor] = [1, 2, 3].map(|number| format!("{group}-{number}"));
     installation.process(&survivor).kill();
     installation.restart(&first, &[]);
     installation.restart(&second, &[]);
-    until("the former majority to be refused", || installation.run(["status"]).out.contains(refusal).then_some(()));
-    installation.restart(&survivor, &[]);
     for name in [&first, &second] {
         until("a former member to stop", || installation.process(name).has_exited().then_some(()));
+    }
+    installation.process(witness).kill();
+    for name in [&first, &second] {
+        let log = installation.process(name).log.clone();
+        let waits = || std::fs::read_to_string(&log).unwrap().matches("fetching all of it from the other").count();
+        let before = waits();
+        installation.restart(name, &[]);
+        until("a former member to wait for the survivor", || waits() > before);
     }
     installation.start_missing();
     for name in [&first, &second] {
@@ -77,7 +83,7 @@ fn a_lagging_supernode_reuses_no_ids_and_fences_the_former_majority() {
     purge(&installation, "new");
     wait_for_replicas(&installation, 4);
 
-    check_fence(&mut installation, "supernode", "rebuilt without this one");
+    check_fence(&mut installation, "supernode", "alpha-1");
     assert_eq!(installation.run(["stat", "/admin/late"]).code, 3);
     confirm_with(&installation, &["--discard"]);
     wait_for_replicas(&installation, 2);
@@ -115,7 +121,7 @@ fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
     until("the survivor to report", || {
         (installation.status()?["backup"]["unconfirmed"] == json!(["alpha"])).then_some(())
     });
-    check_fence(&mut installation, "alpha", "from before the rebuild");
+    check_fence(&mut installation, "alpha", "supernode-1");
     assert_eq!(report(&installation)["affected"], json!(["/admin/late"]));
     put(&installation, "new", CHUNKED);
     purge(&installation, "new");

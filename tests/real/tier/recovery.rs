@@ -4,8 +4,9 @@ use dbfs_tests::{Ran, S3Server, until};
 use serde_json::json;
 
 use super::proxy::Fault;
-use super::{KEY_FILE, LENGTH, ONE_NODE, RECLAIM_SOON, SERVERS, TierFixture, WITH_CACHE};
+use super::{DEFAULTS, KEY_FILE, LENGTH, ONE_NODE, RECLAIM_SOON, SERVERS, TierFixture, WITH_CACHE};
 use crate::encryption::{MARKER, files_with_markers};
+use crate::rebuild::trial::Trial;
 
 /// Deletes the data directories of all servers, chunks included, and restores the metadata from `backups`.
 fn lose_everything_and_restore(tiered: &mut TierFixture, backups: &str, environment: &[(&str, &str)]) {
@@ -158,6 +159,64 @@ fn restored_installation_leaves_the_tier_alone_until_it_is_taken_over() {
     assert!(tiered.run("audit").ok().out.contains("tier.take-over"));
 }
 
+#[test]
+fn trial_takes_a_live_tier_only_by_force_and_the_displaced_side_deletes_nothing() {
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
+    let backups = tiered.installation.scratch().join("backups").display().to_string();
+    tiered.upload("/admin/first", LENGTH);
+    tiered.upload("/admin/second", LENGTH);
+    tiered.set_mode("move");
+    tiered.run(&format!("backup create {backups}")).ok();
+    let objects = tiered.objects.list("chunks");
+    let mut trial = Trial::restore(&mut tiered.installation, &SERVERS, &backups);
+    let wait = [("DBFS__SUPERNODE__TIMINGS__NEW_IDENTITY_WAIT", "1s")];
+    trial.start(&tiered.installation, &[DEFAULTS, RECLAIM_SOON, &wait].concat());
+    for line in ["backup report", "backup confirm --force --yes", "tier take-over cold -n"] {
+        trial.run_until_ok(&tiered.installation, line);
+    }
+    let refused = trial.run(&tiered.installation, "tier take-over cold --yes");
+    assert!(refused.code == 6 && refused.err.contains("another installation wrote owners/"), "{refused:?}");
+
+    // The original deletes a file that the trial still has, and stores one that the trial does not know.
+    trial.run(&tiered.installation, "tier take-over cold --force --yes").ok();
+    tiered.delete("/admin/first");
+    tiered.upload("/admin/new", LENGTH);
+    until("the original to report the takeover", || tiered.run("status").out.contains("has taken over the tier"));
+    tiered.wait_for_status("the deleted chunks to be released", |status| status["moved_bytes"] == LENGTH);
+    tiered.run_with_timeout("tier verify cold");
+    assert!(objects.iter().all(|object| tiered.objects.list("chunks").contains(object)));
+    assert!(tiered.has_replicas("/admin/new", 1));
+
+    // The original takes the tier back. Then the trial must not delete the objects of a file that it deletes.
+    assert_eq!(tiered.run("tier take-over cold --yes").code, 6);
+    tiered.run("tier take-over cold --force --yes").ok();
+    trial.run(&tiered.installation, "delete --permanent --yes /admin/second").ok();
+    until("the trial to release the chunks", || {
+        trial.run(&tiered.installation, "tier status cold --json").json()["moved_bytes"].as_u64() <= Some(LENGTH)
+    });
+    trial.run(&tiered.installation, "tier verify cold");
+    trial.stop();
+    tiered.wait_for_status("the new file to be moved", |status| status["moved_bytes"] == 2 * LENGTH);
+    tiered.assert_readable();
+}
+
+#[test]
+fn takeover_needs_force_if_the_original_has_left_no_refresh() {
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[]) else { return };
+    let backups = tiered.installation.scratch().join("backups").display().to_string();
+    tiered.upload("/admin/file", 70_000);
+    tiered.set_mode("move");
+    tiered.run(&format!("backup create {backups}")).ok();
+    lose_everything_and_restore(&mut tiered, &backups, &[]);
+    // Release 0.4.0 writes no such objects.
+    tiered.objects.list("owners").iter().for_each(|(name, _)| tiered.objects.delete(name));
+    confirm(&tiered);
+    until("the preview", || preview_takeover(&tiered));
+    assert!(tiered.run("tier take-over cold --yes").err.contains("does not show whether the original still runs"));
+    tiered.run("tier take-over cold --force --yes").ok();
+    tiered.assert_readable();
+}
+
 /// Retries until the cluster has searched the tier.
 fn confirm(tiered: &TierFixture) {
     until("the report", || tiered.installation.try_run(["backup", "report"]));
@@ -200,7 +259,8 @@ fn restored_cluster_recovers_files_that_were_written_and_moved_after_the_backup(
 
 #[test]
 fn encrypted_tier_that_the_backup_lacks_is_readable_once_it_is_added_again() {
-    let Some(mut tiered) = TierFixture::start_without_tier(ONE_NODE, &[]) else { return };
+    let frequent_refreshes = [("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms")];
+    let Some(mut tiered) = TierFixture::start_without_tier(ONE_NODE, &[&frequent_refreshes]) else { return };
     let backups = tiered.installation.scratch().join("backups").display().to_string();
     tiered.upload("/admin/before", 70_000);
     tiered.run(&format!("backup create {backups}")).ok();

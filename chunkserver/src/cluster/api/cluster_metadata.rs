@@ -35,8 +35,12 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
     if !is_supernode {
         return Err(RpcError::new(Kind::Denied, ErrorCode::Certificate, "only supernodes may call this"));
     }
+    let is_addressed = request.cluster_id.as_ref() == cluster.cluster_id().bytes();
+    if is_addressed && matches!(request.question, Some(Question::Timelines(_))) {
+        return Ok(ClusterReply { timelines: Some(cluster.timelines().await?), ..ClusterReply::default() });
+    }
     let (leadership, overview) = (cluster.require_leadership()?, cluster.overview.current().await?);
-    if request.cluster_id.as_ref() != cluster.cluster_id().bytes()
+    if !is_addressed
         || request.names_timeline != overview.names_timeline
         || request.cluster_timeline > cluster.group.timeline().get()
     {
@@ -84,7 +88,13 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
         Some(Question::Rebuild(asked)) if asked.versions.len() <= strays::VERSIONS_MAX => {
             reply.versions = strays::rebuild(&cluster, leadership, asked).await?;
         }
-        Some(Question::FindUnreadable(_) | Question::Verify(_) | Question::Rebuild(_) | Question::ResetShards(_))
+        Some(
+            Question::FindUnreadable(_)
+            | Question::Verify(_)
+            | Question::Rebuild(_)
+            | Question::ResetShards(_)
+            | Question::Timelines(_),
+        )
         | None => {
             return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the query is unknown or too large"));
         }

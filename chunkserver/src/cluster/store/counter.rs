@@ -21,6 +21,8 @@ pub(crate) const KEY: Counter = Counter("key");
 pub(crate) const RELEASES_RECORDED: Counter = Counter("releases_recorded");
 /// The latest timeline of the names group. Supernodes on earlier timelines are refused.
 pub(crate) const NAMES_TIMELINE: Counter = Counter("names_timeline");
+/// The supernodes' proof of [`NAMES_TIMELINE`], which only other supernodes can verify; 0 if there is none.
+pub(crate) const NAMES_PROOF: Counter = Counter("names_proof");
 /// The latest divergence of the names group, as a number above the ids of its lost history.
 pub(crate) const NAMES_DIVERGENCE: Counter = Counter("names_divergence");
 /// The fields of a mark of the names group's history, on [`NAMES_TIMELINE`]. The index is 0 if there is none.

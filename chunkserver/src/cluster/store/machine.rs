@@ -42,6 +42,7 @@ impl Machine for ClusterMachine {
             C::BindNamesGroup(_) => cluster_levels::NAMES_BINDING,
             C::ConfirmRecovery(it) if !it.examined_disks.is_empty() => cluster_levels::SAFEGUARDS,
             C::ReopenRecovery(_) => cluster_levels::SAFEGUARDS,
+            C::FollowNames(it) if it.names_proof != 0 => cluster_levels::TIMELINE_PROOF,
             C::FollowNames(it) if it.names_mark.is_some() || it.names_divergence != 0 => cluster_levels::SAFEGUARDS,
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => cluster_levels::RECOVERY,
             C::PlaceStore(placement) => super::kv_placement::level_of(placement),

@@ -78,7 +78,7 @@ pub(crate) fn refused_after(
 /// versions are released again when an administrator confirms the rebuild.
 pub(super) fn follow_names_timeline(tables: &Connection, command: &log::FollowNames) -> rusqlite::Result<()> {
     let known = counter::NAMES_TIMELINE.get(tables)?;
-    let numbers = [command.names_timeline, command.releases_forgotten, command.names_divergence];
+    let numbers = [command.names_timeline, command.releases_forgotten, command.names_divergence, command.names_proof];
     if command.names_timeline < known || numbers.iter().any(|number| *number > NUMBER_MAX) {
         return Ok(());
     }
@@ -99,6 +99,9 @@ pub(super) fn follow_names_timeline(tables: &Connection, command: &log::FollowNa
             counter::NAMES_MARK_INDEX.set(tables, 0)?;
         }
         None => {}
+    }
+    if command.names_proof != 0 {
+        counter::NAMES_PROOF.set(tables, command.names_proof)?;
     }
     counter::NAMES_TIMELINE.set(tables, command.names_timeline)?;
     counter::RELEASES_RECORDED.raise(tables, command.releases_forgotten)

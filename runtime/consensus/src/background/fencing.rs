@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::history::records;
-use crate::member::{data_dir, fence, quarantine};
+use crate::member::{fence, quarantine};
 use crate::membership::member_view::MemberView;
 use crate::settings::Settings;
 use crate::status::Condition;
@@ -39,12 +39,7 @@ pub(crate) async fn run(settings: Settings, view: Arc<MemberView>, peers: Arc<Pe
         let found = fence::describe_all(&settings, peers.seed(), addresses, PERIOD).await;
         let latest = fence::latest_timeline(&found, peers.identity.cluster.bytes(), &members);
         if latest > peers.identity.timeline {
-            if let Err(error) =
-                data_dir::update_identity(&settings.directory, |own| fence::fenced_identity(own, latest))
-            {
-                tracing::error!(%error, "cannot record that this member is fenced");
-            }
-            return view.health.fail(format!("{}: start this server again to rejoin", fence::REASON));
+            return fence::stop(&settings, &view.health, latest);
         }
         quarantine::enter_if_recorded(&settings, &view, &peers, &found);
     }

@@ -1,4 +1,5 @@
-//! The methods of a [`Group`] that report, detect and confirm divergences (`history/`).
+//! The methods of a [`Group`] that report, detect and confirm divergences (`history/`), and that fence a member
+//! whose history was replaced.
 
 use proto::backup::v1::{Divergence, DivergenceCause, HistoryMark};
 
@@ -7,10 +8,23 @@ use crate::background::divergences;
 use crate::error::Error;
 use crate::history::fingerprints::Verdict;
 use crate::machine::Machine;
+use crate::member::fence;
 use crate::schema::{self, ConfirmDivergences, Step};
+use crate::timeline::Timeline;
 use crate::transport::Finding;
 
 impl<M: Machine> Group<M> {
+    /// Stops this member permanently on its timeline, because another group has seen a later one. At its next start, the
+    /// member serves nothing until it has joined a later timeline.
+    pub fn fence(&self) {
+        let later = Timeline::new(self.timeline().get().saturating_add(1));
+        // The lock keeps the directory from being released during the write.
+        let directory = self.inner.directory.lock();
+        if directory.is_some() {
+            fence::stop(&self.inner.settings, &self.inner.proposer.member_view.health, later);
+        }
+    }
+
     /// The divergences that no administrator has confirmed, oldest first.
     pub fn divergences(&self) -> Vec<Divergence> {
         self.inner.state.shared.divergences.borrow().iter().filter(|record| !record.confirmed).cloned().collect()

@@ -2,7 +2,8 @@
 //! group's history without the rebuild).
 //!
 //! Invariant (P7): the fence is stored durably in the member's identity file. A fenced member never votes or leads with
-//! its old log again, and joins only the later timeline. Only a process with a member's key can trigger the fence.
+//! its old log again, and joins only the later timeline. The fence is triggered by a process with a member's key at a
+//! member's address, or by the layer ([`Group::fence`](crate::Group::fence)).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use futures::future::join_all;
 use prost::bytes::Bytes;
 
 use crate::error::Error;
-use crate::member::data_dir::DataDir;
+use crate::member::data_dir::{DataDir, update_identity};
+use crate::member::health::Health;
 use crate::schema::Identity;
 use crate::settings::Settings;
 use crate::state::{MemberRow, stored_members};
@@ -30,6 +32,14 @@ const STARTUP_WAIT_MAX: Duration = Duration::from_millis(500);
 /// the member has lost its data. They therefore also rejoin before they take part in the group.
 pub(crate) fn fenced_identity(identity: Identity, timeline: Timeline) -> Identity {
     Identity { timeline: timeline.get(), superseded: true, nonce: Bytes::new(), ..identity }
+}
+
+/// Fences and stops a running member, whose group has reached at least `timeline` without it.
+pub(crate) fn stop(settings: &Settings, health: &Health, timeline: Timeline) {
+    if let Err(error) = update_identity(&settings.directory, |own| fenced_identity(own, timeline)) {
+        tracing::error!(%error, "cannot record that this member is fenced");
+    }
+    health.fail(format!("{REASON}: start this server again to rejoin"));
 }
 
 /// Fences a starting member if its group has a later timeline, and returns its new identity in that case.

@@ -37,8 +37,10 @@ pub(crate) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
     match registered {
         Some(registered) => {
             affiliation::check_cluster(context, &registered, &request.cluster_id)?;
-            let timeline = request.affiliation.as_ref().map_or(0, |said| said.cluster_timeline);
-            affiliation::check_cluster_timeline(context, &registered, timeline).await?;
+            // The supernodes of a trial restore must not fence the members of the live cluster.
+            if affiliation::follows(context, request.affiliation.as_ref()) {
+                affiliation::check_cluster_timeline(context, &registered, request.affiliation.as_ref()).await?;
+            }
         }
         None => affiliation::check_unregistered(context, &request.cluster, request.affiliation.as_ref()).await?,
     }

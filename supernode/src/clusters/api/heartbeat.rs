@@ -21,10 +21,12 @@ use proto::registry::v1 as wire;
 use rusqlite::Connection;
 use service::witness::MARKS_MAX;
 
+use crate::clusters::succession;
 use crate::context::call::Call;
 use crate::context::names_group::{group_error, unexpected_reply};
 use crate::context::{affiliation, convert, encryption_rule};
 use crate::core::refusal::Refusal;
+use crate::model::backups::timeline_proof;
 use crate::model::buckets::tier_table;
 use crate::model::clusters::cluster::{self, Cluster};
 use crate::model::clusters::overview::Overview;
@@ -44,6 +46,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     let mut status = request.status.unwrap_or_default();
     call.require_cluster(&status.name)?;
     affiliation::check_group(context, &status.name, request.affiliation.as_ref()).await?;
+    affiliation::require_group(context, request.affiliation.as_ref())?;
     let ours = context.require_leader()?;
     let id = convert::parse_cluster_id(&request.cluster_id)?;
     if request.abandoned_uploads.len() > UPLOADS_MAX {
@@ -149,7 +152,7 @@ async fn register(
     }
     if let Some(known) = &known {
         call.require_member(ours, known)?;
-        affiliation::update_cluster_timeline(context, known, said).await?;
+        succession::update_timeline(context, ours, known, said).await?;
         // Refuse a higher generation. Raising a cluster's generation is not supported yet, and recording a higher one
         // would lock out all nodes that report the current generation.
         let reported = ClusterGeneration::new(status.generation);
@@ -219,6 +222,7 @@ struct PendingNotices {
     releases_forgotten: u64,
     reclaim_paused: bool,
     divergence: u64,
+    timeline_proof: u64,
     tiers: Option<proto::tier::v1::Definitions>,
 }
 
@@ -235,6 +239,7 @@ fn read_pending_notices(tables: &Connection, id: ClusterId, now: ClusterTime) ->
         releases_forgotten: cluster.releases_recorded,
         reclaim_paused: service::recovery::is_reclaim_paused(tables)?,
         divergence: service::recovery::DIVERGENCE.get(tables)?,
+        timeline_proof: timeline_proof::create(tables)?,
         releases: releases
             .into_iter()
             .map(|(sequence, version)| wire::Release { sequence, version: version.get() })
@@ -255,6 +260,7 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         aborted_uploads: unrecorded.aborted,
         order: None,
         names_timeline: call.context.group.timeline().get(),
+        names_proof: unrecorded.timeline_proof,
         releases_forgotten: unrecorded.releases_forgotten,
         reclaim_paused: unrecorded.reclaim_paused,
         replicates: false,

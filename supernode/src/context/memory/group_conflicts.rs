@@ -7,11 +7,13 @@
 //! exit, because it may belong to a new installation that an old cluster still calls.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::time::{Clock, Instant};
 use parking_lot::Mutex;
 use proto::error::RpcError;
+use tokio::sync::Notify;
 
 /// How long a conflict counts after it was last seen. Clusters repeat their calls every few seconds.
 const LIFETIME: Duration = Duration::from_secs(15);
@@ -24,11 +26,13 @@ pub(crate) struct GroupConflicts {
     seen: Mutex<BTreeMap<String, Instant>>,
     /// Guards the error that a fenced supernode returns to clients, and the time of the last evidence.
     fence: Mutex<Option<(RpcError, Instant)>>,
+    /// Notified when a caller claims that these supernodes were replaced.
+    pub(crate) replacement_claimed: Arc<Notify>,
 }
 
 impl GroupConflicts {
     pub(crate) fn new(clock: Clock) -> Self {
-        Self { clock, seen: Mutex::default(), fence: Mutex::default() }
+        Self { clock, seen: Mutex::default(), fence: Mutex::default(), replacement_claimed: Arc::default() }
     }
 
     /// Records a conflict, and logs it if it is new.

@@ -4,3 +4,4 @@ pub(crate) mod backup;
 pub(crate) mod origin;
 pub(crate) mod recovery;
 pub(crate) mod staged;
+pub(crate) mod timeline_proof;

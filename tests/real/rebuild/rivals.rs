@@ -1,0 +1,89 @@
+//! Restored copies that reach the live installation, and former supernodes that start while the survivor is down.
+
+use dbfs_tests::Shape;
+
+use super::backups::{SMALLEST, create};
+use super::survivor::{check_fence, recover, wait_until_replicated};
+use super::trial::Trial;
+use super::*;
+
+const SHORT_WAIT: &[(&str, &str)] = &[("DBFS__SUPERNODE__TIMINGS__NEW_IDENTITY_WAIT", "1s")];
+
+fn start_with_trial_of(server: &str) -> (Installation, Trial) {
+    let mut installation = Installation::start(SMALLEST);
+    put(&installation, "before", CHUNKED);
+    let backup = create(&installation);
+    put(&installation, "after", CHUNKED);
+    let trial = Trial::restore(&mut installation, &[server], backup.to_str().unwrap());
+    (installation, trial)
+}
+
+fn assert_unharmed(installation: &Installation) {
+    installation.wait_until_healthy();
+    put(installation, "new", CHUNKED);
+    ["before", "after", "new"].iter().for_each(|name| assert_intact(installation, name));
+}
+
+#[test]
+fn restored_node_with_a_live_identity_never_replaces_its_cluster() {
+    let (mut installation, mut trial) = start_with_trial_of("alpha-1");
+    let is_replaced = |installation: &Installation| {
+        installation.status().is_some_and(|status| status["backup"]["unconfirmed"][0].is_string())
+    };
+    trial.start(&installation, &[]);
+    until("a decision", || trial.has_logged("it has run beside the original") || is_replaced(&installation));
+    assert!(!is_replaced(&installation));
+    assert_unharmed(&installation);
+
+    // Neither an outage of the original nor a new leader of the supernodes changes the decision.
+    installation.process("alpha-1").kill();
+    installation.restart("supernode-1", SHORT_WAIT);
+    until("the refusal in the status", || installation.run(["status"]).out.contains("it has run beside the original"));
+    installation.start_missing();
+    ["before", "after"].iter().for_each(|name| assert_intact(&installation, name));
+    assert!(!is_replaced(&installation));
+}
+
+#[test]
+fn restored_node_at_a_new_address_replaces_its_cluster_only_after_the_wait() {
+    let (mut installation, mut trial) = start_with_trial_of("alpha-1");
+    let unconfirmed = |installation: &Installation| installation.status()?["backup"]["unconfirmed"].get(0).cloned();
+    installation.process("alpha-1").kill();
+    trial.start(&installation, &[]);
+    until("a decision", || trial.has_logged("new_identity_wait") || unconfirmed(&installation).is_some());
+    assert_eq!(unconfirmed(&installation), None);
+    installation.restart("supernode-1", SHORT_WAIT);
+    until("the restored cluster to be accepted", || unconfirmed(&installation));
+}
+
+#[test]
+fn cluster_ignores_restored_supernodes_while_their_original_runs() {
+    let (mut installation, mut trial) = start_with_trial_of("supernode-1");
+    trial.start(&installation, &[]);
+    trial.run_until_ok(&installation, "stat /admin/before");
+    let live = installation.process("supernode-1").control.clone();
+    let both = format!(r#"["{}", "{live}"]"#, trial.address(&live));
+    installation.restart("alpha-1", &[("DBFS__CHUNKSERVER__SUPERNODES", &both)]);
+    let log = installation.process("alpha-1").log.clone();
+    let has_logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text);
+    until("a decision", || has_logged("ignoring restored supernodes") || has_logged("realigned the cluster"));
+    assert!(!has_logged("realigned the cluster"));
+    assert_unharmed(&installation);
+}
+
+#[test]
+fn former_supernodes_serve_nothing_while_the_survivor_is_down() {
+    let mut installation = Installation::start(Shape { supernodes: 3, ..SMALLEST });
+    put(&installation, "before", CHUNKED);
+    wait_until_replicated(&installation, "/names/members");
+    kill(&mut installation, "supernode");
+    recover(&installation, "supernode-3", &["--yes"], "").ok();
+    installation.restart("supernode-3", &[]);
+    put(&installation, "after", CHUNKED);
+    // The node must know of the rebuild from its own tables.
+    installation.process("supernode-3").kill();
+    installation.restart("alpha-1", &[]);
+    until("the node to lead", || installation.metric("alpha-1", "dbfs_raft_leaderships_total") >= 1.0);
+    check_fence(&mut installation, "supernode", "alpha-1");
+    ["before", "after"].iter().for_each(|name| assert_intact(&installation, name));
+}
