@@ -154,7 +154,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Lets the bucket's owner learn of it, if `checked` is a lack of room for a writer who may not purge all trash.
-    pub(crate) fn report_refusal(&self, checked: Result<(), impl Into<ApplyError>>) -> Result<(), ApplyError> {
+    pub(crate) fn report_refusal<T>(&self, checked: Result<T, impl Into<ApplyError>>) -> Result<T, ApplyError> {
         let checked = checked.map_err(Into::into);
         if let (Err(ApplyError::Refused(refusal)), Some(report)) = (&checked, self.at.refusing_bucket)
             && refusal.kind() == Kind::Full
