@@ -40,8 +40,8 @@ struct Walk<'a> {
     found: Vec<Item>,
 }
 
-/// Returns the files, except for the versions `known`. `top_of` gives the path of a snapshot from the names of its bucket
-/// and of itself.
+/// Returns the files, except for the versions `known`. `top_of` gives the path of a snapshot from the names of its
+/// bucket and of itself.
 pub(super) fn files(
     tree: &Tree<'_>,
     known: BTreeSet<u64>,

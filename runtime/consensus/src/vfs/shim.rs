@@ -30,8 +30,8 @@ use super::{CHECKSUM_BYTES, PAGE_BYTES, ballast, is_intact, write_checksum};
 
 /// The name under which the VFS is registered.
 pub(super) const NAME: &CStr = c"dbfs-checksum";
-/// The variant of the default VFS for a database of one process. It keeps the index of the write-ahead log and the locks
-/// between connections in memory.
+/// The variant of the default VFS for a database of one process. It keeps the index of the write-ahead log and the
+/// locks between connections in memory.
 const EXCLUSIVE: &CStr = c"unix-excl";
 
 /// Offset of the database header field that holds the number of reserved bytes per page.
