@@ -85,14 +85,19 @@ impl Moves {
             .filter(move |pair| !matches!(pair, Ok((entry, to)) if (entry.path.bucket() == to.bucket()) != staying))
     }
 
-    /// The fate of the files that the moves within a bucket replace. Only a file replaces another.
+    /// The first two targets within a bucket at which a file may be replaced. Only a file replaces another.
+    fn first_file_targets(&self) -> Vec<RemotePath> {
+        let files = self.filter_by_bucket(true).flatten().filter(|(entry, to)| entry.is_file() && entry.path != *to);
+        files.map(|(_, to)| to).take(2).collect()
+    }
+
+    /// The fate of the files that the moves within a bucket replace.
     async fn forecast_renames(&self) -> Result<Forecast, Failure> {
-        let mut targets =
-            self.filter_by_bucket(true).flatten().filter(|(entry, to)| entry.is_file() && entry.path != *to);
-        let Some((_, first)) = targets.next() else { return Ok(Forecast::default()) };
+        let targets = self.first_file_targets();
+        let Some(first) = targets.first() else { return Ok(Forecast::default()) };
         let mut removal = Removal::default();
-        removal.several = targets.next().is_some();
-        let path = if removal.several { &self.to } else { &first };
+        removal.several = targets.len() > 1;
+        let path = if removal.several { &self.to } else { first };
         if rights::has_right_without_stat(&self.client, path, Rights::WRITE).await? {
             return Ok(Forecast::default());
         }

@@ -36,7 +36,7 @@ impl Authorized<'_> {
         Ok(self.find_purge(file, request)?.unwrap_or(if is_mixed { Fate::HistoryOrTrash } else { Fate::Trash }))
     }
 
-    const fn fate_in_trash(&self, if_off: Fate) -> Fate {
+    fn fate_in_trash(&self, if_off: Fate) -> Fate {
         if self.trash.keep.is_zero() { if_off } else { Fate::Trash }
     }
 

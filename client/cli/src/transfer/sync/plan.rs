@@ -133,9 +133,7 @@ pub(crate) async fn warn_if_not_kept(
     roots: &Roots,
     phases: &[Steps],
 ) -> Result<(), Failure> {
-    let is_remote_file = |it: &Difference| it.remote.as_ref().is_some_and(|stored| stored.kind() != Kind::Directory);
-    let mut changes = phases.iter().flat_map(|steps| steps.differences.reader()).flatten();
-    let Some(first) = changes.find(|it| is_remote_file(it) && it.failure().is_none()) else { return Ok(()) };
+    let Some(first) = first_remote_file(phases) else { return Ok(()) };
     let path = roots.remote_path(first.relative())?;
     let mut removal = match phases.iter().find(|steps| steps.phase == Phase::Files) {
         Some(Steps { expected, .. }) => Removal::by_writing(expected.files(), expected.bytes().unwrap_or(u64::MAX)),
@@ -145,6 +143,12 @@ pub(crate) async fn warn_if_not_kept(
     let changed = if phases.iter().any(|steps| steps.phase.deletes()) { "replaced and deleted" } else { "replaced" };
     forecast::warn_about_bucket(console, &path, changed, forecast::fetch(client, &path, removal).await?);
     Ok(())
+}
+
+fn first_remote_file(phases: &[Steps]) -> Option<Difference> {
+    let is_remote_file = |it: &Difference| it.remote.as_ref().is_some_and(|stored| stored.kind() != Kind::Directory);
+    let mut changes = phases.iter().flat_map(|steps| steps.differences.reader()).flatten();
+    changes.find(|it| is_remote_file(it) && it.failure().is_none())
 }
 
 /// Returns the phases that have steps, in order. With `delete`, entries that the source lacks are deleted.
