@@ -72,7 +72,10 @@ fn copies_across_clusters_are_limited_by_the_smaller_cluster() {
 fn one_file_must_fit_in_one_cluster() {
     let clusters = [empty(&[1000, 1000]), empty(&[2000, 2000])];
     let offers = clusters.each_ref().map(|status| Offer { status, is_open: true });
-    assert_eq!(Room::for_one_file(&offers, POLICY), Room { now: 1800 * MIB, later: 1800 * MIB, capacity: 1800 * MIB });
+    assert_eq!(
+        Room::for_one_file(&offers, POLICY),
+        Room { now: 1800 * MIB, later: 1800 * MIB, reserved: 0, capacity: 1800 * MIB }
+    );
 }
 
 #[test]
@@ -89,11 +92,11 @@ fn clusters_on_one_file_system_count_it_once() {
 fn space_that_is_being_reclaimed_counts_only_later() {
     let space = Some(ClusterSpace { reclaiming_bytes: 1000 * MIB, ..ClusterSpace::default() });
     let cluster = ClusterStatus { space, ..report(&[Disk { used: 9500 * MIB, free: 500 * MIB }; 2]) };
-    assert_eq!(room(&[cluster], Redundancy::DEFAULT), Room { now: 0, later: 0, capacity: 9000 * MIB });
+    assert_eq!(room(&[cluster], Redundancy::DEFAULT), Room { now: 0, later: 0, reserved: 0, capacity: 9000 * MIB });
     let cluster = ClusterStatus { space, ..report(&[Disk { used: 8000 * MIB, free: 2000 * MIB }; 2]) };
     assert_eq!(
         room(&[cluster], Redundancy::DEFAULT),
-        Room { now: 1000 * MIB, later: 1500 * MIB, capacity: 9000 * MIB }
+        Room { now: 1000 * MIB, later: 1500 * MIB, reserved: 0, capacity: 9000 * MIB }
     );
 }
 
@@ -109,7 +112,7 @@ fn only_suspect_and_unheard_storage_nodes_are_awaited() {
     let awaits = |state: NodeState, load, arbiter| {
         let mut status = empty(&[1000]);
         status.nodes.push(NodeStatus { state: state.into(), load, arbiter, ..NodeStatus::default() });
-        awaits_a_node(&status)
+        !is_complete(&status, Duration::ZERO, POLICY)
     };
     let reported = Some(Load::default());
     assert!(awaits(NodeState::Suspect, reported, false) && awaits(NodeState::Live, None, false));

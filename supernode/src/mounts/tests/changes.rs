@@ -303,7 +303,7 @@ fn every_writer_sees_the_room_on_the_disks_but_only_an_administrator_exactly() {
     let reading = group.create_key("ada", "/ada/d", Rights::ALL.without(Rights::WRITE)).unwrap();
     assert_eq!(allowance(&group, &reading).redundancy, None);
     let shown = |group: &TestGroup, user| {
-        let space = allowance(group, user).within(Room { now: 1030, later: 2000, capacity: 4100 });
+        let space = allowance(group, user).within(Room { now: 1030, later: 2000, reserved: 0, capacity: 4100 });
         (space.total_bytes, space.free_bytes)
     };
     assert_eq!(["root", "ada", &writing].map(|user| shown(&group, user)), [(4100, 1030), (4096, 1024), (4096, 1024)]);

@@ -5,14 +5,17 @@ use proto::mounts::v1::Growth;
 use proto::objects::PART_BYTES_MIN;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{CompleteMultipart, VersioningState};
+use proto::rights::Rights;
 
 use super::{CLUSTER, LOG, Site, range};
 use crate::folds::plan::Planner;
 use crate::machine::fixture::TestGroup;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::patches::chain;
+use crate::model::trash::purger::Scope;
 use crate::model::versions::locate::Reading;
 use crate::mounts::tests::digest;
+use crate::mounts::tests::purges::scope_of;
 use crate::objects::tests::objects::change;
 use crate::replication::tests::World;
 
@@ -147,15 +150,13 @@ fn multipart_object_is_patched_across_its_parts_and_stays_readable_in_a_snapshot
 
 #[test]
 fn fold_counts_as_a_write_of_whoever_made_the_last_patch() {
-    use crate::model::trash::purger::Scope;
-    use proto::rights::Rights;
     for (rights, scope) in [(Rights::WRITE, Scope::Nothing), (Rights::ALL, Scope::Bucket)] {
         let mut site = Site::with_log(TestGroup::new());
         let key = site.group.create_key("ada", "/ada", rights).unwrap();
         site.send_as(&key, site.appending(LOG, b"more", Growth::Appended)).unwrap();
-        site.group.now += FOLD_AFTER_MILLIS;
+        site.group.now += super::FOLD_AFTER_MILLIS;
         site.poll(site.planner(None));
         let fold = site.folds()[0].upload.version();
-        assert_eq!(crate::mounts::tests::purges::scope_of(&site.group, fold), [scope]);
+        assert_eq!(scope_of(&site.group, fold), [scope]);
     }
 }

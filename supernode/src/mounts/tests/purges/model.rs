@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::VersionId;
 use common::random::Random;
+use proto::buckets::v1::{ChangeSnapshotRequest, change_snapshot_request};
 use proto::loss::v1::Cause;
 use proto::objects::v1::VersioningState;
-use proto::snapshots::v1::{ChangeSnapshotRequest, change_snapshot_request};
 
 use super::disks::{Disks, Hearing, MIB};
 use super::*;
