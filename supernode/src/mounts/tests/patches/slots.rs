@@ -82,14 +82,14 @@ fn idle_fold_copies_only_the_blobs_for_which_the_cluster_has_spare_room() {
     }
     let poll = |site: &mut Site, now, later| {
         site.group.now += FOLD_AFTER_MILLIS;
-        site.poll(Planner { room: Some(Room { now, later, capacity: 2000 }), ..site.planner(None) });
+        site.poll(Planner { room: Some(Room { now, later, ..Room::default() }), ..site.planner(None) });
         let sizes = site.fold_sizes();
         site.finish_folds();
         sizes
     };
     assert_eq!(poll(&mut site, 1000, 1000), [210]);
-    assert_eq!(poll(&mut site, 1000, 1000), [], "the report may not include that fold");
-    assert_eq!(poll(&mut site, 800, 1000), [], "its blobs are being reclaimed");
+    assert_eq!(poll(&mut site, 1000, 1000), [0_u64; 0], "the report may not include that fold");
+    assert_eq!(poll(&mut site, 800, 1000), [0_u64; 0], "its blobs are being reclaimed");
     assert_eq!(poll(&mut site, 1000, 1000), [410]);
     assert_eq!(poll(&mut site, 10_000, 10_000), [1010]);
     assert_eq!(site.read(LOG, None).unwrap()[10..], [1; 1000]);
