@@ -21,15 +21,17 @@ pub(in crate::model) fn keep_locked(tables: &Connection, bucket: BucketId) -> ru
 
 /// Removes the marks of the levels below [`levels::KEPT_SAVES`], which saves have got too.
 pub(in crate::model) fn migrate(tables: &Connection) -> rusqlite::Result<()> {
-    let query = "SELECT bucket_id FROM edited_versions WHERE covered_millis IS NOT NULL
-                 UNION SELECT bucket_id FROM spare_trash WHERE turn = 0 ORDER BY 1";
+    let query = "SELECT bucket_id FROM edited_versions UNION SELECT bucket_id FROM spare_trash ORDER BY 1";
     row::all(tables, query, [])?.into_iter().try_for_each(|bucket| keep(tables, bucket))
 }
 
 fn keep(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
     let statements = [
         "UPDATE edited_versions SET covered_millis = NULL, due_millis = NULL
-         WHERE bucket_id = ?1 AND covered_millis IS NOT NULL",
+         WHERE covered_millis IS NOT NULL AND version_id IN (SELECT version_id FROM history WHERE bucket_id = ?1)",
+        "UPDATE edited_versions SET covered_millis = NULL, due_millis = NULL
+         WHERE covered_millis IS NOT NULL
+           AND version_id IN (SELECT target FROM trash WHERE bucket_id = ?1 AND path != '' AND kind = 1)",
         "UPDATE spare_trash SET turn = 1 WHERE bucket_id = ?1 AND turn = 0",
     ];
     statements.into_iter().try_for_each(|statement| row::execute(tables, statement, [sql(bucket)]))?;

@@ -58,7 +58,7 @@ fn upload_stays_a_save_after_the_version_before_it_is_deleted() {
     let mut command = site.group.publish_command(update, 2000);
     let ranges = Some(proto::names::v1::ByteRanges { bounds: vec![1000, 2000] });
     let base = site.stored.keys().next().unwrap().get();
-    command.items[0].kept = Some(proto::names::v1::KeptContent { base, ranges });
+    command.items[0].kept = Some(proto::names::v1::KeptContent { base, ranges, chunk_bytes: 0 });
     assert_eq!(site.group.run_publish(command), "ok");
     site.group.change_object("ada", change("db", Some(deleted), ObjectAction::Delete(Default::default()))).unwrap();
     site.send(site.appending(DATABASE, b"line", Growth::Appended)).unwrap();
