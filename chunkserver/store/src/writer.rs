@@ -331,11 +331,12 @@ impl OpenRecord {
         for write in self.progress.in_flight.drain(..) {
             broken |= write.await.is_err();
         }
-        self.disk.index.write(|content| content.writing.remove(&self.meta.replica));
         if let Some(segment) = &mut self.segment {
             broken |= segment.trim().await.is_err();
         }
+        // Another attempt at the replica may begin only once this one has given back its space and its slot.
         drop(self.reservation);
+        self.disk.index.write(|content| content.writing.remove(&self.meta.replica));
         if let Some(segment) = self.segment {
             if broken {
                 self.disk.seal(segment).await;
