@@ -195,6 +195,7 @@ mod tests {
             user_id: 7,
             token_generation: 2,
             login_id: 5,
+            names_timeline: 0,
             purpose: Some(Purpose::Read(v1::Read {
                 path_digest: Vec::new().into(),
                 version: 3,

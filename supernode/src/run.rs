@@ -28,6 +28,7 @@ use proto::tier::v1::tiers_server::TiersServer;
 use proto::trash::v1::trash_server::TrashServer;
 use proto::webhooks::v1::webhooks_server::WebhooksServer;
 use server::admission::Admission;
+use server::background::Step;
 use server::control::Routes;
 use server::dispatch::{Dispatcher, QuorumCheck};
 use server::metrics::MetricTable;
@@ -113,8 +114,10 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     let context = Arc::new(context(config, &seams, process.group.clone(), metrics));
     metric_sources::register(&seams.metrics, &context)?;
     // Former supernodes could elect a leader and serve clients before a cluster calls them.
-    if let Err(error) = Box::pin(succession::fence_if_replaced(Arc::clone(&context))).await {
-        tracing::warn!(%error, "cannot ask the clusters whether the supernodes were rebuilt");
+    match Box::pin(succession::fence_if_replaced(Arc::clone(&context))).await {
+        Ok(Step::Done) => return process.run_until_shutdown(Ok(())).await,
+        Ok(_) => {}
+        Err(error) => tracing::warn!(%error, "cannot ask the clusters whether the supernodes were rebuilt"),
     }
     process.serve(listener, tls.clone(), routes(&context))?;
     let mut loops = background::start(&context);
@@ -173,7 +176,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
     // Large directories take at most half of the threads for short queries.
     let readers = u32::try_from(consensus::Limits::for_scale(limits.hardware_scale).readers).unwrap_or(u32::MAX);
     Context {
-        keyring: Keyring::default(),
+        keyring: Keyring::new(group.timeline()),
         reports: ClusterReports::new(clock.clone()),
         pressure: Default::default(),
         purge_due: Arc::default(),

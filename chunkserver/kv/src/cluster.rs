@@ -18,7 +18,7 @@ pub trait Cluster: Send + Sync {
     /// The id of this node.
     fn node_id(&self) -> u64;
 
-    /// The nodes of the cluster, with their addresses.
+    /// The active nodes of the cluster, with their addresses.
     fn members(&self) -> Arc<[Member]>;
 
     /// The TLS identity that the other nodes know.

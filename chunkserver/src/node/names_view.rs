@@ -114,6 +114,10 @@ impl NamesView {
         let now = self.clock.now();
         let keys = if now < view.good_until { view.keys.as_slice() } else { &[] };
         let body = self.checker.verify(keys, view.time + now.since(view.as_of), ticket)?;
+        // A trial restore has the same signing keys as its original (P7).
+        if body.names_timeline > view.timeline {
+            return Err(ticket::Error::UnknownKey);
+        }
         match view.ended.contains(&body.principal()) {
             true => Err(ticket::Error::Revoked),
             false => Ok(body),
@@ -213,6 +217,18 @@ mod tests {
         view.learn(clock.now(), rules(1, &[]));
         time.advance(Duration::from_millis(500));
         assert_eq!(view.verify(&ticket), Err(ticket::Error::Expired), "the names group's time must not go backwards");
+    }
+
+    #[test]
+    fn ticket_of_a_later_timeline_is_refused_until_the_node_follows_it() {
+        let clock = ManualTime::default().clock();
+        let view = NamesView::new(clock.clone());
+        let ticket = key().sign(&Body { expires_millis: 5_000, names_timeline: 9, ..Body::default() });
+        view.learn(clock.now(), rules(0, &[]));
+        assert_eq!(view.verify(&ticket), Err(ticket::Error::UnknownKey));
+        // The first answer only discards the earlier view.
+        (0..2).for_each(|_| view.learn(clock.now(), TicketRules { names_timeline: 9, ..rules(0, &[]) }));
+        assert!(view.verify(&ticket).is_ok());
     }
 
     #[test]

@@ -79,7 +79,8 @@ impl kv::Cluster for Cluster {
     }
 
     fn members(&self) -> Arc<[Member]> {
-        self.group.status().members
+        // In a trial restore, the inactive members are the live nodes, whose shards a replica must not join (P7).
+        self.group.status().members.iter().filter(|member| member.active).cloned().collect()
     }
 
     fn identity(&self) -> Arc<Identity> {

@@ -30,7 +30,7 @@ fn valid() -> Read {
 
 fn body(read: Read) -> Body {
     let purpose = Some(Purpose::Read(read));
-    Body { issued_millis: 0, expires_millis: u64::MAX, user_id: 1, token_generation: 1, login_id: 1, purpose }
+    Body { expires_millis: u64::MAX, user_id: 1, token_generation: 1, login_id: 1, purpose, ..Body::default() }
 }
 
 fn request(key: &SigningKey, body: &Body) -> GetRequest {

@@ -25,6 +25,9 @@ pub struct Body {
     pub token_generation: u64,
     #[prost(uint64, tag = "8")]
     pub login_id: u64,
+    /// The timeline of the supernodes that issued it. A node that follows an earlier one refuses the ticket.
+    #[prost(uint64, tag = "45")]
+    pub names_timeline: u64,
     #[prost(oneof = "body::Purpose", tags = "4, 5, 6, 9, 10")]
     pub purpose: ::core::option::Option<body::Purpose>,
 }

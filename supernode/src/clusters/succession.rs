@@ -96,7 +96,7 @@ async fn find_obstacle(
     Ok((!is_silent).then_some("it has no member's address, and waits for `supernode.timings.new_identity_wait`"))
 }
 
-/// Fences this supernode if a cluster follows a later timeline of the supernodes.
+/// Fences this supernode if a cluster follows a later timeline of the supernodes, and then returns [`Step::Done`].
 pub(crate) async fn fence_if_replaced(context: Arc<Context>) -> Result<Step, RpcError> {
     let clusters = context.active_clusters().await?;
     let mut answers = FuturesUnordered::new();

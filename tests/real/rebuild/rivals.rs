@@ -4,8 +4,9 @@ use dbfs_tests::Shape;
 
 use super::backups::{SMALLEST, create};
 use super::survivor::{check_fence, recover, wait_until_replicated};
-use super::trial::Trial;
+use super::trial::{Trial, wait_until_ready};
 use super::*;
+use crate::kv::setup::create_store;
 
 const SHORT_WAIT: &[(&str, &str)] = &[("DBFS__SUPERNODE__TIMINGS__NEW_IDENTITY_WAIT", "1s")];
 
@@ -19,7 +20,7 @@ fn start_with_trial_of(server: &str) -> (Installation, Trial) {
 }
 
 fn assert_unharmed(installation: &Installation) {
-    installation.wait_until_healthy();
+    wait_until_ready(installation);
     put(installation, "new", CHUNKED);
     ["before", "after", "new"].iter().for_each(|name| assert_intact(installation, name));
 }
@@ -57,6 +58,17 @@ fn restored_node_at_a_new_address_replaces_its_cluster_only_after_the_wait() {
 }
 
 #[test]
+fn restored_node_joins_no_live_shard() {
+    let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &[]);
+    create_store(&installation, "keys", 1, 3);
+    let backup = create(&installation);
+    let mut trial = Trial::restore(&mut installation, &["alpha-1"], backup.to_str().unwrap());
+    trial.start(&installation, &[]);
+    until("a decision", || trial.has_logged("there is no address to join") || trial.has_logged("joined the group"));
+    assert!(!trial.has_logged("joined the group"));
+}
+
+#[test]
 fn cluster_ignores_restored_supernodes_while_their_original_runs() {
     let (mut installation, mut trial) = start_with_trial_of("supernode-1");
     trial.start(&installation, &[]);
@@ -69,6 +81,20 @@ fn cluster_ignores_restored_supernodes_while_their_original_runs() {
     until("a decision", || has_logged("ignoring restored supernodes") || has_logged("realigned the cluster"));
     assert!(!has_logged("realigned the cluster"));
     assert_unharmed(&installation);
+}
+
+#[test]
+#[ignore = "soak"]
+fn ticket_of_restored_supernodes_changes_no_live_store() {
+    let mut installation = Installation::start(SMALLEST);
+    create_store(&installation, "keys", 1, 1);
+    installation.run(["kv", "put", "keys", "name", "live"]).ok();
+    let backup = create(&installation);
+    let mut trial = Trial::restore(&mut installation, &["supernode-1"], backup.to_str().unwrap());
+    trial.start(&installation, &[]);
+    trial.run_until_ok(&installation, "list /admin");
+    assert_ne!(trial.run(&installation, "kv put keys name trial").code, 0);
+    assert_eq!(installation.run(["kv", "get", "keys", "name"]).ok().out.trim(), "live");
 }
 
 #[test]

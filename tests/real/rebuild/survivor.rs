@@ -46,7 +46,6 @@ pub(super) fn check_fence(installation: &mut Installation, group: &str, witness:
     for name in [&first, &second] {
         until("the old database to be kept", || entries(&metadata_dir(installation, name), "superseded-").pop());
     }
-    wait_until_recovered(installation);
 }
 
 #[test]
@@ -84,6 +83,7 @@ fn a_lagging_supernode_reuses_no_ids_and_fences_the_former_majority() {
     wait_for_replicas(&installation, 4);
 
     check_fence(&mut installation, "supernode", "alpha-1");
+    wait_until_recovered(&installation);
     assert_eq!(installation.run(["stat", "/admin/late"]).code, 3);
     confirm_with(&installation, &["--discard"]);
     wait_for_replicas(&installation, 2);
@@ -122,6 +122,7 @@ fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
         (installation.status()?["backup"]["unconfirmed"] == json!(["alpha"])).then_some(())
     });
     check_fence(&mut installation, "alpha", "supernode-1");
+    wait_until_recovered(&installation);
     assert_eq!(report(&installation)["affected"], json!(["/admin/late"]));
     put(&installation, "new", CHUNKED);
     purge(&installation, "new");

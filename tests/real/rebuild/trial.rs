@@ -5,9 +5,13 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 
-use dbfs_tests::{Foreground, Installation, Ran, Role, own_ports, until};
+use dbfs_tests::{Foreground, Installation, Ran, Role, is_ready, own_ports, until};
 
 const LOOPBACK: &str = "127.0.0.1:";
+
+pub(super) fn wait_until_ready(installation: &Installation) {
+    until("the live servers to be ready", || installation.processes.iter().all(|process| is_ready(&process.metrics)));
+}
 
 pub(crate) struct Trial {
     /// The configuration file of each server, with its role.
@@ -35,12 +39,12 @@ impl Trial {
             std::fs::write(&path, trial.move_ports(&config.replace("/backups", "/trial-backups"), &live)).unwrap();
             restore.arg("--config").arg(&path);
             trial.servers.push((path, process.role));
-            // The restore is refused while it reaches a member.
-            process.kill();
         }
+        // The restore is refused while it reaches a member.
+        installation.kill_all();
         Ran::from(restore.output().unwrap()).ok();
         installation.start_missing();
-        installation.wait_until_healthy();
+        wait_until_ready(installation);
         trial
     }
 

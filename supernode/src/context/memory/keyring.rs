@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::time::ClusterTime;
+use consensus::Timeline;
 use parking_lot::RwLock;
 use proto::error::{ErrorCode, RpcError};
 use proto::ticket::{self, Body, Principal, Purpose, SigningKey, TicketVerifier, VerifyingKey};
@@ -23,12 +24,7 @@ pub(crate) struct Keyring {
     /// One lock, so that all keys are replaced atomically.
     keys: Arc<RwLock<Keys>>,
     checker: Arc<TicketVerifier>,
-}
-
-impl Default for Keyring {
-    fn default() -> Self {
-        Self { keys: Arc::default(), checker: Arc::new(TicketVerifier::new(TICKETS_REMEMBERED)) }
-    }
+    timeline: Timeline,
 }
 
 #[derive(Default)]
@@ -38,6 +34,11 @@ struct Keys {
 }
 
 impl Keyring {
+    /// `timeline` is that of the supernodes' group.
+    pub(crate) fn new(timeline: Timeline) -> Self {
+        Self { keys: Arc::default(), checker: Arc::new(TicketVerifier::new(TICKETS_REMEMBERED)), timeline }
+    }
+
     /// Replaces the cached keys with `seeds`, the current one first.
     pub(crate) fn replace_keys(&self, seeds: &[Seed]) {
         let keys: Vec<(SigningKey, ClusterTime)> = seeds
@@ -76,6 +77,7 @@ impl Keyring {
             user_id: principal.user.get(),
             token_generation: principal.generation,
             login_id: principal.login,
+            names_timeline: self.timeline.get(),
             purpose: Some(purpose),
         }))
     }
@@ -107,7 +109,7 @@ mod tests {
 
     #[test]
     fn previous_key_verifies_until_it_is_removed() {
-        let ring = Keyring::default();
+        let ring = Keyring::new(Timeline::FIRST);
         let at = ClusterTime::from_millis(100);
         let sign = || {
             let purpose = Purpose::Read(ticket::v1::Read::default());
