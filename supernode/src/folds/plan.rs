@@ -14,7 +14,7 @@ use crate::core::room::Room;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::location;
-use crate::model::patches::chain::{self, Position};
+use crate::model::patches::chain::{self, PENDING_BYTES_MAX, Position};
 use crate::model::patches::cost::Cost;
 use crate::model::patches::fold::{self, Fold};
 use crate::model::patches::{base, member};
@@ -23,6 +23,8 @@ use crate::model::versions::{extents, version};
 
 /// One plan examines up to two pages of this many chains for each reason.
 const PAGE_CHAINS: u64 = 256;
+/// With this many patches, the writers of a file will soon have to wait.
+const URGENT_BYTES: u64 = PENDING_BYTES_MAX / 8 * 7;
 /// How often the sessions of running folds are renewed.
 const RENEWAL_PERIOD: Duration = Duration::from_secs(5);
 /// Another cluster may take over a fold that has not been renewed for this long.
@@ -97,14 +99,18 @@ impl Planner {
         let since = ClusterTime::from_millis(self.now.as_millis().saturating_sub(self.fold_after.as_millis() as u64));
         for page in self.pages(chain::count_idle(tables, since)?) {
             for chain in chain::idle(tables, since, self.now, page)? {
-                let reason = if is_space_short || chain.is_due() { Reason::Due } else { Reason::Idle };
+                let reason = match chain.is_due() {
+                    _ if is_space_short || chain.pending_bytes >= URGENT_BYTES => Reason::Urgent,
+                    true => Reason::Due,
+                    false => Reason::Idle,
+                };
                 candidates.push(Candidate { position: chain.position(), reason, follows_head: true });
             }
         }
         let needed = if is_space_short { base::count_needed(tables)? } else { 0 };
         for page in self.pages(needed) {
             for base in base::needed(tables, self.now, page)? {
-                candidates.extend(member::first_unfolded(tables, base)?.map(|it| exact(it.position(), Reason::Due)));
+                candidates.extend(member::first_unfolded(tables, base)?.map(|it| exact(it.position(), Reason::Urgent)));
             }
         }
         Ok(candidates)

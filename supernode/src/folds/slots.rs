@@ -28,7 +28,9 @@ const REPORT_DELAY: Duration = Duration::from_secs(10);
 pub(super) enum Reason {
     /// A reader waits for it.
     Awaited,
-    /// The file's patches, or all patches, approach their limit.
+    /// The file's patches, or all patches, are about to reach their limit.
+    Urgent,
+    /// The file has many patches.
     Due,
     Idle,
 }
@@ -73,8 +75,8 @@ impl Slots {
     pub(super) fn copy_bytes_max(&self, reason: Reason) -> u64 {
         let allowed = match (self.room, reason) {
             (None, _) | (_, Reason::Awaited) => return u64::MAX,
-            (Some(room), Reason::Due) => room.now / 2,
-            (Some(room), Reason::Idle) => room.now.saturating_sub(room.later / 4 * 3),
+            (Some(room), Reason::Urgent) => room.now / 2,
+            (Some(room), Reason::Due | Reason::Idle) => room.now.saturating_sub(room.later / 4 * 3),
         };
         allowed.saturating_sub(self.copied_bytes)
     }

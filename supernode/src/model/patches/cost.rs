@@ -14,8 +14,11 @@ use crate::model::levels;
 
 /// A fold must hash a new hole, because BLAKE3 depends on the offset. One of this size takes a few seconds.
 const HOLE_BYTES_MAX: u64 = 1 << 30;
-/// The chunk size that is assumed for the smallest files.
-const CHUNK_BYTES_MIN: u64 = 1 << 20;
+
+/// The chunk size that a file of `size_bytes` has with the default settings. Only its cluster knows the real one.
+pub(in crate::model) fn usual_chunk_bytes(size_bytes: u64) -> u64 {
+    chunk_size::for_new_file(size_bytes, 1 << 20)
+}
 
 pub(crate) struct Cost {
     pub(crate) class: FoldClass,
@@ -33,7 +36,7 @@ impl Cost {
         if FoldClass::of(size_bytes) == FoldClass::Small {
             return Ok(Self { class: FoldClass::Small, blobs, is_wasteful: false });
         }
-        let chunk_bytes = chunk_size::for_new_file(base.size_bytes, CHUNK_BYTES_MIN);
+        let chunk_bytes = usual_chunk_bytes(base.size_bytes);
         let query = "SELECT count(DISTINCT start_bytes / ?5), CAST(total(min(end_bytes, ?4) - start_bytes) AS INTEGER)
                      FROM patches WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3 AND start_bytes < ?4";
         let values =

@@ -13,6 +13,7 @@ use crate::core::edit::Edit;
 use crate::model::clusters::location;
 use crate::model::levels;
 use crate::model::names::inode;
+use crate::model::patches::cost;
 use crate::model::versions::edited::{self, Succession};
 use crate::model::versions::references;
 use crate::model::versions::version::{self, Version};
@@ -75,7 +76,8 @@ fn is_base(tables: &Connection, kept: &KeptContent, old: &Version) -> rusqlite::
 
 impl Authorized<'_> {
     /// The difference to assume before an upload has sent its chunks, if it is an update or a mount's change in place:
-    /// one chunk of the largest size. Its publication counts the real difference.
+    /// one chunk. Its publication counts the real difference. A mount assumes the largest chunk size, because it must
+    /// refuse a write before the file is closed.
     pub(crate) fn foresee_edit(
         &self,
         is_update: bool,
@@ -85,8 +87,11 @@ impl Authorized<'_> {
         let Some(old) = self.file()? else { return Ok(None) };
         let is_edit = level_of_tables(tables)? >= levels::SPACE_RULES
             && (is_update || Basis::Nothing.compare(tables, old.id, target)?.is_some());
-        Ok(is_edit
-            .then(|| Difference { changed: Changed::of(std::iter::once(0..CHUNK_BYTES_MAX)), is_in_place: false }))
+        let chunk_bytes = match is_update && level_of_tables(tables)? >= levels::FOLD_RULES {
+            true => cost::usual_chunk_bytes(old.size_bytes),
+            false => CHUNK_BYTES_MAX,
+        };
+        Ok(is_edit.then(|| Difference { changed: Changed::of(std::iter::once(0..chunk_bytes)), is_in_place: false }))
     }
 }
 

@@ -6,6 +6,7 @@ use proto::objects::v1::change::Action as ObjectAction;
 
 use super::*;
 use crate::machine::fixture::KEEP_MILLIS;
+use crate::model::levels;
 use crate::space::background::plan_thinning;
 use crate::trash::tests::trash_parts::restore;
 
@@ -169,6 +170,21 @@ fn update_shares_the_chunks_that_it_has_kept_from_the_replaced_file_only() {
     };
     assert_eq!(update(None), SIZE + 1000);
     assert_eq!(update(Some(other)), 2 * SIZE + 1000);
+}
+
+#[test]
+fn update_needs_room_in_the_quota_for_one_chunk_of_its_file() {
+    const MIB: u64 = 1 << 20;
+    for (level, fits) in [(levels::SPACE_RULES, false), (levels::FOLD_RULES, true)] {
+        let mut site = Site::new(TestGroup::at_level(level));
+        site.group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+        let upload = site.group.open("ada", DATABASE);
+        assert_eq!(site.group.publish(upload, 40 * MIB), "ok");
+        site.set_quota(42 * MIB);
+        let mut opening = log::OpenUpload { size_hint: Some(40 * MIB), ..site.group.open_command("ada", DATABASE) };
+        opening.write.get_or_insert_default().by_path.get_or_insert_default().update = true;
+        assert_eq!(site.group.open_with(opening).is_ok(), fits);
+    }
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn huge_folds_delay_neither_smaller_ones_nor_those_of_other_users() {
 }
 
 #[test]
-fn idle_fold_copies_only_the_blobs_for_which_the_cluster_has_spare_room() {
+fn fold_copies_only_the_blobs_for_which_the_cluster_has_spare_room() {
     let mut site = Site::with_log(TestGroup::new());
     for _ in 0..10 {
         site.append_blob(LOG, &[1; 100]).unwrap();
@@ -91,6 +91,11 @@ fn idle_fold_copies_only_the_blobs_for_which_the_cluster_has_spare_room() {
     assert_eq!(poll(&mut site, 1000, 1000), [0_u64; 0], "the report may not include that fold");
     assert_eq!(poll(&mut site, 800, 1000), [0_u64; 0], "its blobs are being reclaimed");
     assert_eq!(poll(&mut site, 1000, 1000), [410]);
+    site.group.now += HOUR_MILLIS;
+    site.set_pending(PENDING_BYTES_MAX / 2);
+    assert!(poll(&mut site, 800, 1000).is_empty(), "the writers can still continue");
+    site.set_pending(PENDING_BYTES_MAX);
+    assert_eq!(poll(&mut site, 800, 1000), [810]);
     assert_eq!(poll(&mut site, 10_000, 10_000), [1010]);
     assert_eq!(site.read(LOG, None).unwrap()[10..], [1; 1000]);
 }
