@@ -46,11 +46,11 @@ impl Registration {
     /// Reports that removed files are closed, so that writes may purge them from the trash.
     pub(crate) async fn report_closed_removals(&self) {
         while self.context.failure().is_none() {
-            let closed = self.context.next_closed_removals().await;
+            let closed = self.context.closed_removals.next_report().await;
             let count = closed.len();
             // A removal that is still queued must arrive before its report.
             if self.context.drain().await.is_ok() && self.renew_with(closed).await.is_ok() {
-                self.context.confirm_closed_removals(count);
+                self.context.closed_removals.confirm(count);
             } else {
                 self.context.clock.sleep(REPORT_PAUSE).await;
             }

@@ -154,7 +154,7 @@ impl Filesystem {
             && std::mem::take(&mut file.removals.is_pending)
         {
             file.removals.times.push(time);
-            self.context.release_removals(file);
+            self.context.closed_removals.add_if_closed(file);
         }
         let Some(other_names) = names_left.checked_sub(1) else { return self.mark_removed(state, id, time) };
         if let Ok(node) = state.tree.node(id) {

@@ -81,7 +81,7 @@ impl Filesystem {
     pub fn admit_write(&self, write: WriteRequest, length: u64) -> BoxFuture<'static, Result<()>> {
         let filesystem = self.clone();
         Box::pin(async move {
-            filesystem.context.wait_for_closed_removals().await;
+            filesystem.context.closed_removals.wait_until_reported().await;
             // The kernel would drop the refused pages of a mapping.
             if write.route != WriteRoute::Mapped {
                 filesystem.files.check_write(write.handle, write.position(), length).await?;

@@ -14,7 +14,7 @@ use common::random::Random;
 use common::time::{Clock, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use proto::mounts::CHOSEN_NUMBER_MIN;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use crate::data::staging::Staging;
 use crate::error::{Errno, Error, Result};
@@ -37,6 +37,7 @@ pub(crate) struct Context {
     pub(crate) staging: Arc<Staging>,
     pub(crate) tasks: Tasks,
     pub(crate) counts: Mutex<Statistics>,
+    pub(crate) closed_removals: removals::ClosedRemovals,
     state: Mutex<State>,
     /// The changes that calls are about to make.
     announced: Mutex<Vec<Subject>>,
@@ -48,7 +49,6 @@ pub(crate) struct Context {
     is_closed: AtomicBool,
     /// The last time that was given to a change.
     last_nanos: Mutex<i64>,
-    closed_removals: watch::Sender<removals::ClosedRemovals>,
 }
 
 /// Why all calls fail.
@@ -61,6 +61,7 @@ impl Context {
     pub(crate) fn new(options: Options, clock: Clock, random: Random, staging: Arc<Staging>, tree: Tree) -> Self {
         Self {
             options,
+            closed_removals: removals::ClosedRemovals::new(clock.clone()),
             clock,
             random,
             staging,
@@ -73,7 +74,6 @@ impl Context {
             failure: OnceLock::new(),
             is_closed: AtomicBool::new(false),
             last_nanos: Mutex::new(0),
-            closed_removals: watch::Sender::default(),
         }
     }
 

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use common::time::Instant;
+use common::time::{Clock, Instant};
 use proto::mounts::CLOSED_REMOVALS_MAX;
+use tokio::sync::watch;
 
-use super::Context;
 use crate::state::file::File;
 
 /// How long after a `close` writes wait for its report.
@@ -15,43 +15,52 @@ const REPORT_WAIT: Duration = Duration::from_secs(2);
 const UNREPORTED_MAX: usize = 100 * CLOSED_REMOVALS_MAX;
 
 /// The removals whose files are closed, until the supernodes know that.
+pub(crate) struct ClosedRemovals {
+    clock: Clock,
+    unreported: watch::Sender<Unreported>,
+}
+
 #[derive(Default)]
-pub(super) struct ClosedRemovals {
+struct Unreported {
     times: Vec<i64>,
     last_closed: Instant,
 }
 
-impl Context {
+impl ClosedRemovals {
+    pub(super) fn new(clock: Clock) -> Self {
+        Self { clock, unreported: watch::Sender::default() }
+    }
+
     /// Queues the report of the removals of `file`, unless a program still has it open.
-    pub(crate) fn release_removals(&self, file: &mut File) {
+    pub(crate) fn add_if_closed(&self, file: &mut File) {
         if file.users > 0 || file.removals.times.is_empty() {
             return;
         }
         let times = std::mem::take(&mut file.removals.times);
-        self.closed_removals.send_modify(|closed| {
+        self.unreported.send_modify(|closed| {
             closed.times.extend(times.into_iter().take(UNREPORTED_MAX - closed.times.len()));
-            closed.last_closed = self.now();
+            closed.last_closed = self.clock.now();
         });
     }
 
-    /// Waits for removals to report. They stay queued until [`Context::confirm_closed_removals`].
-    pub(crate) async fn next_closed_removals(&self) -> Vec<i64> {
-        let mut queue = self.closed_removals.subscribe();
+    /// Waits for removals to report. They stay queued until [`ClosedRemovals::confirm`].
+    pub(crate) async fn next_report(&self) -> Vec<i64> {
+        let mut queue = self.unreported.subscribe();
         let closed = queue.wait_for(|closed| !closed.times.is_empty()).await;
         closed.map(|closed| closed.times.iter().take(CLOSED_REMOVALS_MAX).copied().collect()).unwrap_or_default()
     }
 
-    pub(crate) fn confirm_closed_removals(&self, count: usize) {
-        self.closed_removals.send_modify(|closed| drop(closed.times.drain(..count)));
+    pub(crate) fn confirm(&self, count: usize) {
+        self.unreported.send_modify(|closed| drop(closed.times.drain(..count)));
     }
 
     /// Lets a write use the room of a removed file that its program has just closed.
-    pub(crate) async fn wait_for_closed_removals(&self) {
-        let wait = match &*self.closed_removals.borrow() {
+    pub(crate) async fn wait_until_reported(&self) {
+        let wait = match &*self.unreported.borrow() {
             closed if closed.times.is_empty() => return,
-            closed => REPORT_WAIT.saturating_sub(self.now().since(closed.last_closed)),
+            closed => REPORT_WAIT.saturating_sub(self.clock.now().since(closed.last_closed)),
         };
-        let mut queue = self.closed_removals.subscribe();
+        let mut queue = self.unreported.subscribe();
         let reported = async { drop(queue.wait_for(|closed| closed.times.is_empty()).await) };
         self.clock.timeout(wait, reported).await;
     }

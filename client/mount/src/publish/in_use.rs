@@ -42,7 +42,7 @@ impl Publisher {
         let is_removed = state.tree.node(id).is_ok_and(|node| node.link == Link::Removed);
         if let Ok(file) = state.tree.file(id) {
             file.users -= 1;
-            self.context.release_removals(file);
+            self.context.closed_removals.add_if_closed(file);
             if file.users == 0 {
                 // A rescue may need the base.
                 if !file.has_unpublished_changes() {
