@@ -1,4 +1,4 @@
-//! [`StoredBytes`]: what uploads have stored since the last report. The supernodes purge trash only for such bytes (P6).
+//! [`StoredBytes`]: the bytes that uploads have stored since the last report. Only these cause a purge of trash (P6).
 
 use std::collections::BTreeMap;
 

@@ -3,8 +3,8 @@
 //! Purged chunks wait for their undo window, so the purge begins while there is still room for the writes of that time.
 //! Below that headroom, each write takes twice the bytes that it has stored, until the headroom is back.
 //!
-//! Invariant (P6): a writer purges only in proportion to the bytes that the nodes have stored for her, or what a refused
-//! write lacks. The callers decide whose writes count, and whether the room is known.
+//! Invariant (P6): a writer purges only in proportion to the bytes that the nodes have stored for her, or that a
+//! refused write lacks. The callers decide whose writes count, and whether the room is known.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

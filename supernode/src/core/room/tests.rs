@@ -1,3 +1,5 @@
+//! Tests the room on even and uneven disks, and builds the reports for other tests.
+
 use std::time::Duration;
 
 use proto::names::v1::{ClusterSpace, Durability, FileSystemSpace, Load};

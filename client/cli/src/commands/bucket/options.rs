@@ -88,7 +88,7 @@ pub(crate) struct BucketOptions {
     /// Keep deleted and replaced files this long, for example 7d, or `off`. Earlier items get only a longer period
     #[arg(long, value_name = "PERIOD")]
     trash: Option<TrashPeriod>,
-    /// Refuse a write for which a quota or the disks have no room (on), or first purge the oldest trash (off, the initial state)
+    /// Refuse a write if a quota or the disks are full (on), or first purge the oldest trash (off, the initial state)
     #[arg(long, value_name = "STATE")]
     trash_strict: Option<Switch>,
     /// Allow share links (on, the initial state), or forbid them and end the existing ones permanently (off)
