@@ -181,7 +181,11 @@ fn trial_takes_a_live_tier_only_by_force_and_the_displaced_side_deletes_nothing(
     trial.run(&tiered.installation, "tier take-over cold --force --yes").ok();
     tiered.delete("/admin/first");
     tiered.upload("/admin/new", LENGTH);
-    until("the original to report the takeover", || tiered.run("status").out.contains("has taken over the tier"));
+    let schedule = [("DBFS__SUPERNODE__BACKUP__TIER", "cold"), ("DBFS__SUPERNODE__BACKUP__INTERVAL", "5s")];
+    tiered.installation.restart("supernode-1", &schedule);
+    for problem in ["cluster alpha: another installation has taken", "not copied: another installation has taken"] {
+        until(problem, || tiered.status()["problems"].to_string().contains(problem));
+    }
     tiered.wait_for_status("the deleted chunks to be released", |status| status["moved_bytes"] == LENGTH);
     tiered.run_with_timeout("tier verify cold");
     assert!(objects.iter().all(|object| tiered.objects.list("chunks").contains(object)));
