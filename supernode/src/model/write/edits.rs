@@ -29,6 +29,8 @@ pub(crate) enum Basis<'a> {
     Patch(&'a Edit),
     /// The chunks that the cluster has kept for an update.
     Chunks(&'a KeptContent),
+    /// All but one chunk, as assumed for an update that has not sent its chunks yet.
+    Expected,
 }
 
 impl<'a> Basis<'a> {
@@ -53,11 +55,14 @@ impl<'a> Basis<'a> {
             Self::Chunks(kept) if is_base(tables, kept, &old)? => {
                 kept.ranges.as_ref().map(|ranges| Changed::decode(ranges).inverted())
             }
-            Self::Chunks(_) | Self::Nothing => None,
+            Self::Expected if level_of_tables(tables)? >= levels::FOLD_RULES => {
+                Some(Changed::of(std::iter::once(0..cost::usual_chunk_bytes(old.size_bytes))))
+            }
+            Self::Chunks(_) | Self::Expected | Self::Nothing => None,
         };
         let is_in_place = match self {
             Self::Patch(edit) => !edit.truncates,
-            Self::Chunks(_) | Self::Nothing => {
+            Self::Chunks(_) | Self::Expected | Self::Nothing => {
                 let old = inode::of_version(&old);
                 let generation = if old.generation == 0 { old.lineage } else { old.generation };
                 target.and_then(|target| target.inode).is_some_and(|new| new.generation == generation)
@@ -85,13 +90,13 @@ impl Authorized<'_> {
     ) -> rusqlite::Result<Option<Difference>> {
         let tables = self.at.tables;
         let Some(old) = self.file()? else { return Ok(None) };
+        if is_update && let Some(expected) = Basis::Expected.compare(tables, old.id, None)? {
+            return Ok(Some(expected));
+        }
         let is_edit = level_of_tables(tables)? >= levels::SPACE_RULES
             && (is_update || Basis::Nothing.compare(tables, old.id, target)?.is_some());
-        let chunk_bytes = match is_update && level_of_tables(tables)? >= levels::FOLD_RULES {
-            true => cost::usual_chunk_bytes(old.size_bytes),
-            false => CHUNK_BYTES_MAX,
-        };
-        Ok(is_edit.then(|| Difference { changed: Changed::of(std::iter::once(0..chunk_bytes)), is_in_place: false }))
+        Ok(is_edit
+            .then(|| Difference { changed: Changed::of(std::iter::once(0..CHUNK_BYTES_MAX)), is_in_place: false }))
     }
 }
 

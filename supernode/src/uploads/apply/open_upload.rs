@@ -33,6 +33,7 @@ use crate::model::error::ApplyError;
 use crate::model::fields::{parse_cluster_id, parse_key, parse_path};
 use crate::model::uploads::session::{self, UploadSession, UploadTerms};
 use crate::model::write::author::{Address, Author, Authorized};
+use crate::model::write::edits::Basis;
 use crate::model::write::new_version::NewVersion;
 use crate::model::write::writer::Timing;
 use crate::model::{counter, requests};
@@ -178,7 +179,8 @@ fn check_opening(
         return Err(Refusal::too_large(size_bytes).into());
     }
     let condition = condition(command);
-    let candidate = target.offer(NewVersion { size_bytes, condition, ..NewVersion::default() })?;
+    let basis = if command.write.as_ref().is_some_and(Write::is_update) { Basis::Expected } else { Basis::Nothing };
+    let candidate = target.offer(NewVersion { size_bytes, condition, basis, ..NewVersion::default() })?;
     if condition.contradicts_itself() {
         return Err(Refusal::invalid(
             ErrorCode::Condition,

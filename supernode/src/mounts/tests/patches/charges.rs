@@ -183,7 +183,14 @@ fn update_needs_room_in_the_quota_for_one_chunk_of_its_file() {
         site.set_quota(42 * MIB);
         let mut opening = log::OpenUpload { size_hint: Some(40 * MIB), ..site.group.open_command("ada", DATABASE) };
         opening.write.get_or_insert_default().by_path.get_or_insert_default().update = true;
-        assert_eq!(site.group.open_with(opening).is_ok(), fits);
+        let opened = site.group.open_with(opening);
+        assert_eq!(opened.is_ok(), fits);
+        let Ok(upload) = opened else { continue };
+        let mut command = site.group.publish_command(upload, 40 * MIB);
+        let ranges = Some(ByteRanges { bounds: vec![MIB, 40 * MIB] });
+        command.items[0].kept = Some(KeptContent { base: site.group.entry(DATABASE).version, ranges, chunk_bytes: 0 });
+        assert_eq!(site.group.run_publish(command), "ok");
+        assert_eq!(site.used(), 41 * MIB);
     }
 }
 
