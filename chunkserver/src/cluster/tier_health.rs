@@ -128,8 +128,8 @@ impl SuspectObjects {
     }
 }
 
-/// The suspect or requested objects that were verified last, each with the time at which its read began. The tables have
-/// the results.
+/// The suspect or requested objects that were verified last, each with the time at which its read began. The tables
+/// have the results.
 #[derive(Clone, Default)]
 pub(crate) struct RecentReads(VecDeque<(u64, Instant)>);
 

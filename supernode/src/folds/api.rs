@@ -23,7 +23,7 @@ use crate::core::room::Room;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::condition::{self, ClusterCondition};
-use crate::model::clusters::{location, policy};
+use crate::model::clusters::location;
 use crate::model::patches::layers::Layers;
 use crate::model::patches::{chain, fold};
 use crate::model::versions::locate::{ContentLocation, Located, Reading};
@@ -104,9 +104,8 @@ fn open_folds(tables: &Connection, cluster: ClusterNumber) -> rusqlite::Result<V
         };
         let row = version::referenced(tables, base)?;
         let locations = location::of(tables, base, row.cluster)?;
-        // The result replaces a base with a surplus copy by fewer copies, so it must not keep chunks unread (P6).
-        let has_surplus = locations.len() > policy::of(tables, row.bucket)?.clusters as usize;
-        let local = locations.iter().find(|it| it.cluster == cluster && !has_surplus);
+        let may_keep = fold::may_keep_chunks(tables, &row)?;
+        let local = locations.iter().find(|it| it.cluster == cluster && may_keep);
         folds.push(wire::Fold {
             upload_id: fold.upload.get(),
             size: fold.size_bytes,

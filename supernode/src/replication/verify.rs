@@ -3,8 +3,8 @@
 //! Invariant (P6): a copy is intact only if its cluster has read it since the version was found to have a surplus copy.
 //! A cluster that does not answer leaves the version unchanged.
 //!
-//! Each step asks about one page of the pending verifications. The page begins at the oldest version that is being read,
-//! so versions that cannot be read now delay no others, and are tried again in the next pass.
+//! Each step asks about one page of the pending verifications. The page begins at the oldest version that is being
+//! read, so versions that cannot be read now delay no others, and are tried again in the next pass.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -95,6 +95,20 @@ fn move_to_a_tier_drops_the_fragments_and_a_recall_restores_them() {
 
 #[test]
 #[ignore = "soak"]
+fn surplus_copy_of_a_coded_file_is_released_after_its_fragments_were_read() {
+    let mut coded = ErasureFixture::start_with(Shape { clusters: 2, ..shape(3) }, 0, &[]);
+    coded.run("bucket set admin --clusters 2 --cluster-ack sync").ok();
+    coded.upload(FILE, LENGTH);
+    coded.set_policy("2+1");
+    coded.run("erasure status --wait").ok();
+    coded.run("bucket set admin --clusters 1").ok();
+    wait_for_copies(&coded.installation);
+    assert_eq!(coded.run(&format!("stat --json {FILE}")).ok().json()["clusters"].as_array().unwrap().len(), 1);
+    coded.assert_readable();
+}
+
+#[test]
+#[ignore = "soak"]
 fn coded_file_is_read_through_and_copied_to_another_cluster() {
     let mut coded = ErasureFixture::start_with(Shape { clusters: 2, ..shape(3) }, 0, &[]);
     let receipt = coded.upload(FILE, LENGTH);

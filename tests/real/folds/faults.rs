@@ -44,14 +44,19 @@ async fn fold_regains_its_copies_after_a_cluster_is_retired() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "soak"]
-async fn fold_keeps_no_chunk_unread_while_its_base_has_a_surplus_copy() {
+async fn fold_keeps_no_chunk_unread_if_fewer_clusters_will_store_its_result() {
     let mut fixture = FoldFixture::start(shape(2, 1), &[]).await;
-    fixture.run("bucket set admin --clusters 2 --cluster-ack sync");
+    fixture.run("bucket set admin --clusters 2");
     fixture.upload(FILE, LENGTH).await;
+    fixture.upload("/admin/other", LENGTH).await;
+    wait_for_copies(&fixture.installation);
     kill_cluster(&mut fixture.installation, "beta");
-    fixture.run("bucket set admin --clusters 1");
+    // A first fold may begin before the silence is noticed, and is then refused.
     fixture.write(FILE, 5, 10).await;
-    assert_eq!(fixture.fold(FILE).await, LENGTH);
+    assert!(fixture.fold(FILE).await >= LENGTH);
+    fixture.run("bucket set admin --clusters 1");
+    fixture.write("/admin/other", 5, 10).await;
+    assert_eq!(fixture.fold("/admin/other").await, LENGTH);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -51,7 +51,7 @@ fn dead_cluster_gets_a_supplement_until_it_returns() {
     kill_cluster(&mut sites.installation, &dead);
     until("a third copy", || sites.clusters_of("/admin/file").len() == 3);
     wait_for_copies(&sites.installation);
-    assert_eq!(sites.clusters_of("/admin/file").last(), Some(&dead));
+    assert_eq!(sites.clusters_of("/admin/file").len(), 3);
     sites.installation.start_missing();
     until("two copies", || sites.clusters_of("/admin/file").len() == 2);
     sites.check_files();

@@ -1,7 +1,7 @@
 //! Reads versions for the supernodes, which then release their copies in other clusters.
 //!
-//! Invariant (P6): a chunk is verified if it is as durable as a new one must be, and the nodes have read all its replicas
-//! or fragments from their disks. A chunk that was moved to a tier is read there. No cache takes part.
+//! Invariant (P6): a chunk is verified if it is as durable as a new one must be, and the nodes have read all its
+//! replicas or fragments from their disks. A chunk that was moved to a tier is read there. No cache takes part.
 //!
 //! The supernodes repeat the question. Each time, it collects the finished reads and orders the next ones.
 
@@ -126,7 +126,7 @@ fn find_storage(
     Ok(is_durable.then_some(Storage::Disks(copies)))
 }
 
-/// Records the `chunks` that have been read, and orders the reads of the others. Returns false if a tier is unavailable.
+/// Records the `chunks` that have been read, and orders the other reads. Returns false if a tier is unavailable.
 fn advance(
     leadership: &Leadership,
     tier_reads: &RecentReads,

@@ -1,8 +1,8 @@
 //! Compares one version with its bucket's policy: releases surplus locations, and records needed copies in the backlog.
 //!
-//! Invariant (P6): damage is silent until a copy is read, so only [`Reconciler::apply_verdict`] releases a location in a
-//! cluster that is not retired. Below level `VERIFIED_COPIES`, any command does so, and the leader withholds those that
-//! would.
+//! Invariant (P6): damage is silent until a copy is read, so only [`Reconciler::apply_verdict`] releases a location in
+//! a cluster that is not retired. Below level `VERIFIED_COPIES`, any command does so, and the leader withholds those
+//! that would.
 
 use common::ids::{BucketId, Digest, UploadId, VersionId};
 use common::lifecycle::Session;
@@ -128,7 +128,7 @@ impl<'a> Reconciler<'a> {
         Ok(Some(Plan { file, earlier, failures, step }))
     }
 
-    /// The locations that must be read before the version's surplus ones are released. Empty if none is due for release.
+    /// The locations that must be read before the version's surplus ones are released. Empty if no release is due.
     pub(crate) fn locations_to_verify(&self, id: VersionId) -> rusqlite::Result<Vec<Location>> {
         Ok(match self.plan(id)? {
             Some(Plan { file, step: NextStep::Verify { kept, .. }, .. }) => file.locations_in(&kept),

@@ -4,7 +4,7 @@
 //! asks for. The command changes no path and no content, so a fold never undoes a write.
 
 use common::error::Kind;
-use common::ids::{Digest, UploadId, VersionId};
+use common::ids::{BucketId, Digest, UploadId, VersionId};
 use common::lifecycle::Version as State;
 use common::units::CHUNK_BYTES_MAX;
 use proto::error::ErrorCode;
@@ -26,8 +26,8 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::held::HeldUpload;
-use crate::model::clusters::policy;
 use crate::model::clusters::replicate::{self, Progress};
+use crate::model::clusters::{location, policy, reconcile};
 use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::uploads::session::UploadSession;
@@ -69,6 +69,22 @@ pub(crate) fn position_of_blob(tables: &Connection, blob: VersionId) -> rusqlite
     Ok(running.or(base::of_version(tables, blob)?.map(Base::position)))
 }
 
+/// The policy under which a fold is published. Content that is already in several clusters must not depend on a single
+/// one because of a fold, so it waits for its copies if they can be made.
+fn publication_policy(tables: &Connection, bucket: BucketId) -> rusqlite::Result<ClusterPolicy> {
+    let configured = policy::of(tables, bucket)?;
+    let waiting = ClusterPolicy { sync: true, ..configured };
+    Ok(if policy::is_attainable(tables, waiting)? { waiting } else { configured })
+}
+
+/// Whether a fold may share chunks with `base`, and so leave them unread. It may not if fewer clusters will store its
+/// result than store the base, whose other copies are then given up (P6).
+pub(crate) fn may_keep_chunks(tables: &Connection, base: &Version) -> rusqlite::Result<bool> {
+    let policy = publication_policy(tables, base.bucket)?;
+    let clusters = if policy.waits_for_copies() { policy.clusters } else { 1 };
+    Ok(location::of(tables, base.id, base.cluster)?.len() <= clusters as usize)
+}
+
 impl Fold {
     pub(crate) const fn position(self) -> Position {
         Position { chain: self.chain, sequence: self.sequence }
@@ -87,17 +103,19 @@ impl Fold {
     ) -> Result<Progress, ApplyError> {
         let digest = Digest::try_from(item.digest.as_ref()).ok().filter(|_| item.size == self.size_bytes);
         let wrong = || Refusal::new(Kind::Invalid, ErrorCode::Digest, "the folded content differs from the file");
+        let base = Layers::at(at.tables, self.position())?.base;
+        if item.kept.is_some() && reconcile::verifies_copies(at.tables)? && !may_keep_chunks(at.tables, &base)? {
+            let message = "the fold shares unread chunks with content that more clusters store";
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::NotEnoughClusters, message).into());
+        }
         let blob = Version {
             id: self.upload.version(),
             cluster: self.cluster,
             size_bytes: self.size_bytes,
             digest: digest.ok_or_else(wrong)?,
-            ..Layers::at(at.tables, self.position())?.base
+            ..base
         };
-        // Content that is already in several clusters must not depend on a single one because of a fold.
-        let configured = policy::of(at.tables, blob.bucket)?;
-        let waiting = ClusterPolicy { sync: true, ..configured };
-        let policy = if policy::is_attainable(at.tables, waiting)? { waiting } else { configured };
+        let policy = publication_policy(at.tables, blob.bucket)?;
         let upload = HeldUpload { id: blob.id, bucket: blob.bucket, size_bytes: blob.size_bytes, digest: blob.digest };
         if replicate::hold_under_policy(at, session, upload, policy)? {
             return Ok(Progress::Held);

@@ -242,7 +242,7 @@ const PATHS_WITHOUT_GRACE: &[Path] = &[
     },
     Path {
         name: "surplus copy in another cluster",
-        held_by: RECOVERIES,
+        held_by: &[RestoredSupernodes, RecoveredSupernodes, RebuiltCluster, SilentCluster],
         prepare: |group| {
             group.register("beta", [0xb2; 16]).unwrap();
             let version = group.put("ada", "/ada/twice");
@@ -253,7 +253,9 @@ const PATHS_WITHOUT_GRACE: &[Path] = &[
             version
         },
         destroy: |group, old| {
-            Reconciler::new(&group.tables, ClusterTime::from_millis(group.now)).unwrap().reconcile(old).unwrap();
+            let verdict = log::CopyVerdict { version: old.get(), intact: vec![old.get(), 900], damaged: Vec::new() };
+            let reconciler = Reconciler::new(&group.tables, ClusterTime::from_millis(group.now)).unwrap();
+            reconciler.apply_verdict(&verdict).unwrap();
         },
     },
 ];

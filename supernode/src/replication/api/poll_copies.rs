@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::VersionId;
+use common::time::ClusterTime;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -20,7 +21,7 @@ use crate::model::buckets::bucket;
 use crate::model::clusters::backlog;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::overview::{Source, bytes_per_second_max, sources};
-use crate::model::clusters::reconcile::StoredFile;
+use crate::model::clusters::reconcile::{Reconciler, StoredFile, verifies_copies};
 use crate::model::patches::chain::Position;
 use crate::model::patches::{base, fold};
 use crate::replication::apply::lease_copies::is_needed as needs_lease;
@@ -42,12 +43,28 @@ pub(crate) async fn handle(call: Call, request: wire::PollCopiesRequest) -> Resu
     }
     let target = context.registered_cluster(ours, id).await?.number;
     context.copies.record(id, request.received_bytes, &request.error, context.clock.now());
-    if wait_for_work(context, target, &request.running).await? {
-        let command = log::LeaseCopies { cluster_id: request.cluster_id, running: request.running };
+    let (mut running, now) = (request.running, context.now());
+    running.extend(context.read_local(move |tables| Ok(uploads_to_keep_open(tables, target, now)?)).await?);
+    if wait_for_work(context, target, &running).await? {
+        let command = log::LeaseCopies { cluster_id: request.cluster_id, running };
         context.propose_in(ours, Command::LeaseCopies(command)).await?;
         common::fail::point("replication.leased");
     }
     reply(context, target).await
+}
+
+/// The copies that must not fail during a rolling upgrade, because that would release another location unread (P6).
+fn uploads_to_keep_open(tables: &Connection, target: ClusterNumber, now: ClusterTime) -> rusqlite::Result<Vec<u64>> {
+    let mut uploads = Vec::new();
+    if !verifies_copies(tables)? {
+        let reconciler = Reconciler::new(tables, now)?;
+        for task in backlog::running(tables, target)? {
+            if reconciler.releases_unread(task.version)? {
+                uploads.extend(task.upload.map(|upload| upload.get()));
+            }
+        }
+    }
+    Ok(uploads)
 }
 
 /// Waits until there is something to commit for the cluster `target`. Returns false if [`WAIT_MAX`] passes first.

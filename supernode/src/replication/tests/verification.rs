@@ -10,7 +10,8 @@ fn replicated_file(group: TestGroup) -> (World, VersionId) {
     world.report(2, false, Vec::new());
     let upload = world.upload(0, "/ada/file").unwrap();
     world.publish(&upload);
-    world.settle(3);
+    copy_all(&mut world);
+    world.report(2, true, Vec::new());
     assert_eq!(holders(&world), [number(0), number(1)]);
     (world, VersionId::new(upload.1.items[0].upload_id))
 }
