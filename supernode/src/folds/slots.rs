@@ -1,7 +1,7 @@
 //! Decides whether a cluster has the capacity for another fold.
 //!
-//! Invariants (P8): a fold waits neither for those of another [`FoldClass`] nor for those of other owners. The copies of
-//! appended blobs, which exist twice until the blobs are reclaimed, leave most of the room to the writers.
+//! Invariants (P8): a fold waits neither for those of another [`FoldClass`] nor for those of other owners. The copies
+//! of appended blobs, which exist twice until the blobs are reclaimed, leave most of the room to the writers.
 
 use std::time::Duration;
 

@@ -8,6 +8,7 @@
 //!
 //! Invariant (P6, P8): a blob is in the trash, from which it soon expires, or it is retained while a patch has it.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -22,10 +23,8 @@ use super::chain::{PENDING_BYTES_MAX, Position};
 use super::ranges::Span;
 use crate::model::added::AddedAt;
 use crate::model::levels;
-use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
 use crate::model::versions::version::{self, Version};
-use crate::model::versions::{extents, release};
 
 const TABLES: AddedAt = AddedAt(levels::APPENDED_BLOBS);
 
@@ -137,29 +136,22 @@ pub(crate) fn copy(tables: &Connection, span: Span, target: u64) -> rusqlite::Re
     TABLES.execute(tables, statement, (sql(span.chain), sql(span.after), sql(span.last), sql(target)))
 }
 
-/// Replaces the blobs of `span` with `folded`, which has the content at the end of `span`. A blob stays if a later patch
-/// has changed its bytes.
-pub(super) fn replace_with_fold(tables: &Connection, span: Span, folded: VersionId) -> rusqlite::Result<()> {
-    let appended = of_span(tables, span)?;
+/// Replaces the blobs of `span` with `folded`, which has the content at the end of `span`, and returns them. A blob
+/// stays if a later patch has changed its bytes.
+pub(super) fn replace_with_fold(
+    tables: &Connection,
+    span: Span,
+    folded: VersionId,
+) -> rusqlite::Result<BTreeSet<VersionId>> {
+    let mut appended = of_span(tables, span)?;
     let end = appended.iter().map(|it| it.range.end).max().unwrap_or(0);
     let written = span.written(tables, 0..end)?;
-    for copied in appended.iter().filter(|it| it.is_intact(&written)) {
+    appended.retain(|it| it.is_intact(&written));
+    for copied in &appended {
         let statement = "UPDATE patch_blobs SET version_id = ?3 WHERE chain_id = ?1 AND sequence = ?2";
         row::execute(tables, statement, (sql(span.chain), sql(copied.sequence), sql(folded)))?;
-        release_if_unused(tables, copied.blob)?;
     }
-    Ok(())
-}
-
-/// In the trash, the blob would count against the quota a second time.
-fn release_if_unused(tables: &Connection, blob: VersionId) -> rusqlite::Result<()> {
-    extents::review_retained(tables, blob)?;
-    let trash_id = version::referenced(tables, blob)?.trash_id;
-    if trash_id != 0 && safeguard::allows(tables, Target::Deleted)? {
-        trash_item::remove(tables, trash_id)?;
-        release::release(tables, blob)?;
-    }
-    Ok(())
+    Ok(appended.iter().map(|it| it.blob).collect())
 }
 
 /// The bytes that the blobs of `span` append.

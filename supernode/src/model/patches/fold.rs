@@ -7,6 +7,7 @@ use common::error::Kind;
 use common::ids::{BucketId, Digest, UploadId, VersionId};
 use common::lifecycle::Version as State;
 use common::units::CHUNK_BYTES_MAX;
+use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
@@ -28,11 +29,13 @@ use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::held::HeldUpload;
 use crate::model::clusters::replicate::{self, Progress};
 use crate::model::clusters::{location, policy, reconcile};
-use crate::model::counter;
 use crate::model::error::ApplyError;
+use crate::model::safeguard::{self, Target};
+use crate::model::trash::trash_item;
 use crate::model::uploads::session::UploadSession;
 use crate::model::versions::version::{self, Version};
-use crate::model::versions::{content, edited, extents};
+use crate::model::versions::{content, edited, extents, release};
+use crate::model::{counter, levels};
 
 service::row! {
     /// A chain has at most one fold at a time.
@@ -138,8 +141,8 @@ pub(crate) fn finish_inline(at: ApplyContext<'_>, member: Member) -> rusqlite::R
     Ok(true)
 }
 
-/// Stores `blob` as the base at `position`, and moves the later members onto it. `chunk_bytes` is the size of the chunks
-/// that `blob` shares with the earlier base, if its cluster has reported that.
+/// Stores `blob` as the base at `position`, and moves the later members onto it. `chunk_bytes` is the size of the
+/// chunks that `blob` shares with the earlier base, if its cluster has reported that.
 pub(crate) fn add_base(
     at: ApplyContext<'_>,
     position: Position,
@@ -176,6 +179,26 @@ pub(crate) fn add_base(
     }
     chain.failures = 0;
     chain.store(tables)?;
-    trim::release_copied_blobs(tables, earlier, folded)?;
+    release_copied_blobs(tables, earlier, folded)?;
     trim::schedule(tables, earlier, folded, at.now)
+}
+
+/// Releases the blobs that the new base `folded` has copied, except those of earlier versions that are not released.
+/// `earlier` was the base below it.
+fn release_copied_blobs(tables: &Connection, earlier: Base, folded: Base) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? < levels::FOLD_RULES || !safeguard::allows(tables, Target::SurplusCopy)? {
+        return Ok(());
+    }
+    let after = member::last_live_sequence(tables, folded.chain, folded.sequence)?.unwrap_or(0).max(earlier.sequence);
+    let span = Span { chain: folded.chain, after, last: folded.sequence };
+    for copied in blob::replace_with_fold(tables, span, folded.version)? {
+        extents::review_retained(tables, copied)?;
+        // In the trash, the blob would count against the quota a second time.
+        let trash_id = version::referenced(tables, copied)?.trash_id;
+        if trash_id != 0 && safeguard::allows(tables, Target::Deleted)? {
+            trash_item::remove(tables, trash_id)?;
+            release::release(tables, copied)?;
+        }
+    }
+    Ok(())
 }

@@ -14,7 +14,6 @@ use super::chain::{self, Position};
 use super::ranges::Span;
 use super::{blob, member};
 use crate::model::levels;
-use crate::model::safeguard::{self, Target};
 use crate::model::versions::extents;
 use crate::model::versions::version::Version;
 
@@ -24,16 +23,6 @@ const KEEP: Duration = Duration::from_secs(3600);
 const KEEP_SHORT: Duration = Duration::from_secs(60);
 /// The number of a chain's bases that get [`KEEP`].
 const BASES_KEPT_MAX: usize = 4;
-
-/// Releases the blobs that the new base `folded` has copied, except those of earlier versions that are not released.
-/// `earlier` was the base below it.
-pub(super) fn release_copied_blobs(tables: &Connection, earlier: Base, folded: Base) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::FOLD_RULES || !safeguard::allows(tables, Target::SurplusCopy)? {
-        return Ok(());
-    }
-    let after = member::last_live_sequence(tables, folded.chain, folded.sequence)?.unwrap_or(0).max(earlier.sequence);
-    blob::replace_with_fold(tables, Span { chain: folded.chain, after, last: folded.sequence }, folded.version)
-}
 
 /// The bytes of the blobs that the folds of the last `period` have copied.
 pub(crate) fn recently_copied_bytes(tables: &Connection, now: ClusterTime, period: Duration) -> rusqlite::Result<u64> {
