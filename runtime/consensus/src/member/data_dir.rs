@@ -195,7 +195,7 @@ impl DataDir {
         for entry in std::fs::read_dir(&self.path)? {
             let entry = entry?;
             if STORES.iter().any(|store| entry.file_name().to_string_lossy().starts_with(store)) {
-                std::fs::remove_file(entry.path())?;
+                remove_if_exists(&entry.path())?;
             }
         }
         sync_directory(&self.path)?;

@@ -5,6 +5,10 @@
 //! own descriptor releases. It covers the byte that every SQLite must lock before it reads, so an outside program gets
 //! `database is locked`. This process never locks that byte through SQLite, because it uses the VFS `unix-excl`.
 //!
+//! No lock outlasts a crash. Another SQLite would then take an encrypted write-ahead log for an empty one, and delete
+//! it. While such a log exists, a directory therefore has the name of its index file, without which SQLite can neither
+//! read nor delete the log. `unix-excl` keeps that index in memory.
+//!
 //! Rejected alternative: sharing the database. A long outside read would block every checkpoint until the disk is full.
 
 use std::collections::BTreeMap;
@@ -12,7 +16,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
@@ -73,6 +77,29 @@ impl Drop for Guard {
             drop(closed);
         }
     }
+}
+
+/// Keeps any other SQLite from using the write-ahead log of `database`, also after a crash.
+pub(super) fn block_wal_index(database: &Path) {
+    let index = wal_index_of(database);
+    if !index.is_dir() {
+        let _ = std::fs::remove_file(&index);
+        // A full disk must not prevent a start.
+        if let Err(error) = std::fs::create_dir(&index) {
+            tracing::debug!(%error, path = %index.display(), "cannot create the directory");
+        }
+    }
+}
+
+/// Undoes [`block_wal_index`], so that an earlier release can open the database after a clean stop.
+pub(super) fn unblock_wal_index(database: &Path) {
+    let _ = std::fs::remove_dir(wal_index_of(database));
+}
+
+fn wal_index_of(database: &Path) -> PathBuf {
+    let mut name = database.as_os_str().to_owned();
+    name.push("-shm");
+    name.into()
 }
 
 #[allow(unsafe_code, reason = "the standard library has no locks on byte ranges")]

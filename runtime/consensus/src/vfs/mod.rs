@@ -38,6 +38,7 @@
 mod shim;
 
 pub(crate) mod ballast;
+mod buffer;
 pub(crate) mod frames;
 mod guard;
 pub(crate) mod layout;

@@ -23,8 +23,9 @@ use common::encryption::Cipher;
 use rusqlite::Connection;
 use rusqlite::ffi;
 
+use super::buffer::{BufferedFrames, Step};
 use super::frames::{self, Checksum, FRAME_BYTES, FRAME_HEAD_BYTES};
-use super::guard::Guard;
+use super::guard::{self, Guard};
 use super::layout::Layout;
 use super::{CHECKSUM_BYTES, PAGE_BYTES, ballast, is_intact, write_checksum};
 
@@ -36,11 +37,6 @@ const EXCLUSIVE: &CStr = c"unix-excl";
 
 /// Offset of the database header field that holds the number of reserved bytes per page.
 const RESERVED_AT: usize = 20;
-
-/// The frame header field that holds the database size in pages. The size is nonzero if the frame ends a transaction.
-const FRAME_COMMIT_AT: std::ops::Range<usize> = 4..8;
-/// The buffer is written when it reaches this size. The default VFS takes at most 128 KiB in one write.
-const GATHERED_BYTES_MAX: usize = 64 << 10;
 
 thread_local! {
     /// The cipher for the database that this thread is opening. It is thread-local because SQLite has no way to pass an
@@ -84,58 +80,13 @@ struct SpaceSource {
 impl SpaceSource {
     /// Frees a part of the ballast. Returns whether there was anything to free.
     fn make_room(self) -> bool {
-        if !self.may_take || self.name.is_null() {
-            return false;
-        }
-        // SAFETY: `name` is SQLite's null-terminated name of an open file.
-        let name = unsafe { CStr::from_ptr(self.name) };
-        ballast::release(Path::new(OsStr::from_bytes(name.to_bytes())))
+        self.may_take && self.path().is_some_and(ballast::release)
     }
-}
 
-/// Buffered frames of the write-ahead log.
-#[derive(Default)]
-struct BufferedFrames {
-    /// Unencrypted bytes that are not written yet. They end at the offset `end`.
-    bytes: Vec<u8>,
-    /// The offset at which SQLite's last write ended.
-    end: i64,
-    /// Whether the last frame header ends a transaction.
-    commits: bool,
-    cipher: Cipher,
-}
-
-/// What to do after a write to the write-ahead log.
-enum Step {
-    /// Nothing: the bytes stay in the buffer.
-    Held,
-    /// Write the buffer, which includes this write.
-    Flush,
-    /// Write the buffer, then this write on its own.
-    FlushAndPass,
-}
-
-impl BufferedFrames {
-    fn buffer_write(&mut self, bytes: &[u8], offset: i64) -> Step {
-        let follows = offset == self.end;
-        self.end = offset.saturating_add_unsigned(bytes.len() as u64);
-        let is_head = bytes.len() == FRAME_HEAD_BYTES;
-        if is_head {
-            let pages = bytes.get(FRAME_COMMIT_AT);
-            self.commits = pages.is_some_and(|pages| pages.iter().any(|byte| *byte != 0));
-        }
-        // The log's header is written on its own, because the first frame reads its checksum from the file.
-        if !follows || offset == 0 {
-            return Step::FlushAndPass;
-        }
-        self.bytes.extend_from_slice(bytes);
-        if is_head {
-            Step::Held
-        } else if self.commits || self.bytes.len() >= GATHERED_BYTES_MAX {
-            Step::Flush
-        } else {
-            Step::Held
-        }
+    fn path(&self) -> Option<&Path> {
+        // SAFETY: `name` is SQLite's null-terminated name of an open file.
+        let name = (!self.name.is_null()).then(|| unsafe { CStr::from_ptr(self.name) })?;
+        Some(Path::new(OsStr::from_bytes(name.to_bytes())))
     }
 }
 
@@ -246,8 +197,9 @@ unsafe extern "C" fn open(
         if code != ffi::SQLITE_OK {
             return code;
         }
-        if is_main && !name.is_null() {
-            let Ok(guard) = Guard::open(Path::new(OsStr::from_bytes(CStr::from_ptr(name).to_bytes()))) else {
+        let space = (*shim).space;
+        if let Some(path) = space.path().filter(|_| is_main) {
+            let Ok(guard) = Guard::open(path) else {
                 close_real(file);
                 return ffi::SQLITE_CANTOPEN;
             };
@@ -255,7 +207,7 @@ unsafe extern "C" fn open(
         }
         // Set these fields only after the open has succeeded. After a failed open nothing drops them, so they would
         // leak.
-        let frames = || BufferedFrames { cipher: cipher.clone(), ..BufferedFrames::default() };
+        let frames = || BufferedFrames::new(cipher.clone());
         (*shim).gathered = (flags & ffi::SQLITE_OPEN_WAL != 0).then(frames);
         (*shim).cipher = cipher;
         (*shim).base.pMethods = &raw const METHODS;
@@ -573,7 +525,11 @@ unsafe extern "C" fn shm_map(
 ) -> c_int {
     // SAFETY: this VFS opened `file`, and only one thread uses it at a time. SQLite shares memory only for a
     // write-ahead log.
-    unsafe { (*file.cast::<ShimFile>()).space.may_take = true };
+    let shim = unsafe { &mut *file.cast::<ShimFile>() };
+    shim.space.may_take = true;
+    if let Some(path) = shim.space.path().filter(|_| page == 0 && shim.cipher.is_active()) {
+        guard::block_wal_index(path);
+    }
     pass!(file, xShmMap, page, size, extend, out)
 }
 
@@ -592,5 +548,11 @@ unsafe extern "C" fn shm_barrier(file: *mut ffi::sqlite3_file) {
 }
 
 unsafe extern "C" fn shm_unmap(file: *mut ffi::sqlite3_file, delete: c_int) -> c_int {
+    // SAFETY: this VFS opened `file`, and only one thread uses it at a time.
+    let space = unsafe { (*file.cast::<ShimFile>()).space };
+    // SQLite deletes the index only after it has copied the whole log to the database.
+    if let Some(path) = space.path().filter(|_| delete != 0) {
+        guard::unblock_wal_index(path);
+    }
     pass!(file, xShmUnmap, delete)
 }

@@ -117,6 +117,19 @@ fn checkpoint_by_another_sqlite_after_a_crash_leaves_valid_pages() {
 }
 
 #[test]
+fn another_sqlite_leaves_an_encrypted_log_alone_after_a_crash() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("a.db");
+    let cipher = Cipher::new(&DataKey::generate());
+    let crashing = fill_with(&path, &cipher, 20);
+    crashing.set_db_config(rusqlite::config::DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).unwrap();
+    drop(crashing);
+    assert!(count(&Connection::open(&path).unwrap()).is_err());
+    assert_eq!(count(&open(&path, &cipher, OpenFlags::default()).unwrap()), Ok(20));
+    assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1, "a clean stop leaves only the database");
+}
+
+#[test]
 fn databases_survive_reopening_and_backup() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a.db");
