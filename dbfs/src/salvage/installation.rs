@@ -8,11 +8,12 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use cli::context::Context;
-use cli::output::failure::Failure;
+use cli::output::failure::{Exit, Failure};
 use client::Client;
 use client::names::{self, Role};
 use client::upload::{Condition, Source, UploadOptions};
 use common::error::Kind;
+use common::ids::{Digest, VersionId};
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
 use proto::error::ErrorCode;
@@ -114,6 +115,14 @@ impl Installation {
 
     pub(super) fn stat(&self, path: &RemotePath) -> Result<Option<names::Entry>, Failure> {
         self.find(self.client.stat(path))
+    }
+
+    /// The digest of `version`, which may be in the trash; `None` if it does not exist or is damaged.
+    pub(super) fn digest_of(&self, path: &RemotePath, version: VersionId) -> Result<Option<Digest>, Failure> {
+        match self.find(self.client.open_reader(path, Some(version))) {
+            Err(failure) if failure.exit == Exit::Integrity => Ok(None),
+            reader => Ok(reader?.and_then(|reader| reader.entry().digest())),
+        }
     }
 
     /// The versions and delete markers of `key`, newest first.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use cli::output::failure::{Exit, Failure};
 use client::names::{DeleteOptions, Entry};
+use common::ids::VersionId;
 use common::path::RemotePath;
 use common::units::ByteCount;
 use proto::error::ErrorCode;
@@ -28,23 +29,49 @@ use super::versioning::Versioning;
 const UPLOADED: &str = "uploaded";
 const NEW_PARENTS: &str = "new-parents";
 
-/// The number of items in the target's trash, by path and size. The trash shows no digests.
-struct Listing(BTreeMap<(String, Option<u64>), u64>);
+/// The items in the target's trash by path and size, with their versions. A directory has neither size nor version.
+struct Listing(BTreeMap<(String, Option<u64>), Vec<Option<VersionId>>>);
 
 impl Listing {
     fn read(target: &Installation) -> Result<Self, Failure> {
-        let mut counts = BTreeMap::new();
+        let mut items = BTreeMap::<_, Vec<_>>::new();
         for item in target.wait(target.client.trash(&RemotePath::root()).all())? {
-            *counts.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default() += 1;
+            items.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default().push(item.version);
         }
-        Ok(Self(counts))
+        Ok(Self(items))
     }
 
-    /// Whether the trash has a copy of the item that no other item has claimed.
-    fn claim(&mut self, staged: &Staged) -> bool {
-        [&staged.path, &staged.item.path].iter().any(|path| {
-            let count = self.0.get_mut(&(path.to_string(), staged.item.size)).filter(|count| **count > 0);
-            count.map(|count| *count -= 1).is_some()
+    /// Whether the trash has a copy of the item that no other item has claimed. `is_copy` compares a file's content.
+    fn claim(
+        &mut self,
+        staged: &Staged,
+        mut is_copy: impl FnMut(&RemotePath, VersionId) -> Result<bool, Failure>,
+    ) -> Result<bool, Failure> {
+        for path in [&staged.path, &staged.item.path] {
+            let Some(versions) = self.0.get_mut(&(path.to_string(), staged.item.size)) else { continue };
+            for (index, version) in versions.iter().enumerate() {
+                if version.map_or(Ok(true), |version| is_copy(path, version))? {
+                    versions.remove(index);
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    fn claim_by_content(
+        &mut self,
+        staged: &Staged,
+        tree: &mut Tree<'_>,
+        target: &Installation,
+    ) -> Result<bool, Failure> {
+        let id = VersionId::new(staged.item.target);
+        let mut content = None;
+        self.claim(staged, |path, version| {
+            let Some(digest) = target.digest_of(path, version)? else { return Ok(false) };
+            // A file that cannot be read is reported when it is copied.
+            let content = content.get_or_insert_with(|| tree.content(id, &staged.item.path).ok());
+            Ok(content.as_ref().is_some_and(|it| it.has_digest(digest.bytes(), &tree.report.shutdown).unwrap_or(false)))
         })
     }
 }
@@ -93,9 +120,11 @@ pub(super) fn recreate(
         let settings = versioning.of_target(item.path.bucket().unwrap_or_default());
         let label = item.id.to_string();
         let whole = Staged::new(item, &label)?;
-        let is_present = listing.claim(&whole);
+        let is_present = listing.claim_by_content(&whole, tree, target)?;
         let parts = if !is_present && whole.item.size.is_none() && settings.versioning() != VersioningState::Off {
-            whole.split(tree)?.into_iter().map(|file| (listing.claim(&file), file)).collect()
+            let files = whole.split(tree)?.into_iter();
+            let claim = |file| Ok((listing.claim_by_content(&file, tree, target)?, file));
+            files.map(claim).collect::<Result<Vec<_>, Failure>>()?
         } else {
             vec![(is_present, whole)]
         };
@@ -105,7 +134,7 @@ pub(super) fn recreate(
             match staging.run(tree, copier, is_present) {
                 Ok(is_deleted) => recreated.extend(is_deleted.then_some(staged)),
                 Err(failure) => {
-                    copier.report.record_lost_entry(staged.item.path.as_str(), staged.item.origin, failure)?
+                    copier.report.record_lost_entry(staged.item.path.as_str(), staged.item.origin, failure)?;
                 }
             }
         }
@@ -116,9 +145,12 @@ pub(super) fn recreate(
 /// Reports the items that the target has already purged, because it keeps no trash or has needed the room (P14).
 pub(super) fn report_purged(recreated: &[Staged], target: &Installation, report: &Report) -> Result<(), Failure> {
     let mut listing = Listing::read(target)?;
-    for Staged { item, .. } in recreated.iter().filter(|staged| !listing.claim(staged)) {
-        let message = "the target's trash has not kept it; salvage to a directory with --trash";
-        report.record_lost_entry(item.path.as_str(), item.origin, Failure::of(ErrorCode::BucketState, message))?;
+    for staged in recreated {
+        if !listing.claim(staged, |_, _| Ok(true))? {
+            let message = "the target's trash has not kept it; salvage to a directory with --trash";
+            let failure = Failure::of(ErrorCode::BucketState, message);
+            report.record_lost_entry(staged.item.path.as_str(), staged.item.origin, failure)?;
+        }
     }
     Ok(())
 }

@@ -83,6 +83,12 @@ service::row! {
     }
 }
 
+impl VersionRow {
+    fn has_extents(&self) -> bool {
+        self.metadata.0.attributes.as_ref().is_some_and(|attributes| attributes.extents > 0)
+    }
+}
+
 pub(super) struct Tree<'a> {
     pub(super) names: &'a Names,
     pub(super) index: &'a ChunkIndex,
@@ -239,7 +245,7 @@ impl<'a> Tree<'a> {
         if !self.names.is_intact {
             self.reached.insert(id);
         }
-        let content = if version.metadata.0.attributes.as_ref().is_some_and(|attributes| attributes.extents > 0) {
+        let content = if version.has_extents() {
             match self.shared_content(id, &path, &version) {
                 Ok(content) => content,
                 Err(failure) => return self.report.record_lost_entry(path.as_str(), origin, failure),
@@ -256,6 +262,16 @@ impl<'a> Tree<'a> {
             attributes,
             ..Entry::bare(path, Some(content), origin)
         })
+    }
+
+    /// The content of the version `id`. Reports nothing.
+    pub(super) fn content(&mut self, id: VersionId, path: &RemotePath) -> Result<FileContent, Failure> {
+        let version = self.version(id)?;
+        if version.has_extents() {
+            self.shared_content(id, path, &version)
+        } else {
+            self.own_content(id, path, &version).map(FileContent::from)
+        }
     }
 
     fn version(&self, id: VersionId) -> Result<VersionRow, Failure> {

@@ -234,6 +234,9 @@ fn versions_join_those_of_the_target_and_remove_none() {
     let target = Store::start();
     target.admin.ok("bucket create docs");
     target.put("docs", "same", "two");
+    // It differs from the source's item only in its content.
+    target.put("docs", "dir/inner", "own");
+    target.admin.ok("delete /docs/dir/inner");
     target.put("docs", "both", "mine");
     target.set_versioning("docs", VersioningState::Enabled);
     // These get the numbers that the source's versions have as their ids.
@@ -268,7 +271,7 @@ fn versions_join_those_of_the_target_and_remove_none() {
         assert_eq!(target.texts("docs", "damaged"), ["lost", "two", "one"]);
         assert_eq!(target.texts("docs", "dir/inner"), [""; 0]);
         assert_eq!(target.texts("limited", "file"), ["two", "one"]);
-        assert_eq!(target.trash("docs"), ["/docs/dir/inner"]);
+        assert_eq!(target.trash("docs"), ["/docs/dir/inner"; 2]);
         assert_eq!(target.trash("untrashed"), ["/untrashed/file"]);
         assert_eq!(target.admin.ok("cat /open/.dbfs-snapshots/first/secret"), "one");
     }
