@@ -67,7 +67,9 @@ impl Authorized<'_> {
         if gives_room && quota.admit(request.written_bytes).is_err() {
             return Ok(Some(Fate::Quota));
         }
+        // A replaced file gives no entry to its own write, but to the operation's later ones.
+        let fit = |files| split_refusal(self.check_entries(files)).map(|checked| checked.is_ok());
         let files = usize::try_from(request.written_files).unwrap_or(usize::MAX);
-        Ok(split_refusal(self.check_entries(files))?.is_err().then_some(Fate::EntryLimit))
+        Ok((files > 1 && fit(1)? && !fit(files)?).then_some(Fate::EntryLimit))
     }
 }

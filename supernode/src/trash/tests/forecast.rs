@@ -64,17 +64,26 @@ fn strict_trash_is_never_purged() {
     assert_eq!(group.try_put("ada", FILE, 601), "E_QUOTA");
 }
 
+/// Stores one byte. Returns whether the write was admitted.
+fn put_within(group: &mut TestGroup, path: &str, entries_max: u64) -> bool {
+    let body = Some(Command::PutFile(group.put_command("ada", path, b"x")));
+    group.apply(log::Command { body, entries_per_user_max: Some(entries_max), ..Default::default() }).refusal.is_none()
+}
+
 #[test]
-fn limit_on_entries_is_the_cause_once_no_older_trash_is_left() {
-    let mut group = crowded(BucketConfig::default());
-    let mut group_without_trash = TestGroup::new();
-    assert_eq!(group_without_trash.try_put("ada", FILE, 1), "ok");
-    for (group, expected) in [(&mut group, Fate::Trash), (&mut group_without_trash, Fate::EntryLimit)] {
-        let entries_max = group.user("ada").entries;
-        assert_eq!(ask(group, "ada", &replacing(1), entries_max), Ok(expected));
-        let body = Some(Command::PutFile(group.put_command("ada", FILE, b"x")));
-        let reply = group.apply(log::Command { body, entries_per_user_max: Some(entries_max), ..Default::default() });
-        assert_eq!((reply.refusal, is_in_trash(group)), (None, expected == Fate::Trash));
+fn limit_on_entries_is_the_cause_if_a_later_write_of_the_operation_purges_the_file() {
+    let mut without_trash = TestGroup::new();
+    assert_eq!(without_trash.try_put("ada", FILE, 1), "ok");
+    let two_files = ForecastRequest { several: true, written_files: 2, ..replacing(2) };
+    let entries = without_trash.user("ada").entries;
+    assert_eq!(ask(&without_trash, "ada", &two_files, entries), Ok(Fate::Trash));
+    assert!(!put_within(&mut without_trash, FILE, entries));
+
+    for (mut group, expected) in [(crowded(BucketConfig::default()), Fate::Trash), (without_trash, Fate::EntryLimit)] {
+        let entries_max = group.user("ada").entries + 1;
+        assert_eq!(ask(&group, "ada", &two_files, entries_max), Ok(expected));
+        assert!(put_within(&mut group, FILE, entries_max) && put_within(&mut group, "/ada/other", entries_max));
+        assert_eq!(is_in_trash(&group), expected == Fate::Trash);
     }
 }
 
