@@ -87,8 +87,13 @@ fn streams_holes_and_a_silent_node_purge_nothing_while_there_is_room() {
 
 #[test]
 fn full_disks_refuse_a_write_only_key_but_not_a_steady_writer_who_may_delete() {
-    let mut installation = Installation::start_with_gateways(SHAPE, 1, &QUICK_RECLAIM);
-    set_capacities(&mut installation, ["120MiB", "120MiB", "17MiB"]);
+    let mut installation = Installation::start_with_gateways(Shape { supernodes: 3, ..SHAPE }, 1, &QUICK_RECLAIM);
+    set_capacities(&mut installation, ["120MiB"; 3]);
+    // With one disk full from the start, placement has no choice, and the figures do not depend on chance.
+    set_capacity(&mut installation, "alpha-3", "17MiB");
+    until("the room of two disks", || {
+        space_of(&installation).filter(|it| (30 * MIB..40 * MIB).contains(&bytes(it, "room")))
+    });
     put_precious_in_trash(&installation, 24 * MIB);
     let file = source(&installation, 4 * MIB);
     let key = installation.run(["--json", "key", "create", "--rights", "write"]).ok().json();
