@@ -60,8 +60,7 @@ const OF_ALL_USERS: [&str; 18] = [
     "SELECT coalesce(sum(d.files_below), 0) FROM buckets b CROSS JOIN directories d ON d.directory_id = b.directory_id",
 ];
 /// Statements that run once, when the group raises its feature level.
-const MIGRATIONS: [&str; 3] = [
-    "SELECT bucket_id FROM edited_versions UNION SELECT bucket_id FROM spare_trash ORDER BY 1",
+const MIGRATIONS: [&str; 2] = [
     "UPDATE directories SET metadata = x'2001' WHERE files_below = 0 AND metadata = x'';",
     "SELECT target, name FROM trash WHERE kind = 1 AND instr(name, '~') ORDER BY trash_id",
 ];

@@ -11,7 +11,6 @@ use service::row::{self, sql, unreadable};
 
 use crate::model::levels;
 use crate::model::trash::trashed_keys;
-use crate::model::versions::intermediate;
 
 /// The schema version of the first feature level, stored in the database (P12). Later changes are identified by feature
 /// levels.
@@ -354,7 +353,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         )),
         levels::PURGE_RULES => {
             connection.execute_batch(include_str!("purge_rules.sql"))?;
-            intermediate::migrate(connection)
+            connection.execute_batch(include_str!("saves.sql"))
         }
         _ => Ok(()),
     }

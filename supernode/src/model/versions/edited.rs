@@ -139,7 +139,7 @@ pub(in crate::model) fn separate(
     Ok(())
 }
 
-/// Up to `limit` intermediate states that are due at `now`, in the order of their times. Continues after the row `after`.
+/// Up to `limit` intermediate states that are due at `now`, earliest first. Continues after the row `after`.
 pub(crate) fn due(
     tables: &Connection,
     now: ClusterTime,

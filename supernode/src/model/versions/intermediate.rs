@@ -16,16 +16,9 @@ use crate::model::trash::reschedule;
 
 /// Turns the intermediate states of a bucket that has just got object lock into saves.
 pub(in crate::model) fn keep_locked(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? >= levels::KEPT_SAVES { keep(tables, bucket) } else { Ok(()) }
-}
-
-/// Removes the marks of the levels below [`levels::KEPT_SAVES`], which saves have got too.
-pub(in crate::model) fn migrate(tables: &Connection) -> rusqlite::Result<()> {
-    let query = "SELECT bucket_id FROM edited_versions UNION SELECT bucket_id FROM spare_trash ORDER BY 1";
-    row::all(tables, query, [])?.into_iter().try_for_each(|bucket| keep(tables, bucket))
-}
-
-fn keep(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? < levels::KEPT_SAVES {
+        return Ok(());
+    }
     let statements = [
         "UPDATE edited_versions SET covered_millis = NULL, due_millis = NULL
          WHERE covered_millis IS NOT NULL AND version_id IN (SELECT version_id FROM history WHERE bucket_id = ?1)",
