@@ -5,7 +5,7 @@ use std::ops::Range;
 use crate::mounts::WINDOW_BYTES_MAX;
 use crate::names::v1::{PatchRange, PatchWindow};
 
-/// How much a fold writes. Folds compete only with others of their class, so that a short one never waits for long ones.
+/// How much a fold writes. Folds compete only within their class, so that a short one never waits for long ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FoldClass {
     /// Up to 128 MiB.
