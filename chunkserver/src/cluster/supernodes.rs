@@ -12,7 +12,7 @@ use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
 use common::tls::{Reloadable, Role};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use parking_lot::Mutex;
 use proto::control::{CallSpec, GroupClient, Patience, RemoteGroup};
 use proto::error::{ErrorCode, RpcError};
@@ -42,7 +42,7 @@ pub(crate) struct Supernodes {
     /// Guards the result of the last [`Supernodes::find_unreachable`].
     unreachable: Mutex<Vec<String>>,
     /// Guards the supernodes that were last seen running beside a restored copy.
-    originals: Mutex<Option<Originals>>,
+    originals: Mutex<Originals>,
     clock: Clock,
 }
 
@@ -57,6 +57,10 @@ impl ProbeAnswer {
     fn refusal(&self) -> Option<&RpcError> {
         self.outcome.as_ref().err().filter(|error| error.code == ErrorCode::NamesGroup)
     }
+}
+
+fn refusing(answers: Vec<ProbeAnswer>) -> Vec<String> {
+    answers.into_iter().filter(|answer| answer.refusal().is_some()).map(|answer| answer.address).collect()
 }
 
 fn followed_timeline(request: &wire::TicketRulesRequest) -> u64 {
@@ -99,8 +103,8 @@ impl Supernodes {
         self.client.ask(call, PATIENCE, request).await
     }
 
-    /// Returns the data that a node needs to validate tickets and grants. Any supernode may answer. An answer on a later
-    /// timeline makes the node follow it, so only the cluster's leader gets one, and only if no original runs.
+    /// Returns the data that a node needs to validate tickets and grants. Any supernode may answer. An answer on a
+    /// later timeline makes the node follow it, so only the cluster's leader gets one, and only if no original runs.
     /// Errors: no supernode with a quorum could be reached.
     pub(crate) async fn ticket_rules(
         &self,
@@ -155,6 +159,22 @@ impl Supernodes {
     /// The addresses that did not answer the latest ping.
     pub(crate) fn unreachable(&self) -> Vec<String> {
         self.unreachable.lock().clone()
+    }
+
+    /// The addresses to ask instead of a supernode that has answered `request` on `timeline`. `None` if its answer
+    /// counts.
+    async fn find_originals(&self, request: &wire::TicketRulesRequest, timeline: u64) -> Option<Vec<String>> {
+        if timeline <= followed_timeline(request) {
+            return None;
+        }
+        // An original refuses a cluster that follows the copy, even without a quorum. Others refuse both requests.
+        let mut following = request.clone();
+        following.affiliation.get_or_insert_default().names_timeline = timeline;
+        let (if_following, at_present) = join(self.probe_all(&following), self.probe_all(request)).await;
+        let foreign = refusing(at_present);
+        let mut running = refusing(if_following);
+        running.retain(|address| !foreign.contains(address));
+        self.originals.lock().observe(timeline, running, self.clock.now())
     }
 
     /// Sends `request` once to each known address.

@@ -1,8 +1,8 @@
 //! Decides whether a rebuilt cluster replaces its original, and whether these supernodes were replaced themselves
 //! (`docs/internals/decisions.md#trials-and-former-members`).
 //!
-//! Invariant (P7): a caller's claim decides nothing, because a trial restore can have a copy of a member's key. Only the
-//! process that has a member's key and answers at that member's recorded address is believed.
+//! Invariant (P7): a caller's claim decides nothing, because a trial restore can have a copy of a member's key. Only
+//! the process that has a member's key and answers at that member's recorded address is believed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,9 @@ use proto::backup::v1::cluster_request::Question;
 use proto::backup::v1::{ClusterRequest, GetTimelines, Timelines};
 use proto::control::{Rpc, connect_to_key, send_encoded};
 use proto::error::{ErrorCode, RpcError};
-use proto::names_log::v1::Member;
+use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step as Recovery;
+use proto::names_log::v1::{self as log, Member};
 use proto::registry::v1::Affiliation;
 use server::background::Step;
 use tonic::Request;
@@ -29,7 +30,6 @@ use crate::context::{Context, affiliation};
 use crate::model::backups::timeline_proof;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::counter::TRIAL_TIMELINE;
-use crate::model::levels;
 
 /// How long a member may take to answer. It is less than the first timeout of a heartbeat.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -85,9 +85,11 @@ async fn find_obstacle(
         original_runs |= answer.cluster == accepted && answer.names == context.group.timeline().get();
     }
     let is_known_trial = timeline <= context.read_local(|tables| Ok(TRIAL_TIMELINE.get(tables)?)).await?;
-    if original_runs && !is_known_trial && context.group.level() >= levels::TRIAL_TIMELINES {
+    let step = Some(Recovery::TrialTimeline(timeline));
+    let command = Command::Recovery(log::Recovery { cluster_id: cluster.id.bytes().to_vec().into(), step });
+    if original_runs && !is_known_trial && context.accepts(command.clone()) {
         tracing::warn!(cluster = cluster.name, "refusing a restored copy of a cluster, because the original runs");
-        context.commit_recovery(Some(cluster.id), Recovery::TrialTimeline(timeline)).await?;
+        context.propose(command, None).await?;
     }
     if original_runs || is_known_trial {
         return Ok(Some("it has run beside the original; to replace the original, stop it and restore again"));

@@ -24,8 +24,8 @@ pub(super) fn wait_until_replicated(installation: &Installation, pointer: &str) 
     });
 }
 
-/// Runs members 1 and 2 without the recovered member 3. Both must learn of the rebuild from `witness`, and stop. After a
-/// restart without the witness, both must wait for member 3, and then rejoin.
+/// Runs members 1 and 2 without the recovered member 3. Both must learn of the rebuild from `witness`, and stop. After
+/// a restart without the witness, both must wait for member 3, and then rejoin.
 pub(super) fn check_fence(installation: &mut Installation, group: &str, witness: &str) {
     let [first, second, survivor] = [1, 2, 3].map(|number| format!("{group}-{number}"));
     installation.process(&survivor).kill();

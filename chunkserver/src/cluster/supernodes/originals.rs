@@ -6,10 +6,6 @@
 use std::time::Duration;
 
 use common::time::Instant;
-use futures::future::join;
-use proto::registry::v1::TicketRulesRequest;
-
-use super::{ProbeAnswer, Supernodes, followed_timeline};
 
 /// Former members stop within this time once they reach the member that has replaced them.
 const FENCING_TIME_MAX: Duration = Duration::from_secs(10);
@@ -17,6 +13,7 @@ const FENCING_TIME_MAX: Duration = Duration::from_secs(10);
 const OUTAGE_MAX: Duration = Duration::from_secs(600);
 
 /// The supernodes that have answered on an earlier timeline than `copy_timeline`.
+#[derive(Default)]
 pub(super) struct Originals {
     copy_timeline: u64,
     addresses: Vec<String>,
@@ -25,44 +22,21 @@ pub(super) struct Originals {
 }
 
 impl Originals {
-    /// Whether the cluster must wait for these supernodes, although none of them answers at `now`.
-    fn are_awaited(&self, now: Instant) -> bool {
-        self.last_seen.since(self.first_seen) > FENCING_TIME_MAX && now.since(self.last_seen) < OUTAGE_MAX
+    /// Records the originals that are `running` beside the copy on `timeline`. Returns the addresses to ask instead of
+    /// the copy, or `None` if the cluster may follow it.
+    pub(super) fn observe(&mut self, timeline: u64, running: Vec<String>, now: Instant) -> Option<Vec<String>> {
+        let is_known = self.copy_timeline == timeline;
+        if running.is_empty() {
+            let has_coexisted = is_known && self.last_seen.since(self.first_seen) > FENCING_TIME_MAX;
+            return (has_coexisted && now.since(self.last_seen) < OUTAGE_MAX).then(|| self.addresses.clone());
+        }
+        if !is_known {
+            tracing::warn!(originals = ?running, "ignoring restored supernodes, because their originals still run");
+        }
+        let first_seen = if is_known { self.first_seen } else { now };
+        *self = Self { copy_timeline: timeline, addresses: running.clone(), first_seen, last_seen: now };
+        Some(running)
     }
-}
-
-impl Supernodes {
-    /// The addresses to ask instead of a supernode that has answered `request` on `timeline`. `None` if its answer
-    /// counts.
-    pub(super) async fn find_originals(&self, request: &TicketRulesRequest, timeline: u64) -> Option<Vec<String>> {
-        if timeline <= followed_timeline(request) {
-            return None;
-        }
-        // An original refuses a cluster that follows the copy, even without a quorum. Others refuse both requests.
-        let mut following = request.clone();
-        following.affiliation.get_or_insert_default().names_timeline = timeline;
-        let (if_following, at_present) = join(self.probe_all(&following), self.probe_all(request)).await;
-        let mut addresses = refusing(if_following);
-        let foreign = refusing(at_present);
-        addresses.retain(|address| !foreign.contains(address));
-
-        let now = self.clock.now();
-        let mut known = self.originals.lock();
-        known.take_if(|originals| originals.copy_timeline != timeline);
-        if addresses.is_empty() {
-            return known.as_ref().filter(|it| it.are_awaited(now)).map(|it| it.addresses.clone());
-        }
-        if known.is_none() {
-            tracing::warn!(originals = ?addresses, "ignoring restored supernodes, because their originals still run");
-        }
-        let first_seen = known.as_ref().map_or(now, |originals| originals.first_seen);
-        *known = Some(Originals { copy_timeline: timeline, addresses: addresses.clone(), first_seen, last_seen: now });
-        Some(addresses)
-    }
-}
-
-fn refusing(answers: Vec<ProbeAnswer>) -> Vec<String> {
-    answers.into_iter().filter(|answer| answer.refusal().is_some()).map(|answer| answer.address).collect()
 }
 
 #[cfg(test)]
@@ -71,11 +45,16 @@ mod tests {
 
     #[test]
     fn silent_originals_are_awaited_only_if_they_were_not_fenced() {
-        let at = |seconds| Instant::default() + Duration::from_secs(seconds);
-        let seen_until =
-            |seconds| Originals { copy_timeline: 1, addresses: Vec::new(), first_seen: at(0), last_seen: at(seconds) };
-        assert!(!seen_until(4).are_awaited(at(5)));
-        assert!(seen_until(60).are_awaited(at(600)));
-        assert!(!seen_until(60).are_awaited(at(660)));
+        let mut originals = Originals::default();
+        let live = vec!["live".to_owned()];
+        let mut observe = |timeline, running: &[String], seconds| {
+            originals.observe(timeline, running.to_vec(), Instant::default() + Duration::from_secs(seconds))
+        };
+        assert_eq!(observe(1, &live, 0), Some(live.clone()));
+        assert_eq!(observe(1, &[], 5), None);
+        assert_eq!(observe(1, &live, 60), Some(live.clone()));
+        assert_eq!(observe(1, &[], 600), Some(live.clone()));
+        assert_eq!(observe(2, &[], 600), None, "a later restore has not met them");
+        assert_eq!(observe(1, &[], 660), None);
     }
 }

@@ -14,8 +14,8 @@ use crate::timeline::Timeline;
 use crate::transport::Finding;
 
 impl<M: Machine> Group<M> {
-    /// Stops this member permanently on its timeline, because another group has seen a later one. At its next start, the
-    /// member serves nothing until it has joined a later timeline.
+    /// Stops this member permanently on its timeline, because another group has seen a later one. At its next start,
+    /// the member serves nothing until it has joined a later timeline.
     pub fn fence(&self) {
         let later = Timeline::new(self.timeline().get().saturating_add(1));
         // The lock keeps the directory from being released during the write.

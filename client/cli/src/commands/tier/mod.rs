@@ -62,7 +62,8 @@ restore. It also takes a tier back from another installation."
         /// The name of the tier
         #[arg(value_parser = parse_name)]
         name: String,
-        /// Proceed even if another installation may still use the tier, or if the recovery has not examined some objects
+        /// Proceed even if another installation may still use the tier, or if the recovery has not examined some
+        /// objects
         #[arg(long)]
         force: bool,
         /// Print what would be deleted
