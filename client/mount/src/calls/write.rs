@@ -71,7 +71,7 @@ impl Filesystem {
             let node = state.tree.node(id)?;
             node.properties.touch(time);
             let file = node.file()?;
-            file.record_writer(handle);
+            file.record_writer(handle.0);
             file.zero(zeroed);
         }
         Ok(())

@@ -47,7 +47,7 @@ impl OpenFiles {
         if bytes.is_empty() {
             return Ok(offset);
         }
-        file.record_writer(handle);
+        file.record_writer(handle.0);
         match is_append {
             true => file.append(bytes, &self.context.staging),
             false => file.write(offset, bytes, &self.context.staging),

@@ -13,7 +13,6 @@ use proto::mounts::v1::{Disposal, ExpectedFile};
 use tokio::sync::Mutex;
 
 use super::growth::Growth;
-use super::handles::HandleId;
 use super::stream::Stream;
 use super::write_state::{Failure, WriteState};
 use crate::data::base::Base;
@@ -45,8 +44,8 @@ pub(crate) struct File {
     pub(crate) stored: StoredVersion,
     /// The stored file that the first publication replaces, because this one was renamed over it.
     pub(crate) replaced: Option<Box<ExpectedFile>>,
-    /// The open file that made the last change, unless that was a truncation.
-    writer: Option<HandleId>,
+    /// The number of the handle that made the last change, unless that was a truncation.
+    writer: Option<u64>,
     /// Open handles, and calls that wait for a publication.
     pub(crate) users: u32,
     /// The handles that may write elsewhere than at the end.
@@ -159,8 +158,8 @@ impl File {
         self.content.mark_truncated_by_open();
     }
 
-    /// Call this before a write through `handle`.
-    pub(crate) fn record_writer(&mut self, handle: HandleId) {
+    /// Call this before a write through the handle with this number.
+    pub(crate) fn record_writer(&mut self, handle: u64) {
         if self.writer.replace(handle) != Some(handle) {
             self.content.mark_new_writer();
         }
@@ -543,7 +542,7 @@ mod tests {
     }
 
     fn overwrite(file: &mut File, handle: u64) {
-        file.record_writer(HandleId(handle));
+        file.record_writer(handle);
         file.write(0, b"xy", &Staging::new("unused".into(), u64::MAX, 0));
     }
 
