@@ -249,7 +249,7 @@ pub struct Target {
     #[prost(message, optional, tag = "10")]
     pub expected: ::core::option::Option<ExpectedFile>,
     /// The same open file has stored this version, and has not truncated it since. If that version is replaced, it is an
-    /// intermediate state, which may be discarded or thinned. Ignored under object lock, if another user wrote the version,
+    /// intermediate state, which may be discarded or thinned. Ignored under object lock, if another user wrote it,
     /// or if the caller lacks the right `delete`. Needs feature level 22.
     #[prost(uint64, tag = "30")]
     pub continued_version: u64,
