@@ -40,8 +40,8 @@ impl ClusterCondition {
 
 /// All clusters that are not retired.
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<ClusterCondition>> {
-    let query = "SELECT cluster, cluster_id, name, site, coalesce(reports, ?1) = ?1, coalesce(weight, 50),
-                        coalesce(draining, 0), reports IS ?2
+    let query = "SELECT cluster, cluster_id, name, site, iif(reports IS ?2, 0, coalesce(reports, ?1)),
+                        coalesce(weight, 50), coalesce(draining, 0), reports IS ?2
                  FROM clusters LEFT JOIN cluster_conditions USING (cluster) WHERE retired = 0 ORDER BY cluster";
     row::all(tables, query, [REPORTING, DEAD])
 }

@@ -1,5 +1,7 @@
 //! Estimates the work of a fold before it begins.
 
+use std::collections::BTreeSet;
+
 use common::units::CHUNK_BYTES_MAX;
 use consensus::level_of_tables;
 use proto::chunk_size;
@@ -37,11 +39,12 @@ impl Cost {
             return Ok(Self { class: FoldClass::Small, blobs, is_wasteful: false });
         }
         let chunk_bytes = usual_chunk_bytes(base.size_bytes);
-        let query = "SELECT count(DISTINCT start_bytes / ?5), CAST(total(min(end_bytes, ?4) - start_bytes) AS INTEGER)
-                     FROM patches WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3 AND start_bytes < ?4";
-        let values =
-            (sql(patches.chain), sql(patches.after), sql(patches.last), sql(base.size_bytes), sql(chunk_bytes));
-        let (touched_chunks, overwritten): (u64, u64) = row::one(tables, query, values)?;
+        let query = "SELECT start_bytes, min(end_bytes, ?4) FROM patches
+                     WHERE chain_id = ?1 AND sequence > ?2 AND sequence <= ?3 AND start_bytes < ?4";
+        let values = (sql(patches.chain), sql(patches.after), sql(patches.last), sql(base.size_bytes));
+        let ranges: Vec<(u64, u64)> = row::all(tables, query, values)?;
+        let touched_chunks = BTreeSet::from_iter(ranges.iter().map(|(start, _)| start / chunk_bytes)).len() as u64;
+        let overwritten = ranges.iter().map(|(start, end)| end.saturating_sub(*start)).fold(0, u64::saturating_add);
         let growth = size_bytes.saturating_sub(base.size_bytes);
         let written = match base.extent_count() {
             0 | 1 => size_bytes.min(overwritten.saturating_add(touched_chunks * chunk_bytes + growth)),

@@ -1,5 +1,6 @@
 //! Finds the files whose folds do not finish, for the status (P16).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::time::ClusterTime;
@@ -9,11 +10,13 @@ use proto::names::v1::stuck_fold::Cause;
 use rusqlite::Connection;
 use service::row::sql;
 
-use super::chain::{Chain, PENDING_BYTES_MAX, TABLES};
+use super::chain::{self, Chain, PENDING_BYTES_MAX, TABLES};
 use super::fold;
 use crate::model::uploads::session;
 
 const NAMED_MAX: usize = 10;
+/// The files that are examined for each cause.
+const EXAMINED_MAX: u32 = 1000;
 /// An election makes a fold fail once. This many attempts take about 10 s.
 const FAILURES_MIN: u32 = 5;
 /// How long the writers of a file may wait for a running fold.
@@ -24,12 +27,15 @@ const FULL_BYTES: u64 = PENDING_BYTES_MAX - PATCH_BYTES_MAX as u64;
 
 /// Up to [`NAMED_MAX`] files, the worst first.
 pub(crate) fn find(tables: &Connection, now: ClusterTime) -> rusqlite::Result<Vec<StuckFold>> {
-    let query = "SELECT * FROM patch_chains WHERE failures > 0 AND failures >= ?1
-                 UNION SELECT * FROM patch_chains WHERE idle_millis = 0 AND pending_bytes > ?2
-                 UNION SELECT c.* FROM folds CROSS JOIN patch_chains c USING (chain_id)";
-    let chains: Vec<Chain> = TABLES.all(tables, query, (FAILURES_MIN, sql(FULL_BYTES)))?;
+    let failing = "SELECT chain_id FROM patch_chains WHERE failures > 0 AND failures >= ?1 LIMIT ?2";
+    let full = "SELECT chain_id FROM patch_chains WHERE idle_millis = 0 AND pending_bytes > ?1 LIMIT ?2";
+    let mut ids = BTreeSet::<u64>::new();
+    ids.extend(TABLES.all::<u64>(tables, failing, (FAILURES_MIN, EXAMINED_MAX))?);
+    ids.extend(TABLES.all::<u64>(tables, full, (sql(FULL_BYTES), EXAMINED_MAX))?);
+    ids.extend(TABLES.all::<u64>(tables, "SELECT chain_id FROM folds LIMIT ?1", [EXAMINED_MAX])?);
     let mut stuck = Vec::new();
-    for chain in chains {
+    for id in ids {
+        let chain = chain::referenced(tables, id)?;
         stuck.extend(find_cause(tables, &chain, now)?.map(|cause| StuckFold { path: chain.path, cause: cause.into() }));
     }
     stuck.sort_by_key(|it| it.cause);
