@@ -200,7 +200,8 @@ fn node_without_room_to_convert_still_starts_without_a_key() {
 /// backup that contains them.
 #[test]
 fn stored_format_opens_for_salvage_recovery_and_restore() {
-    let mut installation = Installation::nothing_yet(&[]);
+    // The recovered node has other ports than in the fixture.
+    let mut installation = Installation::nothing_yet(&[("DBFS__SUPERNODE__TIMINGS__NEW_IDENTITY_WAIT", "1s")]);
     let (data, rescued) = (installation.data(), installation.scratch().join("rescued"));
     unpack(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/real/encryption/encrypted.tar.gz"), &data);
     move_to_own_ports(&data);
