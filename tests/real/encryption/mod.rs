@@ -200,8 +200,7 @@ fn node_without_room_to_convert_still_starts_without_a_key() {
 /// backup that contains them.
 #[test]
 fn stored_format_opens_for_salvage_recovery_and_restore() {
-    // The recovered node has other ports than in the fixture.
-    let mut installation = Installation::nothing_yet(&[("DBFS__SUPERNODE__TIMINGS__NEW_IDENTITY_WAIT", "1s")]);
+    let mut installation = Installation::nothing_yet(&[]);
     let (data, rescued) = (installation.data(), installation.scratch().join("rescued"));
     unpack(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/real/encryption/encrypted.tar.gz"), &data);
     move_to_own_ports(&data);
@@ -228,7 +227,10 @@ fn stored_format_opens_for_salvage_recovery_and_restore() {
     installation.run(supernodes).ok();
     assert_eq!(files_with_markers(&data), "");
 
-    installation.run(["up", "--detach", "--data", text(&data)]).ok();
+    // The recovered node has other ports than in the fixture.
+    let mut up = installation.command();
+    up.args(["up", "--detach", "--data", text(&data)]).env("DBFS__SUPERNODE__TIMINGS__NEW_IDENTITY_WAIT", "1s");
+    dbfs_tests::Ran::from(up.output().unwrap()).ok();
     installation.adopt();
     assert_readable(&installation, "old");
     installation.run(["kv", "delete", "table", &format!("{MARKER}-old")]).ok();
