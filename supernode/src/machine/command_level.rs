@@ -21,18 +21,10 @@ use crate::model::levels;
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(crate) fn level_of(command: &Command) -> FeatureLevel {
     match command {
-        Command::ExpireTrash(it) if it.purge.iter().any(|purge| !purge.scope.is_empty()) => levels::PURGE_RULES,
-        Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
-            if !it.closed_removals.is_empty() =>
-        {
-            levels::PURGE_RULES
-        }
+        _ if limits_purges(command) => levels::PURGE_RULES,
         Command::ExpireTrash(it) if it.trash_keep_millis.is_some() => levels::KEPT_SAVES,
         _ if continues_version(command) => levels::KEPT_SAVES,
-        Command::LeaseFolds(it) if it.begun.iter().any(|position| position.is_postponed) => levels::FOLD_RULES,
-        Command::Publish(it) if it.items.iter().flat_map(|item| &item.kept).any(|kept| kept.chunk_bytes > 0) => {
-            levels::FOLD_RULES
-        }
+        _ if needs_fold_rules(command) => levels::FOLD_RULES,
         Command::ExpireTrash(it) if it.purge.is_some() => levels::SPACE_RULES,
         Command::Publish(it) if it.items.iter().any(|item| item.kept.is_some()) => levels::SPACE_RULES,
         Command::ChangeDelegations(log::ChangeDelegations {
@@ -156,6 +148,24 @@ fn registered_mount(command: &Command) -> Option<&mounts::MountDescription> {
             it.mount.as_ref()
         }
         _ => None,
+    }
+}
+
+fn limits_purges(command: &Command) -> bool {
+    match command {
+        Command::ExpireTrash(it) => it.purge.iter().any(|purge| !purge.scope.is_empty()),
+        Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. }) => {
+            !it.closed_removals.is_empty()
+        }
+        _ => false,
+    }
+}
+
+fn needs_fold_rules(command: &Command) -> bool {
+    match command {
+        Command::LeaseFolds(it) => it.begun.iter().any(|position| position.is_postponed),
+        Command::Publish(it) => it.items.iter().flat_map(|item| &item.kept).any(|kept| kept.chunk_bytes > 0),
+        _ => false,
     }
 }
 
