@@ -54,6 +54,9 @@ pub struct HeartbeatRequest {
     /// The cluster's current mark.
     #[prost(message, optional, tag = "31")]
     pub cluster_mark: ::core::option::Option<super::super::backup::v1::HistoryMark>,
+    /// Ignored. Clusters of 0.4.0 send the planned bytes by bucket, which are only an estimate.
+    #[prost(map = "string, uint64", tag = "80")]
+    pub written_bytes: ::std::collections::HashMap<::prost::alloc::string::String, u64>,
     /// The bytes that the nodes have stored since the last heartbeat, without holes and further replicas, by upload id.
     #[prost(map = "uint64, uint64", tag = "81")]
     pub stored_bytes: ::std::collections::HashMap<u64, u64>,

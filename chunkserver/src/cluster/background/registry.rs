@@ -61,6 +61,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
         epoch: leadership.epoch.get(),
         status: Some(ClusterStatus { space: Some(read_space(&cluster, &leadership).await?), ..status }),
+        written_bytes: Default::default(),
         stored_bytes: leadership.space.stored.take().collect(),
         refused_uploads: leadership.space.take_refusals(),
         feature_level: cluster.group.level().get(),
