@@ -20,6 +20,8 @@ scenario("an upload promises the trash only if the quota has room for both files
     await see(page, "1 uploaded");
     assert.equal((await trashOf(page, "/tight")).length, trashed);
     await button(page, "Close uploads").click();
+    // Until the tray is redrawn, it shows the result of the previous upload.
+    await button(page, "Close uploads").waitFor({ state: "hidden" });
   }
 });
 
