@@ -209,6 +209,8 @@ fn collect_suspects(beat: &HeartbeatSender, unreported: &mut PendingReports) {
 }
 
 fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::HeartbeatRequest {
+    // Read before the usage, so that the space of these replicas is free in it.
+    let dropped = beat.orders.unreported_drops(REPORTS_PER_REQUEST_MAX);
     let (mut usage, now) = (beat.store.usage(), beat.cluster.context.now());
     if let Some(cache) = &beat.cache {
         usage.iter_mut().for_each(|disk| count_as_free(disk, cache.bytes_on(disk.file_system.file_system)));
@@ -240,7 +242,6 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
     });
     let disks: Vec<wire::DiskReport> = used.chain(offline).collect();
     let space = disk_totals::sum(disks.iter().map(disk_totals::from_report));
-    let dropped = beat.orders.unreported_drops(REPORTS_PER_REQUEST_MAX);
     let suspect = unreported.suspect.iter().take(REPORTS_PER_REQUEST_MAX);
     let hot = (beat.hot_chunks)(usage.iter().map(|disk| disk.records).sum());
     wire::HeartbeatRequest {

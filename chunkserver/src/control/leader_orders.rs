@@ -3,9 +3,11 @@
 //!
 //! Invariants: there is at most one task per disk, so pending work is bounded (P10) and a hung disk does not delay
 //! others. An order for a busy disk is not queued, because the leader repeats each order until it is reported as done.
-//! The store drops nothing before the order's epoch is durable (P7).
+//! The store drops nothing before the order's epoch is durable (P7). A drop is reported only after the attempt to free
+//! its space. Otherwise that space would count neither as free nor as being reclaimed, and trash would be purged for it
+//! (P6).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use common::error::Kind;
@@ -32,6 +34,8 @@ struct Inner {
 
 #[derive(Default)]
 struct State {
+    /// The replicas of each running [`Work::DropOn`].
+    dropping: BTreeMap<Work, BTreeSet<ReplicaId>>,
     /// Dropped and not reported yet.
     dropped: BTreeSet<ReplicaId>,
     /// Verified and not reported yet.
@@ -63,7 +67,9 @@ struct WorkPermit {
 
 impl Drop for WorkPermit {
     fn drop(&mut self) {
-        self.inner.state.lock().in_progress.remove(&self.work);
+        let mut state = self.inner.state.lock();
+        state.in_progress.remove(&self.work);
+        state.dropping.remove(&self.work);
     }
 }
 
@@ -83,13 +89,17 @@ impl OrderExecutor {
 
     /// Starts to carry out a drop order. Skips disks that are busy with an earlier order.
     pub(crate) fn drop_replicas(&self, epoch: Epoch, replicas: &[ReplicaId]) {
-        let drops = self.0.store.split_drops(replicas);
+        let mut drops = self.0.store.split_drops(replicas);
+        for running in self.0.state.lock().dropping.values() {
+            drops.done.retain(|replica| !running.contains(replica));
+        }
         if !drops.done.is_empty() {
             self.0.state.lock().dropped.extend(drops.done);
             self.0.progress.notify_one();
         }
         for (disk, replicas) in drops.by_disk {
             if let Some(permit) = self.0.try_acquire(Work::DropOn(disk)) {
+                self.0.state.lock().dropping.insert(permit.work, replicas.iter().copied().collect());
                 task::spawn(execute_drops(permit, disk, epoch, replicas));
             }
         }
@@ -201,9 +211,9 @@ async fn execute_drops(permit: WorkPermit, disk: DiskId, epoch: Epoch, replicas:
     match inner.store.drop_on(disk, epoch, &replicas).await {
         Ok(()) => {
             tracing::info!(replicas = replicas.len(), %disk, %epoch, "dropped replicas by order of the leader");
+            inner.store.punch_dropped(disk).await;
             inner.state.lock().dropped.extend(replicas);
             inner.progress.notify_one();
-            inner.store.punch_dropped(disk).await;
         }
         Err(error) => {
             // The store has logged the error already.

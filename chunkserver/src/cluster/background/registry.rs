@@ -49,6 +49,8 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         true => cluster.read_local(|connection| upload::abandons_unreported(connection, BATCH_MAX as u32)).await?,
         false => Vec::new(),
     };
+    // Read before the nodes' reports, so that space which is no longer being reclaimed is free in them.
+    let space = read_space(&cluster, &leadership).await?;
     let status = status::build(&cluster, &leadership).await?;
     // A new leader accepts files only once it has heard from enough nodes. It then says so without delay.
     let is_new = cluster.clock.now().since(leadership.since) < cluster.config.timings.suspect_after.get();
@@ -60,7 +62,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
         foreign_supernodes: cluster.supernodes.foreign(),
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
         epoch: leadership.epoch.get(),
-        status: Some(ClusterStatus { space: Some(read_space(&cluster, &leadership).await?), ..status }),
+        status: Some(ClusterStatus { space: Some(space), ..status }),
         written_bytes: Default::default(),
         stored_bytes: leadership.space.stored.take().collect(),
         refused_uploads: leadership.space.take_refusals(),

@@ -10,7 +10,7 @@ use common::task;
 use common::time::{Clock, ManualTime};
 use common::units::ByteCount;
 use dbfs_tests::eventually;
-use dbfs_tests::simulated_disk::{Faults, SimulatedDisk};
+use dbfs_tests::simulated_disk::{Call, Faults, SimulatedDisk};
 
 use super::*;
 use chunkstore::config::StoreConfig;
@@ -109,6 +109,28 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
         orders.unreported_drops(100).len() == replicas.len() - expected.len()
     })
     .await;
+}
+
+#[tokio::test]
+async fn drop_is_reported_only_once_its_space_is_free() {
+    let lab = Fixture::open(1).await;
+    let replicas = lab.fill().await;
+    let (disk, used) = (&lab.disks[0], lab.store.usage()[0].used);
+    let orders = OrderExecutor::new(lab.store.clone(), None);
+    // The disk answers one call at a time, until the punch hangs. The leader repeats its order meanwhile.
+    let first = disk.calls() + 1;
+    while !disk.calls_from(first).contains(&Call::Punch) {
+        let next = disk.calls() + 1;
+        disk.set_faults(Faults { calls_hanging: next..u64::MAX, ..Faults::default() });
+        orders.drop_replicas(EPOCH, &replicas);
+        eventually("the next call", async || disk.calls() >= next).await;
+    }
+    orders.drop_replicas(EPOCH, &replicas);
+    assert_eq!(orders.unreported_drops(100), []);
+
+    lab.resume();
+    eventually("the drop is reported", async || orders.unreported_drops(100) == replicas).await;
+    assert!(lab.store.usage()[0].used < used);
 }
 
 #[tokio::test]
