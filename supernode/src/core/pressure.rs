@@ -115,19 +115,28 @@ pub(crate) enum Verdict {
 }
 
 impl Pressure {
-    /// Records bytes that the nodes have stored. Nothing is purged for them unless the `room` is known.
-    pub(crate) fn record_write(&mut self, writers: Writers, bytes: u64, room: Option<Room>, now: Instant) {
+    /// Records bytes that the nodes have stored. Nothing is purged for them unless the `room` is known. Returns
+    /// the debt that they add.
+    pub(crate) fn record_write(&mut self, writers: Writers, bytes: u64, room: Option<Room>, now: Instant) -> u64 {
         let released = self.released.get(REPORT_DELAY, now);
         let account = self.accounts.entry(writers).or_default();
         account.rate.add(bytes, now);
         account.waiting_since.take_if(|since| now.since(*since) > REPORT_DELAY);
-        let Some(room) = room else { return };
+        let Some(room) = room else { return 0 };
         let for_bursts = (room.capacity / 4).min(BURST_BYTES).max(room.capacity / 10);
         let headroom = account.rate.steady_bytes(now).saturating_mul(HEADROOM_PERIODS).max(for_bursts);
         let expected = room.later.saturating_add(room.reserved).saturating_add(released);
         let owed = headroom.saturating_sub(expected).min(bytes.saturating_mul(2));
-        account.debt = account.debt.saturating_add(owed.saturating_sub(account.credit));
+        let debt = owed.saturating_sub(account.credit);
+        account.debt = account.debt.saturating_add(debt);
         account.credit = account.credit.saturating_sub(owed);
+        debt
+    }
+
+    pub(crate) fn cancel_debt(&mut self, writers: &Writers, bytes: u64) {
+        if let Some(account) = self.accounts.get_mut(writers) {
+            account.debt = account.debt.saturating_sub(bytes);
+        }
     }
 
     pub(crate) fn record_refusal(&mut self, writers: Writers, write: Refused, room: Room, now: Instant) -> Verdict {

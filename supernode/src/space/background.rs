@@ -28,7 +28,7 @@ const VERSIONS_PER_STEP: u32 = 100;
 pub(crate) async fn purge(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let uploads = Vec::from_iter(context.upload_reports.take().into_iter().map(|(upload, report)| {
         let session = context.sessions.find(epoch, upload);
-        let origin = session.map(|it| Origin { opener: it.opener(), path: it.path().to_owned() });
+        let origin = session.map(|it| Origin { opener: it.opener(), path: it.path().to_owned(), ended: None });
         Reported { upload, report, origin }
     }));
     if !uploads.is_empty() {

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use common::ids::UploadId;
+use common::lifecycle::Session;
 use common::path::RemotePath;
+use common::time::ClusterTime;
 use rusqlite::Connection;
 
 use crate::context::memory::upload_reports::UploadReport;
@@ -25,13 +27,15 @@ use crate::model::versions::version;
 pub(crate) struct Origin {
     pub(crate) opener: Opener,
     pub(crate) path: String,
+    /// `None` while the write continues.
+    pub(crate) ended: Option<ClusterTime>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Reported {
     pub(crate) upload: UploadId,
     pub(crate) report: UploadReport,
-    /// Set if the upload's session has no row.
+    /// Used if the upload's session has no row.
     pub(crate) origin: Option<Origin>,
 }
 
@@ -42,6 +46,8 @@ pub(crate) struct Claim {
     pub(crate) scope: Scope,
     pub(crate) redundancy: Redundancy,
     pub(crate) report: UploadReport,
+    /// When the last of the writes ended. `None` while one continues.
+    pub(crate) ended: Option<ClusterTime>,
 }
 
 pub(crate) fn writers(bucket: &Bucket, scope: &Scope) -> Writers {
@@ -51,16 +57,16 @@ pub(crate) fn writers(bucket: &Bucket, scope: &Scope) -> Writers {
 pub(crate) fn find(tables: &Connection, uploads: Vec<Reported>) -> rusqlite::Result<Vec<Claim>> {
     let mut claims: BTreeMap<Writers, Claim> = BTreeMap::new();
     for Reported { upload, report, origin } in uploads {
-        let origin = origin.map_or_else(|| find_origin(tables, upload), |origin| Ok(Some(origin)))?;
-        let Some((bucket, scope)) = origin.map(|origin| find_scope(tables, &origin)).transpose()?.flatten() else {
-            continue;
-        };
+        let Some(origin) = find_origin(tables, upload)?.or(origin) else { continue };
+        let Some((bucket, scope)) = find_scope(tables, &origin)? else { continue };
+        let ended = origin.ended;
         if let Some(claim) = claims.get_mut(&writers(&bucket, &scope)) {
             claim.report.stored_bytes = claim.report.stored_bytes.saturating_add(report.stored_bytes);
             claim.report.is_refused |= report.is_refused;
+            claim.ended = claim.ended.zip(ended).map(|(one, other)| one.max(other));
         } else {
             let redundancy = Redundancy { copies: bucket.copies, clusters: policy::of(tables, bucket.id)?.clusters };
-            claims.insert(writers(&bucket, &scope), Claim { bucket, scope, redundancy, report });
+            claims.insert(writers(&bucket, &scope), Claim { bucket, scope, redundancy, report, ended });
         }
     }
     Ok(claims.into_values().collect())
@@ -68,14 +74,15 @@ pub(crate) fn find(tables: &Connection, uploads: Vec<Reported>) -> rusqlite::Res
 
 fn find_origin(tables: &Connection, upload: UploadId) -> rusqlite::Result<Option<Origin>> {
     if let Some(session) = session::by_id(tables, upload)?.filter(|session| !session.is_move()) {
-        return Ok(Some(Origin { opener: session.opener(), path: session.path }));
+        let ended = (session.state != Session::Open).then_some(session.ended);
+        return Ok(Some(Origin { opener: session.opener(), path: session.path, ended }));
     }
     let Some(folded) = fold::position_of_blob(tables, upload.version())? else { return Ok(None) };
     let chain = chain::referenced(tables, folded.chain)?;
     let Some(last) = member::at(tables, chain.position())? else { return Ok(None) };
     let opener = version::by_id(tables, last.version)?
         .map(|row| Opener { user: row.user, login: row.metadata.0.patch_login_id });
-    Ok(opener.map(|opener| Origin { opener, path: chain.path }))
+    Ok(opener.map(|opener| Origin { opener, path: chain.path, ended: None }))
 }
 
 fn find_scope(tables: &Connection, origin: &Origin) -> rusqlite::Result<Option<(Bucket, Scope)>> {

@@ -48,11 +48,18 @@ impl<'a> Debts<'a> {
     /// Records what the clusters have reported about uploads.
     pub(crate) fn record_uploads(&self, uploads: Vec<Reported>) -> rusqlite::Result<()> {
         let clusters = self.clusters()?;
-        for Claim { bucket, scope, redundancy, report } in claims::find(self.tables, uploads)? {
+        for Claim { bucket, scope, redundancy, report, ended } in claims::find(self.tables, uploads)? {
             if report.stored_bytes > 0 {
                 let room = self.reports.measure(&clusters, self.policy, |all| Room::of(all, redundancy, self.policy));
                 let writers = claims::writers(&bucket, &scope);
-                self.pressure.lock().record_write(writers, report.stored_bytes, room, self.now);
+                let debt = self.pressure.lock().record_write(writers.clone(), report.stored_bytes, room, self.now);
+                // Reports are late, and a write must not purge what was deleted after it.
+                if let Some(ended) = ended {
+                    let purger =
+                        Purger { tables: self.tables, now: self.cluster_time, bucket: bucket.id, scope: &scope };
+                    let payable = purger.bytes_trashed_by(ended, debt)?;
+                    self.pressure.lock().cancel_debt(&writers, debt.saturating_sub(payable));
+                }
             }
             if report.is_refused {
                 self.record_refusal(&bucket, &scope, FILE_BYTES_MIN)?;

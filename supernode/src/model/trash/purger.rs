@@ -135,6 +135,11 @@ impl Purger<'_> {
         Ok(Usage { purgeable, ..usage })
     }
 
+    /// The purgeable bytes that were in the trash at `time`. May stop counting at `needed`.
+    pub(crate) fn bytes_trashed_by(self, time: ClusterTime, needed: u64) -> rusqlite::Result<u64> {
+        self.sum(needed, |item| if item.trashed <= time { self.cost(item) } else { Ok(0) })
+    }
+
     /// Counts the items that a purge would reach, up to `limit`. Returns 0 below level `SPACE_RULES`.
     pub(super) fn count(self, limit: u64) -> rusqlite::Result<u64> {
         if *self.scope != Scope::Bucket {

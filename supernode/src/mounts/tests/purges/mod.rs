@@ -7,8 +7,10 @@ use common::ids::VersionId;
 use proto::buckets::v1::BucketConfig;
 use proto::rights::Rights;
 
+use self::disks::{Disks, MIB};
 use super::*;
 use crate::access::tests::shares::link;
+use crate::context::memory::upload_reports::UploadReport;
 use crate::model::buckets::bucket;
 use crate::model::levels;
 use crate::model::trash::purger::Scope;
@@ -157,6 +159,22 @@ fn upload_counts_for_the_scope_of_its_writer() {
     let key = old.create_key("ada", "/ada", Rights::WRITE).unwrap();
     let upload = old.put(&key, "/ada/file");
     assert_eq!(scope_of(&old, upload), [Scope::Nothing], "the leader purges by the new rule during an upgrade");
+}
+
+#[test]
+fn late_report_purges_only_what_was_in_the_trash_when_the_write_ended() {
+    let (mut group, mut disks) = (TestGroup::new(), Disks::new());
+    put_and_delete(&mut group, "/ada/before", 100);
+    group.put("ada", "/ada/file");
+    let version = group.put("ada", "/ada/file");
+    group.now += 1;
+    put_and_delete(&mut group, "/ada/after", 100);
+
+    let report = UploadReport { stored_bytes: 250 * MIB, is_refused: false };
+    disks.stored.insert(version, report.stored_bytes);
+    let reported = vec![Reported { upload: version.upload(), report, origin: None }];
+    disks.report(&mut group, 0, |debts| debts.record_uploads(reported).unwrap());
+    assert_eq!(group.trashed_paths(), ["/ada/after"]);
 }
 
 pub(super) fn scope_of(group: &TestGroup, version: VersionId) -> Vec<Scope> {

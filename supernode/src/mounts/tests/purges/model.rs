@@ -11,7 +11,6 @@ use proto::objects::v1::VersioningState;
 
 use super::disks::{Disks, Hearing, MIB};
 use super::*;
-use crate::context::memory::upload_reports::UploadReport;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::trash::trash_item;
 
