@@ -7,6 +7,7 @@
 //! its space. Otherwise that space would count neither as free nor as being reclaimed, and trash would be purged for it
 //! (P6).
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -34,8 +35,6 @@ struct Inner {
 
 #[derive(Default)]
 struct State {
-    /// The replicas of each running [`Work::DropOn`].
-    dropping: BTreeMap<Work, BTreeSet<ReplicaId>>,
     /// Dropped and not reported yet.
     dropped: BTreeSet<ReplicaId>,
     /// Verified and not reported yet.
@@ -44,8 +43,8 @@ struct State {
     failed: BTreeSet<ReplicaId>,
     /// Found missing during verification, and not reported yet.
     missing: BTreeSet<ReplicaId>,
-    /// Work that has a running task.
-    in_progress: BTreeSet<Work>,
+    /// Work that has a running task, and the replicas that this task drops.
+    in_progress: BTreeMap<Work, BTreeSet<ReplicaId>>,
     /// The last epoch that was logged as not persisted on any disk.
     unpersisted: Epoch,
 }
@@ -67,9 +66,7 @@ struct WorkPermit {
 
 impl Drop for WorkPermit {
     fn drop(&mut self) {
-        let mut state = self.inner.state.lock();
-        state.in_progress.remove(&self.work);
-        state.dropping.remove(&self.work);
+        self.inner.state.lock().in_progress.remove(&self.work);
     }
 }
 
@@ -90,8 +87,8 @@ impl OrderExecutor {
     /// Starts to carry out a drop order. Skips disks that are busy with an earlier order.
     pub(crate) fn drop_replicas(&self, epoch: Epoch, replicas: &[ReplicaId]) {
         let mut drops = self.0.store.split_drops(replicas);
-        for running in self.0.state.lock().dropping.values() {
-            drops.done.retain(|replica| !running.contains(replica));
+        for dropping in self.0.state.lock().in_progress.values() {
+            drops.done.retain(|replica| !dropping.contains(replica));
         }
         if !drops.done.is_empty() {
             self.0.state.lock().dropped.extend(drops.done);
@@ -99,7 +96,7 @@ impl OrderExecutor {
         }
         for (disk, replicas) in drops.by_disk {
             if let Some(permit) = self.0.try_acquire(Work::DropOn(disk)) {
-                self.0.state.lock().dropping.insert(permit.work, replicas.iter().copied().collect());
+                self.0.state.lock().in_progress.insert(permit.work, replicas.iter().copied().collect());
                 task::spawn(execute_drops(permit, disk, epoch, replicas));
             }
         }
@@ -165,8 +162,10 @@ impl OrderExecutor {
 impl Inner {
     /// Returns `None` if another task is already doing `work`.
     fn try_acquire(self: &Arc<Self>, work: Work) -> Option<WorkPermit> {
-        let is_new = self.state.lock().in_progress.insert(work);
-        is_new.then(|| WorkPermit { inner: Arc::clone(self), work })
+        let mut state = self.state.lock();
+        let Entry::Vacant(entry) = state.in_progress.entry(work) else { return None };
+        entry.insert(BTreeSet::new());
+        Some(WorkPermit { inner: Arc::clone(self), work })
     }
 }
 

@@ -102,7 +102,7 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
     }
     orders.wait_for_progress().await;
     eventually("the healthy disk finishes its drops", async || orders.unreported_drops(100) == expected).await;
-    assert!(orders.0.state.lock().in_progress.contains(&Work::DropOn(hung)));
+    assert!(orders.0.state.lock().in_progress.contains_key(&Work::DropOn(hung)));
     assert!(!orders.ack_drops(&expected));
     lab.resume();
     eventually("the resumed disk finishes its drops", async || {
@@ -115,7 +115,8 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
 async fn drop_is_reported_only_once_its_space_is_free() {
     let lab = Fixture::open(1).await;
     let replicas = lab.fill().await;
-    let (disk, used) = (&lab.disks[0], lab.store.usage()[0].used);
+    let disk = &lab.disks[0];
+    let used = lab.store.usage()[0].used;
     let orders = OrderExecutor::new(lab.store.clone(), None);
     // The disk answers one call at a time, until the punch hangs. The leader repeats its order meanwhile.
     let first = disk.calls() + 1;

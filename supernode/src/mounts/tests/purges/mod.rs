@@ -163,7 +163,8 @@ fn upload_counts_for_the_scope_of_its_writer() {
 
 #[test]
 fn late_report_purges_only_what_was_in_the_trash_when_the_write_ended() {
-    let (mut group, mut disks) = (TestGroup::new(), Disks::new());
+    let mut group = TestGroup::new();
+    let mut disks = Disks::new();
     put_and_delete(&mut group, "/ada/before", 100);
     group.put("ada", "/ada/file");
     let version = group.put("ada", "/ada/file");
