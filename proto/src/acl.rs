@@ -17,6 +17,8 @@ pub const NAMES_MAX: usize = 200;
 pub const ACCESS_XATTR: &str = "system.posix_acl_access";
 /// The extended attribute in which Linux passes a directory's default ACL.
 pub const DEFAULT_XATTR: &str = "system.posix_acl_default";
+/// The extended attribute in which Samba keeps a Windows ACL. The kernel lets only root set it.
+pub const NT_XATTR: &str = "security.NTACL";
 
 const XATTR_VERSION: u32 = 2;
 const XATTR_ENTRY_BYTES: usize = 8;
@@ -38,7 +40,7 @@ pub enum Error {
 
 /// Whom an entry applies to, in the order that Linux requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Subject {
+pub(crate) enum Subject {
     Owner,
     User(u32),
     OwningGroup,
@@ -87,7 +89,7 @@ impl Subject {
 
 /// A valid ACL. Its text is the short form of `setfacl` with numeric ids: `u::rw-,u:1000:r--,g::---,m::r--,o::---`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Acl(BTreeMap<Subject, u32>);
+pub struct Acl(pub(crate) BTreeMap<Subject, u32>);
 
 impl Acl {
     /// Parses the value of [`ACCESS_XATTR`] or [`DEFAULT_XATTR`].

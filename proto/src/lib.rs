@@ -49,6 +49,7 @@ pub mod control;
 
 pub mod account;
 
+pub mod access_rule;
 pub mod acl;
 pub mod extensions;
 pub mod metadata;

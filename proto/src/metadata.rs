@@ -57,6 +57,9 @@ pub const ACL: &str = "posix.acl";
 pub const DEFAULT_ACL: &str = "posix.default-acl";
 /// From feature level 21 on, new content keeps these keys too, unless its writer sets a [`MODE`].
 pub const OF_ACLS: [&str; 2] = [ACL, DEFAULT_ACL];
+/// The Windows ACL ([`crate::acl::NT_XATTR`]) in base64. From feature level 22 on, new content keeps it, unless its
+/// writer brings another.
+pub const NT_ACL: &str = "posix.nt-acl";
 /// The type of a file that is not a regular one.
 pub const TYPE: &str = "posix.type";
 /// The value of [`TYPE`] for a symbolic link. The file's content is the link's target.
