@@ -165,4 +165,5 @@ def main() -> None:
     print(seed, dict(outcomes))
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -6,6 +6,7 @@
 mod appenders;
 mod command;
 mod containers;
+mod copies;
 mod disk_cache;
 mod faults;
 mod holes;

@@ -7,7 +7,7 @@ use crate::gateway::web::Web;
 use crate::interfaces::s3::S3;
 
 pub(super) const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
-const ACLS: &str = include_str!("acls.py");
+pub(super) const ACLS: &str = include_str!("acls.py");
 pub(super) const UNCACHED: [&str; 3] = ["--allow-other", "--cache-ttl", "0s"];
 
 /// `as ID COMMAND` runs as a user, and `same A B` compares the owners, modes and ACLs of two trees.
