@@ -84,3 +84,19 @@ fn overlap_of_one_byte_or_a_truncation_gives_a_conflict_copy() {
         user.assert_stored(&copy.unwrap(), &contents[1]);
     }
 }
+
+#[test]
+fn write_is_not_merged_into_a_rewritten_file_that_has_the_same_bytes_there() {
+    let user = User::new("generations");
+    let [one, other] = two_mounts(&user);
+    for size in SIZES {
+        let name = size.to_string();
+        let contents = [1, 2].map(|seed| [b"same header".to_vec(), random_bytes(size, seed)].concat());
+        user.upload(&name, &contents[0]);
+        let file = one.open(&name, UPDATE).unwrap();
+        file.write_at(0, b"edit").unwrap();
+        other.write(&name, &contents[1]).unwrap();
+        assert_eq!(file.close(), Err(Errno::STALE), "{size} bytes");
+        user.assert_stored(&name, &contents[1]);
+    }
+}

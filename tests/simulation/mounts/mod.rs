@@ -88,6 +88,11 @@ fn paused_lock_holder_leaves_the_journal_of_a_replaced_database_alone() {
 }
 
 #[test]
+fn paused_lock_holder_leaves_the_journal_of_an_overwritten_database_alone() {
+    run_seeds("mounts:overwrite", [dbfs_tests::seed(1)].into_iter());
+}
+
+#[test]
 fn second_walk_of_linked_files_takes_no_request() {
     run_seeds("mounts:link_costs", DELEGATING_SEEDS.into_iter());
 }

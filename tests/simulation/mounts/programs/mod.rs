@@ -67,7 +67,8 @@ pub fn select(selection: &str) -> Vec<Box<dyn Workload>> {
 pub fn select_pausing(selection: &str) -> Option<Box<dyn Workload>> {
     match selection {
         ":journal" => Some(Box::new(journal::Journal)),
-        ":replacement" => Some(Box::new(replacement::Replacement)),
+        ":replacement" => Some(Box::new(replacement::Replacement::ByRename)),
+        ":overwrite" => Some(Box::new(replacement::Replacement::InPlace)),
         _ => None,
     }
 }

@@ -1,5 +1,5 @@
-//! One machine is paused while it holds the lock of a database. Another takes the lock, replaces the database, and
-//! begins a journal. The first must not delete that journal afterwards (P15).
+//! One machine is paused while it holds the lock of a database. Another changes the database, and begins a journal. The
+//! first must not delete that journal afterwards (P15).
 
 use std::time::Duration;
 
@@ -14,7 +14,14 @@ const JOURNAL: &str = "replacement/db-journal";
 /// Lets the first machine get the lock.
 const HEAD_START: Duration = Duration::from_secs(3);
 
-pub struct Replacement;
+/// How the second machine changes the database.
+#[derive(Clone, Copy)]
+pub enum Replacement {
+    /// It takes the lock, and renames another file over the database.
+    ByRename,
+    /// It overwrites the database without the lock, so only the content shows the change.
+    InPlace,
+}
 
 async fn hold_lock(process: &Process) -> Result<()> {
     let database = process.kernel.open(DATABASE, UPDATE, Creation::Never).await?;
@@ -40,6 +47,14 @@ async fn replace_database(process: &Process) -> Result<()> {
     database.close().await
 }
 
+async fn overwrite_database(process: &Process) -> Result<()> {
+    tokio::time::sleep(3 * HEAD_START).await;
+    let database = process.kernel.open(DATABASE, UPDATE, Creation::Never).await?;
+    database.write_at(0, &to_record(2)).await?;
+    database.close().await?;
+    process.kernel.write_file(JOURNAL, &to_record(3), Creation::Exclusive).await
+}
+
 impl Workload for Replacement {
     fn prepare<'a>(&'a self, process: &'a Process) -> Program<'a> {
         Box::pin(async {
@@ -51,7 +66,10 @@ impl Workload for Replacement {
     fn writers<'a>(&'a self, process: &'a Process) -> Vec<Program<'a>> {
         match MACHINES.iter().position(|host| *host == process.host) {
             Some(0) => vec![Box::pin(hold_lock(process))],
-            Some(1) => vec![Box::pin(replace_database(process))],
+            Some(1) => match self {
+                Self::ByRename => vec![Box::pin(replace_database(process))],
+                Self::InPlace => vec![Box::pin(overwrite_database(process))],
+            },
             _ => Vec::new(),
         }
     }
