@@ -46,7 +46,12 @@ impl<'a> Mounts<'a> {
 
     /// Returns the space that writes to the directory with this inode number may use.
     pub fn space(self, directory: u64) -> Reply<'a, wire::Space> {
-        Box::pin(self.0.read("get space", wire::GetSpaceRequest { directory }))
+        self.space_up_to(directory, 0)
+    }
+
+    /// Like [`Mounts::space`], but cheaper: a room of more than `wanted_bytes` may be understated.
+    pub fn space_up_to(self, directory: u64, wanted_bytes: u64) -> Reply<'a, wire::Space> {
+        Box::pin(self.0.read("get space", wire::GetSpaceRequest { directory, wanted_bytes }))
     }
 
     /// Registers, renews or removes a mount. Fails with `E_FEATURE_LEVEL` below feature level 20.
@@ -136,6 +141,11 @@ impl<'a> Mounts<'a> {
     /// Whether the supernodes accept `Target.continued_version`, as of the last [registration](Mounts::register).
     pub fn continues_versions(self) -> bool {
         self.0.0.feature_level() >= levels::KEPT_SAVES
+    }
+
+    /// Whether the supernodes accept `SetLock.new_epoch` and `SetAttributes.incomplete_digest`, as last reported.
+    pub fn fences_writes(self) -> bool {
+        self.0.0.feature_level() >= levels::FENCED_WRITES
     }
 
     /// Whether the lock of another client recalls a delegation of the kind `CREATE`, as last reported.

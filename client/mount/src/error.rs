@@ -30,6 +30,10 @@ impl Error {
     pub(crate) const IS_DIRECTORY: Self = Self::new(Errno::ISDIR, "the call needs a file, but this is a directory");
     pub(crate) const DISPLACED: Self =
         Self::new(Errno::STALE, "the file was changed, moved or deleted since its lookup");
+    pub(crate) const LOST_LOCK: Self =
+        Self::new(Errno::IO, "a lock was lost; close the locked file, and open it again");
+    pub(crate) const INCOMPLETE: Self =
+        Self::new(Errno::IO, "the file cannot replace another one, because a write of its content was refused");
 
     pub(crate) const fn new(errno: Errno, reason: &'static str) -> Self {
         Self { errno, reason: Cow::Borrowed(reason), is_in_doubt: false }
@@ -65,7 +69,11 @@ impl Error {
 
 impl From<&client::Error> for Error {
     fn from(error: &client::Error) -> Self {
-        Self::formatted(errno_of(error), common::error::chain(error))
+        match error.error_code() {
+            ErrorCode::LockLost => Self::LOST_LOCK,
+            ErrorCode::Incomplete => Self::INCOMPLETE,
+            _ => Self::formatted(errno_of(error), common::error::chain(error)),
+        }
     }
 }
 

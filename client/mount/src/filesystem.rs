@@ -18,10 +18,15 @@ use crate::recovery::Recovery;
 use crate::registration::Registration;
 use crate::report::Space;
 use crate::servers::Servers;
+use crate::state::reliance::SessionId;
 
 /// A mounted directory. Its methods correspond to the requests of FUSE, and must run inside a tokio runtime.
 #[derive(Clone)]
-pub struct Filesystem(Arc<Owners>);
+pub struct Filesystem {
+    owners: Arc<Owners>,
+    /// The session of the program that calls.
+    pub(crate) session: SessionId,
+}
 
 /// Each uses only those before it.
 pub struct Owners {
@@ -40,7 +45,7 @@ impl Deref for Filesystem {
     type Target = Owners;
 
     fn deref(&self) -> &Owners {
-        &self.0
+        &self.owners
     }
 }
 
@@ -51,8 +56,15 @@ impl Filesystem {
         let publisher = Arc::new(Publisher::new(&context, &servers, &recovery, &locks));
         let delegator = Arc::new(Delegator::new(&context, &servers, &locks, &publisher));
         let names = Arc::new(NameCache::new(&context, &servers, &delegator));
-        let files = Arc::new(OpenFiles::new(&context, &servers, &publisher));
-        Self(Arc::new(Owners { context, servers, recovery, registration, locks, publisher, delegator, names, files }))
+        let files = Arc::new(OpenFiles::new(&context, &servers, &locks, &publisher));
+        let owners = Owners { context, servers, recovery, registration, locks, publisher, delegator, names, files };
+        Self { owners: Arc::new(owners), session: SessionId::default() }
+    }
+
+    /// The same mount, for the calls of a program in `session`. Its changes rely on the locks of that session.
+    #[must_use]
+    pub fn in_session(self, session: SessionId) -> Self {
+        Self { session, ..self }
     }
 
     /// The id under which the supernodes know this mount.

@@ -64,3 +64,4 @@ pub use options::{CACHE_DIRECTORY, Options, RECOVERY_DIRECTORY};
 pub use report::{Report, Space, Statistics};
 pub use state::handles::{CreatedFile, HandleId, OpenMode};
 pub use state::node::{Entry, EntryName, NodeId};
+pub use state::reliance::SessionId;

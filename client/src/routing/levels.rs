@@ -21,6 +21,8 @@ pub(crate) const KEPT_LOCKS: u32 = 21;
 pub(crate) const POSIX_ACCESS: u32 = 21;
 /// A mount's write names the version that its open file continues.
 pub(crate) const KEPT_SAVES: u32 = 22;
+/// The epochs of locks, and incomplete files.
+pub(crate) const FENCED_WRITES: u32 = 22;
 
 impl Router {
     pub(crate) async fn has_level(&self, level: u32) -> Result<bool, Error> {

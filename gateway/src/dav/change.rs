@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use client::access::Rights;
-use client::names::{DeleteOptions, Entry};
+use client::names::{DeleteOptions, Entry, EntryKind};
 use client::upload::Condition;
 use common::path::RemotePath;
 use futures::FutureExt;
 use proto::error::ErrorCode;
 use proto::metadata::CONTENT_TYPE;
-use proto::mounts::v1::Step;
+use proto::mounts::v1::{SetAttributes, Step};
 
 use super::locks::Lock;
 use super::target::{self, Change, Depth, Target};
@@ -57,9 +57,26 @@ pub(super) async fn put(target: &Target, mut body: RequestBody) -> Result<Respon
     }
     kept.extend(time.into_iter().flat_map(metadata::time_entries));
     let storing = upload::put_with_metadata(caller, path, target.condition().await?, &request.headers, kept, body);
-    let receipt = storing.boxed().await.map_err(conditions::map_precondition_error).map_err(map_missing_parent)?;
+    let stored = storing.boxed().await.map_err(conditions::map_precondition_error).map_err(map_missing_parent);
+    if let Some(entry) = entry
+        && stored.as_ref().is_err_and(|problem| problem.status != StatusCode::PRECONDITION_FAILED)
+    {
+        mark_if_empty(caller, entry).boxed().await;
+    }
+    let receipt = stored?;
     let tag = [(header::ETAG, conditions::etag_text(receipt.version, receipt.digest))];
     Ok((status_after(entry.as_ref()), tag, time.map(|_| [("x-oc-mtime", "accepted")]), ()).into_response())
+}
+
+/// Clients create an empty file before they send its content. After a failed PUT, that file must replace no other.
+async fn mark_if_empty(caller: &Caller, entry: &Entry) {
+    if let EntryKind::File { size, digest, .. } = &entry.kind
+        && size.get() == 0
+    {
+        let mark = SetAttributes { incomplete_digest: digest.bytes().to_vec().into(), ..SetAttributes::default() };
+        // The client learns of the failure of its PUT in any case.
+        let _ = dead_properties::set_attributes(caller, entry, mark).await;
+    }
 }
 
 pub(super) async fn make_collection(target: &Target, mut body: RequestBody) -> Result<Response, Problem> {

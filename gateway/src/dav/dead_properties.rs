@@ -68,17 +68,23 @@ pub(super) async fn locate(caller: &Caller, path: &RemotePath) -> Result<(Place,
 }
 
 pub(super) async fn store(caller: &Caller, entry: &Entry, edit: Edit) -> Result<(), Problem> {
-    let (place, number) = locate(caller, &entry.path).await?;
-    let place = if entry.is_file() { place } else { Place { directory: number, name: String::new() } };
-    let mut attributes = SetAttributes { place: Some(place), number, ..SetAttributes::default() };
+    let mut attributes = SetAttributes::default();
     for (key, value) in edit {
         match value {
             Some(value) => attributes.set.push(Pair { key, value }),
             None => attributes.remove.push(key),
         }
     }
+    set_attributes(caller, entry, attributes).await
+}
+
+/// Sends `attributes`, which need not name `entry`.
+pub(super) async fn set_attributes(caller: &Caller, entry: &Entry, attributes: SetAttributes) -> Result<(), Problem> {
+    let (place, number) = locate(caller, &entry.path).await?;
+    let place = if entry.is_file() { place } else { Place { directory: number, name: String::new() } };
+    let attributes = SetAttributes { place: Some(place), number, ..attributes };
     let time_nanos = proto::mounts::nanos(caller.exchange.gateway.seams.clock.wall().as_millis());
-    let changes = vec![Change { time_nanos, action: Some(Action::SetAttributes(attributes)) }];
+    let changes = vec![Change { time_nanos, action: Some(Action::SetAttributes(attributes)), lock_epoch: 0 }];
     let request = ChangeFilesRequest { changes, ..ChangeFilesRequest::default() };
     let outcomes = caller.mounts().change(caller.upload_key().await?, request).await?;
     Ok(outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?)

@@ -31,6 +31,10 @@ pub struct Inode {
     /// truncation or an upload begins a new generation. 0 stands for the lineage. Since feature level 20.
     #[prost(uint64, tag = "5")]
     pub generation: u64,
+    /// Only for files, and only set by `SetAttributes.incomplete_digest`. The content that was to follow this version was
+    /// refused. A move or a copy of it replaces no file, and is refused with E_INCOMPLETE. Since feature level 22.
+    #[prost(bool, tag = "40")]
+    pub is_incomplete: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Node {
@@ -83,6 +87,9 @@ pub struct LookupRequest {
     /// The delegations of this mount are not recalled.
     #[prost(uint64, tag = "8")]
     pub mount_id: u64,
+    /// With `write`. As in GetSpaceRequest.
+    #[prost(uint64, tag = "40")]
+    pub wanted_bytes: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LookupReply {
@@ -105,7 +112,7 @@ pub struct LookupReply {
 /// The sizes above which a version would be refused. Absent: no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SizeLimits {
-    /// With E_QUOTA. The whole quota, if the caller may not see its usage.
+    /// With E_QUOTA. For a share link, the whole quota.
     #[prost(uint64, optional, tag = "1")]
     pub quota_bytes: ::core::option::Option<u64>,
     /// With E_FILE_TOO_LARGE.
@@ -145,13 +152,17 @@ pub struct ReadDirectoryReply {
 pub struct GetSpaceRequest {
     #[prost(uint64, tag = "1")]
     pub directory: u64,
+    /// If not 0, the reply may understate a room of more than this size. That saves counting the trash.
+    #[prost(uint64, tag = "2")]
+    pub wanted_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Space {
     /// The tightest quota that the caller may see, or else the logical capacity of the clusters.
     #[prost(uint64, tag = "1")]
     pub total_bytes: u64,
-    /// The size of the new files that fit. Under a quota, trash that a write may purge counts as free.
+    /// The size of the new files that fit. Under a quota, trash that a write may purge counts as free. For a caller who
+    /// may write in the directory, every quota counts.
     #[prost(uint64, tag = "2")]
     pub free_bytes: u64,
     /// The owner's limit on files and directories.
@@ -187,6 +198,10 @@ pub struct Change {
     /// `changed_nanos` of a new or changed entry.
     #[prost(int64, tag = "1")]
     pub time_nanos: i64,
+    /// If not 0, the change relies on locks, and is refused with E_LOCK_LOST unless this is the mount's
+    /// `MountDescription.lock_epoch`. Needs feature level 22.
+    #[prost(uint64, tag = "2")]
+    pub lock_epoch: u64,
     #[prost(oneof = "change::Action", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18")]
     pub action: ::core::option::Option<change::Action>,
 }
@@ -253,6 +268,9 @@ pub struct Target {
     /// or if the caller lacks the right `delete`. Needs feature level 22.
     #[prost(uint64, tag = "30")]
     pub continued_version: u64,
+    /// As in Change, but with a `conflict_path` there is a conflict instead of the refusal.
+    #[prost(uint64, tag = "40")]
+    pub lock_epoch: u64,
 }
 /// The only file that a delayed change may replace or remove. An unused name always meets the condition, and with the
 /// default value nothing else does. A mount that has lost its delegation thus destroys no work of others. Needs feature
@@ -413,6 +431,10 @@ pub struct SetAttributes {
     pub set: ::prost::alloc::vec::Vec<Pair>,
     #[prost(string, repeated, tag = "4")]
     pub remove: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If the file has this as its digest or its patch digest, also sets `Inode.is_incomplete`. Otherwise the change has
+    /// no effect. Needs feature level 22.
+    #[prost(bytes = "bytes", tag = "40")]
+    pub incomplete_digest: ::prost::bytes::Bytes,
 }
 /// Replaces the target and the metadata of the caller's open upload, before it is sealed.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -436,6 +458,9 @@ pub struct SetLock {
     pub number: u64,
     #[prost(enumeration = "LockMode", tag = "3")]
     pub mode: i32,
+    /// If not 0, a random number. It becomes the mount's `lock_epoch` if that is 0. Needs feature level 22.
+    #[prost(uint64, tag = "4")]
+    pub new_epoch: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Outcome {
@@ -461,6 +486,12 @@ pub struct Outcome {
     /// After a shared SetLock: another mount has a lease above the file, and may change it despite the lock.
     #[prost(bool, tag = "7")]
     pub is_below_lease: bool,
+    /// After SetLock with `new_epoch`: the mount's `lock_epoch`.
+    #[prost(uint64, tag = "40")]
+    pub lock_epoch: u64,
+    /// After such a SetLock that does not release: the mount had no lock on the file.
+    #[prost(bool, tag = "41")]
+    pub is_new_lock: bool,
 }
 /// The version that a patch has created.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -530,6 +561,10 @@ pub struct MountDescription {
     /// Absent if the mount has no disk cache. Needs feature level 20.
     #[prost(message, optional, tag = "10")]
     pub disk_cache: ::core::option::Option<DiskCacheUse>,
+    /// Set by SetLock, and cleared when another client takes over any lock of the mount. While it stays the same, the
+    /// mount has lost no lock. Ignored in requests. Since feature level 22.
+    #[prost(uint64, tag = "40")]
+    pub lock_epoch: u64,
 }
 /// The state of a mount's disk cache, for display.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

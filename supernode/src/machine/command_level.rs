@@ -24,6 +24,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         _ if limits_purges(command) => levels::PURGE_RULES,
         Command::ExpireTrash(it) if it.trash_keep_millis.is_some() => levels::KEPT_SAVES,
         _ if continues_version(command) => levels::KEPT_SAVES,
+        _ if needs_fencing(command) => levels::FENCED_WRITES,
         _ if needs_fold_rules(command) => levels::FOLD_RULES,
         Command::ExpireTrash(it) if it.purge.is_some() => levels::SPACE_RULES,
         Command::Publish(it) if it.items.iter().any(|item| item.kept.is_some()) => levels::SPACE_RULES,
@@ -204,16 +205,33 @@ fn has_appended_blob(command: &Command) -> bool {
 }
 
 fn continues_version(command: &Command) -> bool {
+    has_target(command, |target| target.continued_version != 0)
+}
+
+fn needs_fencing(command: &Command) -> bool {
+    let is_fenced = |change: &mounts::Change| match &change.action {
+        _ if change.lock_epoch != 0 => true,
+        Some(FileAction::SetLock(lock)) => lock.new_epoch != 0,
+        Some(FileAction::SetAttributes(edit)) => !edit.incomplete_digest.is_empty(),
+        _ => false,
+    };
+    has_target(command, |target| target.lock_epoch != 0 || target.inode.is_some_and(|inode| inode.is_incomplete))
+        || registered_mount(command).is_some_and(|mount| mount.lock_epoch != 0)
+        || matches!(command, Command::ChangeFiles(it) if it.request.iter().flat_map(|it| &it.changes).any(is_fenced))
+}
+
+/// Whether `command` has a write of a mount whose target meets `condition`.
+fn has_target(command: &Command, condition: impl Fn(&mounts::Target) -> bool) -> bool {
     let Command::ChangeFiles(log::ChangeFiles { request: Some(request), .. }) = command else {
         let writes = uploads(command).flat_map(|upload| &upload.write).flat_map(|write| &write.mount);
-        return writes.flat_map(|write| &write.target).any(|target| target.continued_version != 0);
+        return writes.flat_map(|write| &write.target).any(condition);
     };
     request.changes.iter().any(|change| match &change.action {
         Some(
             FileAction::Put(mounts::Put { target: Some(target), .. })
             | FileAction::SetTarget(mounts::SetTarget { target: Some(target), .. })
             | FileAction::Patch(mounts::Patch { target: Some(target), .. }),
-        ) => target.continued_version != 0,
+        ) => condition(target),
         _ => false,
     })
 }

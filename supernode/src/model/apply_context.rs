@@ -65,6 +65,8 @@ pub(crate) struct MountContext {
     pub(crate) time_nanos: Option<i64>,
     /// The change follows its file to a new name, and applies to all of its hard links.
     pub(crate) in_place: bool,
+    /// See `MountDescription.lock_epoch`.
+    pub(crate) lock_epoch: u64,
 }
 
 pub(crate) fn reply(outcome: Result<Reply, ApplyError>) -> rusqlite::Result<log::Reply> {

@@ -137,6 +137,8 @@ pub(crate) const VERIFIED_COPIES: FeatureLevel = PURGE_RULES;
 pub(crate) const FOLD_RULES: FeatureLevel = PURGE_RULES;
 /// A restored cluster that has run beside its original never replaces it (P7).
 pub(crate) const TRIAL_TIMELINES: FeatureLevel = PURGE_RULES;
+/// The changes of a mount can depend on its locks, and a file whose content was refused replaces no other (P15).
+pub(crate) const FENCED_WRITES: FeatureLevel = PURGE_RULES;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = PURGE_RULES;

@@ -107,7 +107,10 @@ impl Supernode {
             Action::Put(mount::Put { target: Some(target), digest, ..Default::default() })
         }));
         for batch in actions.chunks(64) {
-            let changes = batch.iter().map(|it| mount::Change { time_nanos: 1, action: Some(it.clone()) }).collect();
+            let changes = batch
+                .iter()
+                .map(|it| mount::Change { time_nanos: 1, action: Some(it.clone()), lock_epoch: 0 })
+                .collect();
             mounts
                 .change_files(self.request(mount::ChangeFilesRequest { changes, ..Default::default() }))
                 .await

@@ -59,6 +59,23 @@ fn snapshot_can_only_be_read_and_copied() {
 }
 
 #[test]
+fn empty_file_whose_content_was_refused_replaces_nothing() {
+    let site = Site::shared("dav-refused");
+    let web = &site.web;
+    let [new, last] = ["new", "last"].map(|name| format!("/dav/dav-refused/{name}"));
+    web.send("PUT", &last, "good").expect(201);
+    site.installation.installation().run(["bucket", "set", "dav-refused", "--quota", "10"]).ok();
+    web.send("PUT", &new, "").expect(201);
+    web.send("PUT", &new, "more than fits").expect(507);
+    for method in ["MOVE", "COPY"] {
+        assert_eq!(transfer(web, method, &new, &last).expect(409).json()["code"], "E_INCOMPLETE");
+    }
+    assert_eq!(web.get(&last).text(), "good");
+    web.send("PUT", &new, "fits").expect(204);
+    transfer(web, "MOVE", &new, &last).expect(204);
+}
+
+#[test]
 fn litmus_passes() {
     let site = Site::shared("dav-litmus");
     if let Some(ran) = run_client(&site, "litmus", "dav-litmus", r#"litmus -k "$URL" "$ID" "$SECRET""#) {

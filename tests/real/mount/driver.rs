@@ -14,7 +14,7 @@ use common::path::RemotePath;
 use futures::FutureExt;
 use mount::{
     AttributeChange, Attributes, EntryName, Errno, Filesystem, HandleId, Kind, Lock, LockKind, NewEntry, NodeId,
-    OpenMode, Options, Owner, Report, XattrMode,
+    OpenMode, Options, Owner, Report, SessionId, XattrMode,
 };
 use parking_lot::Mutex;
 use tempfile::TempDir;
@@ -92,7 +92,7 @@ impl Driver {
         // A test decides when its files are stored.
         options.flush_interval = std::time::Duration::ZERO;
         configure(&mut options);
-        let filesystem = machine.block_on(Filesystem::attach(client.clone(), options))?;
+        let filesystem = machine.block_on(Filesystem::attach(client.clone(), options))?.in_session(SessionId::new(1));
         Ok(Self { filesystem, names: Mutex::default(), unnamed: Mutex::default(), is_closed: false, machine, state })
     }
 
@@ -378,6 +378,12 @@ pub(crate) struct OpenFile {
 impl OpenFile {
     fn run<T>(&self, call: impl Future<Output = Result<T, mount::Error>>) -> Result<T> {
         run(&self.machine, &self.filesystem, call)
+    }
+
+    /// The other calls of the driver do not rely on the locks that are taken through the result.
+    pub(super) fn in_other_session(mut self) -> Self {
+        self.filesystem = self.filesystem.clone().in_session(SessionId::new(2));
+        self
     }
 
     pub(super) fn stat(&self) -> Result<Attributes> {

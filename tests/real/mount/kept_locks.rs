@@ -64,7 +64,7 @@ fn broken_lock_is_not_kept_under_a_later_delegation() {
     let user = User::new("kept-broken");
     let holder = user.mount(Mode::Shared);
     holder.make_directory("d").unwrap();
-    let file = holder.create("d/f", UPDATE).unwrap();
+    let file = holder.create("d/f", UPDATE).unwrap().in_other_session();
     file.lock(LockKind::Write).unwrap();
     let mount_id = block_on(user.client.mounts().list()).unwrap()[0].mount_id;
     block_on(user.client.mounts().break_lease(mount_id)).unwrap();

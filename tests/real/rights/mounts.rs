@@ -70,7 +70,9 @@ impl Mounts {
                 let request = mounts::ReadDirectoryRequest { directory, after: String::new(), ..Default::default() };
                 client.read_directory(caller.request(request)).await.map(drop)
             }
-            "GetSpace" => client.get_space(caller.request(mounts::GetSpaceRequest { directory })).await.map(drop),
+            "GetSpace" => {
+                client.get_space(caller.request(mounts::GetSpaceRequest { directory, wanted_bytes: 0 })).await.map(drop)
+            }
             "ListMounts" => {
                 client.list_mounts(caller.request(mounts::ListMountsRequest { ..Default::default() })).await.map(drop)
             }
@@ -110,7 +112,7 @@ impl Mounts {
                 client.break_lease(break_lease(FOREIGN)).await.map(drop)
             }
             _ => {
-                let changes = vec![mounts::Change { time_nanos: 1, action: Some(self.action(method)) }];
+                let changes = vec![mounts::Change { time_nanos: 1, action: Some(self.action(method)), lock_epoch: 0 }];
                 let request = mounts::ChangeFilesRequest { changes, in_place: true, ..Default::default() };
                 let outcome = client.change_files(caller.request(request)).await?.into_inner().outcomes.remove(0);
                 outcome.refusal.map_or(Ok(()), |refusal| Err(RpcError::from(refusal).into()))
@@ -150,7 +152,9 @@ impl Mounts {
             "set an upload's target" => {
                 Action::SetTarget(mounts::SetTarget { upload_id: self.upload, ..Default::default() })
             }
-            "lock" => Action::SetLock(mounts::SetLock { place, number, mode: mounts::LockMode::Shared.into() }),
+            "lock" => {
+                Action::SetLock(mounts::SetLock { place, number, mode: mounts::LockMode::Shared.into(), new_epoch: 0 })
+            }
             other => panic!("no request to {other}"),
         }
     }

@@ -190,6 +190,8 @@ codes! {
         node.key";
     Idle, Unavailable, "A connection was closed because it was idle. The client opens a new one.", "";
     Implausible, Denied, "A member of a group rejected a message that a correct member never sends. The sender is not a voter, or named a term or a log index that the group cannot have reached.", "check whether that member's certificate was stolen or copied";
+    Incomplete, Conflict, "The file cannot replace another one, because a write of its content was refused.", "write \
+        the file again, or delete the destination first";
     Internal, Other, "An internal error occurred. This is a bug.", "report it with the request id \
         and the log of the server";
     Interrupted, Interrupted, "Ctrl-C or a signal interrupted the command. Completed files are kept. A large upload or a \
@@ -243,6 +245,8 @@ codes! {
         "remove the link, or name the path that it points to as the destination";
     Locked, Conflict, "The snapshot is locked, or the version is protected by object lock: its retention has not \
         ended, or it has a legal hold.", "wait for the retention to end, or change the lock through the S3 API";
+    LockLost, Conflict, "A change of a mount relied on a lock that was broken, or expired and was taken over.",
+        "release the lock, and take it again";
     Login, Denied, "The user name or the password is wrong, the access key is wrong, expired or revoked, or the \
         user is disabled. Logins are delayed after several failures.",
         "check the name and the password, or the access key";

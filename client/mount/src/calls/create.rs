@@ -15,7 +15,7 @@ use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
 use crate::state::State;
-use crate::state::handles::{CreatedFile, OpenMode};
+use crate::state::handles::{CreatedFile, OpenFile, OpenMode};
 use crate::state::node::{Entry, EntryName, Link, Location, Node, NodeId};
 use crate::state::policy::Policy;
 use crate::state::queue::ENTRIES_PER_CHANGE;
@@ -36,8 +36,8 @@ impl Filesystem {
         mode: OpenMode,
     ) -> Result<CreatedFile> {
         let entry = self.create_node(parent, name, &new, Some(mode)).await?;
-        let handle =
-            self.files.add_handle(&mut self.context.state(), entry.id, OpenMode { truncates: false, ..mode })?;
+        let open = OpenFile { id: entry.id, mode: OpenMode { truncates: false, ..mode }, session: self.session };
+        let handle = self.files.add_handle(&mut self.context.state(), open)?;
         Ok(CreatedFile { entry, handle })
     }
 
@@ -79,7 +79,7 @@ impl Filesystem {
         drop(self.context.state_to_change(parent)?);
         self.delegator.note_call(parent, Intent::Create).await;
         self.names.check_cached_path(parent).await?;
-        self.locks.check_beside(parent, name).await?;
+        self.check_locks(parent, name).await?;
         // Appends of several machines must meet in one file, so they cannot risk a conflict.
         let may_wait = |policy: Policy| {
             policy.queues_changes() || (policy.defers_creation() && opened.is_some_and(OpenMode::overwrites))
@@ -116,7 +116,7 @@ impl Filesystem {
         let _parent = self.context.begin_change(&mut self.context.state(), parent);
         let store = async {
             match make_directory(&node, &location.place).and_then(|change| change.action) {
-                Some(action) => self.servers.change(node.properties.changed, action).await,
+                Some(action) => self.send_change(node.properties.changed, action).await.map(drop),
                 None => self.publisher.store_new_file(&mut node, location).await,
             }
         };
@@ -185,7 +185,7 @@ fn make_directory(node: &Node, place: &wire::Place) -> Option<wire::Change> {
         metadata: node.properties.to_pairs(),
     };
     let action = (node.kind == Kind::Directory).then(|| Action::MakeDirectory(new()))?;
-    Some(wire::Change { time_nanos: node.properties.changed, action: Some(action) })
+    Some(wire::Change { time_nanos: node.properties.changed, action: Some(action), lock_epoch: 0 })
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ impl Filesystem {
         self.check_link(id, to)?;
         self.delegator.note_call(to.parent, Intent::Change).await;
         self.names.check_cached_path(to.parent).await?;
-        self.locks.check_beside(to.parent, &to.name).await?;
+        self.check_locks(to.parent, &to.name).await?;
         // Even a link that is sent at once gives the queued changes of other calls a new path.
         let _entry = self.context.announce(Subject::Entry(to.clone())).await?;
         let _node = self.context.announce(Subject::Node(id)).await?;
@@ -52,8 +52,7 @@ impl Filesystem {
             let changes = [id, to.parent].map(|id| self.context.begin_change(state, id)).into();
             PreparedChange { time: self.context.next_time(), action, _in_flight: changes }
         };
-        let outcome =
-            self.context.change_names(&[to], self.servers.change_with_outcome(change.time, change.action)).await;
+        let outcome = self.context.change_names(&[to], self.send_change(change.time, change.action)).await;
         let state = &mut *self.context.working_state()?;
         let outcome = outcome.map_err(|error| match error.errno {
             Errno::NOENT => self.names.refuse_node_as_stale(state, id, error),

@@ -5,6 +5,8 @@
 use std::time::Duration;
 
 use common::retry::Schedule;
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::change::Action;
 use tokio::sync::oneshot;
 
 use crate::error::{Errno, Error, Result};
@@ -80,6 +82,18 @@ impl Filesystem {
         Ok(())
     }
 
+    /// Fails if a change of the entry would rely on a lock that is lost.
+    pub(super) async fn check_locks(&self, parent: NodeId, name: &str) -> Result<()> {
+        self.locks.check_beside(parent, name).await?;
+        self.locks.check_session(self.session).await
+    }
+
+    /// Sends a change of a name or of attributes, which relies on the locks of the caller.
+    pub(super) async fn send_change(&self, time_nanos: i64, action: Action) -> Result<wire::Outcome> {
+        let lock_epoch = self.locks.epoch_of(self.session);
+        self.servers.commit(wire::Change { time_nanos, lock_epoch, action: Some(action) }).await
+    }
+
     /// Releases the locks of a handle that is gone, after the writes that they have protected are stored.
     pub(super) async fn release_locks_of(&self, id: NodeId, locks: FileLocks, handle: HandleId) -> Result<()> {
         let has_writes = self.context.working_state()?.tree.node(id)?.has_unpublished_content();
@@ -98,6 +112,9 @@ impl Filesystem {
             let before = locks.held();
             let outcome = filesystem.prepare_lock(id, &locks, &before, request).await;
             let is_granted = outcome == Ok(None) && !sender.is_closed();
+            if is_granted && request.kind != LockKind::Unlock {
+                locks.add_holder(request.handle, filesystem.session);
+            }
             let held = if is_granted || request.kind == LockKind::Unlock { before.with(&request) } else { before };
             let released = locks.set_held(id, held).await;
             drop(turn);

@@ -44,6 +44,9 @@ impl Filesystem {
         }
         if mode.writes || mode.truncates {
             self.locks.check_beside_file(id).await?;
+            self.locks.check_session(self.session).await?;
+        } else {
+            self.publisher.check_copyable(id)?;
         }
         // A writer asks for the content too. An inline file then stays complete, whatever becomes of its version.
         let with_content = !mode.truncates;
@@ -59,7 +62,9 @@ impl Filesystem {
         let _in_use = {
             let state = &mut *self.context.working_state()?;
             match checked {
-                Ok(()) if !state.tree.file(id)?.is_stale_in_kernel => return self.files.add_handle(state, id, mode),
+                Ok(()) if !state.tree.file(id)?.is_stale_in_kernel => {
+                    return self.files.add_handle(state, OpenFile { id, mode, session: self.session });
+                }
                 Ok(()) | Err(Error { errno: Errno::STALE, .. })
                     if accepts_stale && *state.tree.file(id)?.state() != WriteState::Abandoned =>
                 {
@@ -79,7 +84,7 @@ impl Filesystem {
         }
         let state = &mut *self.context.working_state()?;
         state.tree.file(id)?.is_stale_in_kernel &= !mode.truncates;
-        self.files.add_handle(state, id, mode)
+        self.files.add_handle(state, OpenFile { id, mode, session: self.session })
     }
 
     /// One descriptor of `handle` is closed. Publishes the file, and releases the `fcntl` locks of `lock_owner`.
@@ -92,7 +97,7 @@ impl Filesystem {
         lock_owner: u64,
         has_other_descriptors: impl FnOnce() -> bool,
     ) -> Result<()> {
-        let OpenFile { id, mode } = self.context.working_state()?.handles.file(handle)?;
+        let OpenFile { id, mode, .. } = self.context.working_state()?.handles.file(handle)?;
         let is_only_truncated = self
             .context
             .working_state()?
@@ -132,7 +137,7 @@ impl Filesystem {
     /// The last descriptor and the last mapping of `handle` are gone. Publishes what was written through a mapping, and
     /// releases the locks that were taken through the handle. No program waits for this.
     pub fn release(&self, handle: HandleId) {
-        let Some(OpenFile { id, mode }) = self.context.state().handles.remove_file(handle) else { return };
+        let Some(OpenFile { id, mode, .. }) = self.context.state().handles.remove_file(handle) else { return };
         let in_use = self.publisher.take_over_use(id);
         let locked = self.locks.of_handle(id, handle);
         let publishes = {

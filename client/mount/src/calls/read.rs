@@ -12,7 +12,7 @@ use crate::state::node::NodeId;
 impl Filesystem {
     /// Returns `length` bytes, or fewer at the end of the file.
     pub async fn read(&self, handle: HandleId, offset: u64, length: u64) -> Result<Bytes> {
-        let OpenFile { id, mode } = self.context.working_state()?.handles.file(handle)?;
+        let OpenFile { id, mode, .. } = self.context.working_state()?.handles.file(handle)?;
         self.context.working_state()?.tree.file(id)?.check_not_fenced()?;
         // The kernel does not ask for the size before an appender's read, which bypasses its cache.
         if mode.appends && offset >= self.context.working_state()?.tree.file(id)?.content().size {

@@ -18,7 +18,7 @@ impl Filesystem {
     pub async fn remove(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<()> {
         self.delegator.note_call(parent, Intent::Change).await;
         self.names.check_cached_path(parent).await?;
-        self.locks.check_beside(parent, name).await?;
+        self.check_locks(parent, name).await?;
         if self.context.policy(parent).queues_changes() && self.queue_removal(parent, name, is_directory).await? {
             return Ok(());
         }
@@ -39,8 +39,7 @@ impl Filesystem {
             PreparedChange { time: self.context.next_time(), action, _in_flight: changes }
         };
         let time = change.time;
-        let outcome =
-            self.context.change_names(&[&entry], self.servers.change_with_outcome(time, change.action)).await?;
+        let outcome = self.context.change_names(&[&entry], self.send_change(time, change.action)).await?;
         let state = &mut *self.context.state();
         self.check_names_left(state, id, outcome.other_names);
         self.touch_directory(state, parent, time);
@@ -117,7 +116,12 @@ impl Filesystem {
                     ..removal(state, parent, name, is_directory)?
                 }),
             };
-            self.log_departure(state, parent, name, wire::Change { time_nanos: time, action: Some(action) })?;
+            self.log_departure(
+                state,
+                parent,
+                name,
+                wire::Change { time_nanos: time, action: Some(action), lock_epoch: 0 },
+            )?;
         }
         self.touch_directory(state, parent, time);
         self.publisher.enqueue(state, parent);
@@ -134,7 +138,7 @@ impl Filesystem {
         change: wire::Change,
     ) -> Result<()> {
         state.tree.directory(parent)?.removed.insert(name.to_owned(), state.queue.next_round());
-        state.queue.add_change(change);
+        state.queue.add_change(wire::Change { lock_epoch: self.locks.epoch_of(self.session), ..change });
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! `rename`.
 //!
 //! Invariant: a file that replaces another does so with its content. Programs save by writing a new file and renaming
-//! it, and must not be left with an empty one.
+//! it, and must not be left with an empty one. See also `publish/incomplete.rs`.
 
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
@@ -40,7 +40,7 @@ impl Filesystem {
             self.names.check_cached_path(to.parent).await?;
         }
         for entry in [from, to] {
-            self.locks.check_beside(entry.parent, &entry.name).await?;
+            self.check_locks(entry.parent, &entry.name).await?;
         }
         // Even a move that is sent at once can take the queued changes of other calls to a new path.
         let _from = self.context.announce(Subject::Entry(from.clone())).await?;
@@ -58,7 +58,12 @@ impl Filesystem {
         if replaced == Some(id) {
             return Ok(());
         }
-        let it = Move { id, from, to, replaced, may_replace };
+        let moved = self.move_entry(Move { id, from, to, replaced, may_replace }, target_queues).await;
+        moved.inspect_err(|error| drop(self.publisher.record_failed_rename(id, error)))
+    }
+
+    async fn move_entry(&self, it: Move<'_>, target_queues: bool) -> Result<()> {
+        let Move { id, from, to, replaced, .. } = it;
         let is_file = self.context.state().tree.node(id)?.kind != Kind::Directory;
         if is_file && target_queues && self.queue_move(it).await? {
             return Ok(());
@@ -85,7 +90,11 @@ impl Filesystem {
         let _second_turn = self.context.take_turn(replaced.max(Some(id))).await;
         let change = {
             let state = &mut *self.context.writable_state()?;
-            let action = Action::Rename(move_request(state, it)?);
+            let may_replace = match self.publisher.find_refusal(state, id) {
+                Some(refusal) if it.may_replace && replaced.is_some() => return Err(refusal),
+                refusal => it.may_replace && refusal.is_none(),
+            };
+            let action = Action::Rename(move_request(state, Move { may_replace, ..it })?);
             let changes: Vec<_> = replaced
                 .into_iter()
                 .chain([id, from.parent, to.parent])
@@ -94,10 +103,7 @@ impl Filesystem {
             replaced.into_iter().for_each(|id| state.tree.prepare_removal(id, to));
             PreparedChange { time: self.context.next_time(), action, _in_flight: changes }
         };
-        let outcome = self
-            .context
-            .change_names(&[from, to], self.servers.change_with_outcome(change.time, change.action))
-            .await?;
+        let outcome = self.context.change_names(&[from, to], self.send_change(change.time, change.action)).await?;
         let state = &mut *self.context.state();
         self.check_names_left(state, replaced, outcome.other_names);
         self.move_node(state, it, outcome.other_names, change.time)
@@ -128,7 +134,7 @@ impl Filesystem {
             return Err(Error::new(Errno::STALE, "the file has lost its name, because its content was refused"));
         }
         let it = Move { replaced: it.replaced.and(state.tree.child(it.to.parent, &it.to.name)?), ..it };
-        if !may_queue(state, it) {
+        if !may_queue(state, it) || (it.replaced.is_some() && self.publisher.may_be_incomplete(state, it.id)) {
             return Ok(false);
         }
         let replaced = it.replaced.and_then(|id| state.tree.node(id).ok());
@@ -141,7 +147,7 @@ impl Filesystem {
                 state,
                 it.from.parent,
                 &it.from.name,
-                wire::Change { time_nanos: time, action: Some(action) },
+                wire::Change { time_nanos: time, action: Some(action), lock_epoch: 0 },
             )?;
             state.queue.remember_move(it.id, it.from);
         } else {

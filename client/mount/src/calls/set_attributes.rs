@@ -30,6 +30,8 @@ impl Filesystem {
                 self.names.require_current_name(id).await?;
             } else if size == 0 {
                 self.refresh_if_empty(id).await?;
+            } else {
+                self.files.check_extension(id, size).await?;
             }
             if std::mem::take(&mut change.drops_privileges) {
                 self.files.drop_privileges(id)?;
@@ -37,7 +39,7 @@ impl Filesystem {
             let state = &mut *self.context.state_to_change(id)?;
             // The writes of another program may be incomplete. Its `close` publishes the truncation too.
             let is_written = matches!(state.tree.file(id)?.state(), WriteState::Dirty { .. });
-            self.files.truncate(state, id, size)?;
+            self.files.truncate(state, id, size, self.session)?;
             truncation = (!is_through_handle && !is_written).then(|| self.publisher.begin_use(state, id));
         }
         if change.mode.is_some() {
@@ -100,7 +102,7 @@ impl Filesystem {
             (edit, PreparedChange { time, action, _in_flight: vec![self.context.begin_change(state, id)] })
         };
         let time = change.time;
-        let outcome = self.servers.change(time, change.action).await;
+        let outcome = self.send_change(time, change.action).await.map(drop);
         let mut state = self.context.state();
         let node = state.tree.node(id)?;
         match outcome {

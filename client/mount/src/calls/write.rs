@@ -59,11 +59,14 @@ impl Filesystem {
         if mode.zeroes || mode.extends {
             self.publisher.store_appends(id).await?;
         }
+        if mode.extends {
+            self.files.check_extension(id, range.end).await?;
+        }
         let state = &mut *self.context.state_to_change(id)?;
         state.tree.file(id)?.check_not_fenced()?;
         let size = state.tree.file(id)?.content().size;
         if mode.extends && range.end > size {
-            self.files.truncate(state, id, range.end)?;
+            self.files.truncate(state, id, range.end, self.session)?;
         }
         let zeroed = range.start..range.end.min(size);
         if mode.zeroes && !zeroed.is_empty() {
@@ -71,6 +74,7 @@ impl Filesystem {
             let node = state.tree.node(id)?;
             node.properties.touch(time);
             let file = node.file()?;
+            self.locks.record_reliance(file, self.session);
             file.record_writer(handle.0);
             file.zero(zeroed);
         }

@@ -24,6 +24,8 @@ pub(crate) struct Base {
     pub(crate) has_patches: bool,
     /// The version came from a patch of this mount that followed the changes of another client.
     pub(crate) is_contended: bool,
+    /// See `Inode.is_incomplete`.
+    pub(crate) is_incomplete: bool,
     sources: Mutex<Sources>,
     /// Held while the reader is opened, so that concurrent reads share it.
     pub(crate) opening: tokio::sync::Mutex<()>,
@@ -46,7 +48,7 @@ impl Base {
     pub(crate) fn new(version: u64, digest: Bytes, size: u64, inode: Inode) -> Self {
         let lineage = if inode.lineage == 0 { version } else { inode.lineage };
         let generation = if inode.generation == 0 { lineage } else { inode.generation };
-        Self { version, digest, size, lineage, generation, ..Self::default() }
+        Self { version, digest, size, lineage, generation, is_incomplete: inode.is_incomplete, ..Self::default() }
     }
 
     pub(crate) fn of_entry(entry: &Entry, inode: Inode) -> Self {

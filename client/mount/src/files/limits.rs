@@ -11,6 +11,7 @@ use proto::mounts::v1 as wire;
 use super::OpenFiles;
 use crate::error::{Errno, Error, Result};
 use crate::publish::save::room_for_file;
+use crate::publish::space::WANTED_ROOM_BYTES;
 use crate::state::State;
 use crate::state::file::RefusedWrite;
 use crate::state::handles::HandleId;
@@ -37,15 +38,29 @@ impl OpenFiles {
             Some(_) => self.publisher.store_appends(id).await?,
             // The rest of an append shares the fate of its beginning.
             None if unfinished_until.is_some_and(|until| self.context.now() < until) => return Ok(()),
-            None => self.prepare_append(open).await?,
+            None => {}
         }
+        self.check_growth(id, |size| offset.unwrap_or(size).saturating_add(length)).await?;
+        // This may store a truncation, which a refused append must not leave behind.
+        if offset.is_none() { self.prepare_append(open).await } else { Ok(()) }
+    }
+
+    /// Fails if the open file could not be stored after `ftruncate` or `fallocate` has extended it to `size`. A program
+    /// that fills it through a mapping gets no later error.
+    pub(crate) async fn check_extension(&self, id: NodeId, size: u64) -> Result<()> {
+        let grows = size > self.context.state_to_change(id)?.tree.file(id)?.content().size;
+        if grows { self.check_growth(id, |_| size).await } else { Ok(()) }
+    }
+
+    /// `end_of_change` gets the size of the file.
+    async fn check_growth(&self, id: NodeId, end_of_change: impl FnOnce(u64) -> u64) -> Result<()> {
         let size = {
             let state = &mut *self.context.writable_state()?;
             let file = state.tree.file(id)?;
             let before = file.content().size;
             // Programs overlook a short write. The next one must fail too, unless the refused bytes fit by now.
             let size_min = file.cut_short_by().map_or(before, |refused| refused.size);
-            let size = offset.unwrap_or(before).saturating_add(length).max(size_min);
+            let size = end_of_change(before).max(size_min);
             if self.admit_locally(state, id, size, size - before)? {
                 return Ok(());
             }
@@ -54,7 +69,9 @@ impl OpenFiles {
         let outage = self.context.options.outage_timeout;
         let ask = async {
             self.context.drain().await?;
-            self.servers.ask_for_limits(self.publisher.expected_target(id)?).await
+            self.servers
+                .ask_for_limits(self.publisher.expected_target(id)?, size.saturating_add(WANTED_ROOM_BYTES))
+                .await
         };
         let answer = self.context.clock.timeout(outage / WAITS_PER_OUTAGE, Box::pin(ask)).await;
         let until = self.context.now() + if answer.is_some() { ANSWER_LIFETIME } else { outage / 2 };
@@ -73,7 +90,7 @@ impl OpenFiles {
             Ok(limits) => limits,
             Err(error) => {
                 let node = tree.node(id)?;
-                node.file()?.refused_write = Some(RefusedWrite { error: error.clone(), size });
+                node.file()?.refused_write = Some(RefusedWrite { error: error.clone(), size, is_waived: false });
                 // The truncation of an empty file has changed only its time, which the stored file keeps too.
                 if !node.has_unpublished_content() {
                     node.pending.remove(MODIFIED_NANOS);

@@ -10,8 +10,9 @@ use super::OpenFiles;
 use crate::attributes::AttributeChange;
 use crate::error::{Errno, Error, Result};
 use crate::state::State;
-use crate::state::handles::{HandleId, OpenFile, OpenMode};
+use crate::state::handles::{HandleId, OpenFile};
 use crate::state::node::NodeId;
+use crate::state::reliance::SessionId;
 
 const FILE_BYTES_MAX: u64 = CHUNKS_PER_VERSION_MAX as u64 * CHUNK_BYTES_MAX;
 const TOO_LARGE: Error = Error::new(Errno::FBIG, "the file would exceed the largest size that DBFS can store");
@@ -19,16 +20,17 @@ const TOO_LARGE: Error = Error::new(Errno::FBIG, "the file would exceed the larg
 const APPEND_WAIT: Duration = Duration::from_millis(250);
 
 impl OpenFiles {
-    pub(crate) fn add_handle(&self, state: &mut State, id: NodeId, mode: OpenMode) -> Result<HandleId> {
+    pub(crate) fn add_handle(&self, state: &mut State, open: OpenFile) -> Result<HandleId> {
+        let OpenFile { id, mode, session } = open;
         if mode.truncates {
-            self.truncate(state, id, 0)?;
+            self.truncate(state, id, 0, session)?;
             state.tree.file(id)?.mark_truncated_by_open();
         }
         let file = state.tree.file(id)?;
         file.users += 1;
         file.overwriters += u32::from(mode.overwrites());
         state.tree.hold(id);
-        Ok(state.handles.add_file(OpenFile { id, mode }))
+        Ok(state.handles.add_file(open))
     }
 
     /// Writes `bytes` at `offset`, or with `None` at the end. Returns the offset. `may_continue`: the next append may
@@ -36,7 +38,7 @@ impl OpenFiles {
     pub(crate) fn write(&self, handle: HandleId, offset: Option<u64>, bytes: &[u8], may_continue: bool) -> Result<u64> {
         let is_append = offset.is_none();
         let state = &mut *self.context.writable_state()?;
-        let id = state.handles.file(handle)?.id;
+        let OpenFile { id, session, .. } = state.handles.file(handle)?;
         let time = self.context.next_time();
         let node = state.tree.node(id)?;
         let file = node.file()?;
@@ -47,6 +49,7 @@ impl OpenFiles {
         if bytes.is_empty() {
             return Ok(offset);
         }
+        self.locks.record_reliance(file, session);
         file.record_writer(handle.0);
         match is_append {
             true => file.append(bytes, &self.context.staging),
@@ -71,19 +74,22 @@ impl OpenFiles {
         Ok(())
     }
 
-    pub(crate) fn truncate(&self, state: &mut State, id: NodeId, size: u64) -> Result<()> {
+    pub(crate) fn truncate(&self, state: &mut State, id: NodeId, size: u64, session: SessionId) -> Result<()> {
         if size > FILE_BYTES_MAX {
             return Err(TOO_LARGE);
         }
         let time = self.context.next_time();
+        // A program that empties such a file means it to be empty, which takes a new version.
+        let is_incomplete = size == 0 && self.publisher.may_be_incomplete(state, id);
         let node = state.tree.node(id)?;
         node.file()?.check_not_fenced()?;
         node.properties.touch(time);
         let file = node.file()?;
         file.refused_write = None;
-        if size == file.content().size {
+        if size == file.content().size && !is_incomplete {
             node.pending.insert(MODIFIED_NANOS.to_owned(), Some(time.to_string()));
         } else {
+            self.locks.record_reliance(file, session);
             file.truncate(size);
         }
         Ok(())

@@ -1,10 +1,19 @@
 //! Reads from `/proc` what FUSE does not say about a caller: whether a `close` is its last one, which signal has
-//! interrupted it, and which groups it has. A caller outside the mount's PID namespace has the thread id 0, which
-//! `/proc` does not have.
+//! interrupted it, and which groups and session it has. A caller outside the mount's PID namespace has the thread id
+//! 0, which `/proc` does not have.
 
 use std::io;
 
+use nix::unistd::{Pid, getsid};
 use rustix::process::Signal;
+
+use crate::state::reliance::SessionId;
+
+pub(super) fn session_of(thread: u32) -> SessionId {
+    let thread = i32::try_from(thread).ok().filter(|thread| *thread != 0);
+    let session = thread.and_then(|thread| getsid(Some(Pid::from_raw(thread))).ok());
+    session.map_or_else(SessionId::default, |session| SessionId::new(session.as_raw().cast_unsigned()))
+}
 
 /// Whether one of `signals` is pending for the thread or its process; `None` if the thread is not visible.
 pub(super) fn has_pending_signal(thread: u32, signals: &[Signal]) -> Option<bool> {

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::call::Call;
-use super::caller::has_pending_signal;
+use super::caller::{has_pending_signal, session_of};
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 
@@ -74,7 +74,11 @@ impl Dispatcher {
         work: impl FnOnce(Filesystem) -> F,
         reply: impl FnOnce(Result<T>) + Send + 'static,
     ) {
-        let mut work: BoxFuture<'static, Result<T>> = Box::pin(work(self.filesystem.clone()));
+        let filesystem = match patience {
+            Patience::Write | Patience::Lock => self.filesystem.clone().in_session(session_of(call.thread)),
+            Patience::Read | Patience::Close => self.filesystem.clone(),
+        };
+        let mut work: BoxFuture<'static, Result<T>> = Box::pin(work(filesystem));
         match self.poll_once(&mut work) {
             Poll::Ready(outcome) => call.finish(outcome, reply),
             Poll::Pending => self.wait(call, patience, work, Box::new(reply)),

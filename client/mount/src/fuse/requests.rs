@@ -16,7 +16,7 @@ use fuser::{
 use rustix::fs::{FallocateFlags, OFlags, XattrFlags};
 
 use super::call::Call;
-use super::caller::{has_descriptor, has_group};
+use super::caller::{has_descriptor, has_group, session_of};
 use super::convert::{self, errno};
 use super::dispatch::{Dispatcher, Patience};
 use super::replies::{self, check_room};
@@ -316,6 +316,7 @@ impl fuser::Filesystem for Dispatcher {
         let open_flags = self.open_flags(mode);
         let thread = request.pid();
         let work = |it: Filesystem| async move {
+            let it = if mode.writes || mode.truncates { it.in_session(session_of(thread)) } else { it };
             let handle = it.open_in_thread(id, mode, thread).await?;
             if drops_privileges {
                 it.files.drop_privileges(id)?;

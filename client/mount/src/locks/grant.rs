@@ -13,6 +13,7 @@ use crate::error::{Error, Result};
 use crate::registration::Term;
 use crate::state::handles::HandleId;
 use crate::state::node::NodeId;
+use crate::state::reliance::Tenure;
 use crate::state::tree::Tree;
 
 /// Two mounts that hold a shared lock refuse each other's conversion to an exclusive one. If commits are slow, their
@@ -78,14 +79,15 @@ impl FileLocks {
     /// Asks the supernodes for the lock. The caller must have the turn of the grant.
     pub(super) async fn request(&self, id: NodeId, mode: LockMode) -> Result<Acquisition> {
         let Locks { context, servers, .. } = &*self.locks;
-        let place = Some(context.working_state()?.tree.node(id)?.place.clone());
-        let action = Action::SetLock(wire::SetLock { place, number: self.number, mode: mode.into() });
+        let place = context.working_state()?.tree.node(id)?.place.clone();
+        let action = self.to_action(place, mode);
         let attempt = || async {
             match servers.send(0, action.clone()).await? {
                 Ok(outcome) => {
                     if outcome.is_below_lease {
                         self.table().pinned.get_or_insert_default();
                     }
+                    self.record_grant(&outcome);
                     Ok(Acquisition::Granted)
                 }
                 Err(error) => match error.error_code() {
@@ -96,6 +98,28 @@ impl FileLocks {
             }
         };
         servers.retry(attempt).await
+    }
+
+    fn to_action(&self, place: wire::Place, mode: LockMode) -> Action {
+        let Locks { context, servers, .. } = &*self.locks;
+        let new_epoch = if servers.client.mounts().fences_writes() { context.choose_number() } else { 0 };
+        Action::SetLock(wire::SetLock { place: Some(place), number: self.number, mode: mode.into(), new_epoch })
+    }
+
+    /// Continues the tenure, or begins a new one. The lock file shows no trace of another holder, so an interruption is
+    /// a loss.
+    fn record_grant(&self, outcome: &wire::Outcome) {
+        if outcome.is_below_lease {
+            return;
+        }
+        if outcome.is_new_lock && self.table().tenure.is_some() {
+            self.locks.lose(&mut self.locks.context.state(), self.number);
+        }
+        let table = &mut *self.table();
+        match &table.tenure {
+            Some(tenure) if table.is_lost || !tenure.is_lost() => tenure.set_epoch(outcome.lock_epoch),
+            _ => table.tenure = Some(Tenure::new(outcome.lock_epoch)),
+        }
     }
 
     /// Gives a node that has just been locked the current content.
@@ -157,11 +181,14 @@ impl FileLocks {
             let has_room = tables.lock().len() <= KEPT_LOCKS_MAX;
             let mut table = self.table();
             let may_keep = has_room && self.locks.may_keep(tree, id, &table);
+            table.sessions.retain(|(handle, _)| held.has_lock_of(*handle));
             table.held = held;
             if mode == LockMode::None {
                 unpin(tree, &mut table);
                 table.validated.clear();
-                table.is_lost = false;
+                if std::mem::take(&mut table.is_lost) {
+                    table.confirmed_in = None;
+                }
             }
             let has_more = table.granted > mode;
             // A recall waits for the release of a kept lock.
@@ -178,8 +205,16 @@ impl FileLocks {
         let Some(place) = place else { return Ok(()) };
         // Queued content may rely on the lock.
         context.drain().await?;
-        let lowered = wire::SetLock { place: Some(place), number: self.number, mode: mode.into() };
-        let changed = servers.change(0, Action::SetLock(lowered)).await;
+        let changed =
+            servers.commit(wire::Change { action: Some(self.to_action(place, mode)), ..Default::default() }).await;
+        if mode == LockMode::None {
+            // Changes that are still unpublished were made under the lock, unless the mount has lost one.
+            let epoch = changed.as_ref().map(|outcome| outcome.lock_epoch);
+            let tenure = self.table().tenure.take();
+            tenure.into_iter().filter(|it| epoch == Ok(it.epoch())).for_each(|it| it.set_epoch(0));
+        } else if let Ok(outcome) = &changed {
+            self.record_grant(outcome);
+        }
         let mut table = self.table();
         table.kept_for = None;
         if changed.is_err() && mode == LockMode::Shared {
@@ -187,7 +222,7 @@ impl FileLocks {
             table.granted = LockMode::Exclusive;
             return Ok(());
         }
-        changed
+        changed.map(drop)
     }
 }
 

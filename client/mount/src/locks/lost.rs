@@ -3,9 +3,9 @@
 //! Invariant (P15): programs that have lost a lock can neither read nor change the file until they have closed it, as
 //! in NFSv4. Their unpublished writes become a conflict copy. Continuing in that copy would split a database.
 //!
-//! While such programs believe that they hold the lock, the files that are named after the locked one are protected
-//! too. SQLite would otherwise overwrite or delete the journal of the new holder, or leave a journal that undoes its
-//! commits.
+//! While such programs believe that they hold the lock, their sessions can change nothing, and no program can change
+//! the files that are named after the locked one. SQLite would otherwise overwrite or delete the journal of the new
+//! holder, or leave a journal that undoes its commits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use proto::mounts::v1::LockMode;
 use super::grant::Acquisition;
 use super::{FileLocks, LockTable, Locks};
 use crate::data::base::lasting_digest;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::state::State;
-use crate::state::file::LOST_LOCK;
 use crate::state::node::{Link, NodeId};
+use crate::state::reliance::LOST_EPOCH;
 
 impl Locks {
     /// Whether the supernodes may have ended the grant.
@@ -41,27 +41,33 @@ impl Locks {
         self.context.tasks.start(async move { file.confirm().await.map(|()| file.table().is_lost) })
     }
 
-    fn is_unsafe_beside(&self, table: &LockTable, parent: NodeId, name: &str) -> bool {
-        table.guards(parent, name) && (table.is_lost || self.is_in_doubt(table))
+    fn is_unsafe(&self, table: &LockTable) -> bool {
+        table.is_lost || self.is_in_doubt(table)
     }
 
     /// Whether the entry is guarded by a lock that is lost or in doubt.
     pub(crate) fn is_unguarded(&self, parent: NodeId, name: &str) -> bool {
-        self.tables.lock().values().any(|table| self.is_unsafe_beside(table, parent, name))
+        self.tables.lock().values().any(|table| table.guards(parent, name) && self.is_unsafe(table))
     }
 
     /// Fails if the entry is guarded by a lock that is lost.
     pub(crate) async fn check_beside(self: &Arc<Self>, parent: NodeId, name: &str) -> Result<()> {
-        let mut doubtful = Vec::new();
-        for (&number, table) in self.tables.lock().iter_mut() {
-            if self.is_unsafe_beside(table, parent, name) {
-                doubtful.push(self.begin_use(number, table));
-            }
-        }
+        self.check(self.find_unsafe(|table| table.guards(parent, name))).await
+    }
+
+    /// The locks that meet `condition`, and are lost or in doubt.
+    pub(super) fn find_unsafe(self: &Arc<Self>, condition: impl Fn(&LockTable) -> bool) -> Vec<FileLocks> {
+        let tables = &mut *self.tables.lock();
+        let found = tables.iter_mut().filter(|(_, table)| condition(table) && self.is_unsafe(table));
+        found.map(|(&number, table)| self.begin_use(number, table)).collect()
+    }
+
+    /// Fails if one of the locks is lost.
+    pub(super) async fn check(&self, doubtful: Vec<FileLocks>) -> Result<()> {
         for file in doubtful {
             let was_lost = file.table().is_lost;
             if was_lost || self.begin_confirmation(file).await? {
-                return Err(LOST_LOCK);
+                return Err(Error::LOST_LOCK);
             }
         }
         Ok(())
@@ -84,6 +90,7 @@ impl Locks {
         let holders = table.holders(state);
         table.is_lost |= !holders.is_empty();
         table.confirmed_in = None;
+        table.tenure.iter().for_each(|tenure| tenure.set_epoch(LOST_EPOCH));
         for id in holders {
             let Ok(location) = state.tree.location(id) else { continue };
             tracing::warn!(path = %location.path, "a lock was lost; calls on the file fail until it is opened again");
@@ -103,8 +110,8 @@ impl LockTable {
 }
 
 impl FileLocks {
-    /// Takes a lock that programs hold again, if it is in doubt. They have lost it if another client has it now, or has
-    /// changed, replaced or deleted the file meanwhile.
+    /// Takes a lock that programs hold again, if it is in doubt. They have lost it if another client has taken it, or
+    /// has changed, replaced or deleted the file meanwhile.
     pub(crate) async fn confirm(&self) -> Result<()> {
         let context = &self.locks.context;
         let _turn = self.turns.grant.lock().await;
@@ -132,7 +139,7 @@ impl FileLocks {
                 context.state().tree.node(first).is_ok_and(|node| node.link == Link::Removed || node.is_deleted)
             }
         };
-        if is_intact {
+        if is_intact && !self.table().is_lost {
             self.table().confirmed_in = term;
         } else {
             self.locks.lose(&mut context.state(), self.number);

@@ -2,7 +2,7 @@
 //!
 //! The mount holds one shared or exclusive lock on the whole file at the supernodes, its *grant*, and resolves byte
 //! ranges among its own programs (`held.rs`). `grant.rs` changes the grant, `kept.rs` decides whether it outlasts the
-//! locks of the programs, and `lost.rs` notices that it has ended.
+//! locks of the programs, `lost.rs` notices that it has ended, and `sessions.rs` finds the changes that rely on it.
 //!
 //! Invariant: a publication never waits for a program's request. That request may be waiting for a recall, and the
 //! recall for the publication. Each file therefore has two [`Turns`].
@@ -15,8 +15,9 @@ pub(crate) mod held;
 pub(crate) mod grant;
 mod kept;
 mod lost;
+mod sessions;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ use crate::state::State;
 use crate::state::handles::HandleId;
 use crate::state::node::{EntryName, Node, NodeId};
 use crate::state::policy::DelegationId;
+use crate::state::reliance::{SessionId, Tenure};
 use held::{HeldLocks, Lock, LockKind};
 
 pub(crate) struct Locks {
@@ -52,6 +54,10 @@ struct LockTable {
     granted: LockMode,
     /// The term of the registration in which the supernodes last confirmed `granted`. `None` if they may have ended it.
     confirmed_in: Option<Term>,
+    /// `None` without a grant, and for one that excludes no writer.
+    tenure: Option<Arc<Tenure>>,
+    /// The handles with locks, and the sessions that have taken those.
+    sessions: HashSet<(HandleId, SessionId)>,
     /// The name under which the file was last locked.
     entry: Option<EntryName>,
     /// Some of `held` belongs to programs that have lost their lock.
@@ -112,11 +118,12 @@ impl Locks {
         Ok(self.begin_use(number, table))
     }
 
-    /// The locks of the node `id`, if some were taken through `handle`.
+    /// The locks of the node `id`, if some were taken through `handle`, which is gone. No later change relies on them.
     pub(crate) fn of_handle(self: &Arc<Self>, id: NodeId, handle: HandleId) -> Option<FileLocks> {
         let number = self.context.state().tree.file(id).ok()?.lock_number?;
         let tables = &mut *self.tables.lock();
         let table = tables.get_mut(&number).filter(|table| table.held.has_lock_of(handle))?;
+        table.sessions.retain(|(holder, _)| *holder != handle);
         table.used_at = self.context.now();
         Some(self.begin_use(number, table))
     }

@@ -40,6 +40,7 @@ impl Publisher {
     fn end_use(&self, id: NodeId) {
         let state = &mut *self.context.state();
         let is_removed = state.tree.node(id).is_ok_and(|node| node.link == Link::Removed);
+        self.record_missing_write(state, id);
         if let Ok(file) = state.tree.file(id) {
             file.users -= 1;
             self.context.closed_removals.add_if_closed(file);
@@ -64,9 +65,11 @@ impl Publisher {
     pub(super) fn settle_failure(&self, state: &mut State, id: NodeId) {
         let Ok(location) = state.tree.location(id) else { return };
         let Ok(node) = state.tree.node(id) else { return };
+        let is_interim = node.file().is_ok_and(|file| file.has_interim_version());
         let abandoned = node.file().ok().and_then(File::settle_failure).filter(|_| node.link != Link::Removed);
         let Some(AbandonedContent { content, failure }) = abandoned else { return };
         self.forget_creation(id);
+        self.record_refusal(&location, &content.base, is_interim || content.base.size == 0, &failure.error);
         node.pending.clear();
         node.is_uncached = false;
         self.context.forget_name_in_kernel(node.entry_name());

@@ -39,7 +39,7 @@ impl Publisher {
         let name = node.unsent_names().next()?;
         name.is_unsent = false;
         let entry = name.entry.clone();
-        let change = wire::Change { time_nanos, action: Some(link_action(state, id, &entry).ok()?) };
+        let change = wire::Change { time_nanos, action: Some(link_action(state, id, &entry).ok()?), lock_epoch: 0 };
         Some(QueuedLink { id, entry, size, change, _in_flight: self.context.begin_change(state, id) })
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod save;
 
 mod appends;
 pub(crate) mod in_use;
+mod incomplete;
 mod interim;
 mod new_files;
 mod outcome;
@@ -14,7 +15,7 @@ mod stream;
 
 pub(crate) mod links;
 mod rounds;
-mod space;
+pub(crate) mod space;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use crate::locks::Locks;
 use crate::recovery::Recovery;
 use crate::servers::Servers;
 use crate::state::node::NodeId;
+use crate::state::refusals::IncompleteFiles;
 use crate::upload::Uploader;
 
 pub(crate) struct Publisher {
@@ -44,6 +46,7 @@ pub(crate) struct Publisher {
     deferred: Notify,
     /// The error of a change whose call had returned before it failed. The next `fsync` of a directory reports it.
     unreported: Mutex<Option<Error>>,
+    incomplete: Mutex<IncompleteFiles>,
 }
 
 struct NewFile {
@@ -69,6 +72,7 @@ impl Publisher {
             new_files: Mutex::default(),
             deferred: Notify::new(),
             unreported: Mutex::default(),
+            incomplete: Mutex::default(),
         }
     }
 

@@ -13,6 +13,7 @@ use crate::error::{Errno, Error, Result};
 use crate::state::State;
 use crate::state::file::{File, OwnVersion, StoredVersion, Submission};
 use crate::state::node::{Link, NodeId};
+use crate::state::reliance::LOST_EPOCH;
 use crate::upload::job::{Job, Published, discard};
 
 impl Publisher {
@@ -61,8 +62,10 @@ impl Publisher {
         }
         let file = node.file()?;
         let has_lost_own_lock = file.lost_lock == Some(job.location.number);
-        job.has_lost_lock =
-            (has_lost_own_lock || (is_unguarded && !file.is_conflict_copy())) && !job.content.has_only_appends();
+        let epoch = if file.is_conflict_copy() { 0 } else { file.reliance.epoch() };
+        let has_lost_journal_lock = is_unguarded && !file.is_conflict_copy() && !job.content.has_only_appends();
+        job.has_lost_lock = has_lost_own_lock || has_lost_journal_lock || epoch == LOST_EPOCH;
+        job.target.lock_epoch = if job.has_lost_lock { 0 } else { epoch };
         self.describe_replaced(&mut job.target, file, &job.content);
         job.describe_base();
         if !file.stored.exists() {
@@ -94,6 +97,10 @@ impl Publisher {
         }
         file.record_published(&job.content, &progress);
         self.record_own_version(file, job, &progress);
+        file.is_marked_incomplete = false;
+        if conflict.is_none() {
+            self.forget_refusal(number);
+        }
         if let Some(error) = failure {
             if error.is_in_doubt && job.content.has_only_appends() {
                 file.record_diversion(error.clone());
@@ -137,11 +144,13 @@ impl Publisher {
     fn continue_as_conflict_copy(&self, state: &mut State, id: NodeId, job: &Job, number: u64) -> Result<()> {
         let path = &job.location.path;
         let copy = &job.target.conflict_path;
-        tracing::warn!(%path, copy, "another client has changed the file; this mount's version is saved as a copy");
+        tracing::warn!(%path, copy, "another client has changed the file, or has taken a lock; this mount's version is saved as a copy");
         self.context.counts.lock().conflicts += 1;
-        if job.target.if_locked && !job.has_lost_lock {
+        let is_locked = job.target.if_locked || self.locks.is_relied_on(job.location.number);
+        if is_locked && !job.has_lost_lock {
             self.locks.lose(state, job.location.number);
         }
+        self.record_refusal(&job.location, &job.content.base, job.content.base.size == 0, &Error::INCOMPLETE);
         state.tree.disown(id);
         let node = state.tree.node(id)?;
         let entry = node.entry_name();
@@ -149,7 +158,8 @@ impl Publisher {
         node.place = job.conflict_place();
         node.number = number;
         node.link = Link::Detached;
-        let reason = format!("another client has changed the file; this version is saved as {copy}");
+        let reason =
+            format!("another client has changed the file, or has taken a lock; this version is saved as {copy}");
         let error = Error::formatted(Errno::STALE, reason);
         let file = node.file()?;
         // The `close` of a queued file has already returned.

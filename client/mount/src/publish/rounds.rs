@@ -269,8 +269,11 @@ fn take_attributes(state: &mut State, id: NodeId) -> Option<wire::Change> {
     if matches!(node.body, Body::Directory(_)) {
         edit.insert(MODIFIED_NANOS.to_owned(), Some(node.properties.modified.to_string()));
     }
-    (!edit.is_empty())
-        .then(|| wire::Change { time_nanos: node.properties.changed, action: Some(attribute_action(node, &edit)) })
+    (!edit.is_empty()).then(|| wire::Change {
+        time_nanos: node.properties.changed,
+        action: Some(attribute_action(node, &edit)),
+        lock_epoch: 0,
+    })
 }
 
 fn change_bytes(change: &wire::Change) -> usize {

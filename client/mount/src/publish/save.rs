@@ -67,6 +67,7 @@ impl Publisher {
             let id = file.id();
             // This settles any doubt. After a loss, the content becomes a conflict copy.
             locks.check_beside_file(id).await.ok();
+            locks.confirm_reliance(id).await.ok();
             let _turn = context.take_turn(Some(id)).await;
             // A file joins the queue only when it has nothing to publish.
             if context.policy(id).queues_changes() {

@@ -7,12 +7,16 @@ use crate::error::Result;
 use crate::report::Space;
 use crate::state::node::NodeId;
 
+/// The room that the supernodes must look for in the trash, so that writes are admitted without further requests.
+pub(crate) const WANTED_ROOM_BYTES: u64 = 64 << 20;
+
 impl Publisher {
     /// The answer to `statfs`.
     pub(crate) async fn space(&self) -> Result<Space> {
-        let mut space = self.ask_for_space(NodeId::ROOT).await?;
+        let mut space = self.ask_for_space(NodeId::ROOT, 0).await?;
         let mut state = self.context.state();
-        if !self.context.options.path.is_root() {
+        // The login may learn its room only in a directory further down.
+        if state.tree.policy(NodeId::ROOT).defers_creation() {
             state.queue.set_space(space);
         }
         space.free_bytes = space.free_bytes.saturating_sub(state.queue.waiting_bytes());
@@ -23,7 +27,7 @@ impl Publisher {
     pub(crate) async fn refresh_space(&self) {
         let mut spaces = Vec::new();
         for directory in self.deferring_buckets().into_values() {
-            spaces.extend(self.ask_for_space(directory).await);
+            spaces.extend(self.ask_for_space(directory, WANTED_ROOM_BYTES).await);
         }
         if let Some(space) = spaces.into_iter().reduce(tighter) {
             self.context.state().queue.set_space(space);
@@ -33,15 +37,15 @@ impl Publisher {
     /// Call this before changes in `directory` are held back.
     pub(crate) async fn include_space_of(&self, directory: NodeId) -> Result<()> {
         let is_first = self.deferring_buckets().is_empty();
-        let space = self.ask_for_space(directory).await?;
+        let space = self.ask_for_space(directory, WANTED_ROOM_BYTES).await?;
         let queue = &mut self.context.state().queue;
         queue.set_space(if is_first { space } else { tighter(space, queue.space()) });
         Ok(())
     }
 
-    async fn ask_for_space(&self, directory: NodeId) -> Result<Space> {
+    async fn ask_for_space(&self, directory: NodeId, wanted_bytes: u64) -> Result<Space> {
         let number = self.context.working_state()?.tree.node(directory)?.number;
-        self.servers.call(|| self.servers.client.mounts().space(number)).await
+        self.servers.call(|| self.servers.client.mounts().space_up_to(number, wanted_bytes)).await
     }
 
     /// One directory of each bucket in which changes may be held back.

@@ -167,29 +167,31 @@ impl Servers {
 
     /// Like [`Servers::send_batch`], for one change.
     pub(crate) async fn send(&self, time_nanos: i64, action: wire::change::Action) -> Result<Outcome> {
-        self.send_batch(vec![wire::Change { time_nanos, action: Some(action) }]).await?.pop().ok_or(MISSING_OUTCOMES)
+        self.send_one(wire::Change { time_nanos, lock_epoch: 0, action: Some(action) }).await
+    }
+
+    async fn send_one(&self, change: wire::Change) -> Result<Outcome> {
+        self.send_batch(vec![change]).await?.pop().ok_or(MISSING_OUTCOMES)
     }
 
     /// Like [`Servers::send`], but a refusal is an error.
     pub(crate) async fn change(&self, time_nanos: i64, action: wire::change::Action) -> Result<()> {
-        self.change_with_outcome(time_nanos, action).await.map(drop)
+        self.commit(wire::Change { time_nanos, lock_epoch: 0, action: Some(action) }).await.map(drop)
     }
 
-    pub(crate) async fn change_with_outcome(
-        &self,
-        time_nanos: i64,
-        action: wire::change::Action,
-    ) -> Result<wire::Outcome> {
-        let attempt = || async { self.send(time_nanos, action.clone()).await?.map_err(|error| self.to_error(&error)) };
-        self.retry(attempt).await
+    /// Like [`Servers::change`], with the outcome.
+    pub(crate) async fn commit(&self, change: wire::Change) -> Result<wire::Outcome> {
+        self.retry(|| async { self.send_one(change.clone()).await?.map_err(|error| self.to_error(&error)) }).await
     }
 
-    pub(crate) async fn ask_for_limits(&self, target: wire::Target) -> Result<wire::SizeLimits> {
+    /// A limit of more than `wanted_bytes` may be understated.
+    pub(crate) async fn ask_for_limits(&self, target: wire::Target, wanted_bytes: u64) -> Result<wire::SizeLimits> {
         let place = target.place.clone();
         let request = wire::LookupRequest {
             place,
             mount_id: self.id,
             write: Some(self.describe_write(Some(target))),
+            wanted_bytes,
             ..Default::default()
         };
         Ok(self.call(|| self.client.mounts().lookup(request.clone())).await?.limits.unwrap_or_default())
@@ -208,7 +210,7 @@ impl Servers {
 
     /// Whether every upload to `target` leaves a version that cannot be deleted.
     pub(crate) async fn keeps_versions(&self, target: &wire::Target) -> Result<bool> {
-        match self.ask_for_limits(target.clone()).await {
+        match self.ask_for_limits(target.clone(), 1).await {
             Err(error) if error.is_outdated() => Ok(false),
             limits => Ok(limits?.keeps_versions),
         }

@@ -13,18 +13,16 @@ use proto::mounts::v1::{Disposal, ExpectedFile};
 use tokio::sync::Mutex;
 
 use super::growth::Growth;
+use super::reliance::Reliance;
 use super::stream::Stream;
 use super::write_state::{Failure, WriteState};
 use crate::data::base::Base;
 use crate::data::content::{Content, Data, Extent, Progress};
 use crate::data::staging::Staging;
-use crate::error::{Errno, Error, Result};
+use crate::error::{Error, Result};
 
 /// A mount keeps at most one intermediate state of an open file per this period, in the trash or the history.
 const DISCARD_PERIOD: Duration = Duration::from_secs(60);
-
-pub(crate) const LOST_LOCK: Error =
-    Error::new(Errno::IO, "the lock on the file was lost; close the file, and open it again");
 
 #[derive(Default)]
 pub(crate) struct File {
@@ -40,7 +38,11 @@ pub(crate) struct File {
     conflict: Option<Error>,
     /// The inode number whose lock the programs have lost. They must close the file.
     pub(crate) lost_lock: Option<u64>,
+    /// The locks on which the unpublished changes rely.
+    pub(crate) reliance: Reliance,
     pub(crate) refused_write: Option<RefusedWrite>,
+    /// See `Inode.is_incomplete`.
+    pub(crate) is_marked_incomplete: bool,
     pub(crate) stored: StoredVersion,
     /// The stored file that the first publication replaces, because this one was renamed over it.
     pub(crate) replaced: Option<Box<ExpectedFile>>,
@@ -91,6 +93,8 @@ pub(crate) struct RefusedWrite {
     pub(crate) error: Error,
     /// The size that the file would have had.
     pub(crate) size: u64,
+    /// An `fsync` has asked for the content without it.
+    pub(crate) is_waived: bool,
 }
 
 /// The version that the servers have under a file's name once the queue is sent. It may belong to the file that this
@@ -198,12 +202,14 @@ impl File {
     /// Drops all changes, and continues with `base`.
     pub(crate) fn reset(&mut self, base: Base) {
         self.writer = None;
+        self.is_marked_incomplete = base.is_incomplete;
         self.content.reset(base);
         self.state.mark_clean();
     }
 
     /// Continues with the stored version `base`, unless local changes depend on the current one.
     pub(crate) fn follow(&mut self, base: Base) {
+        self.is_marked_incomplete = base.is_incomplete;
         let differs = base.digest != self.content.base.digest;
         if differs && self.content.is_only_truncated() {
             self.content.base = base.into();
@@ -272,9 +278,12 @@ impl File {
         self.growth.is_storing || self.stored.own().is_some_and(|own| own.is_interim)
     }
 
-    /// Prepares an `fsync`, which asks for the content as it is. After a reported refusal, there may be room now.
+    /// Prepares an `fsync`, which asks for the content as it is, unless that would put a fragment in place of the
+    /// stored bytes. After a reported refusal, there may be room now.
     pub(crate) fn allow_retry(&mut self) {
-        self.refused_write = None;
+        if let Some(refused) = &mut self.refused_write {
+            refused.is_waived = !self.content.is_cut();
+        }
         // The kernel sends no `fsync` during a `write`.
         self.growth.unfinished_until = None;
         if let WriteState::Failed(Failure { is_reported: true, .. }) = self.state {
@@ -342,7 +351,7 @@ impl File {
 
     /// Fails if a lock was lost. The content may then be outdated, and a change would rely on it.
     pub(crate) fn check_not_fenced(&self) -> Result<()> {
-        self.lost_lock.map_or(Ok(()), |_| Err(LOST_LOCK))
+        self.lost_lock.map_or(Ok(()), |_| Err(Error::LOST_LOCK))
     }
 
     /// Fails if a lock would not be one on the file that the programs have opened.
@@ -385,9 +394,12 @@ impl File {
 
     /// The refused write, if it has left an entirely new content incomplete.
     pub(crate) fn cut_short_by(&self) -> Option<&RefusedWrite> {
-        self.refused_write
-            .as_ref()
-            .filter(|it| self.has_unpublished_changes() && self.content.size < it.size && !self.content.uses_base())
+        self.missing_write().filter(|it| !it.is_waived && self.has_unpublished_changes() && !self.content.uses_base())
+    }
+
+    /// The refused write, unless the file has reached its size since.
+    pub(crate) fn missing_write(&self) -> Option<&RefusedWrite> {
+        self.refused_write.as_ref().filter(|it| self.content.size < it.size)
     }
 
     /// Whether the next submission would take the place of a save that has not been sent.
@@ -424,157 +436,4 @@ impl File {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW: Instant = Instant::new(Duration::ZERO);
-    const REFUSAL: Error = Error::new(Errno::DQUOT, "refused");
-    const CONFLICT: Error = Error::new(Errno::STALE, "conflict");
-
-    fn append(file: &mut File) {
-        file.write(file.content.size, b"x", &Staging::new("unused".into(), u64::MAX, 0));
-    }
-
-    /// An open file with one written byte.
-    fn dirty_file() -> File {
-        let mut file = File { users: 1, ..File::default() };
-        append(&mut file);
-        file
-    }
-
-    fn begin_publication(file: &mut File) -> Content {
-        file.submit(NOW);
-        assert_eq!(file.state, WriteState::Submitted);
-        file.take_ready().unwrap().content
-    }
-
-    fn finish_publication(file: &mut File, sent: &Content) {
-        let base = Arc::new(Base::new(1, bytes::Bytes::new(), sent.size, Default::default()));
-        file.record_published(sent, &Progress { base, rest: None, is_merged: false });
-    }
-
-    #[test]
-    fn write_during_a_publication_stays_dirty() {
-        let mut file = dirty_file();
-        let first = begin_publication(&mut file);
-        append(&mut file);
-        finish_publication(&mut file, &first);
-        assert_eq!(file.state, WriteState::Dirty { earlier: None });
-        let second = begin_publication(&mut file);
-        finish_publication(&mut file, &second);
-        assert_eq!(file.state, WriteState::Clean);
-    }
-
-    #[test]
-    fn close_during_an_interim_store_does_not_rely_on_it_or_repeat_it() {
-        let mut file = dirty_file();
-        file.submit_interim(NOW);
-        let interim = file.take_ready().unwrap().content;
-        file.submit(NOW);
-        assert!(file.ready.is_some());
-        finish_publication(&mut file, &interim);
-        assert!(file.ready.is_none() && file.state == WriteState::Clean);
-    }
-
-    #[test]
-    fn refusal_is_repeated_until_fsync_retries() {
-        let mut file = dirty_file();
-        begin_publication(&mut file);
-        file.record_refusal(REFUSAL);
-        file.allow_retry();
-        assert_eq!(file.state, WriteState::Failed(REFUSAL.into()), "a refusal is reported before it is retried");
-        for _ in 0..2 {
-            file.submit(NOW);
-            assert_eq!(file.report_failure(), Err(REFUSAL));
-        }
-        file.allow_retry();
-        let retried = begin_publication(&mut file);
-        finish_publication(&mut file, &retried);
-        assert_eq!(file.report_failure(), Ok(()));
-    }
-
-    #[test]
-    fn diversion_outlasts_a_waiting_submission_and_is_reported_once() {
-        let mut file = dirty_file();
-        let first = begin_publication(&mut file);
-        append(&mut file);
-        file.submit(NOW);
-        finish_publication(&mut file, &first);
-        file.record_diversion(CONFLICT);
-        let second = file.take_ready().unwrap().content;
-        finish_publication(&mut file, &second);
-        assert_eq!([file.report_failure(), file.report_failure()], [Err(CONFLICT), Ok(())]);
-    }
-
-    #[test]
-    fn every_store_into_a_conflict_copy_fails_and_the_copy_cannot_be_locked() {
-        let mut file = dirty_file();
-        file.record_conflict(CONFLICT);
-        for _ in 0..2 {
-            append(&mut file);
-            let sent = begin_publication(&mut file);
-            finish_publication(&mut file, &sent);
-            assert_eq!([file.report_failure(), file.report_failure()], [Err(CONFLICT), Ok(())]);
-        }
-        assert_eq!(file.check_lockable(), Err(CONFLICT));
-    }
-
-    #[test]
-    fn refused_content_is_abandoned_with_later_writes_after_the_last_close() {
-        let mut file = dirty_file();
-        begin_publication(&mut file);
-        file.record_refusal(REFUSAL);
-        append(&mut file);
-        assert!(file.settle_failure().is_none());
-        file.users = 0;
-        assert_eq!(file.settle_failure().unwrap().content.size, 2);
-        assert_eq!(file.state, WriteState::Abandoned);
-    }
-
-    /// A file whose handle 1 has stored two bytes as version 1.
-    fn stored_file() -> File {
-        let mut file = File::default();
-        overwrite(&mut file, 1);
-        let sent = begin_publication(&mut file);
-        finish_publication(&mut file, &sent);
-        file.stored = StoredVersion::Own(OwnVersion { id: 1, since: Some(NOW), ..OwnVersion::default() });
-        file
-    }
-
-    fn overwrite(file: &mut File, handle: u64) {
-        file.record_writer(handle);
-        file.write(0, b"xy", &Staging::new("unused".into(), u64::MAX, 0));
-    }
-
-    #[test]
-    fn only_the_open_file_that_stored_a_version_continues_it() {
-        for (handles, is_continued) in [(&[1, 1][..], true), (&[2], false), (&[1, 2], false), (&[2, 1], false)] {
-            let mut file = stored_file();
-            handles.iter().for_each(|handle| overwrite(&mut file, *handle));
-            assert_eq!(file.continued_version(&file.content).is_some(), is_continued, "{handles:?}");
-        }
-    }
-
-    #[test]
-    fn truncation_or_the_only_copy_of_earlier_bytes_makes_a_save() {
-        let mut file = stored_file();
-        file.truncate(1);
-        overwrite(&mut file, 1);
-        assert!(file.continued_version(&file.content).is_none());
-
-        let mut file = stored_file();
-        file.stored = StoredVersion::Own(OwnVersion { has_earlier_bytes: true, ..file.stored.own().unwrap() });
-        append(&mut file);
-        assert!(file.continued_version(&file.content).is_some());
-        overwrite(&mut file, 1);
-        assert!(file.continued_version(&file.content).is_none());
-    }
-
-    #[test]
-    fn one_intermediate_state_per_minute_is_kept() {
-        let mut file = stored_file();
-        overwrite(&mut file, 1);
-        let is_superseded = |age| file.superseded_version(&file.content, NOW + Duration::from_secs(age)).is_some();
-        assert_eq!([59, 60].map(is_superseded), [true, false]);
-    }
-}
+mod tests;

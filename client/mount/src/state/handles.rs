@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::node::{Entry, NodeId};
+use super::reliance::SessionId;
 use crate::error::{Errno, Error, Result};
 
 /// Identifies an open file or directory.
@@ -35,6 +36,8 @@ impl OpenMode {
 pub(crate) struct OpenFile {
     pub(crate) id: NodeId,
     pub(crate) mode: OpenMode,
+    /// The session of the program that has opened the file for writing.
+    pub(crate) session: SessionId,
 }
 
 /// An entry of a directory, as it was when its page was loaded.

@@ -13,6 +13,8 @@ pub(crate) mod node;
 pub(crate) mod policy;
 pub(crate) mod queue;
 mod queued_saves;
+pub(crate) mod refusals;
+pub(crate) mod reliance;
 pub(crate) mod stream;
 pub(crate) mod tree;
 pub(crate) mod unsent;

@@ -207,11 +207,11 @@ mod tests {
         }
         let place = |name: &str| Some(wire::Place { directory: 5, name: name.to_owned() });
         let rename = Action::Rename(wire::Rename { from: place("from"), to: place("to"), ..Default::default() });
-        state.queue.add_change(wire::Change { time_nanos: 0, action: Some(rename) });
+        state.queue.add_change(wire::Change { time_nanos: 0, action: Some(rename), lock_epoch: 0 });
         state.queue.begin_round();
         state.queue.record_edit_in_flight(directory);
         let removal = Action::Remove(wire::Remove { place: place("removed"), ..Default::default() });
-        state.queue.add_change(wire::Change { time_nanos: 0, action: Some(removal) });
+        state.queue.add_change(wire::Change { time_nanos: 0, action: Some(removal), lock_epoch: 0 });
 
         let calls = [Subject::Entry(EntryName::new(root, "target"))];
         let report = state.list_unsent(delegation, &calls).unwrap().into_report().unwrap();

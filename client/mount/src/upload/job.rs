@@ -117,5 +117,11 @@ pub(crate) fn attribute_action(node: &Node, edit: &Edit) -> Action {
     let remove = edit.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.clone());
     let place = Some(node.address());
     let number = node.number;
-    Action::SetAttributes(wire::SetAttributes { place, number, set: set.collect(), remove: remove.collect() })
+    Action::SetAttributes(wire::SetAttributes {
+        place,
+        number,
+        set: set.collect(),
+        remove: remove.collect(),
+        incomplete_digest: Default::default(),
+    })
 }

@@ -71,6 +71,11 @@ impl Publication<'_> {
                 Ok(Some(published)) if step.end == self.job.content.size => return Ok(published),
                 Ok(Some(published)) => self.advance(step.end, published.progress),
                 Ok(None) => {}
+                Err(error) if error == Error::LOST_LOCK => {
+                    self.job.has_lost_lock = true;
+                    self.job.describe_base();
+                    break;
+                }
                 Err(error) if error.is_outdated() && self.job.is_shared() => {
                     let pause = pauses.next(&self.uploader.context.random, Duration::ZERO).unwrap_or(RACES.longest);
                     self.uploader.context.clock.sleep(pause).await;

@@ -37,7 +37,7 @@ impl SmallFile {
         let target = Some(job.target.clone());
         let metadata = job.metadata.clone();
         let put = wire::Put { target, metadata, content: self.bytes.clone(), digest: self.digest.clone() };
-        wire::Change { time_nanos: job.time(), action: Some(Action::Put(put)) }
+        wire::Change { time_nanos: job.time(), action: Some(Action::Put(put)), lock_epoch: 0 }
     }
 }
 

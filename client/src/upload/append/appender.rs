@@ -283,6 +283,6 @@ impl<'a> Appender<'a> {
 }
 
 fn request_of(patch: Patch, time_nanos: i64) -> ChangeFilesRequest {
-    let changes = vec![Change { time_nanos, action: Some(Action::Patch(patch)) }];
+    let changes = vec![Change { time_nanos, action: Some(Action::Patch(patch)), lock_epoch: 0 }];
     ChangeFilesRequest { changes, in_place: true, ..ChangeFilesRequest::default() }
 }

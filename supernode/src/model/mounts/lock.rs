@@ -80,7 +80,11 @@ pub(crate) fn take_over(at: ApplyContext<'_>, subject: &str, conflicting: &[Lock
             return Err(holder.refuse(at.tables, subject, "locked")?.into());
         }
     }
-    Ok(of_others().try_for_each(|lock| release(at.tables, lock.mount, lock.number))?)
+    for lock in of_others() {
+        lock.holder(at.tables)?.set_lock_epoch(at.tables, 0)?;
+        release(at.tables, lock.mount, lock.number)?;
+    }
+    Ok(())
 }
 
 pub(crate) fn release(tables: &Connection, mount: u64, number: u64) -> rusqlite::Result<()> {

@@ -51,6 +51,14 @@ impl Mount {
         self.description.0.lock.is_some()
     }
 
+    pub(crate) fn set_lock_epoch(&self, tables: &Connection, lock_epoch: u64) -> rusqlite::Result<()> {
+        if self.description.0.lock_epoch == lock_epoch {
+            return Ok(());
+        }
+        let description = Encoded(MountDescription { lock_epoch, ..self.description.0.clone() });
+        row::execute(tables, "UPDATE mounts SET description = ?2 WHERE mount_id = ?1", (sql(self.id), sql(description)))
+    }
+
     pub(crate) fn user_name(&self, tables: &Connection) -> rusqlite::Result<String> {
         Ok(user::by_id(tables, self.user)?.map(|user| user.name).unwrap_or_default())
     }
@@ -105,12 +113,23 @@ pub(crate) fn enter<'a>(
     id: u64,
     exclusive: bool,
 ) -> Result<ApplyContext<'a>, ApplyError> {
-    let id = match by_id(at.tables, id)?.filter(|mount| !mount.is_path_lock()) {
-        Some(mount) if (!exclusive || mount.lease.is_some()) && mount.belongs_to(at.tables, caller)? => Some(id),
+    let mount = match by_id(at.tables, id)?.filter(|mount| !mount.is_path_lock()) {
+        Some(mount) if (!exclusive || mount.lease.is_some()) && mount.belongs_to(at.tables, caller)? => {
+            MountContext { id: Some(id), lock_epoch: mount.description.0.lock_epoch, ..MountContext::default() }
+        }
         _ if exclusive => return Err(lost(id).into()),
-        _ => None,
+        _ => MountContext::default(),
     };
-    Ok(ApplyContext { mount: MountContext { id, ..MountContext::default() }, ..at })
+    Ok(ApplyContext { mount, ..at })
+}
+
+/// Refuses a change that relies on the locks of `epoch`, if its mount has lost a lock since (P7).
+pub(crate) fn check_lock_epoch(at: ApplyContext<'_>, epoch: u64) -> Result<(), Refusal> {
+    if epoch == 0 || epoch == at.mount.lock_epoch {
+        return Ok(());
+    }
+    let message = "the mount has lost a lock: it was broken, or expired and was taken over";
+    Err(Refusal::new(Kind::Conflict, ErrorCode::LockLost, message))
 }
 
 pub(crate) fn lost(id: u64) -> Refusal {

@@ -103,6 +103,14 @@ pub(crate) struct Demand {
     pub(crate) reserved_bytes: u64,
 }
 
+impl Demand {
+    /// For telling a writer her room. Reservations do not count, because they may end before she writes. A room of more
+    /// than `wanted_bytes` may be understated, unless that is 0.
+    pub(crate) const fn of_inquiry(wanted_bytes: u64) -> Self {
+        Self { size_bytes: if wanted_bytes == 0 { u64::MAX } else { wanted_bytes }, reserved_bytes: u64::MAX }
+    }
+}
+
 impl Purger<'_> {
     /// The tighter of the quotas of `bucket` and of its `owner`, without the trash that this writer may purge.
     pub(crate) fn quota(self, bucket: &Bucket, owner: &User, demand: Demand) -> rusqlite::Result<Quota> {

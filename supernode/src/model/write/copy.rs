@@ -69,6 +69,7 @@ impl Admitted<'_> {
         asked: Attributes,
     ) -> Result<Version, ApplyError> {
         let tables = self.editor.at.tables;
+        self.slot().map(|slot| slot.check_replaceable_by(source)).transpose()?;
         let digests = asked.digests.clone().or(source.attributes().digests);
         let metadata = self.metadata_of_object(entries, Attributes { digests, ..asked })?;
         let copy = Version {

@@ -38,6 +38,7 @@ pub(crate) mod copy;
 mod forecast;
 pub(crate) mod growth;
 mod import;
+mod incomplete;
 mod inherit;
 pub(crate) mod new_version;
 pub(crate) mod other_names;

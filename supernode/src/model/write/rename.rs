@@ -151,6 +151,7 @@ impl Move<'_> {
         editor.restrictions()?.check_name(&self.target.path)?;
         editor.check_movable(source, version)?;
         let row = version::referenced(at.tables, version)?;
+        destination.check_replaceable_by(&row)?;
         arrival::record_file(at.tables, &row, destination.current, editor.wall_millis)?;
         let parent = editor.vacate(destination)?;
         let moved = editor.close_history(source, version)?;

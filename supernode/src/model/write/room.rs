@@ -28,6 +28,11 @@ impl Authorized<'_> {
         Ok(self.quota_for(&self.owner()?, Demand { size_bytes: 0, reserved_bytes })?)
     }
 
+    /// Like [`Authorized::quota`], for [`Demand::of_inquiry`].
+    pub(crate) fn quota_up_to(&self, wanted_bytes: u64) -> Result<Quota, ApplyError> {
+        Ok(self.quota_for(&self.owner()?, Demand::of_inquiry(wanted_bytes))?)
+    }
+
     pub(super) fn quota_for(&self, owner: &User, demand: Demand) -> rusqlite::Result<Quota> {
         let tables = self.at.tables;
         // Without a quota, the scope makes no difference, and is not worth its queries.

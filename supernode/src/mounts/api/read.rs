@@ -21,7 +21,13 @@ pub(crate) async fn lookup(call: Call, request: wire::LookupRequest) -> Result<w
         let limits = call
             .read(move |tables| {
                 let at = ApplyContext::new(tables, now, u64::MAX);
-                mount_upload::size_limits(at, session.caller(tables)?, request.place.as_ref(), &write)
+                mount_upload::size_limits(
+                    at,
+                    session.caller(tables)?,
+                    request.place.as_ref(),
+                    &write,
+                    request.wanted_bytes,
+                )
             })
             .await?;
         return Ok(wire::LookupReply { limits: Some(limits), ..Default::default() });
@@ -53,7 +59,7 @@ pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<
     let allowance = call
         .read(move |tables| {
             let at = ApplyContext::new(tables, now, entries_max);
-            space::of_directory(at, session.caller(tables)?, request.directory)
+            space::of_directory(at, session.caller(tables)?, request)
         })
         .await?;
     let Some(redundancy) = allowance.redundancy else { return Ok(allowance.space) };

@@ -64,6 +64,10 @@ pub(super) fn set(request: Request<'_>, asked: &SetAttributes) -> Result<Applied
     if file.as_ref().is_some_and(|row| row.user != caller.id) {
         target.require_visible()?;
     }
+    let marks = !asked.incomplete_digest.is_empty();
+    if marks && !file.as_ref().is_some_and(|row| row.has_digest(&asked.incomplete_digest)) {
+        return Ok(Applied::default());
+    }
     let editor = target.admit_entry()?;
     let old = file.as_ref().map_or_else(|| tree::metadata(at.tables, directory), |row| Ok(row.metadata.0.clone()))?;
     let kept = old.entries.iter().filter(|entry| !asked.remove.contains(&entry.key));
@@ -77,7 +81,7 @@ pub(super) fn set(request: Request<'_>, asked: &SetAttributes) -> Result<Applied
     if let Some(row) = &file {
         target.edit_all_names(row, |metadata| {
             metadata.entries.clone_from(&new.entries);
-            metadata.inode = new.inode;
+            metadata.inode = new.inode.map(|inode| Inode { is_incomplete: inode.is_incomplete || marks, ..inode });
         })?;
     } else {
         let sets_time = asked.set.iter().any(|pair| pair.key == MODIFIED_NANOS);
@@ -94,7 +98,10 @@ pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied,
     let mode = LockMode::try_from(asked.mode).map_err(|error| Refusal::invalid(ErrorCode::Invalid, error))?;
     if mode == LockMode::None {
         at.mount.id.map(|id| lock::release(at.tables, id, asked.number)).transpose()?;
-        return Ok(Applied::default());
+        return Ok(Applied {
+            outcome: Outcome { lock_epoch: at.mount.lock_epoch, ..Outcome::default() },
+            record: None,
+        });
     }
     let Subject { target: Authorized { path, permit, .. }, directory, file } =
         find(request, asked.place.as_ref(), asked.number, Rights::READ.union(Rights::WRITE))?;
@@ -106,7 +113,8 @@ pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied,
     let is_exclusive = mode == LockMode::Exclusive;
     let stored_number = file.as_ref().map_or(number, |row| inode::of_version(row).number);
     let mut locks = lock::of_file(at.tables, bucket, stored_number)?;
-    if mount.lock_count >= LOCKS_PER_MOUNT_MAX && !locks.iter().any(|lock| lock.mount == mount.id) {
+    let is_new = !locks.iter().any(|lock| lock.mount == mount.id);
+    if mount.lock_count >= LOCKS_PER_MOUNT_MAX && is_new {
         return Err(Refusal::access_limit(format!("the mount already holds {LOCKS_PER_MOUNT_MAX} locks")).into());
     }
     locks.retain(|lock| is_exclusive || lock.is_exclusive);
@@ -129,5 +137,8 @@ pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied,
     if is_below_lease {
         read_lock::mark_below_lease(at.tables, &lock)?;
     }
-    Ok(Applied { outcome: Outcome { is_below_lease, ..Outcome::default() }, record: None })
+    let lock_epoch = Some(mount.description.0.lock_epoch).filter(|epoch| *epoch != 0).unwrap_or(asked.new_epoch);
+    mount.set_lock_epoch(at.tables, lock_epoch)?;
+    let is_new_lock = is_new && asked.new_epoch != 0;
+    Ok(Applied { outcome: Outcome { is_below_lease, lock_epoch, is_new_lock, ..Outcome::default() }, record: None })
 }

@@ -31,7 +31,10 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<
     for change in &asked.changes {
         let time_nanos = change.time_nanos;
         let at = ApplyContext { mount: MountContext { time_nanos: Some(time_nanos), ..at.mount }, ..at };
-        let (action, result) = run(Request { at, caller, command, time_nanos }, change.action.as_ref());
+        let (action, result) = match registration::check_lock_epoch(at, change.lock_epoch) {
+            Ok(()) => run(Request { at, caller, command, time_nanos }, change.action.as_ref()),
+            Err(lost) => ("", Err(lost.into())),
+        };
         let Applied { outcome, record } = match result {
             Ok(applied) => applied,
             Err(ApplyError::Refused(why)) => Applied {

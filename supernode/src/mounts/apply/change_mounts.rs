@@ -89,7 +89,8 @@ fn register(
     if known.is_none() && delegations::table::of_mount(tables, id)?.iter().any(|row| !row.belongs_to(caller)) {
         return denied("the mount belongs to another user or access key");
     }
-    let description = request.mount.clone().unwrap_or_default();
+    let lock_epoch = known.as_ref().map_or(0, |mount| mount.description.0.lock_epoch);
+    let description = MountDescription { lock_epoch, ..request.mount.clone().unwrap_or_default() };
     validate(id, &description)?;
     let expires = ClusterTime::from_millis(at.now.as_millis().saturating_add(lease_millis).min(NUMBER_MAX));
     let lease = description.exclusive.then(|| format!("{}/", description.path));

@@ -12,7 +12,7 @@ use super::request::{Applied, Request, parse_metadata};
 use crate::core::edit::Edit;
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
-use crate::model::mounts::place;
+use crate::model::mounts::{place, registration};
 use crate::model::names::inode;
 use crate::model::patches::blob;
 use crate::model::versions::loss;
@@ -31,6 +31,7 @@ pub(super) fn apply(request: Request<'_>, asked: &wire::Patch) -> Result<Applied
     let target =
         asked.target.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the patch has no target"))?;
     mount_target::validate(target)?;
+    registration::check_lock_epoch(request.at, target.lock_epoch)?;
     let entries = parse_metadata(request.at, &asked.metadata)?;
     let number = target.inode.unwrap_or_default().number;
     let file = request.author().authorize(Address::File { place: target.place.as_ref(), number }, Rights::WRITE)?;
@@ -139,6 +140,7 @@ fn next_inode(request: Request<'_>, target: &Target, current: &Version, edit: &E
         changed_nanos: changed_nanos.unwrap_or(request.time_nanos),
         lineage: if edit.only_appends { old.lineage } else { 0 },
         generation: if edit.truncates { 0 } else { generation },
+        is_incomplete: false,
         ..old
     }
 }

@@ -1,9 +1,11 @@
 //! The space that writes to a directory may use.
 //!
 //! Invariant (P9): only a bucket's owner and administrators learn its usage. An access key of the owner does if it may
-//! list everything that the figure counts. Only administrators learn the exact room on the disks.
+//! list everything that the figure counts. Any other writer learns only how much fits, as refusals would tell her.
+//! Only administrators learn the exact room on the disks.
 
-use proto::mounts::v1::Space;
+use common::path::RemotePath;
+use proto::mounts::v1::{GetSpaceRequest, Space};
 use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
 
@@ -17,7 +19,8 @@ use crate::model::buckets::{settings, usage};
 use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 use crate::model::mounts::place::Directory;
-use crate::model::trash::purger::{self, Purger};
+use crate::model::mounts::registration::is_share_link;
+use crate::model::trash::purger::{self, Demand, Purger};
 
 /// The size that is shown to a caller who sees neither a quota nor the room on the disks.
 const NOMINAL_BYTES: u64 = 1 << 50;
@@ -44,9 +47,13 @@ impl Allowance {
     }
 }
 
-pub(crate) fn of_directory(at: ApplyContext<'_>, caller: Caller, number: u64) -> Result<Allowance, ApplyError> {
+pub(crate) fn of_directory(
+    at: ApplyContext<'_>,
+    caller: Caller,
+    request: GetSpaceRequest,
+) -> Result<Allowance, ApplyError> {
     let ApplyContext { tables, now, entries_max, .. } = at;
-    let path = Directory::find(tables, caller, number)?.path;
+    let path = Directory::find(tables, caller, request.directory)?.path;
     let bucket = bucket::resolve(tables, &path)?;
     let owner = bucket.as_ref().map_or(caller.id, |bucket| bucket.owner);
     let (scope, rights) = rules::key_scope(tables, caller)?;
@@ -73,9 +80,12 @@ pub(crate) fn of_directory(at: ApplyContext<'_>, caller: Caller, number: u64) ->
         (used, entries) = (details.used_bytes, entries.max(details.entries));
     }
     let settings = bucket.as_ref().map(|bucket| settings::of_bucket(tables, bucket.id)).transpose()?;
+    let sees_all_quotas = is_owner && scope.is_root();
+    let demand = Demand::of_inquiry(request.wanted_bytes);
+    let room = if sees_all_quotas { None } else { room_of_writer(at, caller, &path, demand)? };
     let space = Space {
         total_bytes: quota.limit().unwrap_or(NOMINAL_BYTES),
-        free_bytes: quota.room().unwrap_or(NOMINAL_BYTES.saturating_sub(used)),
+        free_bytes: quota.room().unwrap_or(NOMINAL_BYTES.saturating_sub(used)).min(room.unwrap_or(u64::MAX)),
         total_entries: entries_max,
         free_entries: entries_max.saturating_sub(entries),
         keeps_history: settings.is_some_and(|it| it.versioning() != VersioningState::Off),
@@ -86,4 +96,19 @@ pub(crate) fn of_directory(at: ApplyContext<'_>, caller: Caller, number: u64) ->
     };
     let redundancy = rights.contains(Rights::WRITE).then_some(redundancy);
     Ok(Allowance { space, has_quota: quota.is_limited(), redundancy, is_exact: caller.admin && caller.key.is_none() })
+}
+
+/// The room that the quotas leave at `path`. `None` without a quota, or if the caller may not write there.
+fn room_of_writer(
+    at: ApplyContext<'_>,
+    caller: Caller,
+    path: &RemotePath,
+    demand: Demand,
+) -> Result<Option<u64>, ApplyError> {
+    let ApplyContext { tables, now, .. } = at;
+    let Some(bucket) = bucket::resolve(tables, path)? else { return Ok(None) };
+    let may_write = rules::rights(tables, caller, path)?.contains(Rights::WRITE) && !is_share_link(tables, caller)?;
+    let Some(owner) = user::by_id(tables, bucket.owner)?.filter(|_| may_write) else { return Ok(None) };
+    let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, &bucket, path))?;
+    Ok(Purger { tables, now, bucket: bucket.id, scope }.quota(&bucket, &owner, demand)?.room())
 }

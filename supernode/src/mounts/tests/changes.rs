@@ -272,7 +272,7 @@ fn only_empty_content_is_always_inline() {
 }
 
 #[test]
-fn space_shows_only_the_quotas_that_the_caller_may_see() {
+fn space_shows_every_writer_the_room_but_only_the_quotas_that_she_may_see() {
     let mut group = TestGroup::new();
     group.put("ada", "/ada/d/f");
     group.grant("ada", "/ada", "bob", Rights::ALL);
@@ -281,10 +281,16 @@ fn space_shows_only_the_quotas_that_the_caller_may_see() {
         .execute_batch("UPDATE users SET quota_bytes = 500; UPDATE bucket_details SET quota_bytes = 700")
         .unwrap();
     let [all, bucket, part] = ["/", "/ada", "/ada/d"].map(|path| group.create_key("ada", path, Rights::ALL).unwrap());
-    let hidden = (1 << 50, 1 << 50);
-    for (user, expected) in
-        [("ada", (500, 400)), (&all, (500, 400)), (&bucket, (700, 600)), (&part, hidden), ("bob", hidden)]
-    {
+    let reading = group.create_key("ada", "/ada/d", Rights::ALL.without(Rights::WRITE)).unwrap();
+    let nominal = 1 << 50;
+    for (user, expected) in [
+        ("ada", (500, 400)),
+        (&all, (500, 400)),
+        (&bucket, (700, 400)),
+        (&part, (nominal, 400)),
+        ("bob", (nominal, 400)),
+        (&reading, (nominal, nominal)),
+    ] {
         let space = allowance(&group, user).space;
         assert_eq!((space.total_bytes, space.free_bytes), expected, "{user}");
     }
@@ -292,7 +298,8 @@ fn space_shows_only_the_quotas_that_the_caller_may_see() {
 
 fn allowance(group: &TestGroup, user: &str) -> space::Allowance {
     let at = crate::model::apply_context::ApplyContext::new(&group.tables, group.time(), 9);
-    space::of_directory(at, group.as_caller(user), group.inode("/ada/d").number).unwrap()
+    let request = wire::GetSpaceRequest { directory: group.inode("/ada/d").number, wanted_bytes: 0 };
+    space::of_directory(at, group.as_caller(user), request).unwrap()
 }
 
 #[test]

@@ -132,7 +132,7 @@ fn remove(name: &str, is_directory: bool) -> Action {
 fn changes_of_a_mount_stay_within_their_statements_and_pages() {
     let mut meter = Meter::new();
     let mkdir = wire::MakeDirectory { place: place("d"), number: CHOSEN + 1, metadata: pairs(&[("a", "b")]) };
-    let lock = |mode: LockMode| wire::SetLock { place: place("f"), number: CHOSEN, mode: mode.into() };
+    let lock = |mode: LockMode| wire::SetLock { place: place("f"), number: CHOSEN, mode: mode.into(), new_epoch: 0 };
     let rename = wire::Rename { from: place("f"), to: place("g"), ..Default::default() };
     let link = wire::Link { from: place("g"), number: CHOSEN, to: place("h") };
     for (name, action, statements_max, pages_max) in [

@@ -196,6 +196,29 @@ fn holder_that_lost_its_rights_cannot_renew() {
 }
 
 #[test]
+fn takeover_of_a_lock_ends_the_epoch_of_its_mount() {
+    let mut group = TestGroup::new();
+    ["/ada/lock", "/ada/kept"].into_iter().for_each(|path| _ = group.put("ada", path));
+    assert_eq!([SHARED, OTHER].map(|writer| group.mount(writer, Step::Begin, "/ada")), ["ok"; 2]);
+    let lock = |group: &mut TestGroup, path: &str, new_epoch| {
+        let number = group.inode(path).number;
+        let asked = wire::SetLock { place: group.place(path), number, mode: LockMode::Shared.into(), new_epoch };
+        group.outcome(SHARED, Action::SetLock(asked)).map(|it| (it.lock_epoch, it.is_new_lock)).unwrap()
+    };
+    let write = |group: &mut TestGroup, lock_epoch| {
+        group.act(SHARED, put(Target { lock_epoch, ..group.target("/ada/other", CHOSEN) }, b"x"))
+    };
+    assert_eq!([lock(&mut group, "/ada/lock", 7), lock(&mut group, "/ada/kept", 8)], [(7, true); 2]);
+    assert_eq!(group.mount(SHARED, Step::Renew, "/ada"), "ok");
+    group.now += LEASE_MILLIS;
+    assert_eq!(write(&mut group, 7), "ok", "an expired lock lasts until another mount needs it");
+    assert_eq!([LockMode::Exclusive, LockMode::None].map(|mode| group.lock(OTHER, "/ada/lock", mode)), ["ok"; 2]);
+    assert_eq!(group.mount(SHARED, Step::Renew, "/ada"), "ok");
+    assert_eq!([lock(&mut group, "/ada/kept", 9), lock(&mut group, "/ada/lock", 10)], [(9, false), (9, true)]);
+    assert_eq!([7, 9, 0].map(|epoch| write(&mut group, epoch)), ["E_LOCK_LOST", "ok", "ok"]);
+}
+
+#[test]
 fn locks_exclude_other_mounts_until_they_expire() {
     let mut group = TestGroup::new();
     group.put("ada", "/ada/a/f");

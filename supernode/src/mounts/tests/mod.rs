@@ -106,7 +106,10 @@ impl TestGroup {
     }
 
     fn files_command(&self, (user, mount_id, exclusive): Writer<'_>, actions: Vec<Action>) -> log::ChangeFiles {
-        let changes = actions.into_iter().map(|it| wire::Change { time_nanos: TIME_NANOS, action: Some(it) }).collect();
+        let changes = actions
+            .into_iter()
+            .map(|it| wire::Change { time_nanos: TIME_NANOS, action: Some(it), lock_epoch: 0 })
+            .collect();
         log::ChangeFiles {
             caller: Some(self.caller(user)),
             request: Some(wire::ChangeFilesRequest { mount_id, exclusive, changes, ..Default::default() }),
@@ -164,11 +167,21 @@ impl TestGroup {
         let is_file = self.entry(path).version != 0;
         let place = if is_file { self.place(path) } else { Some(Place { directory: number, name: String::new() }) };
         let remove = remove.iter().map(|key| (*key).into()).collect();
-        self.act(writer, Action::SetAttributes(wire::SetAttributes { place, number, set: pairs(set), remove }))
+        self.act(
+            writer,
+            Action::SetAttributes(wire::SetAttributes {
+                place,
+                number,
+                set: pairs(set),
+                remove,
+                incomplete_digest: Default::default(),
+            }),
+        )
     }
 
     fn lock(&mut self, writer: Writer<'_>, path: &str, mode: LockMode) -> String {
-        let asked = wire::SetLock { place: self.place(path), number: self.inode(path).number, mode: mode.into() };
+        let asked =
+            wire::SetLock { place: self.place(path), number: self.inode(path).number, mode: mode.into(), new_epoch: 0 };
         self.act(writer, Action::SetLock(asked))
     }
 
@@ -200,7 +213,12 @@ pub(crate) fn fill_tables(group: &mut TestGroup) {
         }),
         put(Target { place: place("a"), ..group.target("/ada/a", CHOSEN + 1) }, b"small"),
         Action::Rename(wire::Rename { from: place("a"), to: place("b"), ..Default::default() }),
-        Action::SetLock(wire::SetLock { place: place("b"), number: CHOSEN + 1, mode: LockMode::Shared.into() }),
+        Action::SetLock(wire::SetLock {
+            place: place("b"),
+            number: CHOSEN + 1,
+            mode: LockMode::Shared.into(),
+            new_epoch: 0,
+        }),
     ];
     group.run(Command::ChangeFiles(group.files_command(HOLDER, actions))).unwrap();
     assert_eq!(group.count("locks"), 1);

@@ -16,8 +16,8 @@ use crate::core::refusal::Refusal;
 use crate::core::update;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::parse_path;
-use crate::model::mounts::follow;
 use crate::model::mounts::place::{self, Directory};
+use crate::model::mounts::{follow, registration};
 use crate::model::names::inode;
 use crate::model::uploads::session::UploadSession;
 use crate::model::write::author::{Address, Author, Authorized};
@@ -90,7 +90,7 @@ pub(crate) fn plan<'a>(
     metadata.0.set_growth(target.growth());
     metadata.0.inode = target.inode.filter(|inode| inode.number > ROOT_NUMBER && !is_conflict).map(|inode| {
         let changed_nanos = if inode.changed_nanos == 0 { new.changed_nanos } else { inode.changed_nanos };
-        Inode { changed_nanos, modified_nanos: 0, ..inode }
+        Inode { changed_nanos, modified_nanos: 0, is_incomplete: false, ..inode }
     });
     let outcome = Outcome { is_conflict, moved_to: chosen.moved_to, ..Outcome::default() };
     Ok((Plan { admitted, path, metadata, digest: new.digest }, outcome))
@@ -117,8 +117,12 @@ pub(super) fn address_of(target: &Target) -> Address<'_> {
 /// The path of the target or of its conflict copy, and whether it is the latter.
 fn choose_path<'a>(author: Author<'a>, target: &Target, digest: Digest) -> Result<(Authorized<'a>, bool), ApplyError> {
     let may_conflict = target.if_locked || !target.if_digest.is_empty() || target.expected.is_some();
+    let has_locks = match registration::check_lock_epoch(author.at, target.lock_epoch) {
+        Err(lost) if target.conflict_path.is_empty() => return Err(lost.into()),
+        checked => checked.is_ok(),
+    };
     let parent = match author.authorize(address_of(target), Rights::WRITE) {
-        Ok(own) if own.meets_conditions(target, digest)? => return Ok((own, false)),
+        Ok(own) if has_locks && own.meets_conditions(target, digest)? => return Ok((own, false)),
         Ok(Authorized { path, .. }) if target.conflict_path.is_empty() => {
             let message = format!("another writer has changed {path}, or has taken its lock");
             return Err(Refusal::new(Kind::Conflict, ErrorCode::Version, message).into());

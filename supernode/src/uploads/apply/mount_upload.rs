@@ -41,13 +41,14 @@ pub(super) fn admit(opened: &Authorized<'_>, write: &MountWrite, quota: Quota) -
     Ok(target.quota_without(quota, &target.lookup()?.target(), disposal.unwrap_or_default(), edit.as_ref())?)
 }
 
-/// The sizes up to which `write` could be published at `place`. Reveals no more than the ticket of an upload (P9).
-/// Writes nothing.
+/// The sizes up to which `write` could be published at `place`. A writer could find them out from refusals (P9).
+/// The holder of a share link cannot mount, and gets no more than a ticket says. Writes nothing.
 pub(crate) fn size_limits(
     at: ApplyContext<'_>,
     caller: Caller,
     place: Option<&Place>,
     write: &MountWrite,
+    wanted_bytes: u64,
 ) -> Result<SizeLimits, ApplyError> {
     let at = registration::enter(at, caller, write.mount_id, write.exclusive)?.with_in_place(write.in_place);
     let number = write.target.as_ref().and_then(|target| target.inode).unwrap_or_default().number;
@@ -56,10 +57,11 @@ pub(crate) fn size_limits(
     let names = 1 + target.admit_other_names(None)?.count() as u64;
     let restrictions = target.restrictions()?;
     restrictions.check_name(&target.path)?;
-    // Reservations do not count, because they may end before the file is closed.
-    let quota = admit(&target, write, target.quota(u64::MAX)?)?;
+    let quota = admit(&target, write, target.quota_up_to(wanted_bytes.saturating_mul(names))?)?;
+    let is_link = quota.is_limited() && registration::is_share_link(at.tables, caller)?;
+    let room = if is_link { quota.size_max() } else { quota.room() };
     Ok(SizeLimits {
-        quota_bytes: quota.size_max().map(|bytes| bytes / names),
+        quota_bytes: room.map(|bytes| bytes / names),
         file_bytes: restrictions.max_file_bytes,
         keeps_versions: target.settings.object_lock.is_some(),
     })

@@ -17,6 +17,7 @@ mod owners;
 mod pauses;
 mod programs;
 mod records;
+mod refused;
 mod rolling_upgrade;
 mod saves;
 mod snapshots;

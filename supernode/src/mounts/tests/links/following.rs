@@ -26,7 +26,12 @@ fn every_request_follows_a_rotated_log() {
         assert!(group.has_all_writes("/ada/e/log.2"));
 
         group.mount(SHARED, Step::Begin, "/ada");
-        let lock = wire::SetLock { place: group.place("/ada/d/log"), number: CHOSEN, mode: LockMode::Shared.into() };
+        let lock = wire::SetLock {
+            place: group.place("/ada/d/log"),
+            number: CHOSEN,
+            mode: LockMode::Shared.into(),
+            new_epoch: 0,
+        };
         assert_eq!(group.act_in_place(SHARED, Action::SetLock(lock)), "ok");
         assert_eq!(group.look_up("ada", place, 9).unwrap().lock(), LockMode::Shared);
 
@@ -79,7 +84,7 @@ fn rights_and_leases_count_at_the_new_name() {
     let asked =
         wire::MountWrite { target: Some(group.target("/ada/d/f", CHOSEN)), in_place: true, ..Default::default() };
     let at = ApplyContext::new(&group.tables, group.time(), u64::MAX);
-    let limits = mount_upload::size_limits(at, group.as_caller("bob"), group.place("/ada/d/f").as_ref(), &asked);
+    let limits = mount_upload::size_limits(at, group.as_caller("bob"), group.place("/ada/d/f").as_ref(), &asked, 0);
     assert_eq!(code(limits), "E_LEASED");
 }
 

@@ -79,7 +79,7 @@ fn lock_covers_all_names() {
     let earlier = ("ada", 5, false);
     assert_eq!([SHARED, earlier].map(|it| group.mount(it, Step::Begin, "/ada")), ["ok"; 2]);
     let lock = |group: &mut TestGroup, mode: LockMode| {
-        let asked = wire::SetLock { place: group.place(NAMES[0]), number: CHOSEN, mode: mode.into() };
+        let asked = wire::SetLock { place: group.place(NAMES[0]), number: CHOSEN, mode: mode.into(), new_epoch: 0 };
         group.act_in_place(SHARED, Action::SetLock(asked))
     };
     assert_eq!(lock(&mut group, LockMode::Exclusive), "ok");

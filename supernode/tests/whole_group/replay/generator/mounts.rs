@@ -171,7 +171,12 @@ fn upload_of_mount(draw: &Draw) -> u64 {
 fn lock(draw: &Draw, path: &str) -> wire::SetLock {
     let locked: Option<String> = draw.row("SELECT path FROM locks UNION SELECT path FROM path_locks", []);
     let path = locked.as_deref().filter(|_| draw.chance(50)).unwrap_or(path);
-    wire::SetLock { place: own_place(draw, path), number: number(draw, path), mode: draw.one_of([0, 1, 1, 2, 2]) }
+    wire::SetLock {
+        place: own_place(draw, path),
+        number: number(draw, path),
+        mode: draw.one_of([0, 1, 1, 2, 2]),
+        new_epoch: 0,
+    }
 }
 
 fn action(draw: &Draw) -> Action {
@@ -208,6 +213,7 @@ fn action(draw: &Draw) -> Action {
             number,
             set: metadata,
             remove: vec!["note".to_owned()],
+            incomplete_digest: Default::default(),
         }),
         15 => Action::SetTarget(wire::SetTarget { upload_id: upload_of_mount(draw), target: target(draw), metadata }),
         _ => Action::SetLock(lock(draw, path)),
@@ -221,7 +227,11 @@ pub fn change(draw: &Draw) -> Body {
 pub fn change_files(draw: &Draw, in_place: bool, action: fn(&Draw) -> Action) -> Body {
     let mount = Mount::choose(draw);
     let exclusive = mount.description.exclusive || draw.fault();
-    let changes = draw.batch(|| wire::Change { time_nanos: nanos(draw.wall_millis()) + 1, action: Some(action(draw)) });
+    let changes = draw.batch(|| wire::Change {
+        time_nanos: nanos(draw.wall_millis()) + 1,
+        action: Some(action(draw)),
+        lock_epoch: 0,
+    });
     Body::ChangeFiles(log::ChangeFiles {
         caller: mount.caller,
         request: Some(wire::ChangeFilesRequest { mount_id: mount.id, exclusive, changes, in_place }),
