@@ -129,3 +129,23 @@ pub(super) fn local_file_changed_after_the_scan_is_kept(case: &Scenario<'_>) {
     assert_eq!(sync.0.wait().unwrap().code(), Some(9));
     case.shell("test -f d/extra");
 }
+
+pub(super) fn patterns_ignore_the_unicode_form(case: &Scenario<'_>) {
+    let forms = ["B\u{fc}ro", "Bu\u{308}ro"];
+    for (number, [typed, name]) in [forms, [forms[1], forms[0]]].into_iter().enumerate() {
+        case.shell(&format!("mkdir -p s{number} d{number}/{name}; echo 1 | tee s{number}/f d{number}/{name}/g"));
+        case.ok(&format!("upload -r s{number} @/s{number}"));
+        case.ok(&format!("upload -r d{number} @/d{number}"));
+        let down = case.sync(&format!("@/s{number} d{number} --down --delete --exclude {typed}/"));
+        assert_eq!(down, [format!("download missing d{number}/f")]);
+        let up = case.sync(&format!("s{number} @/d{number} --up --delete --exclude {typed}/"));
+        assert_eq!(up, [format!("upload missing s{number}/f")]);
+        case.ok(&format!("download -r @/d{number} included{number} --include {typed}/"));
+        case.ok(&format!("download @/d{number}/{typed}/* below{number}/"));
+        case.ok(&format!("download -r @/d{number}/{typed}* matched{number}/"));
+        case.shell(&format!("cat included{number}/{name}/g below{number}/g matched{number}/{name}/g"));
+        let by_root = format!("sync @/s{number} d{number}/{name} --down --delete --exclude d{number}/{typed}/g");
+        case.ok(&by_root);
+        case.shell(&format!("cat d{number}/{name}/g"));
+    }
+}

@@ -25,6 +25,7 @@ const SCENARIOS: &[fn(&Scenario<'_>)] = &[
     deletion::failed_transfer_deletes_nothing,
     deletion::skipped_entries_are_kept,
     deletion::excluded_entries_are_kept_in_every_spelling,
+    deletion::patterns_ignore_the_unicode_form,
     deletion::files_hidden_by_a_key_are_kept,
     deletion::remote_file_changed_after_the_scan_is_kept,
     deletion::local_file_changed_after_the_scan_is_kept,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::glob::{Glob, has_wildcard};
+use common::glob::has_wildcard;
 use common::path::RemotePath;
 use prost::Message;
 use proto::error::ErrorCode;
@@ -18,6 +18,7 @@ use crate::output::human;
 use crate::output::json::WithExtra;
 use crate::transfer::batch::{BatchResult, RetryCommand};
 use crate::transfer::destination;
+use crate::transfer::glob::Glob;
 use crate::transfer::remote::{Remote, parse_writables, profile_of};
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::{Spool, SpoolStorage};

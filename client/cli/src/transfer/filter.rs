@@ -12,8 +12,8 @@ use proto::error::ErrorCode;
 
 use crate::context::Context;
 use crate::output::failure::Failure;
-use crate::transfer::glob::{Effect, Selection};
-use crate::transfer::name_collisions::resolve_links;
+use crate::transfer::glob::{Effect, Selection, compose, unicode_forms};
+use crate::transfer::name_collisions::locate;
 use crate::transfer::{destination, spellings};
 use client::Client;
 
@@ -134,11 +134,6 @@ impl Filter {
     }
 }
 
-/// The absolute `path` without links.
-fn locate(path: &Path) -> PathBuf {
-    resolve_links(&std::path::absolute(path).unwrap_or_else(|_| path.to_owned()))
-}
-
 struct Tree<'a> {
     /// Absolute and without links.
     local: PathBuf,
@@ -156,24 +151,32 @@ impl Tree<'_> {
     }
 
     fn is_root(&self, text: &str) -> bool {
-        let names = || spellings::components(text);
-        let local = match (Path::new(text).strip_prefix("~"), self.home) {
-            (Ok(below), Some(home)) => home.join(below),
-            _ => PathBuf::from(text),
+        let composed = compose(text);
+        let is_path = |path: &str| spellings::components(&composed).eq(spellings::components(&compose(path)));
+        let is_local = |text: &String| match (Path::new(text).strip_prefix("~"), self.home) {
+            (Ok(below), Some(home)) => locate(&home.join(below)) == self.local,
+            _ => locate(Path::new(text)) == self.local,
         };
-        names().eq(self.remote.components())
-            || names().eq(self.remote.name())
-            || names().eq(self.local.file_name().and_then(|name| name.to_str()))
-            || locate(&local) == self.local
+        is_path(self.remote.as_str())
+            || self.remote.name().is_some_and(is_path)
+            || self.local.file_name().and_then(|name| name.to_str()).is_some_and(is_path)
+            || self.local.to_str().is_some_and(|local| text.starts_with('/') && is_path(local))
+            || unicode_forms(text).iter().any(is_local)
     }
 
     /// Whether either side has an entry called `name` directly below the root.
     async fn contains(&self, client: &Client, name: &str) -> Result<bool, Failure> {
-        if self.local.join(name).symlink_metadata().is_ok() {
-            return Ok(true);
+        for name in unicode_forms(name) {
+            if self.local.join(&name).symlink_metadata().is_ok() {
+                return Ok(true);
+            }
+            if let Ok(remote) = self.remote.join(&name)
+                && destination::find(client, &remote).await?.is_some()
+            {
+                return Ok(true);
+            }
         }
-        let Ok(remote) = self.remote.join(name) else { return Ok(false) };
-        Ok(destination::find(client, &remote).await?.is_some())
+        Ok(false)
     }
 }
 

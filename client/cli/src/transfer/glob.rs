@@ -1,7 +1,11 @@
 //! The `--include` and `--exclude` filters, which match `common::glob` patterns against relative paths.
+//!
+//! Invariant: a pattern matches a name in every Unicode form. macOS writes `ü` as two characters, and keyboards as one.
 
-use common::glob::Glob;
+use std::borrow::Cow;
+
 use proto::error::ErrorCode;
+use unicode_normalization::UnicodeNormalization;
 
 use crate::output::failure::Failure;
 use crate::transfer::name_collisions::fold;
@@ -10,6 +14,31 @@ use crate::transfer::spellings;
 impl From<common::glob::Error> for Failure {
     fn from(error: common::glob::Error) -> Self {
         Self::of(ErrorCode::Pattern, error.to_string())
+    }
+}
+
+/// `text` in the composed Unicode form (NFC).
+pub(crate) fn compose(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() { Cow::Borrowed(text) } else { Cow::Owned(text.nfc().collect()) }
+}
+
+/// `text` itself, and then its composed and decomposed forms if they differ.
+pub(crate) fn unicode_forms(text: &str) -> Vec<String> {
+    let others = [text.nfc().collect::<String>(), text.nfd().collect()].into_iter().filter(|other| other != text);
+    std::iter::once(text.to_owned()).chain(others).collect()
+}
+
+/// A glob that ignores the Unicode form.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Glob(common::glob::Glob);
+
+impl Glob {
+    pub(crate) fn parse(pattern: &str) -> Result<Self, common::glob::Error> {
+        common::glob::Glob::parse(&compose(pattern)).map(Self)
+    }
+
+    pub(crate) fn matches(&self, path: &str) -> bool {
+        self.0.matches(&compose(path))
     }
 }
 
@@ -36,7 +65,14 @@ impl Subtrees {
     }
 
     fn contains(&self, path: &str, is_directory: bool) -> bool {
-        let matches = |globs: &[Glob], path: &str| globs.iter().any(|glob| glob.matches(path));
+        let composed = compose(path);
+        // `Bu*` matches only the decomposed `Büro`, and `B?ro` only the composed one. Either may be meant.
+        self.contains_as_spelled(&composed, is_directory)
+            || (composed != path && self.contains_as_spelled(path, is_directory))
+    }
+
+    fn contains_as_spelled(&self, path: &str, is_directory: bool) -> bool {
+        let matches = |globs: &[Glob], path: &str| globs.iter().any(|glob| glob.0.matches(path));
         match is_directory {
             true => matches(&self.directories, &format!("{path}/")),
             false => matches(&self.files, path) || matches(&self.directories, path),
@@ -143,6 +179,19 @@ mod tests {
         }
         let some = selection(&["./src//./*.{rs,c}\r"], &[]);
         assert!(some.selects("src/a.rs") && some.selects("src/a.c") && !some.selects("src/a.h"));
+    }
+
+    #[test]
+    fn patterns_match_every_unicode_form() {
+        for pattern in ["B\u{fc}ro/", "Bu\u{308}ro/", "B?ro/", "B[u\u{308}x]ro/", "/B\u{fc}*/**"] {
+            for name in ["B\u{fc}ro", "Bu\u{308}ro"] {
+                let file = format!("{name}/f");
+                let without = selection(&[], &[pattern]);
+                assert!(without.excludes_directory(name) && !without.selects(&file), "{pattern:?} {name:?}");
+                assert!(selection(&[pattern], &[]).selects(&file), "{pattern:?} {name:?}");
+            }
+        }
+        assert!(selection(&[], &["B\u{fc}ro"]).selects("Buro"));
     }
 
     #[test]

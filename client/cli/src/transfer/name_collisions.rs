@@ -217,8 +217,13 @@ impl LinkResolver {
     }
 }
 
+/// The absolute `path` without links.
+pub(crate) fn locate(path: &Path) -> PathBuf {
+    resolve_links(&std::path::absolute(path).unwrap_or_else(|_| path.to_owned()))
+}
+
 /// Resolves the links in the existing part of the absolute `path`.
-pub(crate) fn resolve_links(path: &Path) -> PathBuf {
+fn resolve_links(path: &Path) -> PathBuf {
     let found = path.ancestors().find_map(|above| {
         let rest = path.strip_prefix(above).ok()?;
         Some(above.canonicalize().ok()?.components().chain(rest.components()).collect())

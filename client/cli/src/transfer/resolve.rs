@@ -5,7 +5,7 @@
 //! (P10).
 
 use common::error::Kind;
-use common::glob::{Glob, has_wildcard, literal};
+use common::glob::{has_wildcard, literal};
 use common::path::RemotePath;
 use prost::Message;
 use proto::error::ErrorCode;
@@ -14,6 +14,7 @@ use proto::names::v1 as wire;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::destination::{find, not_a_directory};
+use crate::transfer::glob::{Glob, unicode_forms};
 use crate::transfer::remote::Remote;
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::{Reader, Spool, SpoolStorage};
@@ -268,11 +269,12 @@ async fn match_children(
     level: &mut Level<'_>,
 ) -> Result<(), Failure> {
     if !has_wildcard(component) {
-        let name = literal(component);
-        if name != component
-            && let Some(entry) = find(client, &directory.join(&name)?).await?
-        {
-            level.add(entry)?;
+        for name in unicode_forms(&literal(component)).iter().filter(|name| *name != component) {
+            if let Ok(path) = directory.join(name)
+                && let Some(entry) = find(client, &path).await?
+            {
+                level.add(entry)?;
+            }
         }
         return Ok(());
     }
