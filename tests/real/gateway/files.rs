@@ -159,4 +159,11 @@ fn another_zip_reader_extracts_the_archive() {
     for (query, status) in [("name=missing", 404), ("name=a/large", 400), ("name=..", 400), ("name=", 400)] {
         select(query).expect(status);
     }
+
+    site.run(&format!("upload --meta posix.mode=4600 {} /archiver/tree/key", archive.display())).ok();
+    std::fs::write(&archive, select("name=key&name=a").expect(200).body).unwrap();
+    let script =
+        "import sys, zipfile; print(*(oct(it.external_attr >> 16) for it in zipfile.ZipFile(sys.argv[1]).filelist))";
+    let modes = Command::new("python3").args(["-c", script]).arg(&archive).output().unwrap().stdout;
+    assert_eq!(String::from_utf8_lossy(&modes).trim(), "0o40755 0o100644 0o100600");
 }

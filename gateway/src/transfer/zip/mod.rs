@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use client::names::Entry;
 use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
+use proto::access_rule::local::{new_directory_mode, new_file_mode, usual_file_mode, withheld_below};
 use proto::error::ErrorCode;
 
 use super::download::Source;
@@ -22,6 +23,15 @@ use writer::{Member, Writer};
 
 const NAMES_MAX: usize = 1000;
 const LOOKUPS_AT_ONCE: usize = 16;
+/// The widest mode of a member, because `unzip` ignores the umask.
+const MODE_MAX: u32 = 0o755;
+
+/// The archived directory, which is not a member itself.
+struct Base {
+    path: RemotePath,
+    /// The permission bits that members may have.
+    allowed: u32,
+}
 
 pub(super) async fn respond(caller: &Caller, directory: Entry, method: &Method) -> Result<Response, Problem> {
     respond_with_selection(caller, directory, BTreeSet::new(), method).await
@@ -40,14 +50,15 @@ pub(super) async fn respond_with_selection(
     if names.len() > NAMES_MAX || names.iter().any(|name| name.is_empty() || name.contains('/')) {
         return Err(Problem::invalid(format!("select at most {NAMES_MAX} names, each of an entry of the directory")));
     }
-    let base = directory.path.clone();
+    let allowed = MODE_MAX & !withheld_below(&directory.metadata, MODE_MAX);
+    let base = Base { path: directory.path.clone(), allowed };
     let mut roots = vec![directory];
     if !names.is_empty() {
-        let base = &base;
+        let base = &base.path;
         let look_up = |name: String| async move { Ok::<_, Problem>(caller.stat(&base.join(&name)?).await?) };
         roots = futures::stream::iter(names).map(look_up).buffered(LOOKUPS_AT_ONCE).try_collect().await?;
     }
-    let disposition = media_type::disposition("attachment", &format!("{}.zip", base.name().unwrap_or("files")));
+    let disposition = media_type::disposition("attachment", &format!("{}.zip", base.path.name().unwrap_or("files")));
     let headers = [(header::CONTENT_TYPE, "application/zip".to_owned()), (header::CONTENT_DISPOSITION, disposition)];
     if method == Method::HEAD {
         // Use an empty stream, so that HEAD omits Content-Length just as GET does.
@@ -61,7 +72,7 @@ pub(super) async fn respond_with_selection(
     Ok((headers, response_body::stream(&caller.exchange, memory, produce).await?).into_response())
 }
 
-async fn write_archive(tree: Tree, base: RemotePath, index_bytes: u64, window: u64, to: Pipe) -> Result<(), Problem> {
+async fn write_archive(tree: Tree, base: Base, index_bytes: u64, window: u64, to: Pipe) -> Result<(), Problem> {
     let (mut archive, mut walk) = (Writer::new(to), tree.walk(index_bytes));
     while let Some(entry) = walk.next().await? {
         if entry.is_file() {
@@ -76,15 +87,15 @@ async fn write_archive(tree: Tree, base: RemotePath, index_bytes: u64, window: u
             let adding =
                 async { archive.add_file(member(&base, &source.entry), pieces).await.map_err(Problem::internal) };
             tokio::try_join!(download::read(&tree.caller, &source, None, window, pipe), adding)?;
-        } else if entry.path != base {
+        } else if entry.path != base.path {
             archive.add_directory(member(&base, &entry)).await.map_err(Problem::internal)?;
         }
     }
     archive.finish().await.map_err(Problem::internal)
 }
 
-fn member(base: &RemotePath, entry: &Entry) -> Member {
-    let below: Vec<&str> = entry.path.components().skip(base.components().count()).collect();
+fn member(base: &Base, entry: &Entry) -> Member {
+    let below: Vec<&str> = entry.path.components().skip(base.path.components().count()).collect();
     let stored = entry.metadata.get(proto::metadata::MODIFIED_NANOS).and_then(|nanos| nanos.parse::<i128>().ok());
     let seconds = stored.map_or(i128::from(entry.modified.as_millis() / 1000), |nanos| nanos / 1_000_000_000);
     Member {
@@ -92,6 +103,9 @@ fn member(base: &RemotePath, entry: &Entry) -> Member {
         name: below.join("/").replace('\\', "%5C"),
         size: entry.size().get(),
         modified_seconds: seconds.clamp(0, u32::MAX.into()) as u32,
-        is_executable: entry.metadata.contains_key(proto::metadata::EXECUTABLE),
+        mode: match entry.is_file() {
+            true => new_file_mode(&entry.metadata, usual_file_mode(&entry.metadata) & base.allowed),
+            false => new_directory_mode(&entry.metadata, base.allowed),
+        },
     }
 }

@@ -28,7 +28,8 @@ pub(super) struct Member {
     pub(super) size: u64,
     /// Since the Unix epoch.
     pub(super) modified_seconds: u32,
-    pub(super) is_executable: bool,
+    /// The permission bits.
+    pub(super) mode: u32,
 }
 
 impl Member {
@@ -54,7 +55,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         let start = self.buffer.0.lock().len();
         self.zip
             .new_dir(EntryPath::verbatim(format!("{}/", member.name).into_bytes()))
-            .unix_permissions(0o040_755)
+            .unix_permissions(0o040_000 | member.mode)
             .last_modified(UtcDateTime::from_unix(member.modified_seconds.into()))
             .extra_field(ExtraFieldId::EXTENDED_TIMESTAMP, &member.timestamp(), Header::LOCAL)?
             .create()?;
@@ -69,7 +70,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
             .zip
             .new_file(EntryPath::verbatim(member.name.as_bytes()))
             .compression_method(CompressionMethod::DEFLATE)
-            .unix_permissions(if member.is_executable { 0o100_755 } else { 0o100_644 })
+            .unix_permissions(0o100_000 | member.mode)
             .last_modified(UtcDateTime::from_unix(member.modified_seconds.into()))
             .extra_field(ExtraFieldId::EXTENDED_TIMESTAMP, &member.timestamp(), Header::LOCAL)?;
         if size + size.div_ceil(BLOCK_BYTES) * BLOCK_HEADER_BYTES >= u32::MAX.into() {
@@ -197,7 +198,7 @@ mod tests {
         let (mut writer, piece) = (Writer::new(&mut file), Bytes::from(b"PK\x07\x08.".repeat(20_000)));
         for (name, size) in members {
             let short = name.trim_end_matches('/').to_owned();
-            let member = Member { name: short, size: *size, modified_seconds: MODIFIED, is_executable: false };
+            let member = Member { name: short, size: *size, modified_seconds: MODIFIED, mode: 0o644 };
             if name.ends_with('/') {
                 writer.add_directory(member).await.unwrap();
                 continue;
