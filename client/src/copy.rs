@@ -14,7 +14,7 @@ use common::shutdown::Shutdown;
 use common::units::ByteCount;
 use futures::future::{BoxFuture, Either};
 use futures::{FutureExt, TryFutureExt};
-use proto::metadata::{EXECUTABLE, MODE, OF_ACCESS, OF_ACLS, for_copy};
+use proto::metadata::{EXECUTABLE, MODE, NT_ACL, OF_ACCESS, OF_ACLS, for_copy};
 use proto::names::v1 as names;
 use proto::objects::v1::{self as wire, change::Action};
 use proto::objects::{alias, is_name, key_of_copy, path_of_key, remainder_of_alias};
@@ -320,7 +320,9 @@ fn has_metadata_of(target: &Entry, source: &Entry) -> bool {
     let wanted = for_copy(source.metadata.clone());
     let mut found = for_copy(target.metadata.clone());
     let keeps_mode = found.contains_key(MODE) && !wanted.contains_key(MODE);
-    let is_kept = |key: &str| OF_ACCESS.contains(&key) || (keeps_mode && (key == EXECUTABLE || OF_ACLS.contains(&key)));
+    let is_kept = |key: &str| {
+        OF_ACCESS.contains(&key) || key == NT_ACL || (keeps_mode && (key == EXECUTABLE || OF_ACLS.contains(&key)))
+    };
     found.retain(|key, _| wanted.contains_key(key) || !is_kept(key));
     found == wanted
 }

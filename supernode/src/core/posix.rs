@@ -5,7 +5,7 @@
 
 use proto::acl::{Acl, Permissions};
 use proto::metadata::{
-    ACL, DEFAULT_ACL, EXECUTABLE, GID, IMPLIED_ID_PREFIX, MODE, OF_ACCESS, OF_ACLS, SYMLINK, TYPE, UID,
+    ACL, DEFAULT_ACL, EXECUTABLE, GID, IMPLIED_ID_PREFIX, MODE, NT_ACL, OF_ACCESS, OF_ACLS, SYMLINK, TYPE, UID,
 };
 use proto::mounts::v1::{Pair, SeenMetadata};
 use proto::names_log::v1 as log;
@@ -78,6 +78,18 @@ pub(crate) fn keep_access(written: &[log::Metadata], current: &[log::Metadata]) 
     let current = widen(to_map(current));
     let kept = update::keep_access(&to_log(with_acls(written, &current))?, &to_log(current)?)?;
     to_log(narrow(to_map(&kept)))
+}
+
+/// Adds the Windows ACL of the file `current`, unless `written` has one. A new mode does not remove it, because most
+/// writers cannot have one, and its deny entries would be lost.
+pub(crate) fn keep_nt_acl(
+    written: Vec<log::Metadata>,
+    current: &[log::Metadata],
+) -> Result<Vec<log::Metadata>, Refusal> {
+    let Some(kept) = current.iter().find(|entry| entry.key == NT_ACL) else { return Ok(written) };
+    let mut entries = to_map(&written);
+    entries.entry(NT_ACL.to_owned()).or_insert_with(|| kept.value.clone());
+    to_log(entries)
 }
 
 /// Like [`update::merge`]. A `chmod` on one side applies to the ACL of the other.

@@ -135,6 +135,8 @@ pub(crate) const KEPT_SAVES: FeatureLevel = PURGE_RULES;
 pub(crate) const VERIFIED_COPIES: FeatureLevel = PURGE_RULES;
 /// A fold releases the blobs that it has copied, charges only the chunks that it has written, and leaves large holes.
 pub(crate) const FOLD_RULES: FeatureLevel = PURGE_RULES;
+/// New content keeps the Windows ACL of a file.
+pub(crate) const KEPT_NT_ACLS: FeatureLevel = PURGE_RULES;
 /// A restored cluster that has run beside its original never replaces it (P7).
 pub(crate) const TRIAL_TIMELINES: FeatureLevel = PURGE_RULES;
 /// The changes of a mount can depend on its locks, and a file whose content was refused replaces no other (P15).

@@ -3,7 +3,7 @@
 use common::ids::{UploadId, UserId};
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
-use proto::metadata::{EXECUTABLE, OF_ACCESS, OF_ACLS};
+use proto::metadata::{EXECUTABLE, NT_ACL, OF_ACCESS, OF_ACLS};
 use proto::ticket::Principal;
 use rusqlite::Connection;
 use service::row::{self, sql};
@@ -49,7 +49,7 @@ pub(crate) fn get(connection: &Connection, holder: impl Into<TokenHolder>, id: U
         State::Open | State::Refused | State::Aborted => None,
     };
     // The version may have these entries from a file that its writer may not see (P9).
-    let is_of_access = |key: &str| OF_ACCESS.contains(&key) || OF_ACLS.contains(&key);
+    let is_of_access = |key: &str| OF_ACCESS.contains(&key) || OF_ACLS.contains(&key) || key == NT_ACL;
     if let Some(entry) = entry.as_mut().filter(|it| it.metadata.iter().any(|it| is_of_access(&it.key)))
         && !writer_sees_entry(connection, &session)?
     {

@@ -8,15 +8,13 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
-use proto::metadata::{BYTES_MAX, OF_CONTENT, POSIX_PREFIX, PREFIX, WEBDAV_PREFIX, charged_bytes};
+use proto::acl::NT_XATTR;
+use proto::metadata::{BYTES_MAX, NT_ACL, OF_CONTENT, POSIX_PREFIX, PREFIX, WEBDAV_PREFIX, charged_bytes};
 
 use super::{Edit, Properties, RESERVED_BYTES, RESERVED_ENTRIES};
 use crate::error::{Errno, Error, Result};
 
 const USER: &str = "user.";
-/// The attribute in which Samba keeps a Windows ACL, and its key. The kernel lets only root set it.
-const NT_ACL: &str = "security.NTACL";
-const NT_ACL_KEY: &str = "posix.nt-acl";
 /// Precedes the name of an attribute in the namespace `user`.
 const NAME_PREFIX: &str = "posix.xattr.";
 /// Precedes such a name in base64, because a key cannot have control characters. Windows has them in names of streams.
@@ -35,8 +33,8 @@ pub(crate) struct XattrKeys {
 impl XattrKeys {
     /// Fails if the mount does not store an attribute of this name.
     pub(crate) fn of_name(name: &str) -> Result<Self> {
-        if name == NT_ACL {
-            return Ok(Self { plain: None, encoded: NT_ACL_KEY.to_owned() });
+        if name == NT_XATTR {
+            return Ok(Self { plain: None, encoded: NT_ACL.to_owned() });
         }
         let Some(rest) = name.strip_prefix(USER) else {
             return Err(Error::new(
@@ -93,8 +91,8 @@ impl Properties {
 
 /// The name of the attribute that `key` would store.
 fn name_of_key(key: &str) -> Option<String> {
-    if key == NT_ACL_KEY {
-        return Some(NT_ACL.to_owned());
+    if key == NT_ACL {
+        return Some(NT_XATTR.to_owned());
     }
     let rest = match key.strip_prefix(ENCODED_NAME_PREFIX) {
         Some(encoded) => String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(encoded).ok()?).ok()?,
@@ -127,10 +125,10 @@ mod tests {
 
     #[test]
     fn any_name_and_value_round_trip_without_touching_reserved_keys() {
-        let reserved = [MODE, EXECUTABLE, S3_MODIFIED, NT_ACL_KEY, "posix.xattr64.BQ"];
-        let unusual = ["color", "\u{5}", "DosStream.\u{5}Summary:$DATA", NT_ACL, &"n".repeat(250), &"\n".repeat(250)];
+        let reserved = [MODE, EXECUTABLE, S3_MODIFIED, NT_ACL, "posix.xattr64.BQ"];
+        let unusual = ["color", "\u{5}", "DosStream.\u{5}Summary:$DATA", NT_XATTR, &"n".repeat(250), &"\n".repeat(250)];
         let of_user = reserved.into_iter().chain(unusual).map(|name| format!("{USER}{name}"));
-        let names: BTreeSet<String> = of_user.chain([NT_ACL.to_owned()]).collect();
+        let names: BTreeSet<String> = of_user.chain([NT_XATTR.to_owned()]).collect();
         let before = stored(&[(MODE, "0600")]);
         let mut properties = before.clone();
         for value in [&b"\0\xff"[..], b"", b"0777"] {
@@ -156,7 +154,7 @@ mod tests {
         }
         assert_eq!(set(&mut properties, USER, Some(b"")), Err(Errno::INVAL));
         assert_eq!(set(&mut properties, &format!("{USER}{}", "n".repeat(251)), Some(b"")), Err(Errno::RANGE));
-        set(&mut properties, NT_ACL, Some(&[0; BYTES_MAX / 2])).unwrap();
+        set(&mut properties, NT_XATTR, Some(&[0; BYTES_MAX / 2])).unwrap();
         assert_eq!(set(&mut properties, "user.\n", Some(&[0; BYTES_MAX / 4])), Err(Errno::NOSPC));
     }
 

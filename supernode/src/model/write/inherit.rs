@@ -127,11 +127,17 @@ impl Admitted<'_> {
         }
         Ok(match slot.current {
             None => posix::of_new_file(&entries, &tree::metadata(tables, slot.above)?.entries)?,
-            Some(id) if attributes.origin.is_some() => {
-                posix::keep_access(&entries, &version::referenced(tables, id)?.metadata.0.entries)?
-            }
+            Some(id) if attributes.origin.is_some() => self.keep_access(&entries, &version::referenced(tables, id)?)?,
             Some(_) => entries,
         })
+    }
+
+    fn keep_access(&self, written: &[log::Metadata], current: &Version) -> Result<Vec<log::Metadata>, ApplyError> {
+        let current = &current.metadata.0.entries;
+        let level = level_of_tables(self.editor.at.tables)?;
+        let keep = if level >= levels::POSIX_ACCESS { posix::keep_access } else { update::keep_access };
+        let kept = keep(written, current)?;
+        Ok(if level >= levels::KEPT_NT_ACLS { posix::keep_nt_acl(kept, current)? } else { kept })
     }
 
     fn merge(
@@ -164,8 +170,7 @@ impl Admitted<'_> {
                 if let Some(seen) = inheritance.seen.filter(|_| self.sees_replaced) {
                     entries = self.merge(&entries, seen, &old)?;
                 } else if inheritance.keeps_access {
-                    let keep = if has_posix_access { posix::keep_access } else { update::keep_access };
-                    entries = keep(&entries, &old.metadata.0.entries)?;
+                    entries = self.keep_access(&entries, &old)?;
                 }
             }
             if self.sees_replaced && inheritance.drops_stale {
