@@ -20,6 +20,7 @@ mod fetch;
 mod holders;
 mod in_order;
 mod job;
+pub mod local_access;
 mod location;
 mod manifest;
 mod options;
@@ -43,6 +44,7 @@ use std::sync::Arc;
 
 use common::path::RemotePath;
 use common::units::ByteCount;
+use proto::access_rule::local::new_file_mode;
 use proto::names::v1::ResolveReply;
 
 pub(crate) use base::BaseVersion;
@@ -70,7 +72,7 @@ use crate::task::run_blocking;
 use job::{DeliveryResult, Job};
 use manifest::Version;
 use output_kind::OutputKind;
-use part::{PartFile, PartGuard};
+use part::{OWNER_ONLY, PartFile, PartGuard};
 use parts::Parts;
 use sink::{Output, Target};
 
@@ -206,6 +208,7 @@ async fn open_part(
     let seams = &known.router.settings.seams;
     let tag = if keep { RESUMABLE.to_owned() } else { format!("{:08x}", u32::from_be_bytes(seams.random.bytes())) };
     let clock = seams.clock.clone();
+    let file = FileOptions { mode: new_file_mode(&known.entry.metadata, file.mode | OWNER_ONLY), ..file };
     run_blocking(move || {
         if restart {
             PartFile::discard(&target, RESUMABLE);

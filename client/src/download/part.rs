@@ -5,6 +5,8 @@
 //! failure, the part file is kept only if a later download can resume it. It is deleted if the local disk is full, the
 //! version is gone, or the part file is empty. Without [`FileOptions::fsync`], the invariant may not hold after a power
 //! cut.
+//!
+//! Invariant (P9): apart from its owner, nobody can read a part file who cannot read the complete file.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata, OpenOptions};
@@ -22,12 +24,16 @@ use common::time::Clock;
 use rustix::fs::{Advice, FallocateFlags, OFlags};
 
 use super::direct::DirectWriter;
+use super::local_access::{self, Replacement};
 use super::manifest::Chunk;
 use super::sink::FileOptions;
 use super::sparse;
 use crate::buffer::{BufferPool, FRAME_BYTES};
 use crate::durable;
 use crate::error::Error;
+
+/// The owner can always read and write a part file, so that a later download can resume it.
+pub(super) const OWNER_ONLY: u32 = 0o600;
 
 /// The part file's name uses at most this many bytes of the target's name, to stay within the file system's name limit
 /// (255 bytes, or 143 on some file systems).
@@ -116,15 +122,36 @@ const fn completed_ranges(offset: u64, length: u64) -> Option<(u64, NonZeroU64)>
     }
 }
 
-/// Gives `file` the permissions of the regular file at `target`, if there is one, plus the bits in `more`. Drops setuid
-/// and setgid, because the content is new and must not run as another user.
-fn copy_permissions(file: &File, target: &Path, more: u32) {
-    if let Ok(found) = std::fs::symlink_metadata(target)
-        && found.is_file()
-    {
-        // Some file systems do not support permissions.
-        let _ = file.set_permissions(PermissionsExt::from_mode(found.mode() & 0o777 | more));
+/// Locks the part file at `path`, which is created with `mode` if necessary. Others may have a leftover open, so it is
+/// replaced unless it has the access of a new part file, or that of `model`, which the complete file will get.
+fn open_or_create(path: &Path, mode: u32, model: Option<&Path>) -> Result<File, Error> {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).mode(mode).custom_flags(OFlags::NOFOLLOW.bits().cast_signed());
+    match options.open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        opened => {
+            let leftover = lock(opened, path)?;
+            if model.is_some_and(|model| local_access::have_same_access(path, model))
+                || local_access::has_access_of_new_file(path, mode)
+            {
+                return Ok(leftover);
+            }
+            std::fs::remove_file(path).map_err(|error| Error::local("replace", path, error))?;
+        }
     }
+    lock(options.create_new(true).open(path), path)
+}
+
+fn lock(opened: io::Result<File>, path: &Path) -> Result<File, Error> {
+    let busy =
+        || Error::local("write", path, io::Error::new(io::ErrorKind::ResourceBusy, "another download is writing it"));
+    let file = opened.map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => busy(),
+        _ => Error::local("create", path, error),
+    })?;
+    let locked = durable::try_lock(&file, path).map_err(|error| Error::local("lock", path, error))?;
+    // After this process opened the file, another download may have renamed it to the target and released the lock.
+    if locked && is_at(&file, path) { Ok(file) } else { Err(busy()) }
 }
 
 /// Whether `path` still names `file`.
@@ -160,23 +187,9 @@ impl PartFile {
         clock: &Clock,
     ) -> Result<PartGuard, Error> {
         let path = part_file_path(target, tag)?;
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(options.mode & 0o777 | 0o600)
-            .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
-            .open(&path)
-            .map_err(|error| Error::local("create", &path, error))?;
-        let locked = durable::try_lock(&file, &path).map_err(|error| Error::local("lock", &path, error))?;
-        // After this process opened the file, another download may have renamed it to the target and released the lock.
-        if !locked || !is_at(&file, &path) {
-            let error = io::Error::new(io::ErrorKind::ResourceBusy, "another download is writing it");
-            return Err(Error::local("write", path, error));
-        }
-        // Adds owner permissions, so that a later download can write to the part file even if the target is read-only.
-        copy_permissions(&file, target, 0o600);
+        let replaces = std::fs::symlink_metadata(target).is_ok_and(|found| found.is_file());
+        let mode = if replaces { OWNER_ONLY } else { options.mode | OWNER_ONLY };
+        let file = open_or_create(&path, mode, (replaces && options.keeps_mode).then_some(target))?;
         let held = file.metadata().is_ok_and(|metadata| metadata.blocks() > 0);
         let direct = if options.fsync && length >= DIRECT_FILE_BYTES_MIN { open_direct(&file, &path) } else { None };
         let part = Self {
@@ -311,7 +324,8 @@ impl PartFile {
             let _ = rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed);
         }
         // The target may have been replaced during the download.
-        let free = match std::fs::symlink_metadata(target) {
+        let found = std::fs::symlink_metadata(target);
+        let free = match &found {
             Ok(found) => found.is_file() || (found.is_symlink() && !self.options.follow),
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
@@ -320,9 +334,32 @@ impl PartFile {
             let error = io::Error::new(io::ErrorKind::AlreadyExists, text);
             return Err(Error::local("replace", target, error));
         }
-        copy_permissions(&self.file, target, 0);
+        match found.ok().filter(Metadata::is_file) {
+            Some(old) => {
+                let kept = self.keep_access_of(&old, target);
+                kept.map_err(|error| Error::local("keep the owner and the permissions of", target, error))?;
+            }
+            None => self.remove_added_rights(),
+        }
         durable::rename_with(&self.path, target, self.options.fsync)
             .map_err(|error| Error::local("rename", &self.path, error))
+    }
+
+    fn keep_access_of(&self, old: &Metadata, old_path: &Path) -> io::Result<()> {
+        let replacement = Replacement { file: &self.file, path: &self.path, old, old_path };
+        let lost = replacement.keep_owner()?;
+        if self.options.keeps_mode { replacement.keep_permissions(lost) } else { Ok(()) }
+    }
+
+    /// Removes the rights that the owner has only for the download.
+    fn remove_added_rights(&self) {
+        let added = OWNER_ONLY & !self.options.mode;
+        if added != 0
+            && let Ok(found) = self.file.metadata()
+        {
+            // Some file systems do not support permissions.
+            let _ = self.file.set_permissions(PermissionsExt::from_mode(found.mode() & 0o777 & !added));
+        }
     }
 }
 
@@ -484,6 +521,23 @@ mod tests {
         assert_eq!(left(), 1);
         drop(open(&target, false, 100));
         assert_eq!(left(), 0);
+    }
+
+    #[test]
+    fn leftover_that_others_can_read_gets_no_private_content() {
+        let directory = tempfile::tempdir().unwrap();
+        let target = directory.path().join("f");
+        let path = part_file_path(&target, "01234567").unwrap();
+        std::fs::write(&path, b"old").unwrap();
+        std::fs::set_permissions(&path, PermissionsExt::from_mode(0o644)).unwrap();
+        let mut reader = File::open(&path).unwrap();
+        let options = FileOptions { mode: 0o400, ..FileOptions::default() };
+        let guard = PartFile::open(&target, "01234567", true, 3, options, &Clock::real()).unwrap();
+        guard.part.write(0, b"new").unwrap();
+        assert_eq!(path.metadata().unwrap().mode() & 0o777, 0o600);
+        guard.finish().unwrap();
+        assert_eq!(target.metadata().unwrap().mode() & 0o777, 0o400);
+        assert_eq!(io::read_to_string(&mut reader).unwrap(), "old");
     }
 
     #[test]

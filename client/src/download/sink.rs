@@ -85,13 +85,17 @@ pub struct FileOptions {
     /// If false, a symbolic link at the path is replaced instead of followed, and a pipe or device is refused. Links in
     /// the parent directories are always followed.
     pub follow: bool,
-    /// The permissions of a new file, before the umask. Its owner can always read and write it.
+    /// The permissions of a new file, before the umask. A stored mode narrows them, and adds its execute bits. Without
+    /// one, the owner can always read and write the file.
     pub mode: u32,
+    /// Whether a replaced file keeps its mode and ACL. It always keeps its owner. If false, only the owner can use the
+    /// file until the caller sets its mode.
+    pub keeps_mode: bool,
 }
 
 impl Default for FileOptions {
     fn default() -> Self {
-        Self { fsync: true, follow: true, mode: 0o666 }
+        Self { fsync: true, follow: true, mode: 0o666, keeps_mode: true }
     }
 }
 
@@ -99,6 +103,8 @@ impl Sink {
     /// A file. The bytes go to a part file beside it, which is flushed and renamed to the target once it is complete
     /// and verified. If the path is a symbolic link, the file that it points to is replaced. A pipe, terminal or
     /// device is written directly, in order, and never replaced; a socket is refused.
+    ///
+    /// A replaced file keeps its owner, mode and ACL. A new one gets no more than its stored mode and the umask allow.
     pub fn file(path: impl Into<PathBuf>) -> Self {
         Self::file_with(path, FileOptions::default())
     }

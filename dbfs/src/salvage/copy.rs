@@ -54,6 +54,10 @@ impl Copier<'_> {
         let mut colliding = Vec::new();
         self.in_parallel(&copy_or_report, |send| {
             walk(&mut |entry| {
+                // A local directory must have its mode before a worker writes into it.
+                if entry.content.is_none() && matches!(self.target, Target::Directory(_)) {
+                    return self.report.check_interrupt().and_then(|()| copy_or_report(entry));
+                }
                 if !entry.rest.as_deref().is_some_and(is_name) {
                     return send(entry);
                 }

@@ -1,18 +1,24 @@
 //! A local directory as the target. Each file is written under a temporary name, and renamed once it is verified.
+//!
+//! Modes follow `proto::access_rule` (P9). A directory whose stored mode is unknown, such as the parent of an item of
+//! the trash, is private.
 
-use std::collections::BTreeSet;
-use std::fs::{File, Permissions};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{DirBuilder, File, Permissions};
 use std::io::{self, Seek, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use cli::output::failure::Failure;
-use cli::restore_attributes;
+use cli::restore_time;
+use client::download::local_access;
 use common::disk::{create_directories, parent};
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
 use common::units::BLOCK_BYTES;
+use parking_lot::Mutex;
+use proto::access_rule::local::{new_directory_mode, new_file_mode, usual_file_mode, withheld_below};
 use proto::metadata::{MODIFIED_NANOS, S3_MODIFIED, parse_seconds};
 
 use super::file::{FileContent, FileReader};
@@ -23,12 +29,21 @@ static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 pub(super) struct LocalDirectory {
     root: PathBuf,
     sources: BTreeSet<PathBuf>,
+    /// The existing directories that are more open than the stored ones, with the bits that new content must lack.
+    withheld: Mutex<BTreeMap<PathBuf, u32>>,
+    /// The directories that are writable only until the end.
+    read_only: Mutex<Vec<PathBuf>>,
 }
 
 impl LocalDirectory {
     pub(super) fn new(path: &Path, sources: &BTreeSet<PathBuf>) -> Result<Self, Failure> {
         let root = std::path::absolute(path).map_err(|error| Failure::local("cannot use", path, &error))?;
-        let directory = Self { root: resolve(&root), sources: sources.clone() };
+        let directory = Self {
+            root: resolve(&root),
+            sources: sources.clone(),
+            withheld: Mutex::default(),
+            read_only: Mutex::default(),
+        };
         if directory.root.exists() && !directory.root.is_dir() {
             return Err(Failure::usage(format!("the target {} is not a directory", path.display())));
         }
@@ -42,8 +57,12 @@ impl LocalDirectory {
         probe.map(drop).map_err(|error| Failure::local("cannot write to", &self.root, &error))
     }
 
-    /// Makes the new directory entries durable.
-    pub(super) fn sync(&self) -> Result<(), Failure> {
+    /// Gives read-only directories their mode, and makes the new directory entries durable.
+    pub(super) fn finish(&self) -> Result<(), Failure> {
+        for directory in self.read_only.lock().drain(..) {
+            // Some file systems do not support permissions.
+            let _ = local_access::make_read_only(&directory);
+        }
         let synced = File::open(&self.root).and_then(|root| Ok(rustix::fs::syncfs(root)?));
         synced.map_err(|error| Failure::local("cannot sync", &self.root, &error))
     }
@@ -79,16 +98,30 @@ impl LocalDirectory {
 
     pub(super) fn make_directory(&self, path: &RemotePath, entry: &Entry) -> Result<(), Failure> {
         let local = self.locate(path)?;
-        std::fs::create_dir_all(&local).map_err(|error| Failure::local("cannot create", &local, &error))?;
-        restore_attributes(&local, &entry.metadata)
+        let fail = |error: io::Error| Failure::local("cannot create", &local, &error);
+        create_private_parents(&local).map_err(fail)?;
+        let withheld = local.metadata().map_or(0, |kept| withheld_below(&entry.metadata, kept.mode()));
+        let mode = new_directory_mode(&entry.metadata, self.allowed_at(&local));
+        if local_access::create_directory(&local, mode).map_err(fail)? {
+            self.read_only.lock().push(local.clone());
+        }
+        self.withheld.lock().extend((withheld != 0).then(|| (local.clone(), withheld)));
+        stored_nanos(entry).map_or(Ok(()), |nanos| restore_time(&local, nanos))
+    }
+
+    /// The permission bits that a new entry at `local` may have.
+    fn allowed_at(&self, local: &Path) -> u32 {
+        let withheld = self.withheld.lock();
+        local.ancestors().filter_map(|above| withheld.get(above)).fold(0o777, |allowed, bits| allowed & !bits)
     }
 
     pub(super) fn write(&self, path: &RemotePath, entry: &Entry, mut reader: FileReader) -> Result<(), Failure> {
         let local = self.locate(path)?;
         let fail = |error: io::Error| Failure::local("cannot write", &local, &error);
-        std::fs::create_dir_all(parent(&local)).map_err(fail)?;
+        create_private_parents(&local).map_err(fail)?;
+        let mode = new_file_mode(&entry.metadata, usual_file_mode(&entry.metadata) & self.allowed_at(&local));
         let mut builder = tempfile::Builder::new();
-        builder.prefix(".dbfs-salvage-").permissions(Permissions::from_mode(0o666));
+        builder.prefix(".dbfs-salvage-").permissions(Permissions::from_mode(mode));
         let mut file = builder.tempfile_in(parent(&local)).map_err(fail)?;
         while let Some(bytes) = reader.read()? {
             if bytes == ZEROS {
@@ -103,14 +136,19 @@ impl LocalDirectory {
         if let Some(millis) = entry.modified_millis {
             file.as_file().set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(millis)).map_err(fail)?;
         }
-        let mut metadata = entry.metadata.clone();
-        if let Some(nanos) = metadata.get(S3_MODIFIED).and_then(|text| parse_seconds(text)) {
-            metadata.entry(MODIFIED_NANOS.to_owned()).or_insert_with(|| nanos.to_string());
-        }
-        restore_attributes(file.path(), &metadata)?;
+        stored_nanos(entry).map_or(Ok(()), |nanos| restore_time(file.path(), nanos))?;
         client::durable::sync(file.as_file(), &local).map_err(fail)?;
         file.persist_noclobber(&local).map(drop).map_err(|error| fail(error.error))
     }
+}
+
+fn create_private_parents(local: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(parent(local))
+}
+
+fn stored_nanos(entry: &Entry) -> Option<i64> {
+    let of_s3 = || parse_seconds(entry.metadata.get(S3_MODIFIED)?);
+    entry.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse().ok()).or_else(of_s3)
 }
 
 /// Resolves symbolic links and `..` in an absolute path that need not exist.

@@ -181,7 +181,7 @@ fn salvage(
                 copier.copy(&place, |send| tree.walk_item(item, send))?;
             }
             copier.copy(&|path| Ok(path.clone()), |send| unnamed::walk(&mut tree, sources, &scratch, send))?;
-            if report.is_dry_run { Ok(()) } else { directory.sync() }
+            if report.is_dry_run { Ok(()) } else { directory.finish() }
         }
         Target::Installation(installation) => {
             let accounts = Accounts::read(&names, installation, report)?;

@@ -8,7 +8,9 @@ mod migration;
 mod stopped;
 mod versions;
 
-use dbfs_tests::{Installation, Shape, until, write_generated};
+use std::process::Command;
+
+use dbfs_tests::{Installation, Ran, Shape, until, write_generated};
 
 use crate::edits_fixture;
 use crate::history_fixture;
@@ -80,6 +82,22 @@ fn second_run_completes_the_first_and_replaces_nothing() {
         expected_file(".trash/2/ann/old/sub/deleted", "deleted", 200),
     ]);
     assert_eq!(files_in(&stopped.path("out")), expected);
+}
+
+#[test]
+fn salvaged_entries_get_at_most_their_stored_modes() {
+    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let scratch = installation.scratch().to_owned();
+    let shell = |script| Ran::from(Command::new("sh").args(["-ec", script]).current_dir(&scratch).output().unwrap());
+    shell("mkdir -p s/home s/ro s/kept out/admin/s/kept; chmod 755 out/admin/s/kept").ok();
+    shell("cd s; touch key home/f home/gone kept/f; chmod 400 key; chmod 700 home kept; chmod 500 ro").ok();
+    installation.run(["upload", "-r", "--preserve", scratch.join("s").to_str().unwrap(), "/admin/s"]).ok();
+    installation.run(["delete", "/admin/s/home/gone"]).ok();
+    installation.kill_all();
+    let arguments = ["salvage".into(), installation.data(), "--trash".into(), "--to".into(), scratch.join("out")];
+    installation.caller().run(arguments).ok();
+    let modes = shell("cd out/admin/s; stat -c %a key home ro kept kept/f ../../.trash").ok().out;
+    assert_eq!(modes, "400\n700\n500\n755\n600\n700\n");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use dbfs_tests::{DiskFault, write_generated};
 use proto::objects::PART_BYTES_MIN;
+use rustix::fs::inotify;
 
 use super::Scenario;
 use crate::cp::{change, upload_parts};
@@ -29,16 +30,63 @@ pub(super) fn changes_are_found_by_size_time_or_content(case: &Scenario<'_>) {
     case.shell("cd s; echo 22 > size; echo 2 > content; touch -r time *; touch time new; chmod +x mode; rm gone");
     let differences = case.rows(1, "check s @/t", &["difference", "path"]);
     assert_eq!(differences, ["content @/t/content", "local-only @/t/new", "remote-only @/t/gone", "size @/t/size"]);
-    assert_eq!(case.rows(1, "check s @/t --quick", &["difference"]), ["local-only", "remote-only", "size", "time"]);
+    let differences = case.rows(1, "check s @/t --quick", &["difference"]);
+    assert_eq!(differences, ["content", "local-only", "remote-only", "size", "time"]);
     assert_eq!(
         case.sync("s @/t --up"),
-        ["upload missing s/new", "upload mode s/mode", "upload size s/size", "upload time s/time"]
+        [
+            "upload content s/content",
+            "upload missing s/new",
+            "upload mode s/mode",
+            "upload size s/size",
+            "upload time s/time"
+        ]
     );
-    assert_eq!(case.sync("s @/t --up --checksum"), ["upload content s/content"]);
+    assert!(case.sync("s @/t --up --checksum").is_empty());
     assert_eq!(
         case.sync("@/t d --down --checksum"),
         ["chmod mode d/mode", "download content d/content", "download missing d/new", "download size d/size"]
     );
+}
+
+pub(super) fn other_content_with_equal_size_and_time_is_found(case: &Scenario<'_>) {
+    case.shell("mkdir s early; echo 1 > s/f; echo 2 > early/f; touch -d @1 s/f early/f");
+    case.sync("s @/t --up");
+    case.sync("@/t d --down");
+    // The last build is older than the upload that it replaces.
+    for build in ["echo 3 > s/f; touch -d @1 s/f", "rm -r s; mv early s"] {
+        case.shell(build);
+        assert_eq!(case.sync("s @/t --up"), ["upload content s/f"], "{build}");
+        assert_eq!(case.sync("@/t d --down"), ["download content d/f"], "{build}");
+    }
+    case.shell("echo 4 > d/f; touch -d @1 d/f");
+    assert_eq!(case.sync("d @/t --up"), ["upload content d/f"]);
+    assert_eq!(case.sync("s @/t --up"), ["upload content s/f"]);
+    case.shell("echo 5 > d/f; touch -d @1 d/f");
+    assert_eq!(case.sync("@/t d --down"), ["download content d/f"]);
+    case.shell("cmp s/f d/f");
+}
+
+pub(super) fn unchanged_files_are_not_read(case: &Scenario<'_>) {
+    let reads = |tree: &str, line: &str| {
+        let events = inotify::init(inotify::CreateFlags::NONBLOCK | inotify::CreateFlags::CLOEXEC).unwrap();
+        inotify::add_watch(&events, case.directory.join(tree).join("sub/f"), inotify::WatchFlags::OPEN).unwrap();
+        case.ok(line);
+        rustix::io::read(&events, &mut [0_u8; 256]).is_ok()
+    };
+    case.shell("mkdir -p a/sub; echo 1 | tee a/sub/f a/sub.x; touch -d @1 a/sub/f; cp -a a b");
+    for (tree, first, second) in [
+        ("a", "sync a @/a --up", "sync a @/a --up"),
+        ("a", "sync a @/a --up --exclude sub", "check a @/a --quick"),
+        ("b", "upload -r b @/b", "sync b @/b --up"),
+        ("c", "sync @/a c --down", "sync @/a c --down"),
+        ("d", "download -r --preserve @/a d", "sync @/a d --down"),
+    ] {
+        case.ok(first);
+        assert!(!reads(tree, second), "{second} after {first}");
+    }
+    case.shell("touch -d @1 a/sub/f");
+    assert!(reads("a", "sync a @/a --up") && !reads("a", "sync a @/a --up"));
 }
 
 pub(super) fn files_without_stored_times_are_compared_by_content(case: &Scenario<'_>) {

@@ -1,5 +1,6 @@
 //! `dbfs sync`, `dbfs check`, `--preserve` and `--no-fsync`. The scenarios share one installation.
 
+mod access;
 mod deletion;
 mod mirror;
 mod preserve;
@@ -15,6 +16,8 @@ use crate::sharing::actor::Actor;
 const SCENARIOS: &[fn(&Scenario<'_>)] = &[
     mirror::second_run_changes_nothing,
     mirror::changes_are_found_by_size_time_or_content,
+    mirror::other_content_with_equal_size_and_time_is_found,
+    mirror::unchanged_files_are_not_read,
     mirror::files_without_stored_times_are_compared_by_content,
     mirror::single_files_and_bad_arguments,
     mirror::only_no_fsync_skips_the_flush,
@@ -34,6 +37,14 @@ const SCENARIOS: &[fn(&Scenario<'_>)] = &[
     preserve::stored_special_files_are_skipped_until_they_get_content,
     preserve::setuid_and_invalid_links_are_not_restored,
     preserve::links_do_not_lead_out_of_the_destination,
+    access::new_entries_get_at_most_their_stored_modes,
+    access::open_local_directory_does_not_expose_a_private_one,
+    access::replaced_file_keeps_its_owner_mode_and_acl,
+    access::owner_that_cannot_be_kept_keeps_its_rights,
+    access::changed_executable_bit_reaches_a_replaced_file,
+    access::new_content_keeps_the_windows_acl,
+    access::preserve_carries_the_windows_acl,
+    access::refused_mode_is_a_failure,
 ];
 
 #[test]
@@ -46,8 +57,14 @@ fn trees_are_mirrored_safely() {
         admin.ok(&format!("bucket create {bucket}"));
         let directory = installation.scratch().join(&bucket);
         std::fs::create_dir(&directory).unwrap();
-        let scenario =
-            Scenario { installation: &installation, actor: admin.clone(), faults: &faults, bucket, directory };
+        let scenario = Scenario {
+            installation: &installation,
+            actor: admin.clone(),
+            faults: &faults,
+            bucket,
+            directory,
+            dropped_capabilities: "-dac_override,-dac_read_search",
+        };
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(&scenario))).is_err()
     });
     assert_eq!(failed.count(), 0, "scenarios failed");
@@ -61,6 +78,8 @@ struct Scenario<'a> {
     faults: &'a DiskFaults,
     bucket: String,
     directory: PathBuf,
+    /// What commands lack if the test runs as root, in the syntax of `setpriv`.
+    dropped_capabilities: &'a str,
 }
 
 impl Scenario<'_> {
@@ -75,7 +94,7 @@ impl Scenario<'_> {
         let mut command = Command::new(dbfs.get_program());
         if rustix::process::geteuid().is_root() {
             command = Command::new("setpriv");
-            command.args(["--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search"]).arg(dbfs.get_program());
+            command.args(["--inh-caps=-all", "--bounding-set", self.dropped_capabilities]).arg(dbfs.get_program());
         }
         for (name, value) in dbfs.get_envs() {
             match value {

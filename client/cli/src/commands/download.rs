@@ -21,13 +21,15 @@ use crate::output::progress::ProgressDisplay;
 use crate::transfer::attributes;
 use crate::transfer::batch::{BatchResult, RetryCommand};
 use crate::transfer::destination::{self, DestinationKind};
-use crate::transfer::download_plan::{DownloadPlan, DownloadRequest, Item};
+use crate::transfer::download_plan::{Directory, DownloadPlan, DownloadRequest, Item};
+use crate::transfer::enclosing::Enclosure;
 use crate::transfer::local_target::{LocalTarget, TargetOptions};
 use crate::transfer::parallel::{self, Job, TransferOptions, TransferTotals};
 use crate::transfer::remote::{parse_remotes, profile_of, sources_and_destination};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::spool::SpoolStorage;
 use crate::transfer::symlink;
+use crate::transfer::sync::fingerprints::Fingerprints;
 use client::download::{ByteRange, DownloadOptions, DownloadReport, Sink, is_stdout};
 use client::{Client, Progress};
 
@@ -49,6 +51,9 @@ directory.
 -r restores the empty directories, modification times and executable bits that `upload -r` preserved. --preserve also \
 restores the permission bits, ACLs, symbolic links and directory times that `upload --preserve` stored. A symbolic link that leads out of a \
 downloaded directory is never followed.
+
+Without --preserve, existing files and directories keep their owner, mode and ACL, and new ones get no more than their \
+stored mode and the umask allow.
 
 To resume an interrupted download, run the same command again.")]
 pub struct Args {
@@ -188,7 +193,8 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     let options = TargetOptions { follow: plan.follow, preserve: args.preserve, fsync: !args.no_fsync };
     let target =
         &LocalTarget::new(plan.base.clone().unwrap_or_default(), options, &SpoolStorage::from_context(context));
-    let all_exist = create_directories(&plan, target)?;
+    let all_exist = create_directories(console, &plan, target)?;
+    let fingerprints = &plan.only_tree().map(|root| Fingerprints::new(context, &root));
     let several = plan.count() > 1;
     let download = |item: Item, progress: Progress| {
         let options = DownloadOptions {
@@ -207,7 +213,8 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
                 }
                 Ok(report) => {
                     if let Some(local) = item.to.as_deref().filter(|_| transfer.recursive || args.preserve) {
-                        restore_attributes(console, target, local, &report.entry.metadata);
+                        target.restore(console, local, &report.entry.metadata, None)?;
+                        fingerprints.iter().for_each(|all| all.add_download(local, &report.entry));
                     }
                     Ok((item, report))
                 }
@@ -225,15 +232,9 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     };
     let jobs = (plan.totals(), futures::stream::iter(plan.jobs()));
     let verbs = ("downloading", "downloaded");
-    let mut parts = parallel::run(
-        context,
-        verbs,
-        jobs,
-        transfer.files_at_once(client).min(parallel::DOWNLOADS_MAX),
-        download,
-        print,
-    )
-    .await?;
+    let at_once = transfer.files_at_once(client).min(parallel::DOWNLOADS_MAX);
+    let mut parts = parallel::run(context, verbs, jobs, at_once, download, print).await?;
+    fingerprints.iter().for_each(Fingerprints::save);
     let (files, total) = (parts.count_done() as u64, parts.count() as u64);
     if let Err(failure) = finish_directories(context, &plan, target, all_exist, &mut parts) {
         parts.record_list_failure(failure, None);
@@ -295,11 +296,14 @@ impl<'a> BadCopies<'a> {
 }
 
 /// Creates the directories of `plan`, and returns whether all exist. Fails only if nothing can be downloaded.
-fn create_directories(plan: &DownloadPlan, target: &LocalTarget) -> Result<bool, Failure> {
+fn create_directories(console: &Console, plan: &DownloadPlan, target: &LocalTarget) -> Result<bool, Failure> {
     let mut all_exist = true;
     for (at, directory) in plan.directories().enumerate() {
-        let (directory, metadata) = directory?;
-        match target.create_directory(&directory, attributes::stored_mode(&metadata, true)) {
+        let Directory { local, metadata, enclosure } = directory?;
+        let existed = local.is_dir();
+        match target.create_directory(&local, &metadata, enclosure) {
+            // A directory that becomes private must be so before it gets content. A failure recurs at the end.
+            Ok(()) if existed => drop(target.restore_permissions(console, &local, &metadata)),
             Ok(()) => {}
             Err(failure) if at == 0 && plan.has_one_source() => return Err(failure),
             Err(failure) if failure.is_disk_unwritable => return Ok(false),
@@ -323,7 +327,7 @@ fn finish_directories(
         plan.visit_empty_directories(&SpoolStorage::from_context(context), |from, local| {
             if parts.is_stopped() && !local.is_dir() {
                 parts.record_untried(from);
-            } else if let Err(failure) = target.create_directory(local, None) {
+            } else if let Err(failure) = target.create_directory(local, &BTreeMap::new(), Enclosure::default()) {
                 parts.record_failure(from, explain_conflict(Some(local), false, failure));
             }
         })?;
@@ -333,9 +337,11 @@ fn finish_directories(
     }
     target.restore_read_only()?;
     for directory in plan.directories() {
-        let (directory, metadata) = directory?;
-        if directory.is_dir() {
-            restore_attributes(&context.console, target, &directory, &metadata);
+        let Directory { local, metadata, .. } = directory?;
+        if local.is_dir()
+            && let Err(failure) = target.restore(&context.console, &local, &metadata, None)
+        {
+            parts.record_failure(&local.display().to_string(), failure);
         }
     }
     Ok(())
@@ -353,13 +359,6 @@ fn explain_conflict(local: Option<&Path>, is_file: bool, failure: Failure) -> Fa
     }
 }
 
-/// Restores the saved time and mode of a local file or directory. Warns if the local file system refuses.
-fn restore_attributes(console: &Console, target: &LocalTarget, local: &Path, metadata: &BTreeMap<String, String>) {
-    if let Err(failure) = target.restore(local, metadata) {
-        console.warn(&failure.message);
-    }
-}
-
 async fn download_one(
     client: &Client,
     target: &LocalTarget,
@@ -368,7 +367,10 @@ async fn download_one(
 ) -> Result<DownloadReport, Failure> {
     match &item.to {
         Some(local) if item.is_link => symlink::download(client, &item.from, target, local, options).await,
-        Some(local) => Ok(client.download(&item.from, target.sink(local, item.mode)?, options).await?),
+        Some(local) => {
+            let sink = target.sink(local, item.usual_mode, item.has_stored_mode)?;
+            Ok(client.download(&item.from, sink, options).await?)
+        }
         None => print_file(client, &item.from, options).await,
     }
 }

@@ -38,8 +38,9 @@ Examples:
 
 If DST ends in / or is . or .., the source keeps its name in it. Otherwise DST is the mirror itself.
 
-A file is unchanged if its size and modification time are equal on both sides. Otherwise the source replaces the \
-destination, even if the destination is newer.
+A file is unchanged if its size and modification time are equal on both sides. Its content is compared too if either \
+side has changed since the last transfer. If the files differ, the source replaces the destination, even if the \
+destination is newer.
 
 --delete does not ask for confirmation. It refuses a source without files, never deletes excluded or skipped entries, \
 and does not start deleting after an error.")]
@@ -125,7 +126,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let options = TargetOptions { follow: FollowLinks::Never, preserve, fsync: !args.no_fsync };
     let target = LocalTarget::new(roots.local.clone(), options, &place);
     let states = ResumeStates::new(context, &connection, resume);
-    let executor = Executor { context, client, roots: &roots, states, target, preserve, resume };
+    let fingerprints = &*comparison.fingerprints;
+    let executor = Executor { context, client, roots: &roots, states, target, fingerprints, preserve, resume };
     let mut summary = Summary {
         unchanged: comparison.unchanged,
         left_out: comparison.left_out,
@@ -133,6 +135,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         ..Summary::default()
     };
     let parts = Box::pin(run_phases(&executor, &phases, &args, &mut summary)).await;
+    if !args.dry_run {
+        fingerprints.save();
+    }
     finish_downloads(context, client).await;
     let parts = parts?;
     if !args.dry_run {

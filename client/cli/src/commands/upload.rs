@@ -31,6 +31,7 @@ use crate::transfer::rights;
 use crate::transfer::send::send_one;
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::symlink;
+use crate::transfer::sync::fingerprints::Fingerprints;
 use crate::transfer::upload_plan::{UploadPlan, Work, check_sources};
 use crate::transfer::walk::Links;
 use client::access::Rights;
@@ -156,10 +157,12 @@ async fn upload_all(
     let began = context.seams.clock.now();
     let several = plan.is_several;
     let states = ResumeStates::new(context, connection, !transfer.no_resume);
+    let fingerprints = plan.only_tree.as_deref().map(|root| Fingerprints::new(context, root));
+    let fingerprints = fingerprints.as_ref();
     let send = |work: Work, progress: Progress| {
         let options = UploadOptions { progress, ..options.clone() };
         let (client, states) = (connection.client.clone(), states.clone());
-        async move { Box::pin(upload_one(&client, &states, work, options, args)).await }
+        async move { Box::pin(upload_one(&client, &states, fingerprints, work, options, args)).await }
     };
     let (mut files, mut bytes) = (0, 0);
     let mut times = DirectoryTimes::new(context);
@@ -182,6 +185,7 @@ async fn upload_all(
     let jobs = (plan.expected, plan.jobs);
     let at_once = transfer.files_at_once(&connection.client);
     let mut parts = parallel::run(context, verbs, jobs, at_once, send, print).await?;
+    fingerprints.into_iter().for_each(Fingerprints::save);
     times.store(context, &connection.client).await;
     let left_out = plan.walking.await.unwrap_or_else(|failure| {
         parts.record_list_failure(failure, None);
@@ -202,6 +206,7 @@ async fn upload_all(
 async fn upload_one(
     client: &Client,
     states: &ResumeStates,
+    fingerprints: Option<&Fingerprints>,
     work: Work,
     mut options: UploadOptions,
     args: &Args,
@@ -226,10 +231,14 @@ async fn upload_one(
                 }
             }
             let source = item.source();
-            match Box::pin(send_one(client, states, &item, args.stdin, options)).await {
-                Ok(details) => Ok(ItemOutcome::File(source, Box::new(details))),
-                Err(failure) => Err(with_upload_hint(failure, item.local.is_none()).at(&source)),
+            let is_executable = options.metadata.contains_key(proto::metadata::EXECUTABLE);
+            let before = item.local.as_deref().and_then(|local| Some((fingerprints?, local, local.metadata().ok()?)));
+            let sent = Box::pin(send_one(client, states, &item, args.stdin, options)).await;
+            let details = sent.map_err(|failure| with_upload_hint(failure, item.local.is_none()).at(&source))?;
+            if let Some((fingerprints, local, found)) = before {
+                fingerprints.add_file(local, &found, details.receipt.digest, is_executable);
             }
+            Ok(ItemOutcome::File(source, Box::new(details)))
         }
     }
 }

@@ -7,15 +7,13 @@
 //! times are preserved too.
 
 use std::collections::BTreeMap;
-use std::fs::{File, FileTimes, Metadata};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
 
 use proto::acl::Permissions;
 use proto::metadata::{
-    EXECUTABLE, MODE, MODIFIED_NANOS, PREFIX, SYMLINK, TRUE, TYPE, describes_content, has_executable_bit,
-    with_executable,
+    EXECUTABLE, MODE, MODIFIED_NANOS, PREFIX, SYMLINK, TRUE, TYPE, describes_content, with_executable,
 };
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT};
 use serde::Serialize;
@@ -79,28 +77,13 @@ pub(crate) fn stored_mode(metadata: &BTreeMap<String, String>, is_directory: boo
     Some(preserved_bits(Permissions::from_stored(metadata)?.narrow_mode(), is_directory))
 }
 
-/// Restores the stored properties of a local file or directory.
-pub fn restore(local: &Path, metadata: &BTreeMap<String, String>) -> Result<(), Failure> {
-    let restore = || {
-        // The target may be a pipe that the download wrote to directly. A pipe must not be opened again.
-        let found = std::fs::metadata(local)?;
-        if !found.is_file() && !found.is_dir() {
-            return Ok(());
-        }
-        let file = File::open(local)?;
-        let is_executable = metadata.get(EXECUTABLE).is_some_and(|value| value == TRUE);
-        if found.is_file() && has_executable_bit(metadata) {
-            let mut permissions = found.permissions();
-            let mode = permissions.mode();
-            permissions.set_mode(with_executable(mode, is_executable));
-            file.set_permissions(permissions)?;
-        }
-        match stored_nanos(metadata).and_then(system_time) {
-            Some(modified) => file.set_times(FileTimes::new().set_modified(modified)),
-            None => Ok(()),
-        }
-    };
-    restore().map_err(|error| Failure::local("cannot set the time and mode of", local, &error))
+/// Gives a local file or directory a modification time. Follows a link, and ignores a pipe or a device.
+pub fn restore_time(local: &Path, nanos: i64) -> Result<(), Failure> {
+    if !local.is_file() && !local.is_dir() {
+        return Ok(());
+    }
+    set_modified_with(local, nanos, AtFlags::empty())
+        .map_err(|error| Failure::local("cannot set the time of", local, &error))
 }
 
 /// The entries of a stored file that still hold when a local file replaces its content and its permissions.
@@ -140,6 +123,10 @@ pub(crate) fn stored_nanos(metadata: &BTreeMap<String, String>) -> Option<i64> {
 
 /// Sets the modification time of the entry at `path`. If the entry is a link, sets the time of the link itself.
 pub(crate) fn set_modified(path: &Path, nanos: i64) -> std::io::Result<()> {
+    set_modified_with(path, nanos, AtFlags::SYMLINK_NOFOLLOW)
+}
+
+fn set_modified_with(path: &Path, nanos: i64, flags: AtFlags) -> std::io::Result<()> {
     let times = Timestamps {
         last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
         last_modification: Timespec {
@@ -147,12 +134,7 @@ pub(crate) fn set_modified(path: &Path, nanos: i64) -> std::io::Result<()> {
             tv_nsec: nanos.rem_euclid(1_000_000_000),
         },
     };
-    Ok(rustix::fs::utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
-}
-
-fn system_time(nanos: i64) -> Option<SystemTime> {
-    let span = Duration::from_nanos(nanos.unsigned_abs());
-    if nanos < 0 { SystemTime::UNIX_EPOCH.checked_sub(span) } else { SystemTime::UNIX_EPOCH.checked_add(span) }
+    Ok(rustix::fs::utimensat(CWD, path, &times, flags)?)
 }
 
 /// The JSON summary of a recursive transfer.
@@ -192,34 +174,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn modification_time_and_execute_bit_round_trip() {
-        let place = tempfile::tempdir().unwrap();
-        for (name, seconds, nanos, mode, there) in [
-            ("new", 1_700_000_000, 123_456_789, 0o755, 0o640),
-            ("old", -5, 999_999_999, 0o644, 0o640),
-            ("epoch", 0, 0, 0o700, 0o640),
-            ("no program any more", 7, 0, 0o600, 0o750),
-        ] {
-            let (from, to) = (place.path().join(name), place.path().join(format!("{name}.back")));
-            std::fs::write(&from, "x").unwrap();
-            std::fs::write(&to, "x").unwrap();
-            std::fs::set_permissions(&to, PermissionsExt::from_mode(there)).unwrap();
-            std::fs::set_permissions(&from, PermissionsExt::from_mode(mode)).unwrap();
-            let modified = system_time(seconds * 1_000_000_000 + nanos).unwrap();
-            File::options()
-                .append(true)
-                .open(&from)
-                .unwrap()
-                .set_times(FileTimes::new().set_modified(modified))
-                .unwrap();
-            let kept = to_stored_metadata(&std::fs::metadata(&from).unwrap());
+    fn modification_time_round_trips() {
+        let from = tempfile::NamedTempFile::new().unwrap();
+        let to = tempfile::NamedTempFile::new().unwrap();
+        for (seconds, nanos) in [(1_700_000_000, 123_456_789), (-5, 999_999_999), (0, 0)] {
+            set_modified(from.path(), seconds * 1_000_000_000 + nanos).unwrap();
+            let kept = to_stored_metadata(&from.path().metadata().unwrap());
             assert!(kept.iter().all(|(key, value)| proto::metadata::is_allowed(key, value)), "{kept:?}");
-            restore(&to, &kept).unwrap();
-            let back = std::fs::metadata(&to).unwrap();
-            assert_eq!((back.mtime(), back.mtime_nsec()), (seconds, nanos), "{name}");
-            // Owner, group and others each get the execute bit if they have the read bit.
-            let expected = if mode & 0o100 == 0 { 0o640 } else { 0o750 };
-            assert_eq!(back.mode() & 0o777, expected, "{name}");
+            restore_time(to.path(), stored_nanos(&kept).unwrap()).unwrap();
+            let back = to.path().metadata().unwrap();
+            assert_eq!((back.mtime(), back.mtime_nsec()), (seconds, nanos));
         }
     }
 

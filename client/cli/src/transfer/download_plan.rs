@@ -11,11 +11,13 @@ use std::sync::Arc;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use prost::Message;
+use proto::access_rule::local::usual_file_mode;
 
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
+use crate::transfer::enclosing::{EnclosingDirectories, Enclosure};
 use crate::transfer::filter::Filter;
 use crate::transfer::local_target::FollowLinks;
 use crate::transfer::name_collisions;
@@ -36,8 +38,16 @@ pub(crate) struct Item {
     /// `None` for stdout.
     pub(crate) to: Option<PathBuf>,
     pub(crate) is_link: bool,
-    /// The stored permission bits.
-    pub(crate) mode: Option<u32>,
+    /// The mode of a new file, before a stored mode and the umask narrow it.
+    pub(crate) usual_mode: u32,
+    pub(crate) has_stored_mode: bool,
+}
+
+/// One directory to create.
+pub(crate) struct Directory {
+    pub(crate) local: PathBuf,
+    pub(crate) metadata: BTreeMap<String, String>,
+    pub(crate) enclosure: Enclosure,
 }
 
 /// A file or directory in the spooled list.
@@ -54,8 +64,12 @@ struct ListedEntry {
     metadata: HashMap<String, String>,
     #[prost(bool, tag = "5")]
     is_link: bool,
-    #[prost(uint32, optional, tag = "6")]
-    mode: Option<u32>,
+    #[prost(bool, tag = "6")]
+    has_stored_mode: bool,
+    #[prost(uint32, tag = "7")]
+    usual_mode: u32,
+    #[prost(message, required, tag = "8")]
+    enclosure: Enclosure,
 }
 
 impl ListedEntry {
@@ -66,8 +80,14 @@ impl ListedEntry {
             size: entry.size().get(),
             metadata: HashMap::new(),
             is_link: symlink::is_link(entry),
-            mode: attributes::stored_mode(&entry.metadata, !entry.is_file()),
+            has_stored_mode: attributes::stored_mode(&entry.metadata, !entry.is_file()).is_some(),
+            usual_mode: usual_file_mode(&entry.metadata),
+            enclosure: Enclosure::default(),
         }
+    }
+
+    fn of_directory(entry: &Entry, skipped: usize, enclosure: Enclosure) -> Self {
+        Self { metadata: entry.metadata.clone().into_iter().collect(), enclosure, ..Self::new(entry, skipped) }
     }
 
     /// The target path relative to the destination. Components of a remote path are never `..`, empty or absolute, so
@@ -139,6 +159,11 @@ impl DownloadPlan {
         self.sources == 1
     }
 
+    /// The local directory, if the command names exactly one tree.
+    pub(crate) fn only_tree(&self) -> Option<PathBuf> {
+        Some(self.directories().next().filter(|_| self.has_one_source())?.ok()?.local)
+    }
+
     /// Returns a job for each file, starting at the first file on every call.
     pub(crate) fn jobs(&self) -> impl Iterator<Item = Result<Job<Item>, Failure>> + use<> {
         let base = self.base.clone();
@@ -152,20 +177,20 @@ impl DownloadPlan {
                     to: base.as_deref().map(|base| listed.local(base)).transpose()?,
                     from,
                     is_link: listed.is_link,
-                    mode: listed.mode,
+                    usual_mode: listed.usual_mode & !listed.enclosure.withheld,
+                    has_stored_mode: listed.has_stored_mode,
                 },
             })
         })
     }
 
     /// All local directories with their saved metadata, each before its content.
-    pub(crate) fn directories(
-        &self,
-    ) -> impl Iterator<Item = Result<(PathBuf, BTreeMap<String, String>), Failure>> + use<> {
+    pub(crate) fn directories(&self) -> impl Iterator<Item = Result<Directory, Failure>> + use<> {
         let base = self.base.clone().unwrap_or_default();
         self.directories.reader().map(move |listed| {
             let listed = listed?;
-            Ok((listed.local(&base)?, listed.metadata.into_iter().collect()))
+            let local = listed.local(&base)?;
+            Ok(Directory { local, metadata: listed.metadata.into_iter().collect(), enclosure: listed.enclosure })
         })
     }
 
@@ -197,20 +222,15 @@ impl DownloadPlan {
         Ok(())
     }
 
-    fn add_file(&mut self, entry: &Entry, skipped: usize) -> Result<(), Failure> {
+    fn add_file(&mut self, listed: &ListedEntry) -> Result<(), Failure> {
         // Skip a stored symbolic link. Writing it as a regular file would follow an existing local link and overwrite
         // that link's target.
-        if symlink::is_link(entry) && self.follow != FollowLinks::Never && !self.is_for_stdout() {
+        if listed.is_link && self.follow != FollowLinks::Never && !self.is_for_stdout() {
             self.left_out.symbolic_links += 1;
             return Ok(());
         }
-        self.expected.add(Some(entry.size().get()));
-        self.files.push(&ListedEntry::new(entry, skipped))
-    }
-
-    fn add_directory(&self, entry: Entry, skipped: usize) -> Result<(), Failure> {
-        let listed = ListedEntry::new(&entry, skipped);
-        self.directories.push(&ListedEntry { metadata: entry.metadata.into_iter().collect(), ..listed })
+        self.expected.add(Some(listed.size));
+        self.files.push(listed)
     }
 
     /// Refuses names that the local file system rejects or cannot distinguish.
@@ -272,9 +292,11 @@ impl DownloadRequest<'_> {
             let entry = entry?;
             let skipped = stripped_components(meaning, &entry.path);
             if entry.is_file() {
-                plan.add_file(&entry, skipped)?;
+                let listed = ListedEntry::new(&entry, skipped);
+                let usual_mode = if self.recursive { listed.usual_mode } else { listed.usual_mode & !0o111 };
+                plan.add_file(&ListedEntry { usual_mode, ..listed })?;
             } else {
-                self.add_tree(&mut plan, entry, skipped).await?;
+                self.add_tree(&mut plan, &entry, skipped).await?;
             }
         }
         plan.expected.mark_complete();
@@ -321,25 +343,34 @@ impl DownloadRequest<'_> {
         targets.check()
     }
 
-    async fn add_tree(&self, plan: &mut DownloadPlan, root: Entry, skipped: usize) -> Result<(), Failure> {
+    async fn add_tree(&self, plan: &mut DownloadPlan, root: &Entry, skipped: usize) -> Result<(), Failure> {
         let options = ListOptions { recursive: true, directories: true, ..ListOptions::default() };
         let above = root.path.clone();
-        let local = ListedEntry::new(&root, skipped).local(plan.base.as_deref().unwrap_or(Path::new(".")))?;
+        let local = ListedEntry::new(root, skipped).local(plan.base.as_deref().unwrap_or(Path::new(".")))?;
         let selection = self.filter.select(self.client, &local, &above).await?;
-        plan.add_directory(root, skipped)?;
+        plan.directories.push(&ListedEntry::of_directory(root, skipped, Enclosure::default()))?;
+        let mut enclosing = EnclosingDirectories::new(self.preserve);
+        enclosing.enter("", &root.metadata, &local);
         let mut pages = self.client.list(&above, options);
         while let Some(page) = pages.next_page().await? {
             for entry in page.into_iter().filter(|entry| above.contains(&entry.path)) {
                 let relative = entry.path.as_str().strip_prefix(above.as_str());
                 let relative = relative.unwrap_or_default().trim_start_matches('/');
+                let enclosure = enclosing.visit(relative);
                 if entry.is_file() {
                     if attributes::is_special(&entry.metadata) {
                         plan.left_out.special_files += 1;
                     } else if selection.selects(relative) {
-                        plan.add_file(&entry, skipped)?;
+                        enclosing.take_deferred(relative).iter().try_for_each(|above| plan.directories.push(above))?;
+                        plan.add_file(&ListedEntry { enclosure, ..ListedEntry::new(&entry, skipped) })?;
                     }
-                } else if !selection.has_includes() && !selection.excludes_directory(relative) {
-                    plan.add_directory(entry, skipped)?;
+                } else if !selection.excludes_directory(relative) {
+                    let listed = ListedEntry::of_directory(&entry, skipped, enclosure);
+                    enclosing.enter(relative, &entry.metadata, &local.join(relative));
+                    match selection.has_includes() {
+                        true => enclosing.defer(listed),
+                        false => plan.directories.push(&listed)?,
+                    }
                 }
             }
         }

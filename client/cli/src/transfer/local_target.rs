@@ -8,28 +8,31 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::{DirBuilder, Permissions};
+use std::fs::Permissions;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use common::disk::parent;
 use parking_lot::Mutex;
+use proto::access_rule::local::new_directory_mode;
 use proto::error::ErrorCode;
+use proto::metadata::{EXECUTABLE, has_executable_bit, with_executable};
 
+use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::transfer::destination::DestinationKind;
+use crate::transfer::enclosing::Enclosure;
 use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::{attributes, permissions};
-use client::download::{FileOptions, Sink};
+use client::download::{FileOptions, Sink, local_access};
 use client::durable;
 
 /// The longest chain of links. The kernel has the same limit.
 const LINKS_MAX: usize = 40;
 /// The start of the name that an entry has while the spelling of its name changes.
 pub(crate) const RENAMING_PREFIX: &str = ".dbfs-rename-";
-const OWNER_WRITE: u32 = 0o200;
 const SETGID: u32 = 0o2000;
 
 /// Which symbolic links below the destination are followed. The destination itself is always followed.
@@ -47,7 +50,7 @@ pub(crate) enum FollowLinks {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TargetOptions {
     pub(crate) follow: FollowLinks,
-    /// Whether stored permission bits and ACLs apply.
+    /// Whether entries get exactly their stored modes and ACLs. Otherwise `proto::access_rule` applies.
     pub(crate) preserve: bool,
     pub(crate) fsync: bool,
 }
@@ -67,28 +70,32 @@ impl LocalTarget {
         Self { base, options, place: place.clone(), read_only: Mutex::new(Spool::new(place)) }
     }
 
-    /// Creates a directory and its parents. A restrictive `mode` is set at creation, so that new content is never
-    /// exposed.
-    pub(crate) fn create_directory(&self, path: &Path, mode: Option<u32>) -> Result<(), Failure> {
+    /// Creates the copy of a directory with the metadata `stored`, and its parents. An existing one is unchanged.
+    pub(crate) fn create_directory(
+        &self,
+        path: &Path,
+        stored: &BTreeMap<String, String>,
+        enclosure: Enclosure,
+    ) -> Result<(), Failure> {
         self.check_links(path)?;
-        if path.is_dir() {
-            return Ok(());
-        }
-        if parent(path) != path {
+        if !path.is_dir() && parent(path) != path {
             self.prepare_parent(path)?;
         }
-        let mode = mode.filter(|_| self.options.preserve).map_or(0o777, |mode| mode | 0o700);
-        let created = DirBuilder::new().recursive(true).mode(mode).create(path);
-        created.map_err(|error| Failure::local("cannot create", path, &error))
+        let created = local_access::create_directory(path, new_directory_mode(stored, !enclosure.withheld));
+        match created.map_err(|error| Failure::local("cannot create", path, &error))? {
+            true => self.add_read_only(path),
+            false => Ok(()),
+        }
     }
 
-    /// Prepares the download of a regular file with the stored `mode`.
-    pub(crate) fn sink(&self, path: &Path, mode: Option<u32>) -> Result<Sink, Failure> {
+    /// Prepares the download of a regular file. `usual` is the mode of a new file, before its stored mode narrows it.
+    pub(crate) fn sink(&self, path: &Path, usual: u32, has_stored_mode: bool) -> Result<Sink, Failure> {
         self.prepare_parent(path)?;
         let mut file = FileOptions::default();
         file.fsync = self.options.fsync;
         file.follow = self.options.follow != FollowLinks::Never || path == self.base;
-        file.mode = mode.filter(|_| self.options.preserve).unwrap_or(file.mode);
+        file.mode = usual;
+        file.keeps_mode = !(self.options.preserve && has_stored_mode);
         if file.follow {
             self.check_links(path)?;
         }
@@ -138,39 +145,67 @@ impl LocalTarget {
     /// Removes a file, a link or an empty directory.
     pub(crate) fn remove(&self, path: &Path, is_directory: bool) -> Result<(), Failure> {
         self.check_links(parent(path))?;
-        self.make_writable(parent(path))?;
+        self.prepare_change(path, self.options.preserve)?;
         match if is_directory { std::fs::remove_dir(path) } else { std::fs::remove_file(path) } {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Failure::local("cannot delete", path, &error)),
             _ => Ok(()),
         }
     }
 
-    /// Restores the stored time, mode and ACLs. Follows only the links that may be followed.
-    pub(crate) fn restore(&self, path: &Path, metadata: &BTreeMap<String, String>) -> Result<(), Failure> {
-        if attributes::is_link(metadata) && path.is_symlink() {
-            self.check_links(parent(path))?;
-            return attributes::stored_nanos(metadata).map_or(Ok(()), |nanos| set_time(path, nanos));
-        }
-        if self.check_links(path).is_err() {
+    /// Restores the stored time or else the fallback, and with `--preserve` the mode and the ACLs. Follows only the
+    /// links that may be followed. Only warns if the time is refused, because that changes neither content nor access.
+    pub(crate) fn restore(
+        &self,
+        console: &Console,
+        path: &Path,
+        metadata: &BTreeMap<String, String>,
+        fallback_nanos: Option<i64>,
+    ) -> Result<(), Failure> {
+        let is_link = attributes::is_link(metadata) && path.is_symlink();
+        if self.check_links(if is_link { parent(path) } else { path }).is_err() {
             return Ok(());
         }
-        let restored = attributes::restore(path, metadata);
-        if self.options.preserve
-            && let Some(mode) = attributes::stored_mode(metadata, path.is_dir())
-        {
-            self.set_mode(path, mode)?;
+        let timed = match attributes::stored_nanos(metadata).or(fallback_nanos) {
+            Some(nanos) if is_link => set_time(path, nanos),
+            Some(nanos) => attributes::restore_time(path, nanos),
+            None => Ok(()),
+        };
+        if let Err(failure) = timed {
+            console.warn(&failure.message);
         }
-        self.set_acls(path, &permissions::of_stored(metadata, path.is_dir()))?;
-        restored
+        if is_link { Ok(()) } else { self.restore_permissions(console, path, metadata) }
     }
 
-    /// With `--preserve`, gives a file or directory the ACLs of `entries`. See [`permissions::write_acls`].
-    pub(crate) fn set_acls(&self, path: &Path, entries: &BTreeMap<String, String>) -> Result<(), Failure> {
-        if !self.options.preserve || !(path.is_file() || path.is_dir()) {
+    /// With `--preserve`, gives a file or directory the mode and the ACLs in `metadata`. Only warns if its file system
+    /// has no ACLs.
+    pub(crate) fn restore_permissions(
+        &self,
+        console: &Console,
+        path: &Path,
+        metadata: &BTreeMap<String, String>,
+    ) -> Result<(), Failure> {
+        if !self.options.preserve {
             return Ok(());
         }
         self.check_links(path)?;
-        permissions::write_acls(path, entries).map_err(|error| Failure::local("cannot set the ACL of", path, &error))
+        let Some(found) = path.metadata().ok().filter(|found| found.is_file() || found.is_dir()) else { return Ok(()) };
+        let entries = permissions::of_stored(metadata, found.is_dir());
+        let by_flag = with_executable(attributes::mode_of(&found), metadata.contains_key(EXECUTABLE));
+        let by_flag = (found.is_file() && has_executable_bit(metadata)).then_some(by_flag);
+        let mode = attributes::stored_mode(metadata, found.is_dir()).or(by_flag);
+        // Only the owner may set them, even to the same values.
+        if permissions::read(path, attributes::mode_of(&found), found.is_dir()).is_ok_and(|local| local == entries) {
+            return Ok(());
+        }
+        let set = mode.map_or(Ok(()), |mode| self.set_mode(path, mode)).and_then(|()| {
+            permissions::write_acls(path, &entries)
+                .map_err(|error| Failure::local("cannot set the ACL of", path, &error))
+        });
+        match set {
+            Err(failure) if !permissions::has_acls(path) => console.warn(&failure.message),
+            set => set?,
+        }
+        Ok(())
     }
 
     /// Sets the mode of a file or directory. A directory keeps its local setgid bit, which selects the group of new
@@ -190,29 +225,39 @@ impl LocalTarget {
         let directories = std::mem::replace(&mut *self.read_only.lock(), Spool::new(&self.place));
         for directory in directories.reader() {
             let directory = PathBuf::from(OsStr::from_bytes(&directory?));
-            if let Ok(found) = directory.metadata() {
-                self.set_mode(&directory, attributes::mode_of(&found) & !OWNER_WRITE)?;
+            if !directory.is_dir() {
+                continue;
+            }
+            self.check_links(&directory)?;
+            let restored = local_access::make_read_only(&directory);
+            // Some file systems do not support permissions.
+            if permissions::has_acls(&directory) {
+                restored.map_err(|error| Failure::local("cannot set the mode of", &directory, &error))?;
             }
         }
         Ok(())
     }
 
     fn prepare_parent(&self, path: &Path) -> Result<(), Failure> {
-        self.create_directory(parent(path), None)?;
-        self.make_writable(parent(path))
+        self.check_links(parent(path))?;
+        if !parent(path).is_dir() {
+            self.create_directory(parent(path), &BTreeMap::new(), Enclosure::default())?;
+        }
+        self.prepare_change(path, self.options.preserve)
     }
 
-    /// With `--preserve`, makes `directory` temporarily writable, because an earlier run may have made it read-only.
-    fn make_writable(&self, directory: &Path) -> Result<(), Failure> {
-        if self.options.preserve
-            && directory.starts_with(&self.base)
-            && let Ok(found) = directory.metadata()
-            && found.mode() & OWNER_WRITE == 0
-            && chmod(directory, found.mode() | OWNER_WRITE).is_ok()
-        {
-            self.read_only.lock().push(&directory.as_os_str().as_bytes().to_vec())?;
+    /// Makes the parent of `path` temporarily writable, if an earlier run may have made it read-only.
+    pub(crate) fn prepare_change(&self, path: &Path, may_be_read_only: bool) -> Result<(), Failure> {
+        let directory = parent(path);
+        let is_inside = || directory.starts_with(&self.base) && self.check_links(directory).is_ok();
+        if may_be_read_only && is_inside() && local_access::make_writable(directory) {
+            self.add_read_only(directory)?;
         }
         Ok(())
+    }
+
+    fn add_read_only(&self, directory: &Path) -> Result<(), Failure> {
+        self.read_only.lock().push(&directory.as_os_str().as_bytes().to_vec())
     }
 
     /// Fails if `path`, or a parent below the destination, is a link that must not be followed.

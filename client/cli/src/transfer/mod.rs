@@ -7,6 +7,7 @@ pub(crate) mod copy_plan;
 pub(crate) mod destination;
 pub(crate) mod directory_times;
 pub(crate) mod download_plan;
+pub(crate) mod enclosing;
 pub(crate) mod filter;
 pub(crate) mod forecast;
 pub(crate) mod glob;

@@ -1,18 +1,19 @@
-//! The mode and the POSIX ACLs that `--preserve` carries between local files and metadata.
+//! The mode, the POSIX ACLs and the Windows ACL that `--preserve` carries between local files and metadata.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use proto::acl::{ACCESS_XATTR, Acl, DEFAULT_XATTR, Permissions};
-use proto::metadata::{ACL, DEFAULT_ACL, MODE, OF_ACLS};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use client::download::local_access::read_xattr;
+use proto::acl::{ACCESS_XATTR, Acl, DEFAULT_XATTR, NT_XATTR, Permissions};
+use proto::metadata::{ACL, DEFAULT_ACL, MODE, NT_ACL, OF_ACLS};
 use rustix::fs::XattrFlags;
 use rustix::io::Errno;
 
 /// The permission bits and the sticky bit. Setuid and setgid are neither stored nor restored.
 const MODE_BITS: u32 = 0o1777;
-/// Larger than every ACL that DBFS can store.
-const XATTR_BYTES_MAX: usize = 4096;
 
 /// Returns the bits of `mode` to preserve. For a directory, always adds the owner's read and execute bits, because
 /// later runs must scan it.
@@ -23,17 +24,43 @@ pub(crate) const fn preserved_bits(mode: u32, is_directory: bool) -> u32 {
 /// The metadata entries for the local entry `path`, which has the preserved `mode`.
 pub(crate) fn read(path: &Path, mode: u32, is_directory: bool) -> io::Result<BTreeMap<String, String>> {
     let default = if is_directory { read_acl(path, DEFAULT_XATTR)? } else { None };
-    Ok(to_entries(&Permissions::new(mode, read_acl(path, ACCESS_XATTR)?), default.as_ref()))
+    let mut entries = to_entries(&Permissions::new(mode, read_acl(path, ACCESS_XATTR)?), default.as_ref());
+    entries.extend(read_xattr(path, NT_XATTR)?.map(|value| (NT_ACL.to_owned(), BASE64_STANDARD.encode(value))));
+    Ok(entries)
 }
 
-/// The entries of `metadata` that [`read`] would return after a download. Empty if there is no stored mode.
+/// The entries of `metadata` that [`read`] would return after a download. Without a stored mode, it has none.
 pub(crate) fn of_stored(metadata: &BTreeMap<String, String>, is_directory: bool) -> BTreeMap<String, String> {
     let default = Acl::stored_default(metadata).filter(|_| is_directory);
-    let Some(permissions) = Permissions::from_stored(metadata) else {
-        return default.iter().map(|acl| (DEFAULT_ACL.to_owned(), acl.to_string())).collect();
+    let mut entries = match Permissions::from_stored(metadata) {
+        Some(stored) => {
+            let mode = preserved_bits(stored.mode(), is_directory);
+            to_entries(&stored.with_mode(mode), default.as_ref())
+        }
+        None => default.iter().map(|acl| (DEFAULT_ACL.to_owned(), acl.to_string())).collect(),
     };
-    let mode = preserved_bits(permissions.mode(), is_directory);
-    to_entries(&permissions.with_mode(mode), default.as_ref())
+    entries.extend(stored_nt_acl(metadata).map(|value| (NT_ACL.to_owned(), BASE64_STANDARD.encode(value))));
+    entries
+}
+
+fn stored_nt_acl(metadata: &BTreeMap<String, String>) -> Option<Vec<u8>> {
+    BASE64_STANDARD.decode(metadata.get(NT_ACL)?).ok()
+}
+
+/// Whether the kernel lets this process set a Windows ACL.
+pub(crate) fn may_set_nt_acl() -> bool {
+    rustix::process::geteuid().is_root()
+}
+
+/// Whether a copy of `source` would change `destination`. Both are results of [`read`] or [`of_stored`]. A Windows ACL
+/// counts only `with_nt_acl`, and is never removed, because most sources cannot have one.
+pub(crate) fn differ(
+    source: &BTreeMap<String, String>,
+    destination: &BTreeMap<String, String>,
+    with_nt_acl: bool,
+) -> bool {
+    let nt_acl = (with_nt_acl && source.contains_key(NT_ACL)).then_some(NT_ACL);
+    [MODE, ACL, DEFAULT_ACL].into_iter().chain(nt_acl).any(|key| source.get(key) != destination.get(key))
 }
 
 pub(crate) fn is_permission(key: &str) -> bool {
@@ -56,6 +83,9 @@ pub(crate) fn write_acls(path: &Path, entries: &BTreeMap<String, String>) -> io:
             None => {}
         }
     }
+    if let Some(value) = stored_nt_acl(entries).filter(|_| may_set_nt_acl()) {
+        rustix::fs::setxattr(path, NT_XATTR, &value, XattrFlags::empty())?;
+    }
     Ok(())
 }
 
@@ -64,12 +94,5 @@ fn to_entries(permissions: &Permissions, default: Option<&Acl>) -> BTreeMap<Stri
 }
 
 fn read_acl(path: &Path, name: &str) -> io::Result<Option<Acl>> {
-    let mut value = vec![0; XATTR_BYTES_MAX];
-    match rustix::fs::getxattr(path, name, value.as_mut_slice()) {
-        Ok(length) => value.truncate(length),
-        Err(Errno::NODATA | Errno::OPNOTSUPP) => return Ok(None),
-        Err(Errno::RANGE) => return Err(io::Error::other(proto::acl::Error::TooLong)),
-        Err(error) => return Err(error.into()),
-    }
-    Acl::from_xattr(&value).map(Some).map_err(io::Error::other)
+    read_xattr(path, name)?.map(|value| Acl::from_xattr(&value)).transpose().map_err(io::Error::other)
 }

@@ -48,11 +48,20 @@ pub(crate) struct ResumeFile {
     pub(crate) place: Arc<StateDirectory>,
 }
 
-/// The directory of the state files, if the environment provides one. Recursive uploads skip it, because its files
-/// change during the upload and contain keys.
-pub(crate) fn directory(context: &Context) -> Option<PathBuf> {
+/// The directory of the state files, if the environment provides one.
+fn directory(context: &Context) -> Option<PathBuf> {
     let base = context.environment.xdg("XDG_STATE_HOME", ".local/state")?;
     Some(base.join("dbfs").join("uploads"))
+}
+
+/// The directory for the fingerprints of local trees.
+pub(crate) fn directory_of_trees(context: &Context) -> Option<PathBuf> {
+    Some(directory(context)?.with_file_name("trees"))
+}
+
+/// The directories that recursive transfers skip, because their files change during a transfer or contain keys.
+pub(crate) fn state_directories(context: &Context) -> Vec<PathBuf> {
+    directory(context).into_iter().chain(directory_of_trees(context)).collect()
 }
 
 impl ResumeStates {

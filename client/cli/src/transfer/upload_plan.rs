@@ -79,6 +79,8 @@ pub(crate) struct UploadPlan {
     pub(crate) jobs: BoxStream<'static, Result<Job<Work>, Failure>>,
     /// Ends when the walk is complete.
     pub(crate) walking: Shared<BoxFuture<'static, Result<SkippedCounts, Failure>>>,
+    /// The only source, if it is a directory.
+    pub(crate) only_tree: Option<PathBuf>,
     /// The target of the only source.
     only_target: Option<RemotePath>,
 }
@@ -208,25 +210,27 @@ impl UploadPlan {
         let (expected, spool) = (Arc::new(TransferTotals::default()), Spool::new(&place));
         let is_several = roots.len() > 1 || roots.iter().any(Root::is_directory);
         let only_target = roots.first().filter(|_| roots.len() == 1).map(|root| root.to.clone());
+        let only_tree = roots.first().filter(|root| roots.len() == 1 && root.is_directory());
+        let only_tree = only_tree.map(|root| PathBuf::from(&root.source));
         let start = (Arc::clone(&roots), spool.reader());
         let jobs = futures::stream::try_unfold(start, async |(roots, mut found): (Arc<[Root]>, Reader<LocalEntry>)| {
             let next = found.wait_next().await?;
             let job = next.and_then(|found| Some(roots.get(found.root as usize)?.job(found)));
             Ok(job.map(|job| (job, (roots, found))))
         });
-        let states = resume::directory(context);
+        let states = resume::state_directories(context);
         let walking = {
             let expected = Arc::clone(&expected);
             move || {
                 let mut left_out = SkippedCounts::default();
                 for (number, root) in (0..).zip(roots.iter()) {
-                    let own = root.local.as_ref().and_then(|(local, _)| relative_path(local, states.as_deref()?));
+                    let own = root.local.as_ref().map(|(local, _)| relative_paths(local, &states)).unwrap_or_default();
                     let mut see = |found: LocalEntry| {
                         if !spool.has_readers() {
                             return Err(Failure::interrupted());
                         }
                         if found.kind() == Kind::Skipped
-                            || own.as_ref().is_some_and(|own| Path::new(&found.relative).starts_with(own))
+                            || own.iter().any(|own| Path::new(&found.relative).starts_with(own))
                         {
                             return Ok(());
                         }
@@ -248,7 +252,7 @@ impl UploadPlan {
             }
         };
         let walking = join_walk(tokio::task::spawn_blocking(walking)).boxed().shared();
-        Self { is_several, expected, jobs: jobs.boxed(), walking, only_target }
+        Self { is_several, expected, jobs: jobs.boxed(), walking, only_tree, only_target }
     }
 
     /// The fate of the files that the upload to `destination` replaces. Waits for the walk only if the fate depends on
@@ -274,10 +278,11 @@ impl UploadPlan {
     }
 }
 
-/// Returns the path of `inner` relative to `tree`, or `None` if `inner` is not below `tree`.
-pub(crate) fn relative_path(tree: &Path, inner: &Path) -> Option<PathBuf> {
-    let relative = inner.strip_prefix(std::path::absolute(tree).ok()?).ok()?;
-    (!relative.as_os_str().is_empty()).then(|| relative.to_owned())
+/// Returns those of `paths` that are below `tree`, relative to it.
+pub(crate) fn relative_paths(tree: &Path, paths: &[PathBuf]) -> Vec<PathBuf> {
+    let Ok(tree) = std::path::absolute(tree) else { return Vec::new() };
+    let relative = paths.iter().filter_map(|path| path.strip_prefix(&tree).ok());
+    relative.filter(|path| !path.as_os_str().is_empty()).map(Path::to_owned).collect()
 }
 
 /// Waits for the walk to end, and returns the counts of skipped entries.

@@ -45,6 +45,9 @@ pub(crate) struct LocalEntry {
     /// 0 if unknown.
     #[prost(uint64, tag = "8")]
     pub(crate) inode: u64,
+    /// The change time.
+    #[prost(int64, optional, tag = "9")]
+    pub(crate) changed_nanos: Option<i64>,
 }
 
 /// The kind of an entry that the walk found.
@@ -88,6 +91,10 @@ impl LocalEntry {
             modified_nanos: attributes::modified_nanos(found),
             mode: attributes::mode_of(found),
             inode: found.ino(),
+            changed_nanos: found
+                .ctime()
+                .checked_mul(1_000_000_000)
+                .map(|nanos| nanos.saturating_add(found.ctime_nsec())),
             ..Self::default()
         }
     }

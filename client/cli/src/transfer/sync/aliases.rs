@@ -10,9 +10,9 @@
 use proto::error::ErrorCode;
 
 use super::difference::Difference;
-use super::roots::is_below;
 use super::scan::{RemoteEntry, sort_key};
 use crate::output::failure::Failure;
+use crate::transfer::enclosing::is_below;
 use crate::transfer::name_collisions::fold;
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::{Spool, SpoolStorage};

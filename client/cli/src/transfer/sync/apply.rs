@@ -8,12 +8,13 @@ use std::path::Path;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
-use proto::metadata::{EXECUTABLE, MODIFIED_NANOS, TRUE};
+use proto::metadata::{MODIFIED_NANOS, with_executable};
 
-use super::compare::Comparison;
+use super::compare::{Comparison, record_of};
+use super::fingerprints::{Fingerprints, Record};
 use super::plan::{Action, Step};
 use super::roots::{Direction, Roots};
-use super::scan;
+use super::scan::{self, RemoteEntry};
 use crate::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::transfer::local_target::LocalTarget;
@@ -42,6 +43,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) roots: &'a Roots,
     pub(crate) states: ResumeStates,
     pub(crate) target: LocalTarget,
+    pub(crate) fingerprints: &'a Fingerprints,
     pub(crate) preserve: bool,
     pub(crate) resume: bool,
 }
@@ -50,6 +52,7 @@ impl Executor<'_> {
     pub(crate) async fn apply(&self, step: &Step, progress: Progress) -> Result<StepResult, Failure> {
         let local = self.roots.local_path(step.difference.relative());
         let remote = self.roots.remote_path(step.difference.relative());
+        self.target.prepare_change(&local, step.difference.enclosure.is_read_only && step.changes_names())?;
         match (step.action, self.roots.direction) {
             (Action::Upload, _) => return Box::pin(self.upload(step, &local, remote?, progress)).await,
             (Action::Download, _) => return Box::pin(self.download(step, &remote?, &local, progress)).await,
@@ -99,12 +102,15 @@ impl Executor<'_> {
             options.metadata = attributes::read(local, self.preserve)?;
             if let Some(seen) = replaced.map(|entry| entry.metadata) {
                 options.metadata.extend(attributes::kept_permissions(&seen, &options.metadata));
-                options.metadata.extend(attributes::user_entries(seen.clone()));
+                options.metadata = attributes::user_entries(seen.clone()).chain(options.metadata).collect();
                 self.client.base_metadata_on(&mut options.metadata, seen).await?;
             }
             let item = Item { local: Some(local.to_owned()), to, only_changes };
             Box::pin(send_one(self.client, &self.states, &item, StdinOptions::default(), options)).await?
         };
+        if let Some(found) = &step.difference.local {
+            self.fingerprints.add(&Record::new(found, details.receipt.digest.bytes(), found.mode & 0o100 != 0));
+        }
         Ok(StepResult { transferred: details.receipt.sent.get(), download: None })
     }
 
@@ -117,24 +123,23 @@ impl Executor<'_> {
     ) -> Result<StepResult, Failure> {
         let shutdown = self.context.shutdown.clone();
         let options = DownloadOptions { resume: self.resume, progress, shutdown, ..DownloadOptions::default() };
+        let source = step.difference.remote.as_ref();
         let report = if step.kind == Kind::Link {
             symlink::download(self.client, from, &self.target, local, options).await?
         } else {
-            let mode = step.difference.remote.as_ref().and_then(|stored| stored.mode);
-            self.client.download(from, self.target.sink(local, mode)?, options).await?
+            let usual = with_executable(0o666, source.is_some_and(|stored| stored.is_executable));
+            let has_stored_mode = source.is_some_and(|stored| stored.mode.is_some());
+            let sink = self.target.sink(local, usual & !step.difference.enclosure.withheld, has_stored_mode)?;
+            self.client.download(from, sink, options).await?
         };
-        // If no modification time was stored, use the upload time, so that the next run need not read the file. If no
-        // executable bit was stored, keep the local one.
-        let mut metadata = report.entry.metadata.clone();
-        metadata.insert(MODIFIED_NANOS.to_owned(), scan::modified_nanos(&report.entry).to_string());
-        if !proto::metadata::has_executable_bit(&report.entry.metadata)
-            && step.difference.local.as_ref().is_some_and(|old| old.kind() == Kind::File && old.mode & 0o100 != 0)
-        {
-            metadata.insert(EXECUTABLE.to_owned(), TRUE.to_owned());
+        // If no modification time was stored, use the upload time, so that the next run finds equal times.
+        let nanos = scan::modified_nanos(&report.entry);
+        self.target.restore(&self.context.console, local, &report.entry.metadata, Some(nanos))?;
+        if step.kind == Kind::File && !self.preserve && step.difference.has_new_executable_bit == Some(true) {
+            let changed = source.filter(|stored| stored.has_attributes);
+            changed.map_or(Ok(()), |stored| self.copy_executable_bit(stored, local))?;
         }
-        if let Err(failure) = self.target.restore(local, &metadata) {
-            self.context.console.warn(&failure.message);
-        }
+        self.fingerprints.add_download(local, &report.entry);
         Ok(StepResult {
             transferred: report.delivered.get().saturating_sub(report.resumed.get()),
             download: Some(report),
@@ -156,14 +161,22 @@ impl Executor<'_> {
 
     fn write_local_entry(&self, step: &Step, path: &Path) -> Result<(), Failure> {
         let Some(source) = &step.difference.remote else { return Ok(()) };
-        let mut mode = source.mode.filter(|_| self.preserve);
         if step.action == Action::Mkdir {
-            self.target.create_directory(path, mode)?;
-        } else if let (None, Some(found)) = (mode, &step.difference.local) {
-            mode = Some(proto::metadata::with_executable(found.mode, source.is_executable));
+            self.target.create_directory(path, &source.permissions, step.difference.enclosure)?;
+        } else if !self.preserve || source.mode.is_none() {
+            self.copy_executable_bit(source, path)?;
         }
-        mode.map_or(Ok(()), |mode| self.target.set_mode(path, mode))?;
-        match self.target.set_acls(path, &source.permissions) {
+        self.target.restore_permissions(&self.context.console, path, &source.permissions)?;
+        record_of(&step.difference).iter().for_each(|record| self.fingerprints.add(record));
+        Ok(())
+    }
+
+    /// Adds no execute bit that the stored mode lacks.
+    fn copy_executable_bit(&self, source: &RemoteEntry, path: &Path) -> Result<(), Failure> {
+        let found = path.metadata().map_err(|error| Failure::local("cannot read", path, &error))?;
+        let old = attributes::mode_of(&found);
+        let mode = with_executable(old, source.is_executable) & (old | source.mode.unwrap_or(0o777));
+        match self.target.set_mode(path, mode) {
             Err(failure) if !permissions::has_acls(path) => self.context.console.warn(&failure.message),
             set => set?,
         }
@@ -182,7 +195,9 @@ impl Executor<'_> {
         if step.kind != Kind::Directory
             && let (Some(scanned), Ok(now)) = (&step.difference.local, path.symlink_metadata())
             && let now = LocalEntry::new(step.kind, scanned.relative.clone(), &now)
-            && *scanned != (LocalEntry { inode: if scanned.inode == 0 { 0 } else { now.inode }, ..now })
+            && let inode = if scanned.inode == 0 { 0 } else { now.inode }
+            // The deletion of another hard link sets the change time.
+            && *scanned != (LocalEntry { inode, changed_nanos: scanned.changed_nanos, ..now })
         {
             let message = format!("{} changed during the sync, and was not deleted", path.display());
             return Err(

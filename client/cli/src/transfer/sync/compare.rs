@@ -1,7 +1,8 @@
 //! Finds the differences between the two trees of a sync.
 //!
 //! The comparison runs on one blocking thread and uses the sizes, times and digests from the listing, so an unchanged
-//! file costs no request. Only a multipart object must be read to compare its content.
+//! file costs no request. Only a multipart object must be read to compare its content. Equal sizes and times do not
+//! prove equal content, so a file is read unless its fingerprint shows that neither side has changed.
 //!
 //! Invariant: nothing is reported below an entry that is skipped or unreadable on either side.
 
@@ -17,12 +18,14 @@ use tokio::runtime::Handle;
 
 use super::aliases::{self, Pairs};
 use super::difference::{Difference, Reason};
-use super::roots::{Direction, Roots, is_below};
+use super::fingerprints::{Fingerprints, Record};
+use super::roots::{Direction, Roots};
 use super::scan::{self, RemoteEntry, ScanOptions};
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::progress::{ProgressDisplay, Reading};
 use crate::transfer::attributes::{self, SkippedCounts};
+use crate::transfer::enclosing::{EnclosingDirectories, is_below};
 use crate::transfer::glob::Selection;
 use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::walk::{Kind, LocalEntry};
@@ -37,7 +40,6 @@ const RESOLUTIONS_NANOS: [i64; 6] = [100, 1_000, 1_000_000, 10_000_000, 1_000_00
 /// The bytes that are hashed between two checks for an interruption.
 const HASH_STEP_BYTES: u64 = 8 << 20;
 
-#[derive(Debug)]
 pub(crate) struct Comparison {
     /// Each directory is directly followed by its content.
     pub(crate) differences: Spool<Difference>,
@@ -50,9 +52,11 @@ pub(crate) struct Comparison {
     pub(super) selection: Arc<Selection>,
     pub(super) has_failures: bool,
     pub(crate) left_out: SkippedCounts,
+    /// Has the records of the equal files, and the earlier ones of all others.
+    pub(crate) fingerprints: Arc<Fingerprints>,
 }
 
-/// Compares the two trees. Files of equal size are compared by modification time, or by content if `checksum` is set.
+/// Compares the two trees. Files of equal size are compared by their times, or by content if `checksum` is set.
 pub(crate) async fn run(
     context: &Context,
     client: &Client,
@@ -81,6 +85,13 @@ pub(crate) async fn run(
         .map_err(client::Error::of_task)?
 }
 
+/// The record that says that the two files of `pair` are equal.
+pub(super) fn record_of(pair: &Difference) -> Option<Record> {
+    let local = pair.local.as_ref().filter(|local| local.kind() == Kind::File)?;
+    let remote = pair.remote.as_ref().filter(|remote| remote.kind() == Kind::File)?;
+    Some(Record::new(local, &remote.stable_digest, remote.is_executable))
+}
+
 struct Comparer {
     context: Context,
     client: Client,
@@ -100,6 +111,9 @@ impl Comparer {
             let look_up = |relative: &str| Some(self.roots.local_path(relative).symlink_metadata().ok()?.is_dir());
             pairs = aliases::pair(pairs, &place, look_up)?;
         }
+        let fingerprints = Arc::new(Fingerprints::new(&self.context, &self.roots.local));
+        let mut records = fingerprints.earlier();
+        let mut enclosing = EnclosingDirectories::new(self.preserve && !self.selection.has_includes());
         let mut all = Comparison {
             differences: Spool::new(&place),
             unchanged: 0,
@@ -108,10 +122,11 @@ impl Comparer {
             selection: Arc::clone(&self.selection),
             has_failures: false,
             left_out,
+            fingerprints: Arc::clone(&fingerprints),
         };
         let mut ignored = None::<String>;
         for pair in pairs {
-            let pair = pair?;
+            let mut pair = pair?;
             if ignored.as_ref().is_some_and(|directory| is_below(pair.relative(), directory)) {
                 continue;
             }
@@ -120,8 +135,17 @@ impl Comparer {
             if is_file {
                 all.source_files.push(&pair.relative().to_owned())?;
             }
-            let reason = self.compare(&pair);
+            let earlier = records.take(pair.relative());
+            let flags = earlier.as_ref().zip(pair.remote.as_ref());
+            pair.has_new_executable_bit = flags.map(|(earlier, remote)| earlier.is_executable != remote.is_executable);
+            let reason = self.compare(&pair, earlier.as_ref());
+            let equal = record_of(&pair).filter(|_| matches!(reason, Ok(None)));
+            equal.or(earlier).iter().for_each(|record| fingerprints.add(record));
+            if is_down {
+                self.follow_directories(&mut enclosing, &mut pair);
+            }
             if reason.is_err() || [source, destination].contains(&Some(Kind::Skipped)) {
+                records.keep_below(pair.relative());
                 ignored = Some(pair.relative().to_owned());
             } else if is_down && self.preserve && source == Some(Kind::Directory) {
                 pair.remote
@@ -132,7 +156,13 @@ impl Comparer {
             match reason {
                 _ if self.context.shutdown.is_triggered() => return Err(Failure::interrupted()),
                 Ok(None) => all.unchanged += u64::from(is_file),
-                Ok(Some(reason)) => all.differences.push(&pair.with_reason(reason))?,
+                Ok(Some(reason)) => {
+                    enclosing
+                        .take_deferred(pair.relative())
+                        .iter()
+                        .try_for_each(|above| all.differences.push(above))?;
+                    all.differences.push(&pair.with_reason(reason))?;
+                }
                 Err(failure) => {
                     all.has_failures = true;
                     all.differences.push(&pair.with_failure(failure))?;
@@ -142,7 +172,17 @@ impl Comparer {
         Ok(all)
     }
 
-    fn compare(&self, pair: &Difference) -> Result<Option<Reason>, Failure> {
+    /// Sets the enclosure of `pair`. A directory that only an included file can need is deferred.
+    fn follow_directories(&self, enclosing: &mut EnclosingDirectories<Difference>, pair: &mut Difference) {
+        pair.enclosure = enclosing.visit(pair.relative());
+        let Some(stored) = pair.remote.as_ref().filter(|stored| stored.kind() == Kind::Directory) else { return };
+        enclosing.enter(&stored.relative, &stored.permissions, &self.roots.local_path(&stored.relative));
+        if self.selection.has_includes() && pair.local.is_none() && !stored.relative.is_empty() {
+            enclosing.defer(pair.clone().with_reason(Reason::Missing));
+        }
+    }
+
+    fn compare(&self, pair: &Difference, earlier: Option<&Record>) -> Result<Option<Reason>, Failure> {
         if let Some(failure) = pair.failure().or_else(|| pair.local.as_ref()?.failure()) {
             return Err(failure);
         }
@@ -165,31 +205,52 @@ impl Comparer {
                 Some(_) if source != destination => Some(Reason::Type),
                 Some((_, remote)) if remote.is_lost => Some(Reason::Lost),
                 Some((local, remote)) => {
-                    let mode = (self.modes_differ(local, remote)? && self.can_set_modes()).then_some(Reason::Mode);
+                    // A replaced local file has kept its mode, which only a later change of the remote bit overrides.
+                    let keeps_mode = self.roots.direction == Direction::Down
+                        && !self.preserve
+                        && pair.has_new_executable_bit == Some(false);
+                    let mode = !keeps_mode && self.modes_differ(local, remote)? && self.can_set_modes();
                     let time = self.preserved_times_differ(local, remote).then_some(Reason::Time);
-                    self.compare_data(local, remote)?.or(mode).or(time).or(renamed)
+                    self.compare_data(local, remote, earlier)?.or(mode.then_some(Reason::Mode)).or(time).or(renamed)
                 }
             },
         })
     }
 
-    fn compare_data(&self, local: &LocalEntry, remote: &RemoteEntry) -> Result<Option<Reason>, Failure> {
+    fn compare_data(
+        &self,
+        local: &LocalEntry,
+        remote: &RemoteEntry,
+        earlier: Option<&Record>,
+    ) -> Result<Option<Reason>, Failure> {
         let Some(size) = local.size else { return Ok(None) };
         if size != remote.size {
             return Ok(Some(Reason::Size));
         }
         if let Some(time) = local.modified_nanos.filter(|_| !self.checksum && local.kind() == Kind::File) {
-            if time == remote.modified_nanos {
-                return Ok(None);
-            }
+            let is_unchanged = match earlier {
+                Some(record) => record.matches(local, &remote.stable_digest),
+                None => time == remote.modified_nanos && self.has_time_of_last_write(local),
+            };
             let may_be_rounded =
                 time % ROUNDING_NANOS_MIN == 0 && time.abs_diff(remote.modified_nanos) < ROUNDING_NANOS_MAX;
-            // Transferring a multipart object once is cheaper than reading it in every run.
-            if !may_be_rounded && (remote.has_attributes || remote.digest.is_none()) {
+            // Transferring a multipart object costs no more than reading it, and gives both sides one time.
+            if time != remote.modified_nanos && !may_be_rounded && (remote.has_attributes || remote.digest.is_none()) {
                 return Ok(Some(Reason::Time));
+            }
+            if is_unchanged {
+                return Ok(None);
             }
         }
         Ok((!self.has_same_content(local, remote)?).then_some(Reason::Content))
+    }
+
+    /// Whether `local` is a source whose modification time no program has set. That time then identifies its content.
+    /// Some file systems report one time as both, so whole seconds prove nothing.
+    fn has_time_of_last_write(&self, local: &LocalEntry) -> bool {
+        self.roots.direction == Direction::Up
+            && local.changed_nanos == local.modified_nanos
+            && local.modified_nanos() % 1_000_000_000 != 0
     }
 
     /// Whether a directory or link lacks the time of its source, apart from rounding by the local file system.
@@ -216,9 +277,11 @@ impl Comparer {
             Kind::File | Kind::Directory if self.preserve && has_source_mode => {
                 let path = self.roots.local_path(&local.relative);
                 let found = attributes::read_permissions(&path, local.mode, local.kind() == Kind::Directory)?;
+                let is_up = self.roots.direction == Direction::Up;
+                let (source, destination) = self.roots.direction.order(&found, &remote.permissions);
                 // A destination without ACLs gets only the narrow mode.
-                let has_acls = || self.roots.direction == Direction::Up || permissions::has_acls(&path);
-                found != remote.permissions && (remote.mode != Some(local.mode) || has_acls())
+                permissions::differ(source, destination, is_up || permissions::may_set_nt_acl())
+                    && (remote.mode != Some(local.mode) || is_up || permissions::has_acls(&path))
             }
             Kind::File => remote.has_attributes && remote.is_executable != (local.mode & 0o100 != 0),
             _ => false,

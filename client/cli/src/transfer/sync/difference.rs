@@ -6,6 +6,7 @@ use proto::error::ErrorCode;
 use super::roots::Direction;
 use super::scan::RemoteEntry;
 use crate::output::failure::Failure;
+use crate::transfer::enclosing::Enclosure;
 use crate::transfer::walk::{Kind, LocalEntry};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
@@ -44,6 +45,12 @@ pub(crate) struct Difference {
     /// The name under which the local entry is listed, if the remote name is another spelling of it.
     #[prost(string, optional, tag = "5")]
     pub(super) old_name: Option<String>,
+    /// Only for `--down`.
+    #[prost(message, required, tag = "6")]
+    pub(super) enclosure: Enclosure,
+    /// Whether the executable bit of the remote file has changed since the files were last equal; `None` if unknown.
+    #[prost(bool, optional, tag = "7")]
+    pub(super) has_new_executable_bit: Option<bool>,
 }
 
 impl Difference {

@@ -11,6 +11,8 @@ pub(crate) mod difference;
 
 mod aliases;
 
+pub(crate) mod fingerprints;
+
 pub(crate) mod compare;
 
 pub(crate) mod plan;

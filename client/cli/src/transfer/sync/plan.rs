@@ -12,9 +12,10 @@ use proto::error::ErrorCode;
 
 use super::compare::Comparison;
 use super::difference::{Difference, Reason};
-use super::roots::{Direction, Roots, is_below};
+use super::roots::{Direction, Roots};
 use crate::output::console::Console;
 use crate::output::failure::Failure;
+use crate::transfer::enclosing::is_below;
 use crate::transfer::forecast;
 use crate::transfer::glob::Selection;
 use crate::transfer::local_target::RENAMING_PREFIX;

@@ -139,8 +139,3 @@ impl Roots {
         self.direction.order(local, remote)
     }
 }
-
-/// Whether the relative `path` lies below the relative path `directory`, which is empty for the root.
-pub(super) fn is_below(path: &str, directory: &str) -> bool {
-    directory.is_empty() || path.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'))
-}

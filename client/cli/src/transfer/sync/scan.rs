@@ -68,6 +68,9 @@ pub(crate) struct RemoteEntry {
     /// See [`permissions::of_stored`].
     #[prost(btree_map = "string, string", tag = "12")]
     pub(super) permissions: BTreeMap<String, String>,
+    /// See [`Entry::stable_digest`].
+    #[prost(bytes = "vec", tag = "13")]
+    pub(super) stable_digest: Vec<u8>,
 }
 
 impl RemoteEntry {
@@ -85,6 +88,7 @@ impl RemoteEntry {
             is_alias: false,
             is_lost: entry.is_lost(),
             permissions: permissions::of_stored(&entry.metadata, !entry.is_file()),
+            stable_digest: entry.stable_digest().map(|digest| digest.bytes().to_vec()).unwrap_or_default(),
         }
     }
 }
@@ -151,13 +155,13 @@ struct Scan {
 impl Scan {
     fn walk(&self) -> Result<(Sorted<LocalEntry>, SkippedCounts), Failure> {
         let (root, place) = (&self.roots.local, &SpoolStorage::from_context(&self.context));
-        let states = resume::directory(&self.context).and_then(|states| upload_plan::relative_path(root, &states));
+        let states = upload_plan::relative_paths(root, &resume::state_directories(&self.context));
         let (mut sorter, mut left_out) = (Sorter::new(place), SkippedCounts::default());
         let mut see = |mut found: LocalEntry| {
             if self.context.shutdown.is_triggered() {
                 return Err(Failure::interrupted());
             }
-            let is_state = states.as_ref().is_some_and(|states| Path::new(&found.relative).starts_with(states));
+            let is_state = states.iter().any(|states| Path::new(&found.relative).starts_with(states));
             if is_state || (found.kind() == Kind::Unnameable && self.roots.direction == Direction::Down) {
                 found.set_kind(Kind::Skipped);
             }
