@@ -62,6 +62,7 @@ use crate::context::memory::passwords::Passwords;
 use crate::context::memory::running_requests::RunningRequests;
 use crate::context::memory::watch_state::WatchState;
 use crate::context::names_group::{NamesGroup, NamesMachine};
+use crate::context::proposal_clock::ProposalClock;
 use crate::context::recalls::Recalls;
 use crate::context::{Context, PATCH_KIB_IN_FLIGHT_MAX};
 use crate::metrics::Metrics;
@@ -243,6 +244,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         webhooks: parking_lot::Mutex::default(),
         names: NamesGroup {
             refused_writes: Arc::default(),
+            proposal_clock: Arc::new(ProposalClock::new(clock.clone())),
             group,
             recalls: Arc::new(Recalls::new(clock.clone(), config.timings.delegation_trust.get())),
             entries_per_user_max: limits.entries_per_user_max,

@@ -17,7 +17,8 @@ pub struct Inode {
     /// assign all other numbers, below that range.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// When the content or the attributes last changed: nanoseconds since 1970, wall clock.
+    /// When the content, the attributes or the names last changed: nanoseconds since 1970, wall clock. From feature level
+    /// 22 on, only the mount that made the change gets the time that it has sent. Others get no time before the commit.
     #[prost(int64, tag = "2")]
     pub changed_nanos: i64,
     /// Only for directories: when a name in it was last added or removed, unless a time was set since.
@@ -46,6 +47,9 @@ pub struct Node {
     /// Only with `in_place`: the number of further names that the file has.
     #[prost(uint32, tag = "3")]
     pub other_names: u32,
+    /// Only in a snapshot: a number that the entry has in every snapshot. Requests do not accept it.
+    #[prost(uint64, tag = "4")]
+    pub stable_number: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Pair {

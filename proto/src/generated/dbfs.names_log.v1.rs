@@ -14,6 +14,9 @@ pub struct Command {
     /// How many buckets one user may own. Absent: 100. Since feature level 16.
     #[prost(uint64, optional, tag = "4")]
     pub buckets_per_user_max: ::core::option::Option<u64>,
+    /// When the leader proposed the command: nanoseconds since 1970, wall clock. Since feature level 22.
+    #[prost(sfixed64, optional, tag = "7")]
+    pub proposed_nanos: ::core::option::Option<i64>,
     #[prost(
         oneof = "command::Body",
         tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 210, 220, 225, 226, 240"
@@ -281,6 +284,16 @@ pub struct Metadata {
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
+/// When a change became visible to other clients than its writer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Commit {
+    /// The `proposed_nanos` of its command.
+    #[prost(sfixed64, tag = "1")]
+    pub nanos: i64,
+    /// The mount that made the change, or 0.
+    #[prost(fixed64, tag = "2")]
+    pub mount_id: u64,
+}
 /// The metadata of a version, directory or upload.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MetadataList {
@@ -308,6 +321,9 @@ pub struct MetadataList {
     /// Only for versions and directories. Since feature level 20.
     #[prost(message, optional, tag = "8")]
     pub arrival: ::core::option::Option<super::super::objects::v1::Arrival>,
+    /// Only for versions: the commit of the change at `Inode.changed_nanos`. Since feature level 22.
+    #[prost(message, optional, tag = "14")]
+    pub commit: ::core::option::Option<Commit>,
     /// Only for directories: it was created as the parent of a file, and has its entries from the directory above. Since
     /// feature level 21.
     #[prost(bool, tag = "9")]

@@ -18,6 +18,7 @@ pub(crate) mod master_key;
 pub(crate) mod memory;
 pub(crate) mod names_group;
 mod parking;
+pub(crate) mod proposal_clock;
 pub(crate) mod recalls;
 pub(crate) mod request_key;
 pub(crate) mod retries;

@@ -20,6 +20,7 @@ use rusqlite::Connection;
 
 use crate::context::downgrade::downgrade;
 use crate::context::memory::refused_writes::RefusedWrites;
+use crate::context::proposal_clock::ProposalClock;
 use crate::context::recalls::Recalls;
 use crate::core::metadata::Limits;
 use crate::core::refusal::Refusal;
@@ -39,6 +40,7 @@ pub(crate) const DELEGATIONS_PER_COMMAND_MAX: usize = 1000;
 pub(crate) struct NamesGroup {
     pub(crate) group: Group<NamesMachine>,
     pub(crate) recalls: Arc<Recalls>,
+    pub(crate) proposal_clock: Arc<ProposalClock>,
     pub(crate) refused_writes: Arc<RefusedWrites>,
     /// Maximum number of files and directories per user.
     pub(crate) entries_per_user_max: u64,
@@ -193,7 +195,8 @@ impl NamesGroup {
         downgrade(&mut body, self.group.level());
         let entries_per_user_max = Some(self.entries_per_user_max);
         let buckets_per_user_max = Some(self.buckets_max()).filter(|max| *max != BUCKETS_PER_USER_MAX);
-        let command = log::Command { dedupe, entries_per_user_max, source, body: Some(body), buckets_per_user_max };
+        let body = Some(body);
+        let command = log::Command { dedupe, entries_per_user_max, source, body, buckets_per_user_max, ..self.date() };
         let reply = self.group.propose(command).await.map_err(group_error)?;
         self.announce_recall(&reply);
         if let Some(bucket) = reply.refusing_bucket {
@@ -207,15 +210,21 @@ impl NamesGroup {
     /// Errors: the same as for [`NamesGroup::propose`], and `NotLeader` if `epoch` has ended.
     pub(crate) async fn propose_in(&self, epoch: Epoch, mut body: Command) -> Result<Reply, RpcError> {
         downgrade(&mut body, self.group.level());
-        let command = log::Command { body: Some(body), ..log::Command::default() };
         loop {
-            let reply = self.group.propose_in(epoch, command.clone()).await.map_err(group_error)?;
+            let command = log::Command { body: Some(body.clone()), ..self.date() };
+            let reply = self.group.propose_in(epoch, command).await.map_err(group_error)?;
             self.announce_recall(&reply);
             match &reply.recall {
                 Some(recall) if reply.refusal.is_some() => self.recalls.wait_for(recall).await,
                 _ => return reply_body(reply),
             }
         }
+    }
+
+    /// An empty command with the current time.
+    fn date(&self) -> log::Command {
+        let proposed_nanos = (self.group.level() >= levels::CHANGE_TIMES).then(|| self.proposal_clock.next_nanos());
+        log::Command { proposed_nanos, ..log::Command::default() }
     }
 
     fn announce_recall(&self, reply: &log::Reply) {

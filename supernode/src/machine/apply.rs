@@ -44,7 +44,7 @@ use crate::model::delegations::commands::{OnConflict, watch};
 use crate::model::delegations::terms;
 use crate::model::error::ApplyError;
 use crate::model::trash::expire_trash;
-use crate::model::{command_cache, counter, requests};
+use crate::model::{command_cache, counter, levels, requests};
 use crate::replication::apply::{change_replication, lease_copies, plan_copies};
 use crate::trash::apply::{empty_trash, restore_trash};
 use crate::uploads::apply::{
@@ -75,6 +75,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Re
         let message = format!("the command needs feature level {needed}, and the group is at level {level}");
         return reply(Err(Refusal::invalid(ErrorCode::FeatureLevel, message).into()));
     }
+    let at = ApplyContext { proposed_nanos: command.proposed_nanos.filter(|_| level >= levels::CHANGE_TIMES), ..at };
     if recalls::is_exempt(at.tables, &body)? {
         return apply_body(at, body, command.source, command.dedupe);
     }

@@ -61,7 +61,8 @@ impl TestGroup {
 
     pub(crate) fn apply(&mut self, command: log::Command) -> log::Reply {
         let at = ApplyContext::new(&self.tables, ClusterTime::from_millis(self.now), u64::MAX);
-        apply(at, command).unwrap()
+        let proposed_nanos = Some(proto::mounts::nanos(self.now));
+        apply(at, log::Command { proposed_nanos, ..command }).unwrap()
     }
 
     pub(crate) fn run(&mut self, body: Command) -> Result<Reply, Refusal> {

@@ -20,6 +20,8 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) tables: &'a Connection,
     /// Cluster time of the names group, the same on every member.
     pub(crate) now: ClusterTime,
+    /// When the leader proposed the command, by its wall clock. Only for the times that mounts show.
+    pub(crate) proposed_nanos: Option<i64>,
     /// Maximum number of files and directories per user ([`crate::core::metadata::entry_weight`]).
     pub(crate) entries_max: u64,
     /// Maximum number of buckets per user.
@@ -36,6 +38,7 @@ impl<'a> ApplyContext<'a> {
         Self {
             tables,
             now,
+            proposed_nanos: None,
             entries_max,
             buckets_max: BUCKETS_PER_USER_MAX,
             mount: MountContext::default(),

@@ -133,6 +133,8 @@ pub(crate) const PURGE_RULES: FeatureLevel = FeatureLevel::new(22);
 pub(crate) const KEPT_SAVES: FeatureLevel = PURGE_RULES;
 /// A cluster's copy is released only after the others were read, and the copies in a dead cluster are supplemented.
 pub(crate) const VERIFIED_COPIES: FeatureLevel = PURGE_RULES;
+/// A change dates from its commit, a rename is a change, and every interface shows the times of directories (P13).
+pub(crate) const CHANGE_TIMES: FeatureLevel = PURGE_RULES;
 /// A fold releases the blobs that it has copied, charges only the chunks that it has written, and leaves large holes.
 pub(crate) const FOLD_RULES: FeatureLevel = PURGE_RULES;
 /// New content keeps the Windows ACL of a file.

@@ -201,7 +201,9 @@ impl Filesystem {
             self.remove_name(state, replaced, it.to, names_left, time);
         }
         state.tree.rename(it.id, it.from, it.to)?;
-        state.tree.node(it.id)?.move_cached_name(it.from, it.to);
+        let node = state.tree.node(it.id)?;
+        node.move_cached_name(it.from, it.to);
+        node.properties.changed = time;
         [it.from.parent, it.to.parent].into_iter().for_each(|directory| self.touch_directory(state, directory, time));
         Ok(())
     }

@@ -294,6 +294,7 @@ fn keyed_delete(bench: &TestGroup, path: &str, born: u64) -> log::Command {
         body: Some(body),
         entries_per_user_max: None,
         buckets_per_user_max: None,
+        proposed_nanos: None,
     }
 }
 

@@ -123,6 +123,7 @@ fn populated_group() -> TestGroup {
         body: Some(Command::MakeDirectory(making)),
         entries_per_user_max: None,
         buckets_per_user_max: None,
+        proposed_nanos: None,
     });
     let bob = bench.caller("bob");
     let logout =

@@ -156,6 +156,7 @@ fn keyed_directory(bench: &TestGroup, path: &str, key: u64) -> log::Command {
         body: Some(body),
         entries_per_user_max: None,
         buckets_per_user_max: None,
+        proposed_nanos: None,
     }
 }
 

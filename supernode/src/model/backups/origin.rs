@@ -89,7 +89,7 @@ fn of_fold(tables: &Connection, position: Position) -> rusqlite::Result<Origin> 
 }
 
 fn encode_metadata(metadata: MetadataList) -> Vec<u8> {
-    let metadata = MetadataList { replica: None, ..metadata };
+    let metadata = MetadataList { replica: None, commit: None, ..metadata };
     Some(metadata.encode_to_vec()).filter(|bytes| bytes.len() <= METADATA_BYTES_MAX).unwrap_or_default()
 }
 

@@ -61,6 +61,7 @@ pub(crate) struct File {
     pub(crate) attributes: Option<Box<Attributes>>,
     /// `None` if the inode is derived.
     pub(crate) inode: Option<Box<Inode>>,
+    pub(crate) commit: log::Commit,
 }
 
 impl File {
@@ -119,11 +120,13 @@ impl Entry {
             other_clusters: Vec::new(),
             attributes: None,
             inode: None,
+            commit: log::Commit::default(),
         };
         let (owner, modified_wall_millis) = (next(row, &mut at)?, next(row, &mut at)?);
-        let log::MetadataList { entries: metadata, attributes, inode, .. } =
+        let log::MetadataList { entries: metadata, attributes, inode, commit, .. } =
             saved.map_or_else(|| next(row, &mut at).map(|Encoded(stored)| stored), Ok)?;
         (file.attributes, file.inode) = (attributes.map(Box::new), inode.map(Box::new));
+        file.commit = commit.unwrap_or_default();
         Ok(Self::of_file(path, owner, modified_wall_millis, metadata, file))
     }
 
@@ -197,7 +200,7 @@ pub(crate) fn without_clusters(
 
 /// The entry of a superseded version, which has no row.
 pub(crate) fn of_superseded(connection: &Connection, path: String, row: &Version) -> rusqlite::Result<Entry> {
-    let log::MetadataList { entries, attributes, inode, .. } = row.metadata.0.clone();
+    let log::MetadataList { entries, attributes, inode, commit, .. } = row.metadata.0.clone();
     let file = File {
         version: row.id,
         size_bytes: row.size_bytes,
@@ -206,6 +209,7 @@ pub(crate) fn of_superseded(connection: &Connection, path: String, row: &Version
         other_clusters: Vec::new(),
         attributes: attributes.map(Box::new),
         inode: inode.map(Box::new),
+        commit: commit.unwrap_or_default(),
     };
     let owner = user::by_id(connection, row.user)?.map(|user| user.name).unwrap_or_default();
     Ok(Entry::of_file(path, owner, row.modified_wall_millis, entries, file))

@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 use common::ids::{BucketId, DirectoryId, UserId, VersionId};
 use common::path::RemotePath;
 use proto::mounts::LINKS_MAX;
+use proto::names_log::v1::Commit;
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, TableRow, sql, unreadable};
+use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
 use crate::core::key_id::AccessKeyId;
 use crate::core::node::NameIn;
@@ -20,7 +21,7 @@ use crate::core::permission::Caller;
 use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::levels;
-use crate::model::names::{inode, tree};
+use crate::model::names::{change_time, inode, tree};
 use crate::model::schema::TRASH;
 use crate::model::snapshots::snapshot::View;
 use crate::model::versions::version::{self, Version};
@@ -39,7 +40,7 @@ service::row! {
         pub(crate) name: String,
         /// The number that mounts without hard links see. It differs between the names of a file.
         pub(crate) own_number: u64,
-        /// The latest of these times is when the file last gained or lost a hard link.
+        /// The latest of these times is when the file last gained, lost or changed a name.
         pub(crate) changed_nanos: i64,
         /// The user and the access key that gave the file this name.
         pub(crate) user: UserId = user_id,
@@ -72,6 +73,14 @@ pub(crate) fn other_paths(tables: &Connection, place: NameIn<'_>) -> rusqlite::R
 pub(in crate::model) fn may_have_links(tables: &Connection, bucket: BucketId) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM file_names WHERE bucket_id = ?1 AND own_number != number)";
     TABLES.one(tables, query, [sql(bucket)])
+}
+
+/// Changes the time that all names of the file at `place` show.
+pub(in crate::model) fn touch(at: ApplyContext<'_>, place: NameIn<'_>) -> rusqlite::Result<()> {
+    let Some(commit) = change_time::commit_of(at) else { return Ok(()) };
+    let time_nanos = at.mount.time_nanos.unwrap_or(commit.nanos);
+    let statement = "UPDATE file_names SET changed_nanos = ?3, last_commit = ?4 WHERE directory_id = ?1 AND name = ?2";
+    row::execute(at.tables, statement, (sql(place.directory), place.name, time_nanos, sql(Encoded(commit))))
 }
 
 impl FileName {
@@ -146,13 +155,14 @@ impl FileName {
         inode::renumber(tables, &self.version(tables)?).map(drop)
     }
 
-    /// Records that the file has lost this name. Returns the number of names that it still has.
-    pub(crate) fn record_removal(&self, tables: &Connection, time_nanos: i64) -> rusqlite::Result<u32> {
-        if let Some(other) = self.others(tables)?.first() {
-            let statement = "UPDATE file_names SET changed_nanos = ?3 WHERE directory_id = ?1 AND name = ?2";
-            row::execute(tables, statement, (sql(other.directory), &other.name, time_nanos))?;
+    /// Records that the file loses this name.
+    pub(crate) fn record_removal(&self, at: ApplyContext<'_>, time_nanos: i64) -> rusqlite::Result<()> {
+        let Some(other) = self.others(at.tables)?.into_iter().next() else { return Ok(()) };
+        if at.proposed_nanos.is_some() {
+            return touch(at, NameIn { directory: other.directory, name: &other.name });
         }
-        Ok(LinkCounter::default().count(tables, self)?.names)
+        let statement = "UPDATE file_names SET changed_nanos = ?3 WHERE directory_id = ?1 AND name = ?2";
+        row::execute(at.tables, statement, (sql(other.directory), &other.name, time_nanos))
     }
 
     fn delete(&self, tables: &Connection) -> rusqlite::Result<()> {
@@ -164,7 +174,7 @@ impl FileName {
 pub(crate) struct LinkCount {
     /// Excludes the names in deleted directories.
     pub(crate) names: u32,
-    /// When the file last gained or lost a hard link.
+    /// When the file last gained, lost or changed a name.
     pub(crate) changed_nanos: i64,
 }
 
@@ -174,20 +184,29 @@ pub(crate) struct LinkCounter {
     /// The files of one directory tend to have their other names in the same directories.
     is_live: BTreeMap<DirectoryId, bool>,
     pub(crate) rows_read: usize,
+    /// The mount that gets the times.
+    viewer: u64,
 }
 
 impl LinkCounter {
+    pub(crate) fn for_mount(viewer: u64) -> Self {
+        Self { viewer, ..Self::default() }
+    }
+
     pub(crate) fn count(&mut self, tables: &Connection, file: &FileName) -> rusqlite::Result<LinkCount> {
-        let query =
-            "SELECT directory_id, changed_nanos FROM file_names WHERE number = ?1 AND bucket_id = ?2 AND file_id = ?3";
-        let rows: Vec<(DirectoryId, i64)> =
-            row::all(tables, query, (sql(file.number), sql(file.bucket), sql(file.file)))?;
+        let commit = change_time::column(tables)?;
+        let query = format!(
+            "SELECT directory_id, changed_nanos, {commit} FROM file_names
+             WHERE number = ?1 AND bucket_id = ?2 AND file_id = ?3"
+        );
+        let rows: Vec<(DirectoryId, i64, Encoded<Commit>)> =
+            row::all(tables, &query, (sql(file.number), sql(file.bucket), sql(file.file)))?;
         self.rows_read += rows.len();
         let mut count = LinkCount { names: 0, changed_nanos: i64::MIN };
         let has_deleted_directories = !tree::is_empty(tables, DirectoryId::new(TRASH))?;
-        for (directory, changed_nanos) in rows {
+        for (directory, changed_nanos, Encoded(commit)) in rows {
             count.names += u32::from(!has_deleted_directories || self.is_live(tables, directory)?);
-            count.changed_nanos = count.changed_nanos.max(changed_nanos);
+            count.changed_nanos = count.changed_nanos.max(change_time::seen_by(self.viewer, changed_nanos, commit));
         }
         Ok(count)
     }

@@ -2,7 +2,7 @@
 //!
 //! A number is stored only if it cannot be derived: a version's is twice its id, and a directory's is twice its id plus
 //! one. `/` has the directory id 0, and so the number 1. In a snapshot all numbers are derived, and have its slot in
-//! their high bits.
+//! their high bits. The times here are those of the writers, unless a function takes a viewer (`change_time.rs`).
 //!
 //! Invariants: the supernodes never give one number to two current files, only to the hard links of one. Every change
 //! of the names in a directory changes its times, so that a mount can validate a cached listing.
@@ -17,6 +17,8 @@ use rusqlite::Connection;
 use service::row::{self, Encoded, NUMBER_MAX, sql};
 
 use crate::model::apply_context::ApplyContext;
+use crate::model::names::change_time::{self, DirectoryInode};
+use crate::model::names::entry::File;
 use crate::model::snapshots::save;
 use crate::model::snapshots::snapshot::View;
 use crate::model::versions::version::{self, Version};
@@ -37,10 +39,38 @@ const fn in_snapshot(view: View, derived: u64) -> u64 {
     (view.slot as u64) << SLOT_SHIFT | derived
 }
 
-/// Like [`of_file`], for a file in `view`.
-pub(crate) fn of_file_in(view: View, id: VersionId, wall_millis: u64, stored: Option<Inode>) -> Inode {
-    let inode = of_file(id, wall_millis, stored);
-    if view.is_live() { inode } else { Inode { number: in_snapshot(view, derive(id.get())), ..inode } }
+/// An inode as a mount sees it.
+pub(crate) struct ShownInode {
+    pub(crate) inode: Inode,
+    /// The number that the entry has in every snapshot. 0 in the live tree.
+    pub(crate) stable_number: u64,
+}
+
+/// The inode of a file in `view`, for the mount `viewer`.
+pub(crate) fn show_file(view: View, file: &File, wall_millis: u64, viewer: u64) -> ShownInode {
+    let stored = of_file(file.version, wall_millis, file.inode.as_deref().copied());
+    let inode = Inode { changed_nanos: change_time::seen_by(viewer, stored.changed_nanos, file.commit), ..stored };
+    if view.is_live() {
+        return ShownInode { inode, stable_number: 0 };
+    }
+    let number = in_snapshot(view, derive(file.version.get()));
+    ShownInode { inode: Inode { number, ..inode }, stable_number: stored.number }
+}
+
+/// The inode of a directory in `view`, for the mount `viewer`.
+pub(crate) fn show_directory(
+    tables: &Connection,
+    view: View,
+    id: DirectoryId,
+    viewer: u64,
+) -> rusqlite::Result<ShownInode> {
+    if !view.is_live() {
+        // A snapshot does not save the number that a mount has chosen.
+        return Ok(ShownInode { inode: of_directory_in(tables, view, id)?, stable_number: derive(id.get()) + 1 });
+    }
+    let (stored, commit) = with_commit(tables, id)?;
+    let changed_nanos = change_time::seen_by(viewer, stored.changed_nanos, commit);
+    Ok(ShownInode { inode: Inode { changed_nanos, ..stored }, stable_number: 0 })
 }
 
 /// Like [`of_directory`], for a directory in `view`.
@@ -111,7 +141,20 @@ pub(crate) fn revive(
     let lineage = counter::next_upload_id(at.tables)?.get();
     let number = replaced.map_or(derive(lineage), |row| of_version(row).number);
     let inode = Inode { number, changed_nanos: nanos(wall_millis), modified_nanos: 0, lineage, ..Default::default() };
-    set(at.tables, &version::referenced(at.tables, id)?, inode)
+    set_changed(at, &version::referenced(at.tables, id)?, inode)
+}
+
+/// Records a change of the version `id` in place, or of its name. The snapshots must already have saved it.
+pub(in crate::model) fn touch_file(at: ApplyContext<'_>, id: VersionId) -> rusqlite::Result<()> {
+    let Some(proposed_nanos) = at.proposed_nanos else { return Ok(()) };
+    let row = version::referenced(at.tables, id)?;
+    let changed_nanos = change_time::after(at, &row, at.mount.time_nanos.unwrap_or(proposed_nanos));
+    set_changed(at, &row, Inode { changed_nanos, ..of_version(&row) })
+}
+
+fn set_changed(at: ApplyContext<'_>, row: &Version, inode: Inode) -> rusqlite::Result<()> {
+    let commit = change_time::commit_of(at);
+    version::set_metadata(at.tables, row, log::MetadataList { inode: Some(inode), commit, ..row.metadata.0.clone() })
 }
 
 /// Gives a version a new number, and returns it. Also starts a new lineage, because the old one continues elsewhere.
@@ -136,41 +179,53 @@ pub(crate) fn directory_id(tables: &Connection, number: u64) -> rusqlite::Result
 }
 
 pub(crate) fn of_directory(tables: &Connection, id: DirectoryId) -> rusqlite::Result<Inode> {
+    with_commit(tables, id).map(|(inode, _)| inode)
+}
+
+fn with_commit(tables: &Connection, id: DirectoryId) -> rusqlite::Result<(Inode, log::Commit)> {
     let derived = derive(id.get()) + 1;
-    let query = "SELECT number, modified_nanos, changed_nanos FROM directory_inodes WHERE directory_id = ?1";
-    let stored: Option<(Option<u64>, i64, i64)> = row::first(tables, query, [sql(id)])?;
-    if let Some((number, modified_nanos, changed_nanos)) = stored {
-        return Ok(Inode {
-            number: number.unwrap_or(derived),
-            changed_nanos,
-            modified_nanos,
-            lineage: 0,
-            ..Default::default()
-        });
+    if let Some(stored) = DirectoryInode::find(tables, id)? {
+        let DirectoryInode { number, modified_nanos, changed_nanos, commit } = stored;
+        let inode = Inode { number: number.unwrap_or(derived), changed_nanos, modified_nanos, ..Inode::default() };
+        return Ok((inode, commit));
     }
     let query = "SELECT created_wall_millis, metadata FROM directories WHERE directory_id = ?1";
     let (created, metadata): (u64, Encoded<log::MetadataList>) =
         row::first(tables, query, [sql(id)])?.unwrap_or_default();
-    Ok(Inode { number: derived, ..initial_times(created, &metadata.0) })
+    Ok((Inode { number: derived, ..initial_times(created, &metadata.0) }, log::Commit::default()))
 }
 
 /// Stores the first inode of a directory. The snapshots must already have saved the directory, or its absence.
-pub(in crate::model) fn insert_directory(tables: &Connection, id: DirectoryId, inode: Inode) -> rusqlite::Result<()> {
-    let statement = "INSERT INTO directory_inodes (directory_id, number, modified_nanos, changed_nanos)
-                     VALUES (?1, ?2, ?3, ?4)";
+pub(in crate::model) fn insert_directory(at: ApplyContext<'_>, id: DirectoryId, inode: Inode) -> rusqlite::Result<()> {
+    let Inode { modified_nanos, changed_nanos, .. } = inode;
     let chosen = Some(inode.number).filter(|number| is_chosen(*number));
     if chosen.is_some() {
-        command_cache::forget_directories(tables);
+        command_cache::forget_directories(at.tables);
     }
-    row::execute(tables, statement, (sql(id), sql(chosen), inode.modified_nanos, inode.changed_nanos))
+    let Some(commit) = change_time::commit_of(at) else {
+        let statement = "INSERT INTO directory_inodes (directory_id, number, modified_nanos, changed_nanos)
+                         VALUES (?1, ?2, ?3, ?4)";
+        return row::execute(at.tables, statement, (sql(id), sql(chosen), modified_nanos, changed_nanos));
+    };
+    let statement = "INSERT INTO directory_inodes (directory_id, number, modified_nanos, changed_nanos, last_commit)
+                     VALUES (?1, ?2, ?3, ?4, ?5)";
+    row::execute(at.tables, statement, (sql(id), sql(chosen), modified_nanos, changed_nanos, sql(Encoded(commit))))
 }
 
 /// Leaves the number alone, because assigning it would rewrite a page of its index.
-fn set_times(tables: &Connection, id: DirectoryId, modified_nanos: i64, changed_nanos: i64) -> rusqlite::Result<()> {
+fn set_times(at: ApplyContext<'_>, id: DirectoryId, modified_nanos: i64, changed_nanos: i64) -> rusqlite::Result<()> {
+    let tables = at.tables;
     save::directory(tables, id)?;
-    let statement = "UPDATE directory_inodes SET modified_nanos = ?2, changed_nanos = ?3 WHERE directory_id = ?1";
-    if tables.prepare_cached(statement)?.execute((sql(id), modified_nanos, changed_nanos))? == 0 {
-        insert_directory(tables, id, Inode { modified_nanos, changed_nanos, ..Inode::default() })?;
+    let updated = if let Some(commit) = change_time::commit_of(at) {
+        let statement = "UPDATE directory_inodes SET modified_nanos = ?2, changed_nanos = ?3, last_commit = ?4
+                         WHERE directory_id = ?1";
+        tables.prepare_cached(statement)?.execute((sql(id), modified_nanos, changed_nanos, sql(Encoded(commit))))?
+    } else {
+        let statement = "UPDATE directory_inodes SET modified_nanos = ?2, changed_nanos = ?3 WHERE directory_id = ?1";
+        tables.prepare_cached(statement)?.execute((sql(id), modified_nanos, changed_nanos))?
+    };
+    if updated == 0 {
+        insert_directory(at, id, Inode { modified_nanos, changed_nanos, ..Inode::default() })?;
     }
     Ok(())
 }
@@ -183,7 +238,7 @@ pub(crate) fn time_in(entries: &[log::Metadata]) -> Option<i64> {
 /// Records that a name in the directory was added, removed or renamed. `wall_millis` is 0 if the command has no time.
 pub(in crate::model) fn touch(at: ApplyContext<'_>, id: DirectoryId, wall_millis: u64) -> rusqlite::Result<()> {
     match at.mount.time_nanos {
-        Some(time) => set_times(at.tables, id, time, time),
+        Some(time) => set_times(at, id, time, time),
         None => update(at, id, wall_millis, |_, changed_nanos| changed_nanos),
     }
 }
@@ -196,6 +251,11 @@ pub(in crate::model) fn touch_metadata(
     modified_nanos: Option<i64>,
 ) -> rusqlite::Result<()> {
     update(at, id, wall_millis, |old, _| modified_nanos.unwrap_or(old))
+}
+
+/// Records that the directory has been moved or restored.
+pub(in crate::model) fn touch_moved(at: ApplyContext<'_>, id: DirectoryId, wall_millis: u64) -> rusqlite::Result<()> {
+    at.proposed_nanos.map_or(Ok(()), |_| touch_metadata(at, id, wall_millis, None))
 }
 
 /// `modified` computes the modification time from its old value and the time of the change.
@@ -211,7 +271,7 @@ fn update(
     let old = of_directory(at.tables, id)?;
     let changed_nanos = at.mount.time_nanos.unwrap_or_else(|| next_time(old, nanos(wall_millis)));
     let modified_nanos = modified(old.modified_nanos, changed_nanos);
-    set_times(at.tables, id, modified_nanos, changed_nanos)
+    set_times(at, id, modified_nanos, changed_nanos)
 }
 
 /// A time near `now` that differs from both times of `old`.

@@ -2,6 +2,7 @@
 
 pub(crate) mod arrival;
 pub(crate) mod below;
+pub(crate) mod change_time;
 pub(crate) mod entry;
 pub(crate) mod file_name;
 pub(crate) mod history;

@@ -9,6 +9,7 @@ use service::row::{self, Encoded, sql};
 
 use crate::core::bound::Bound;
 use crate::core::node::Content;
+use crate::model::names::change_time::{self, DirectoryInode, OTHER_MOUNT};
 use crate::model::names::parent;
 use crate::model::names::subtree_totals::{self, PATH_DEPTH_MAX};
 use crate::model::schema::{ROOT, TRASH};
@@ -166,15 +167,14 @@ impl View {
         }
         let query = "SELECT created_wall_millis, metadata FROM directories WHERE directory_id = ?1";
         let (created_wall_millis, Encoded(metadata)) = row::one(tables, query, [sql(id)])?;
-        let query = "SELECT modified_nanos, changed_nanos FROM directory_inodes WHERE directory_id = ?1";
-        let times = row::first(tables, query, [sql(id)])?;
+        let times = DirectoryInode::find(tables, id)?;
         let totals = subtree_totals::of(tables, id)?;
         Ok(SavedAttributes {
             metadata: Some(metadata),
             created_wall_millis,
-            inode: times.map(|(modified_nanos, changed_nanos)| Inode {
-                modified_nanos,
-                changed_nanos,
+            inode: times.map(|times| Inode {
+                modified_nanos: times.modified_nanos,
+                changed_nanos: change_time::seen_by(OTHER_MOUNT, times.changed_nanos, times.commit),
                 ..Inode::default()
             }),
             files_below: totals.files,

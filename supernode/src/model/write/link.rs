@@ -14,7 +14,7 @@ use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::fields::exists;
 use crate::model::mounts::place;
-use crate::model::names::file_name::{FileName, LinkCounter};
+use crate::model::names::file_name::{self, FileName, LinkCounter};
 use crate::model::names::inode;
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::PathLookup;
@@ -75,8 +75,10 @@ impl Authorized<'_> {
         admitted.store(&extents::share(tables, &source, Version { id, metadata, ..source.clone() })?)?;
         let other_names = LinkCounter::default().count(tables, &name)?.names;
         let own_number = inode::derive(id.get());
+        let new_place = NameIn { directory: above, name: target.path.name().unwrap_or_default() };
         FileName { own_number, changed_nanos: time_nanos, user: self.caller.id, key: self.caller.key, ..name }
-            .insert_at(tables, NameIn { directory: above, name: target.path.name().unwrap_or_default() })?;
+            .insert_at(tables, new_place)?;
+        file_name::touch(self.at, new_place)?;
         Ok(NewLink { version: id, other_names })
     }
 

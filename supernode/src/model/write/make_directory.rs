@@ -35,7 +35,7 @@ impl Editor<'_> {
         self.check_entries(entry_weight(metadata.len() as u64) as usize)?;
         self.touch(place.directory)?;
         let id = tree::create_directory(tables, &self.bucket, place, self.wall_millis, &metadata)?;
-        inode::insert_directory(tables, id, inode)?;
+        inode::insert_directory(self.at, id, inode)?;
         self.record_directory(ChangeKind::Created, id)?;
         self.make_room_for_entries()?;
         Ok(self.end_leases()?)

@@ -16,10 +16,10 @@ use crate::model::error::ApplyError;
 use crate::model::fields::exists;
 use crate::model::mounts::lease::Leases;
 use crate::model::mounts::lock;
-use crate::model::names::file_name::FileName;
+use crate::model::names::file_name::{self, FileName};
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::{self, PathLookup};
-use crate::model::names::{arrival, below, subtree_totals};
+use crate::model::names::{arrival, below, inode, subtree_totals};
 use crate::model::versions::{loss, version};
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::{Disposal, Editor};
@@ -117,6 +117,7 @@ impl Move<'_> {
         let parent = editor.make_parents(&destination)?;
         tree::move_directory(at.tables, id, parent, &destination.name)?;
         arrival::record_directory(at.tables, id, editor.wall_millis)?;
+        inode::touch_moved(at, id, editor.wall_millis)?;
         editor.record_moved_tree(detail, id, from, to)?;
         editor.touch(old_parent)?;
         editor.touch(destination.above)?;
@@ -157,7 +158,9 @@ impl Move<'_> {
         let moved = editor.close_history(source, version)?;
         let place = NameIn { directory: parent, name: &destination.name };
         let caller = self.source.caller;
-        let name = match source.file_name(at.tables)? {
+        let known = source.file_name(at.tables)?;
+        let may_have_links = known.is_some();
+        let name = match known {
             Some(known) => FileName { user: caller.id, key: caller.key, ..known },
             None => FileName { file: moved, ..FileName::new(&row, place, caller) },
         };
@@ -169,7 +172,11 @@ impl Move<'_> {
         editor.record_move(source, destination, moved)?;
         editor.note_move(source, Aside { place, path: &destination.path() })?;
         editor.note_arrival(place, moved, destination.current.is_some())?;
-        Ok(name.insert_at(at.tables, place)?)
+        name.insert_at(at.tables, place)?;
+        if may_have_links {
+            file_name::touch(at, place)?;
+        }
+        Ok(inode::touch_file(at, moved)?)
     }
 
     /// The slot of `key`, for which the target's name is an alias.

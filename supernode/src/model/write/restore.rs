@@ -86,6 +86,7 @@ impl Editor<'_> {
                 self.free_for_directory(parent, name)?;
                 tree::move_directory(tables, id, parent, name)?;
                 arrival::record_directory(tables, id, self.wall_millis)?;
+                inode::touch_moved(self.at, id, self.wall_millis)?;
                 self.record_restored_tree(before, id, to)?;
                 to.to_string()
             }

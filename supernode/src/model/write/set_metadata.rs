@@ -1,6 +1,6 @@
 //! Changes the metadata of a version or directory in place.
 
-use common::ids::DirectoryId;
+use common::ids::{DirectoryId, VersionId};
 use prost::Message;
 use proto::changes::v1::change::Kind as ChangeKind;
 use proto::mounts::v1::Pair;
@@ -11,7 +11,7 @@ use crate::core::posix;
 use crate::model::buckets::kv_store;
 use crate::model::error::ApplyError;
 use crate::model::names::slot::Slot;
-use crate::model::names::{inode, tree};
+use crate::model::names::{file_name, inode, tree};
 use crate::model::snapshots::save;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::editor::Editor;
@@ -40,6 +40,12 @@ impl Editor<'_> {
         }
         version::set_metadata(self.at.tables, row, new)?;
         Ok(self.record_attributes(slot, row.id)?)
+    }
+
+    /// Records a change of the attributes that the current version `id` has only at `slot`.
+    pub(crate) fn touch_file(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        file_name::touch(self.at, slot.current_place())?;
+        inode::touch_file(self.at, id)
     }
 
     /// Also sets the time of modification, if `modified_nanos` has one.

@@ -23,7 +23,7 @@ use crate::model::access::{rules, share_target, user};
 use crate::model::mounts::lease;
 use crate::model::names::history::{self, Record, SelectedVersion};
 use crate::model::names::slot::{self, Slot};
-use crate::model::names::{arrival, below, inode, tree};
+use crate::model::names::{arrival, below, change_time, inode, tree};
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
 use crate::model::trash::{open_items, spare, trashed_keys};
@@ -38,8 +38,10 @@ const OPEN_KEEP: Duration = Duration::from_secs(24 * 3600);
 pub(super) const SHARED_KEEP: Duration = Duration::from_secs(3600);
 
 impl Editor<'_> {
-    /// Inserts the row of a new version, and charges it to the bucket's owner.
+    /// Inserts the row of a new version with its commit, and charges it to the bucket's owner.
     pub(super) fn insert(&self, row: &Version) -> rusqlite::Result<()> {
+        let mut row = row.clone();
+        row.metadata.0.commit = change_time::commit_of(self.at);
         row.insert(self.at.tables)?;
         user::adjust_usage(self.at.tables, self.bucket.owner, row.totals()?)
     }
@@ -186,8 +188,16 @@ impl Editor<'_> {
     /// Moves the current version to the trash, bypassing the history.
     pub(super) fn discard_current(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
         self.touch(slot.above)?;
-        slot.unlink(self.at.tables)?;
+        self.unlink(slot)?;
         self.put_in_trash(slot, id)
+    }
+
+    /// Removes the current version from its directory. A writer that knows hard links updates the other names itself.
+    fn unlink(&self, slot: &Slot) -> rusqlite::Result<()> {
+        if let Some(time_nanos) = self.at.proposed_nanos.filter(|_| !self.at.mount.in_place) {
+            slot.file_name(self.at.tables)?.map(|name| name.record_removal(self.at, time_nanos)).transpose()?;
+        }
+        slot.unlink(self.at.tables)
     }
 
     /// Removes the directories above a deleted file that are now empty, because S3 has no directories. Keeps those that
@@ -219,7 +229,7 @@ impl Editor<'_> {
         let tables = self.at.tables;
         self.discard_null_version(slot)?;
         let Some(id) = slot.current else { return Ok(()) };
-        slot.unlink(tables)?;
+        self.unlink(slot)?;
         if self.disposal.released() == Some(id) {
             return self.release(id);
         }

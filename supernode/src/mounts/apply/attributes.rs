@@ -18,7 +18,7 @@ use crate::model::mounts::lock::{self, Lock};
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::place::{self, Directory};
 use crate::model::mounts::{follow, read_lock, registration};
-use crate::model::names::{file_name, inode, tree};
+use crate::model::names::{change_time, file_name, inode, tree};
 use crate::model::versions::version::Version;
 use crate::model::write::author::{Address, Authorized};
 
@@ -74,7 +74,9 @@ pub(super) fn set(request: Request<'_>, asked: &SetAttributes) -> Result<Applied
     let kept: Vec<Pair> = kept.map(|entry| Pair { key: entry.key.clone(), value: entry.value.clone() }).collect();
     let new = log::MetadataList {
         entries: editor.settle_access(parse_metadata(at, kept.iter().chain(&asked.set))?, &asked.set)?,
-        inode: file.as_ref().map(|row| Inode { changed_nanos: time_nanos, ..inode::of_version(row) }),
+        inode: file
+            .as_ref()
+            .map(|row| Inode { changed_nanos: change_time::after(at, row, time_nanos), ..inode::of_version(row) }),
         explicit: file.is_none(),
         ..old
     };
@@ -82,6 +84,7 @@ pub(super) fn set(request: Request<'_>, asked: &SetAttributes) -> Result<Applied
         target.edit_all_names(row, |metadata| {
             metadata.entries.clone_from(&new.entries);
             metadata.inode = new.inode.map(|inode| Inode { is_incomplete: inode.is_incomplete || marks, ..inode });
+            metadata.commit = change_time::commit_of(at);
         })?;
     } else {
         let sets_time = asked.set.iter().any(|pair| pair.key == MODIFIED_NANOS);

@@ -128,7 +128,8 @@ fn linked_name(target: &Authorized<'_>) -> rusqlite::Result<Option<FileName>> {
 /// Completes a change that has taken `name` from its file.
 fn record_removal(request: Request<'_>, name: Option<FileName>, mut applied: Applied) -> Result<Applied, ApplyError> {
     if let Some(name) = name {
-        applied.outcome.other_names = name.record_removal(request.at.tables, request.time_nanos)?;
+        name.record_removal(request.at, request.time_nanos)?;
+        applied.outcome.other_names = LinkCounter::default().count(request.at.tables, &name)?.names;
     }
     Ok(applied)
 }

@@ -13,7 +13,7 @@ use crate::core::edit::Edit;
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::mounts::{place, registration};
-use crate::model::names::inode;
+use crate::model::names::{change_time, inode};
 use crate::model::patches::blob;
 use crate::model::versions::loss;
 use crate::model::versions::version::Version;
@@ -137,7 +137,7 @@ fn next_inode(request: Request<'_>, target: &Target, current: &Version, edit: &E
     let generation = if old.generation == 0 { old.lineage } else { old.generation };
     let changed_nanos = target.inode.map(|inode| inode.changed_nanos).filter(|time| *time != 0);
     Inode {
-        changed_nanos: changed_nanos.unwrap_or(request.time_nanos),
+        changed_nanos: change_time::after(request.at, current, changed_nanos.unwrap_or(request.time_nanos)),
         lineage: if edit.only_appends { old.lineage } else { 0 },
         generation: if edit.truncates { 0 } else { generation },
         is_incomplete: false,

@@ -24,9 +24,10 @@ use crate::model::fields::parse_path;
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::place::{self, Directory};
 use crate::model::mounts::{follow, lease, lock, read_lock};
+use crate::model::names::change_time::OTHER_MOUNT;
 use crate::model::names::entry::{self, Entry};
 use crate::model::names::file_name::{self, LinkCounter};
-use crate::model::names::inode;
+use crate::model::names::inode::{self, ShownInode};
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::walk::Budget;
 use crate::model::schema::ROOT;
@@ -43,15 +44,17 @@ const PAGE_LINKS_MAX: usize = 50_000;
 /// The most names that one request may ask for.
 const NAMES_MAX: usize = 1000;
 
-/// `parent` is the directory that holds `entry`. If `name` is empty, it is the entry itself.
+/// `parent` is the directory that holds `entry`. If `name` is empty, it is the entry itself. `viewer` is the mount that
+/// asks.
 fn node(
     tables: &Connection,
     caller: Caller,
     (mut view, parent, name): (View, DirectoryId, &str),
     entry: Entry,
+    viewer: u64,
 ) -> rusqlite::Result<Node> {
-    let inode = match &entry.file {
-        Some(file) => inode::of_file_in(view, file.version, entry.modified_wall_millis, file.inode.as_deref().copied()),
+    let ShownInode { inode, stable_number } = match &entry.file {
+        Some(file) => inode::show_file(view, file, entry.modified_wall_millis, viewer),
         None => {
             let path: RemotePath = entry.path.parse().map_err(unreadable)?;
             let mut id = if name.is_empty() { Some(parent) } else { view.child(tables, parent, name)? };
@@ -61,15 +64,19 @@ fn node(
             {
                 (view, id) = (snapshot.view, Some(snapshot.directory));
             }
-            let inode = inode::of_directory_in(tables, view, id.ok_or_else(|| unreadable("a directory has no row"))?)?;
+            let id = id.ok_or_else(|| unreadable("a directory has no row"))?;
+            let mut shown = inode::show_directory(tables, view, id, viewer)?;
             // The times of a directory that only leads to a visible one would reveal hidden changes (P9).
             let is_open = path.is_root() || rules::rules(tables, caller, &path)?.1.may_see_entry(caller);
-            let created = proto::mounts::nanos(entry.modified_wall_millis);
-            if is_open { inode } else { Inode { changed_nanos: created, modified_nanos: created, ..inode } }
+            if !is_open {
+                let created = proto::mounts::nanos(entry.modified_wall_millis);
+                shown.inode = Inode { changed_nanos: created, modified_nanos: created, ..shown.inode };
+            }
+            shown
         }
     };
     let entry = proto::names::v1::Entry { clusters: Vec::new(), ..convert::entry(entry) };
-    Ok(Node { entry: Some(entry), inode: Some(inode), ..Default::default() })
+    Ok(Node { entry: Some(entry), inode: Some(inode), stable_number, ..Default::default() })
 }
 
 /// Adds the hard links of the entry at `place` to its node. Without `counter`, each name appears as a separate file.
@@ -144,13 +151,13 @@ pub(crate) fn lookup(
         entry => entry?,
     };
     let to_read = request.with_content.then(|| entry.clone());
-    let mut node = node(tables, caller, (directory.view, directory.id, &place.name), entry)?;
+    let mut node = node(tables, caller, (directory.view, directory.id, &place.name), entry, request.mount_id)?;
     let number = node.inode.unwrap_or_default().number;
     if request.in_place && ![0, number].contains(&request.number) {
         return Ok((wire::LookupReply::default(), None));
     }
     let name = NameIn { directory: directory.id, name: &place.name };
-    add_links(tables, &mut node, name, request.in_place.then_some(&mut LinkCounter::default()))?;
+    add_links(tables, &mut node, name, request.in_place.then_some(&mut LinkCounter::for_mount(request.mount_id)))?;
     let content = to_read.map_or(Ok(None), |entry| first_content(tables, caller, &path, &entry, request.in_place))?;
     let mut lock = LockMode::None;
     if request.locks_except_mount != 0 && directory.view.is_live() {
@@ -242,7 +249,7 @@ pub(crate) fn read_directory(
     };
     entry::mark_lost(tables, &mut page.entries)?;
     let mut reply = wire::ReadDirectoryReply::default();
-    let mut counter = LinkCounter::default();
+    let mut counter = LinkCounter::for_mount(request.mount_id);
     let has_links = file_name::exist_in(tables, id)?;
     let mut has_more = !page.token.is_empty();
     for entry in page.entries {
@@ -251,7 +258,7 @@ pub(crate) fn read_directory(
             break;
         }
         reply.next = entry.path.rsplit('/').next().unwrap_or_default().to_owned();
-        let mut node = node(tables, caller, (view, id, &reply.next), entry)?;
+        let mut node = node(tables, caller, (view, id, &reply.next), entry, request.mount_id)?;
         if has_links {
             let name = NameIn { directory: id, name: &reply.next };
             add_links(tables, &mut node, name, request.in_place.then_some(&mut counter))?;
@@ -275,5 +282,6 @@ pub(crate) fn root(tables: &Connection, caller: Caller, path: &RemotePath) -> Re
         (view, id) = (bucket.view, found);
         has_rules = restrictions::has_rules(tables, bucket.id)?;
     }
-    Ok(wire::RegisterReply { root: Some(node(tables, caller, (view, id, ""), entry)?), lease_millis: 0, has_rules })
+    let root = node(tables, caller, (view, id, ""), entry, OTHER_MOUNT)?;
+    Ok(wire::RegisterReply { root: Some(root), lease_millis: 0, has_rules })
 }

@@ -1,6 +1,7 @@
 //! Tests of mounts, and the commands that they share.
 
 mod cached;
+mod change_times;
 mod changes;
 mod costs;
 mod delegations;

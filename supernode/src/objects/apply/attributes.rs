@@ -100,7 +100,11 @@ fn store_edit(
     let row = found.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(&target.path))?;
     let mut metadata = row.metadata.0.clone();
     edit(metadata.attributes.get_or_insert_default())?;
+    let changes_file = slot.current == Some(row.id) && metadata != row.metadata.0;
     editor.set_file_metadata(&slot, &row, metadata)?;
+    if changes_file {
+        editor.touch_file(&slot, row.id)?;
+    }
     Ok(Outcome { imported_id, ..outcome_of(&row) })
 }
 

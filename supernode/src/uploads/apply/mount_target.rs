@@ -18,7 +18,7 @@ use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::parse_path;
 use crate::model::mounts::place::{self, Directory};
 use crate::model::mounts::{follow, registration};
-use crate::model::names::inode;
+use crate::model::names::{change_time, inode};
 use crate::model::uploads::session::UploadSession;
 use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::editor::Disposal;
@@ -88,8 +88,10 @@ pub(crate) fn plan<'a>(
         false => admitted.metadata_of_mount(new.entries, target, new.digest)?,
     };
     metadata.0.set_growth(target.growth());
+    let current = chosen.file()?;
     metadata.0.inode = target.inode.filter(|inode| inode.number > ROOT_NUMBER && !is_conflict).map(|inode| {
         let changed_nanos = if inode.changed_nanos == 0 { new.changed_nanos } else { inode.changed_nanos };
+        let changed_nanos = current.map_or(changed_nanos, |row| change_time::after(author.at, row, changed_nanos));
         Inode { changed_nanos, modified_nanos: 0, is_incomplete: false, ..inode }
     });
     let outcome = Outcome { is_conflict, moved_to: chosen.moved_to, ..Outcome::default() };

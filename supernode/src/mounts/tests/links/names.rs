@@ -113,7 +113,7 @@ fn limit_counts_only_names_outside_the_trash() {
     let mut group = TestGroup::with_file(&["/ada/f", "/ada/d/f"]);
     // Rows without files are enough to reach the limit.
     let fill = "WITH RECURSIVE n(i) AS (SELECT 4 UNION ALL SELECT i + 1 FROM n WHERE i < ?1)
-                INSERT INTO file_names SELECT number, bucket_id, file_id, directory_id, 'n' || i, i, 0, user_id, NULL
+                INSERT INTO file_names SELECT number, bucket_id, file_id, directory_id, 'n' || i, i, 0, user_id, NULL, x''
                 FROM n, file_names WHERE own_number = number";
     group.tables.execute(fill, [LINKS_MAX]).unwrap();
     assert_eq!(["/ada/g", "/ada/h"].map(|to| group.link(SHARED, "/ada/f", to)), ["ok", "E_TOO_MANY_LINKS"]);

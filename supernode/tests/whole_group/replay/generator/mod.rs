@@ -162,6 +162,7 @@ impl Generator {
                 entries_per_user_max: draw.maybe(self.obstacle_percent, || draw.owner_entries() + draw.below(3)),
                 buckets_per_user_max: draw.maybe(5, || 1),
                 source: draw.source(),
+                proposed_nanos: (draw.member.level >= 22).then(|| 1 + draw.below(1 << 40).cast_signed()),
             };
             if level_of(&names_machine(), &command) <= level_max {
                 return command;
