@@ -7,6 +7,8 @@
 //!
 //! A reply may be older than a change of this mount. Local state wins in that case.
 
+use std::num::NonZeroU64;
+
 use common::path::RemotePath;
 use common::time::Instant;
 use proto::mounts::v1 as wire;
@@ -31,6 +33,7 @@ pub(crate) struct Asked {
 pub(crate) struct Found {
     pub(crate) name: String,
     pub(crate) number: u64,
+    stable_number: Option<NonZeroU64>,
     kind: Kind,
     is_in_snapshot: bool,
     other_names: u32,
@@ -52,6 +55,7 @@ impl From<wire::Node> for Found {
         Self {
             name: entry.path.rsplit('/').next().unwrap_or_default().to_owned(),
             number: inode.number,
+            stable_number: NonZeroU64::new(node.stable_number),
             kind: if is_file { properties.kind_of_file(entry.size) } else { Kind::Directory },
             is_in_snapshot: is_in_snapshot(&entry.path),
             other_names: node.other_names,
@@ -65,6 +69,7 @@ impl Found {
     pub(crate) fn into_node(self, fresh_until: Instant) -> Node {
         let mut node = Node::new(self.number, self.kind, self.properties, fresh_until);
         node.is_in_snapshot = self.is_in_snapshot;
+        node.stable_number = self.stable_number;
         node.set_other_names(self.other_names);
         if let Ok(file) = node.file() {
             file.reset(self.base);
@@ -342,6 +347,7 @@ mod tests {
         Some(Found {
             name: String::new(),
             number: 9,
+            stable_number: None,
             kind: Kind::File,
             is_in_snapshot: false,
             other_names: 0,

@@ -1,6 +1,7 @@
 //! A file or directory as the kernel knows it.
 
 use std::collections::{BTreeMap, HashMap};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use common::path::RemotePath;
@@ -13,7 +14,7 @@ use super::policy::DelegationId;
 use crate::attributes::{Attributes, Edit, Kind, Properties};
 use crate::error::{Errno, Error, Result};
 
-/// Identifies a node to the kernel. It equals the inode number, unless an earlier node of the same file still exists.
+/// Identifies a node to the kernel. It equals the inode number, unless another node of the same file exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct NodeId(pub(crate) u64);
 
@@ -64,6 +65,8 @@ pub(crate) enum Link {
 
 pub(crate) struct Node {
     pub(crate) number: u64,
+    /// The number that the node has in every snapshot, if it is in one.
+    pub(super) stable_number: Option<NonZeroU64>,
     pub(crate) kind: Kind,
     /// The node cannot change, and its locks stay on this machine. A snapshot has its own inode numbers.
     pub(crate) is_in_snapshot: bool,
@@ -211,6 +214,7 @@ impl Node {
     pub(crate) fn new(number: u64, kind: Kind, properties: Properties, fresh_until: Instant) -> Self {
         Self {
             number,
+            stable_number: None,
             kind,
             is_in_snapshot: false,
             parent: NodeId::ROOT,

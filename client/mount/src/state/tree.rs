@@ -4,6 +4,7 @@
 //! children, so queued changes and unpublished data are never evicted.
 
 use std::collections::HashMap;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use common::path::RemotePath;
@@ -36,6 +37,8 @@ pub(crate) struct Tree {
     pub(super) lease: Option<Policy>,
     pub(crate) delegations: Delegations,
     root_path: RemotePath,
+    /// The mount shows nothing but one snapshot, so its numbers need not differ from those of the live files.
+    is_one_snapshot: bool,
     owner: Owner,
     pub(crate) owner_override: OwnerOverride,
     umask: u32,
@@ -58,6 +61,7 @@ impl Tree {
         lease: Option<Policy>,
         ttl: Duration,
     ) -> Self {
+        let is_one_snapshot = root.is_in_snapshot;
         let nodes = HashMap::from([(NodeId::ROOT, Node { references: 1, link: Link::Linked, ..root })]);
         Self {
             nodes,
@@ -67,6 +71,7 @@ impl Tree {
             lease,
             delegations: Delegations::default(),
             root_path,
+            is_one_snapshot,
             owner,
             owner_override: OwnerOverride::default(),
             umask,
@@ -132,6 +137,8 @@ impl Tree {
         let umask = self.umask;
         let is_leased = self.is_leased();
         let delegated_ttl = self.policy(id).trusts_cache().then_some(self.ttl);
+        let number =
+            if id == NodeId::ROOT { id.0 } else { self.shown_number(self.nodes.get(&id).ok_or(UNKNOWN_NODE)?) };
         let node = self.node(id)?;
         let valid_for = match node.name_count() {
             _ if is_leased => LEASED_TTL,
@@ -145,12 +152,17 @@ impl Tree {
         let stored = node.properties.to_attributes(node.kind, owner, umask);
         Ok(Attributes {
             owner: node.properties.override_owner(stored.owner, owner_override),
-            number: if id == NodeId::ROOT { id.0 } else { node.number },
+            number,
             size: node.file().map_or(DIRECTORY_BYTES, |file| file.content().size),
             links: if node.is_deleted { 0 } else { node.name_count() },
             valid_for,
             ..stored
         })
+    }
+
+    /// The inode number that programs see.
+    fn shown_number(&self, node: &Node) -> u64 {
+        node.stable_number.filter(|_| self.is_one_snapshot).map_or(node.number, NonZeroU64::get)
     }
 
     /// The path of the entry `name` in `parent`.
@@ -178,7 +190,7 @@ impl Tree {
 
     /// Adds `node` as the entry `name` of `parent`.
     pub(crate) fn insert(&mut self, node: Node, parent: NodeId, name: &str) -> Result<NodeId> {
-        let mut id = NodeId(node.number);
+        let mut id = NodeId(self.shown_number(&node));
         if self.nodes.contains_key(&id) {
             self.last_alias += 1;
             id = NodeId(self.last_alias);
