@@ -3,13 +3,14 @@
 //! The times of a file that has unpublished content travel with that content, and so do all changes of a file that is
 //! being created. A shared mount sends other changes at once, so that they are ordered with those of other clients.
 
-use crate::attributes::{AttributeChange, Attributes, Edit, sets_only_times};
+use crate::attributes::{AttributeChange, Attributes, Edit, Kind, Time, sets_only_times};
 use crate::context::changes::PreparedChange;
 use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
 use crate::state::State;
+use crate::state::handles::OpenFile;
 use crate::state::node::{Link, NodeId};
 use crate::state::unsent::Subject;
 use crate::state::write_state::WriteState;
@@ -42,6 +43,9 @@ impl Filesystem {
             self.files.truncate(state, id, size, self.session)?;
             truncation = (!is_through_handle && !is_written).then(|| self.publisher.begin_use(state, id));
         }
+        if change.size.is_none() && matches!(change.modified, Some(Time::At(_))) {
+            Box::pin(self.settle_time(id)).await?;
+        }
         if change.mode.is_some() {
             self.refresh_acl(id).await?;
         }
@@ -54,6 +58,26 @@ impl Filesystem {
             self.publisher.save(id, Occasion::Close).await?;
         }
         self.context.working_state()?.tree.attributes(id, self.context.now())
+    }
+
+    /// Completes the earlier changes that would otherwise overwrite the modification time that a program is setting.
+    async fn settle_time(&self, id: NodeId) -> Result<()> {
+        let (kind, may_be_mapped) = {
+            let state = &mut *self.context.state_to_change(id)?;
+            let node = state.tree.node(id)?;
+            let is_open = node.file().is_ok_and(|file| file.users > 0);
+            let allows_mapping = |open: OpenFile| open.id == id && open.mode.reads && open.mode.writes;
+            (node.kind, is_open && state.handles.files().any(|(_, open)| allows_mapping(open)))
+        };
+        if may_be_mapped {
+            // The kernel writes the changed pages of a shared mapping before it drops them.
+            self.context.kernel().forget_content(id).await;
+        }
+        // A round of the queue sends the times of directories last.
+        if kind == Kind::Directory && !self.context.policy(id).queues_changes() {
+            self.publisher.store_creations_in(id).await?;
+        }
+        Ok(())
     }
 
     /// A truncation of a file that only seems empty would have no effect.

@@ -92,6 +92,16 @@ impl Publisher {
         self.store_creations(id).await
     }
 
+    /// Stores the new files in `directory`.
+    pub(crate) async fn store_creations_in(self: &Arc<Self>, directory: NodeId) -> Result<()> {
+        let ids: Vec<NodeId> = {
+            let tree = &mut self.context.working_state()?.tree;
+            let is_inside = |id: &NodeId| tree.node(*id).is_ok_and(|node| node.parent == directory);
+            self.new_files.lock().keys().copied().filter(is_inside).collect()
+        };
+        self.store_creations(ids).await
+    }
+
     /// Stores the new files that would exist already without a delegation. A queue makes no such promise.
     pub(crate) async fn store_deferred_creations(self: &Arc<Self>) -> Result<()> {
         let deferred: Vec<_> = self.new_files.lock().iter().filter_map(|(id, it)| it.due.and(Some(*id))).collect();
