@@ -6,7 +6,7 @@ use common::ids::{Digest, VersionId};
 use common::path::RemotePath;
 use common::time::WallTime;
 use common::units::ByteCount;
-use proto::metadata::PATCH_DIGEST;
+use proto::metadata::{MODIFIED_NANOS, PATCH_DIGEST};
 use proto::names::v1 as wire;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
@@ -159,6 +159,7 @@ impl TryFrom<wire::Entry> for Entry {
         if !wire.patch_digest.is_empty() {
             metadata.insert(PATCH_DIGEST.to_owned(), hex::encode(wire.patch_digest));
         }
+        metadata.extend(wire.directory_modified_nanos.map(|nanos| (MODIFIED_NANOS.to_owned(), nanos.to_string())));
         Ok(Self { path, owner: wire.owner, modified: WallTime::from_millis(wire.modified_wall_millis), metadata, kind })
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::ids::NodeId;
 use common::path::RemotePath;
+use proto::metadata::MODIFIED_NANOS;
 use proto::names::v1 as wire;
 
 use super::{Entry, Installation, ListOptions, NodeOrder, Pages, SearchQuery};
@@ -52,6 +53,17 @@ impl Client {
         let metadata = metadata.into_iter().collect();
         let request = wire::MakeDirectoryRequest { path: path.to_string(), metadata };
         self.change("make directory", request).await?.try_into()
+    }
+
+    /// Sets the modification time of a directory, in nanoseconds since 1970, and keeps its other metadata. Adding or
+    /// removing an entry changes that time again.
+    ///
+    /// # Errors
+    /// `NotFound` if nothing is there, and those of [`Client::make_directory`].
+    pub async fn set_directory_time(&self, path: &RemotePath, modified_nanos: i64) -> Result<(), Error> {
+        let mut metadata = self.stat(path).await?.metadata;
+        metadata.insert(MODIFIED_NANOS.to_owned(), modified_nanos.to_string());
+        self.make_directory(path, metadata).await.map(drop)
     }
 
     /// Moves a file or directory within one bucket. With `replace`, an existing file at `to` is replaced. A file that

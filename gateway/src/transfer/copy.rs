@@ -24,6 +24,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::error::ErrorCode;
+use proto::metadata::MODIFIED_NANOS;
 use tokio::sync::Semaphore;
 
 use super::tree::{Tree, Walk};
@@ -234,6 +235,7 @@ impl Job {
                 return Err(problem);
             }
         }
+        self.store_directory_times().await;
         if deletes_source {
             // Files come first, and then the directories, from the deepest.
             let rank = |item: &Item| item.version.is_none().then(|| Reverse(item.from.components().count()));
@@ -247,6 +249,20 @@ impl Job {
             }
         }
         Ok(self.done.into_inner())
+    }
+
+    /// Copying their content has changed the times of the new directories. The copy is complete even if this fails.
+    async fn store_directory_times(&self) {
+        let mut running = FuturesUnordered::new();
+        for item in self.items.iter().filter(|item| item.step == Step::MakeDirectory) {
+            let nanos = item.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse().ok());
+            let Some((nanos, to)) = nanos.zip(self.target_of(&item.from).ok()) else { continue };
+            running.push(async move { self.caller.set_directory_time(&to, nanos).await.ok() });
+            if running.len() >= STEPS_AT_ONCE {
+                running.next().await;
+            }
+        }
+        while running.next().await.is_some() {}
     }
 
     /// After a failure, finishes the batches in progress, so that the counts are exact.

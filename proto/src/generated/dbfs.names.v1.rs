@@ -436,6 +436,10 @@ pub struct Entry {
     /// the BLAKE3 digest. Unlike `digest`, it never changes.
     #[prost(bytes = "bytes", tag = "11")]
     pub patch_digest: ::prost::bytes::Bytes,
+    /// The modification time of a directory or bucket, in nanoseconds since 1970. It overrides `dbfs.modified-nanos` in
+    /// `metadata`, which is only the last time that was set. Absent if the other fields have the time.
+    #[prost(int64, optional, tag = "30")]
+    pub directory_modified_nanos: ::core::option::Option<i64>,
 }
 /// What a file manager shows in addition to an entry. Needs feature level 17 (`HelloReply.feature_level`).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -80,6 +80,7 @@ pub(crate) fn entry(entry: Entry) -> wire::Entry {
         kind: kind.into(),
         path: entry.path,
         modified_wall_millis: entry.modified_wall_millis,
+        directory_modified_nanos: entry.directory_modified_nanos,
         owner: entry.owner,
         metadata: entry.metadata.into_iter().map(|one| (one.key, one.value)).collect(),
         details: entry.details.map(|details| *details),

@@ -88,7 +88,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut parts = plan.run_transfers(context, &client, ("copying", "copied"), transfer, print).await?;
     let sharing = Box::pin(copy_server_side(console, &client, &plan, &options, &mut parts));
     match context.shutdown.guard(sharing).await {
-        Some(result) => result.and_then(|()| parts.finish(None)).map(|()| plan.forecast.report(console)),
+        Some(result) => {
+            result?;
+            plan.store_directory_times(context, &client).await?;
+            parts.finish(None).map(|()| plan.forecast.report(console))
+        }
         None => Err(Failure::interrupted_while("copying", parts.count_done(), &plan.count().to_string())),
     }
 }

@@ -107,6 +107,7 @@ pub(super) async fn run(
         parts.add(item.source.path.as_str(), result, |moved| print(&item, moved))?;
     }
     if parts.count_done() as u64 == plan.count() {
+        plan.store_directory_times(context, client).await?;
         let removing = context.shutdown.guard(Box::pin(remove_directories(context, client, plan, &mut parts))).await;
         removing.unwrap_or_else(|| Err(Failure::interrupted()))?;
     }

@@ -13,7 +13,7 @@ use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::json::WithExtra;
-use crate::transfer::attributes::SkippedCounts;
+use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::batch::BatchResult;
 use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::local_target::{FollowLinks, LocalTarget, TargetOptions};
@@ -134,7 +134,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         dry_run: args.dry_run,
         ..Summary::default()
     };
-    let parts = Box::pin(run_phases(&executor, &phases, &args, &mut summary)).await;
+    let stores_times = args.up && preserve && !args.dry_run && comparison.covers_directories();
+    let times = stores_times.then(|| DirectoryTimes::new(context));
+    let parts = Box::pin(run_phases(&executor, &phases, &args, times, &mut summary)).await;
     if !args.dry_run {
         fingerprints.save();
     }
@@ -157,6 +159,7 @@ async fn run_phases(
     executor: &Executor<'_>,
     phases: &[Steps],
     args: &Args,
+    mut times: Option<DirectoryTimes>,
     summary: &mut Summary,
 ) -> Result<BatchResult, Failure> {
     let Executor { context, client, roots, .. } = *executor;
@@ -170,7 +173,6 @@ async fn run_phases(
         }
     };
     let most = if args.down { args.jobs.min(parallel::DOWNLOADS_MAX) } else { args.jobs };
-    let mut times = (args.up && executor.preserve && !args.dry_run).then(|| DirectoryTimes::new(context));
     for steps in phases {
         if steps.phase.deletes() && parts.has_failures() {
             continue;
@@ -182,7 +184,9 @@ async fn run_phases(
             summary.add(&step, &applied);
             let relative = step.difference.relative();
             if let Some(times) = times.as_mut().filter(|_| step.changes_names() && !relative.is_empty()) {
-                times.add(&roots.remote_path(relative.rsplit_once('/').unwrap_or_default().0)?, None)?;
+                let parent = relative.rsplit_once('/').unwrap_or_default().0;
+                let local = std::fs::metadata(roots.local_path(parent)).ok();
+                times.add_time(&roots.remote_path(parent)?, local.as_ref().and_then(attributes::modified_nanos))?;
             }
             print_step(&context.console, roots, &step, &applied, args.dry_run)
         };

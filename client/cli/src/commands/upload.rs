@@ -169,7 +169,7 @@ async fn upload_all(
     let print = |done: ItemOutcome| match done {
         ItemOutcome::Directory(local, path) => {
             if args.preserve {
-                times.add(&path, Some(&local))?;
+                times.add(&path, &local)?;
             }
             Ok(path.to_string())
         }

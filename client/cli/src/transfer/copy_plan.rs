@@ -18,10 +18,11 @@ use tokio::sync::Semaphore;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::batch::BatchResult;
+use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::forecast::Forecast;
 use crate::transfer::parallel::{self, Job, TransferTotals};
 use crate::transfer::spool::{Spool, SpoolStorage};
-use crate::transfer::{destination, rights};
+use crate::transfer::{attributes, destination, rights};
 use client::access::Rights;
 use client::names::{Entry, ListOptions, Removal};
 use client::snapshots::live_bucket;
@@ -189,6 +190,17 @@ impl CopyPlan {
     /// All source directories.
     pub(crate) fn directories(&self) -> impl Iterator<Item = Result<String, Failure>> + use<> {
         self.directories.reader()
+    }
+
+    /// Gives the new directories the times of their sources. Call this after all content has been copied.
+    pub(crate) async fn store_directory_times(&self, context: &Context, client: &Client) -> Result<(), Failure> {
+        let mut times = DirectoryTimes::new(context);
+        for item in self.transfers() {
+            let Item { source, to, .. } = item?;
+            times.add_time(&to, attributes::stored_nanos(&source.metadata).filter(|_| !source.is_file()))?;
+        }
+        times.store(context, client).await;
+        Ok(())
     }
 
     /// Runs `transfer` for each of [`CopyPlan::transfers`] as [`parallel::run`] does, within a memory limit.

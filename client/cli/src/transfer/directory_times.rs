@@ -1,5 +1,5 @@
 //! Stores the times of remote directories again after their content (P13). Adding or removing a name changes the time
-//! that a mount shows for its directory, and only storing the metadata sets it back.
+//! of its directory.
 
 use std::path::Path;
 
@@ -8,27 +8,44 @@ use common::error::Kind;
 use common::path::RemotePath;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use prost::Message;
 
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::attributes;
 use crate::transfer::batch::CHANGES_AT_ONCE;
-use crate::transfer::destination::Pair;
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::SpoolStorage;
 
+#[derive(Clone, PartialEq, Eq, Message)]
+struct Directory {
+    #[prost(string, tag = "1")]
+    remote: String,
+    /// The local directory whose attributes are stored, if there is no `nanos`.
+    #[prost(string, tag = "2")]
+    local: String,
+    #[prost(int64, optional, tag = "3")]
+    nanos: Option<i64>,
+}
+
 /// The remote directories whose times must be stored again.
-pub(crate) struct DirectoryTimes(Sorter<Pair>);
+pub(crate) struct DirectoryTimes(Sorter<Directory>);
 
 impl DirectoryTimes {
     pub(crate) fn new(context: &Context) -> Self {
         Self(Sorter::new(&SpoolStorage::from_context(context)))
     }
 
-    /// Adds a directory, which may be repeated. Its time is that of `local`, or else the one that is stored with it.
-    pub(crate) fn add(&mut self, remote: &RemotePath, local: Option<&Path>) -> Result<(), Failure> {
-        let source = local.map(|local| local.display().to_string()).unwrap_or_default();
-        self.0.push(remote.as_str(), &Pair { target: remote.to_string(), source, is_file: false })
+    /// Adds a directory that gets the attributes of `local`. The caller need not be allowed to see it.
+    pub(crate) fn add(&mut self, remote: &RemotePath, local: &Path) -> Result<(), Failure> {
+        let local = local.display().to_string();
+        self.0.push(remote.as_str(), &Directory { remote: remote.to_string(), local, nanos: None })
+    }
+
+    /// Adds a directory that gets only a time, if there is one. A directory may be repeated.
+    pub(crate) fn add_time(&mut self, remote: &RemotePath, nanos: Option<i64>) -> Result<(), Failure> {
+        let directory = Directory { remote: remote.to_string(), local: String::new(), nanos };
+        nanos.map_or(Ok(()), |_| self.0.push(remote.as_str(), &directory))
     }
 
     /// Stops with a warning at the first failure or at a signal. The content is complete even then.
@@ -40,10 +57,10 @@ impl DirectoryTimes {
 
     async fn store_all(self, client: &Client) -> Result<(), Failure> {
         let (mut running, mut previous) = (FuturesUnordered::new(), String::new());
-        for pair in self.0.sorted()? {
-            let pair = pair?;
-            if std::mem::replace(&mut previous, pair.target.clone()) != pair.target {
-                running.push(store_one(client, pair));
+        for directory in self.0.sorted()? {
+            let directory = directory?;
+            if std::mem::replace(&mut previous, directory.remote.clone()) != directory.remote {
+                running.push(store_one(client, directory));
             }
             if running.len() >= CHANGES_AT_ONCE {
                 running.next().await.transpose()?;
@@ -54,16 +71,15 @@ impl DirectoryTimes {
     }
 }
 
-async fn store_one(client: &Client, pair: Pair) -> Result<(), Failure> {
-    let path: RemotePath = pair.target.parse()?;
-    let metadata = match pair.source.as_str() {
-        "" => match client.stat(&path).await {
-            Ok(entry) if !entry.is_file() => entry.metadata,
-            Err(error) if !matches!(error.kind(), Kind::NotFound | Kind::Conflict) => return Err(error.into()),
-            _ => return Ok(()),
-        },
-        local => attributes::read(Path::new(local), true)?,
-    };
+async fn store_one(client: &Client, directory: Directory) -> Result<(), Failure> {
+    let path: RemotePath = directory.remote.parse()?;
+    if let Some(nanos) = directory.nanos {
+        return match client.set_directory_time(&path, nanos).await {
+            Err(error) if !matches!(error.kind(), Kind::NotFound | Kind::Conflict) => Err(error.into()),
+            _ => Ok(()),
+        };
+    }
+    let metadata = attributes::read(Path::new(&directory.local), true)?;
     if attributes::stored_nanos(&metadata).is_some() {
         client.make_directory(&path, metadata).await?;
     }

@@ -228,8 +228,9 @@ fn directories(connection: &Connection, start: &Start, bound: &Bound, limit: u64
         return names.into_iter().filter_map(|name| find(name).transpose()).take(limit as usize).collect();
     }
     let operator = bound.operator();
+    let times = entry::directory_times(connection, true)?;
     let query = format!(
-        "SELECT {DIRECTORY_COLUMNS} FROM directories d {DIRECTORY_JOINS}
+        "SELECT {DIRECTORY_COLUMNS}, {times} FROM directories d {DIRECTORY_JOINS}
          WHERE d.parent_id = ?1 AND d.name {operator} ?2 ORDER BY d.name LIMIT ?3"
     );
     row::all(connection, &query, (sql(start.directory), bound.text(), sql(limit)))

@@ -13,6 +13,7 @@ use crate::core::fingerprint;
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup, WINDOW_MILLIS, user_command};
 use crate::model::access::user;
 use crate::model::backups::recovery;
+use crate::model::names::entry;
 use crate::model::search::index;
 use crate::model::{levels, schema};
 
@@ -76,8 +77,13 @@ fn no_statement_scans_an_unbounded_table() {
     schema::create_share_pauses(&tables).unwrap();
     tables.execute_batch(recovery::DIGEST_INDEX).unwrap();
     tables.execute_batch(index::TABLES).unwrap();
-    let variants: [(&str, &[&str]); 2] =
-        [("operator", &[">", ">="]), ("reach", &["path = ?1 AND is_deep", "path > ?1 || '/' AND path < ?1 || '0'"])];
+    let times = [entry::directory_times(&tables, true).unwrap()];
+    let variants: [(&str, &[&str]); 4] = [
+        ("operator", &[">", ">="]),
+        ("reach", &["path = ?1 AND is_deep", "path > ?1 || '/' AND path < ?1 || '0'"]),
+        ("commit", &["last_commit"]),
+        ("times", &times),
+    ];
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let all = statements(&sources, &variants);
     assert!(all.len() > 70, "only {} statements were found", all.len());

@@ -38,8 +38,10 @@ pub(crate) struct Entry {
     pub(crate) path: String,
     /// The user who uploaded the file, or who owns the bucket.
     pub(crate) owner: String,
-    /// When the file was modified, or the directory was created. For display only.
+    /// When the file was stored, the directory was changed, or the bucket was created.
     pub(crate) modified_wall_millis: u64,
+    /// The modification time of a directory or bucket, unless the other fields have it.
+    pub(crate) directory_modified_nanos: Option<i64>,
     /// The stored entries in order of key, and then the derived ones.
     pub(crate) metadata: Vec<log::Metadata>,
     pub(crate) file: Option<File>,
@@ -83,21 +85,33 @@ pub(crate) const DIRECTORY_COLUMNS: &str = "d.name, d.parent_id, u.name, d.creat
 pub(crate) const DIRECTORY_JOINS: &str =
     "JOIN buckets b ON b.bucket_id = d.bucket_id JOIN users u ON u.user_id = b.owner";
 
-/// Reads [`DIRECTORY_COLUMNS`]. The path of the entry is only the directory's name.
+/// The two columns that follow [`DIRECTORY_COLUMNS`]. They are empty unless the times are `wanted`.
+pub(crate) fn directory_times(tables: &Connection, wanted: bool) -> rusqlite::Result<&'static str> {
+    if !wanted || level_of_tables(tables)? < levels::CHANGE_TIMES {
+        return Ok("NULL, NULL");
+    }
+    Ok("(SELECT modified_nanos FROM directory_inodes i WHERE i.directory_id = d.directory_id),
+        (SELECT changed_nanos FROM directory_inodes i WHERE i.directory_id = d.directory_id)")
+}
+
+/// Reads [`DIRECTORY_COLUMNS`] and [`directory_times`]. The path of the entry is only the directory's name.
 impl FromRow for Entry {
     fn from_row(row: &Row<'_>) -> rusqlite::Result<Self> {
         let mut at = 0;
         let path = next(row, &mut at)?;
         let parent: DirectoryId = next(row, &mut at)?;
-        Ok(Self {
+        let entry = Self {
             kind: if parent.get() == ROOT { Kind::Bucket } else { Kind::Directory },
             path,
             owner: next(row, &mut at)?,
             modified_wall_millis: next(row, &mut at)?,
             metadata: next::<Encoded<log::MetadataList>>(row, &mut at)?.0.entries,
-            file: None,
-            details: None,
-        })
+            ..Self::of_root()
+        };
+        let modified: Option<i64> = next(row, &mut at)?;
+        let times = modified.zip(next(row, &mut at)?);
+        let to_inode = |(modified_nanos, changed_nanos)| Inode { modified_nanos, changed_nanos, ..Inode::default() };
+        Ok(entry.with_directory_times(times.map(to_inode)))
     }
 }
 
@@ -149,7 +163,22 @@ impl Entry {
         } else if file.extent_count() > 1 {
             metadata.push(log::Metadata { key: PARTS.to_owned(), value: file.extent_count().to_string() });
         }
-        Self { kind: Kind::File, path, owner, modified_wall_millis, metadata, file: Some(file), details: None }
+        Self { kind: Kind::File, path, owner, modified_wall_millis, metadata, file: Some(file), ..Self::of_root() }
+    }
+
+    /// Adds the times of its inode to the entry of a directory, which has the time of its creation so far. A bucket
+    /// keeps that time, because S3 reports it.
+    fn with_directory_times(mut self, times: Option<Inode>) -> Self {
+        let Some(Inode { modified_nanos, changed_nanos, .. }) = times else { return self };
+        let millis = |nanos: i64| u64::try_from(nanos / 1_000_000).unwrap_or(0);
+        let has_set_time = self.metadata.iter().any(|entry| entry.key == MODIFIED_NANOS)
+            || !(self.modified_wall_millis..=millis(changed_nanos)).contains(&millis(modified_nanos));
+        self.directory_modified_nanos = (has_set_time || self.kind == Kind::Bucket).then_some(modified_nanos);
+        if self.kind == Kind::Directory {
+            let stored_nanos = if has_set_time { changed_nanos } else { modified_nanos };
+            self.modified_wall_millis = self.modified_wall_millis.max(millis(stored_nanos));
+        }
+        self
     }
 
     /// Approximate size of the entry on the wire, in bytes.
@@ -165,6 +194,7 @@ impl Entry {
             path: "/".to_owned(),
             owner: String::new(),
             modified_wall_millis: 0,
+            directory_modified_nanos: None,
             metadata: Vec::new(),
             file: None,
             details: None,
@@ -282,7 +312,7 @@ pub(crate) fn stat_with(
 }
 
 /// The entry of the directory or bucket `id`, which is at `path`. A directory that is visible only as the ancestor of a
-/// granted path is shown without metadata.
+/// granted path is shown without metadata, and with the time of its creation (P9).
 pub(crate) fn directory(
     connection: &Connection,
     view: View,
@@ -294,17 +324,20 @@ pub(crate) fn directory(
         Some(Saved { directory, snapshot, attributes: Encoded(saved), .. }) => {
             let query = "SELECT u.name FROM snapshots CROSS JOIN buckets b USING (bucket_id)
                          CROSS JOIN users u ON u.user_id = b.owner WHERE snapshot_id = ?1";
-            Some(Entry {
+            let entry = Entry {
                 kind: if directory.get() == ROOT { Kind::Bucket } else { Kind::Directory },
                 owner: row::one(connection, query, [sql(snapshot)])?,
                 modified_wall_millis: saved.created_wall_millis,
                 metadata: saved.metadata.unwrap_or_default().entries,
                 ..Entry::of_root()
-            })
+            };
+            Some(entry.with_directory_times(saved.inode.filter(|_| with_metadata)))
         }
         None => {
-            let query =
-                format!("SELECT {DIRECTORY_COLUMNS} FROM directories d {DIRECTORY_JOINS} WHERE d.directory_id = ?1");
+            let times = directory_times(connection, with_metadata)?;
+            let query = format!(
+                "SELECT {DIRECTORY_COLUMNS}, {times} FROM directories d {DIRECTORY_JOINS} WHERE d.directory_id = ?1"
+            );
             row::first(connection, &query, [sql(id)])?
         }
     };

@@ -238,7 +238,9 @@ pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
     registration::by_id(tables, 10)?;
     crate::model::delegations::table::of_mount(tables, 10)?;
     for number in row::all::<u64>(tables, "SELECT number FROM file_names", [])? {
-        file_name::with_number(tables, number)?;
+        for name in file_name::with_number(tables, number)? {
+            file_name::LinkCounter::default().count(tables, &name)?;
+        }
     }
     for lock in lock::of_mount(tables, HOLDER.1, 10)? {
         read_lock::conflicting_with_lease(tables, lock.bucket, &"/ada".parse().unwrap())?;

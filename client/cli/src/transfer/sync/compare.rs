@@ -56,6 +56,13 @@ pub(crate) struct Comparison {
     pub(crate) fingerprints: Arc<Fingerprints>,
 }
 
+impl Comparison {
+    /// Include patterns select only files.
+    pub(crate) fn covers_directories(&self) -> bool {
+        !self.selection.has_includes()
+    }
+}
+
 /// Compares the two trees. Files of equal size are compared by their times, or by content if `checksum` is set.
 pub(crate) async fn run(
     context: &Context,
