@@ -28,6 +28,7 @@ mod sharing;
 mod snapshots;
 mod space;
 mod stale_names;
+mod times;
 mod two_mounts;
 
 use client::Client;

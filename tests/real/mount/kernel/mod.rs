@@ -21,6 +21,7 @@ mod refused;
 mod rolling_upgrade;
 mod saves;
 mod snapshots;
+mod times;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
