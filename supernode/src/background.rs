@@ -9,7 +9,7 @@ use consensus::FeatureLevel;
 use proto::error::RpcError;
 use server::background::{Loops, Step};
 
-use crate::access::background::{admin_bootstrap, admin_key, signing_keys};
+use crate::access::background::{admin_bootstrap, admin_key, key_ages, signing_keys};
 use crate::context::Context;
 use crate::model::levels;
 use crate::status::background::{caller_links, census, peer_encryption};
@@ -39,6 +39,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(second * 10, "admin_key"), |it| {
         since(levels::CHOSEN_KEYS, it, |it| run_as_leader(it, admin_key::ensure))
     });
+    loops.start(every(second, "key_ages"), |it| since(levels::WALL_EXPIRY, it, |it| run_as_leader(it, key_ages::date)));
     loops.start(every(second / 2, "persist_sessions"), |it| run_as_leader(it, persist_sessions::record));
     loops.start(every(tidy, "session_expiry"), |it| run_as_leader(it, session_expiry::expire));
     loops.start(every(tidy, "audit_commit").or_on_notify(&context.audit.pushed), audit::background::commit);

@@ -65,14 +65,14 @@ pub(super) struct ShareQuery {
 #[utoipa::path(get, path = "/api/v1/shares", tag = "shares", params(ShareQuery),
     responses((status = OK, description = "One page of links", body = Page<Share>)))]
 pub(super) async fn list_shares(caller: Caller, Query(query): Query<ShareQuery>) -> Result<Json<Page<Share>>, Problem> {
-    match (query.path, parse_user(query.user.as_deref())?) {
-        (Some(_), Some(_)) => Err(Problem::invalid("give either a path or a user")),
-        (Some(path), None) => {
-            Page::fetch(caller.list_shares_below(&parse_path(&path)?), query.page_token).await.map(Json)
-        }
-        (None, _) if query.page_token.is_some() => Err(Problem::invalid("a page token needs a path")),
-        (None, user) => Ok(Json(Page::new(caller.list_shares(user).await?, None))),
-    }
+    let mut page: Page<Share> = match (query.path, parse_user(query.user.as_deref())?) {
+        (Some(_), Some(_)) => return Err(Problem::invalid("give either a path or a user")),
+        (Some(path), None) => Page::fetch(caller.list_shares_below(&parse_path(&path)?), query.page_token).await?,
+        (None, _) if query.page_token.is_some() => return Err(Problem::invalid("a page token needs a path")),
+        (None, user) => Page::new(caller.list_shares(user).await?, None),
+    };
+    page.items.retain(|share| share.expires_in_millis > 0);
+    Ok(Json(page))
 }
 
 #[derive(Deserialize, ToSchema)]

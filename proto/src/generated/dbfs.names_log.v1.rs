@@ -19,7 +19,7 @@ pub struct Command {
     pub proposed_nanos: ::core::option::Option<i64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 210, 220, 225, 226, 240"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 263, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 210, 220, 225, 226, 240"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -94,6 +94,9 @@ pub mod command {
         AppendAudit(super::AppendAudit),
         #[prost(message, tag = "62")]
         TrimAudit(super::TrimAudit),
+        /// Since feature level 22.
+        #[prost(message, tag = "263")]
+        DateKeys(super::DateKeys),
         #[prost(message, tag = "70")]
         Recovery(super::Recovery),
         /// Since feature level 6.
@@ -1179,6 +1182,12 @@ pub struct CreateKey {
     pub chosen_id: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
     pub chosen_secret: ::prost::alloc::string::String,
+}
+/// Estimates the creation times of a bounded number of the access keys that are older than feature level 22.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DateKeys {
+    #[prost(uint64, tag = "1")]
+    pub wall_millis: u64,
 }
 /// Stores audit records of requests that have no command of their own.
 #[derive(Clone, PartialEq, ::prost::Message)]

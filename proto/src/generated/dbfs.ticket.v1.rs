@@ -54,6 +54,9 @@ pub mod body {
 pub struct Session {
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
+    /// The token also expires at this time of the wall clock. Absent: only by the names group's time.
+    #[prost(uint64, optional, tag = "4")]
+    pub expires_wall_millis: ::core::option::Option<u64>,
 }
 /// Permits one upload at one cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -23,7 +23,7 @@ use crate::core::delegation::demand::Conflicts;
 use crate::core::key_id::{AccessKeyId, password_login};
 use crate::core::permission::{ANONYMOUS, ANONYMOUS_NAME, Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::model::access::access_key::AccessKey;
+use crate::model::access::expiry::Moment;
 use crate::model::access::user::{self, TokenHolder, User};
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::names::entry::Entry;
@@ -88,6 +88,11 @@ impl LoginSession {
         })?;
         match &body.purpose {
             Some(Purpose::Session(named) | Purpose::KeySession(named)) => {
+                if named.expires_wall_millis.is_some_and(|end| end <= context.clock.wall().as_millis()) {
+                    // The leader issues the tokens of passwords, so they work even if this clock differs from its.
+                    context.require_leader()?;
+                    return Err(unauthenticated(&ticket::Error::Expired.to_string()));
+                }
                 call.trail.identify(&named.user, AccessKeyId::of_login(body.login_id));
                 let expires = ClusterTime::from_millis(body.expires_millis);
                 let admits_anonymous = ANONYMOUS_CALLS.contains(&call.name);
@@ -278,9 +283,17 @@ fn unauthenticated(message: &str) -> RpcError {
     RpcError::new(Kind::Denied, ErrorCode::Unauthenticated, message).hint("log in")
 }
 
+/// The access key for which a token is issued.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyTerms {
+    pub(crate) id: AccessKeyId,
+    /// `None` if the key does not expire.
+    pub(crate) deadline: Option<Moment>,
+}
+
 /// Creates a login token for `user`, limited by the access key `key` if there is one. Errors: `Retry` until the first
 /// leader has created a signing key.
-pub(crate) fn issue(context: &Context, user: &User, key: Option<&AccessKey>) -> Result<wire::LoginReply, RpcError> {
+pub(crate) fn issue(context: &Context, user: &User, key: Option<KeyTerms>) -> Result<wire::LoginReply, RpcError> {
     let login = key.map_or_else(|| password_login(context.random.number()), |key| key.id.login());
     issue_for_login(context, user, key, login)
 }
@@ -289,16 +302,20 @@ pub(crate) fn issue(context: &Context, user: &User, key: Option<&AccessKey>) -> 
 pub(crate) fn issue_for_login(
     context: &Context,
     user: &User,
-    key: Option<&AccessKey>,
+    key: Option<KeyTerms>,
     login: u64,
 ) -> Result<wire::LoginReply, RpcError> {
-    let now = context.now();
-    let named = ticket::v1::Session { user: user.name.clone() };
-    let purpose = if key.is_some() { Purpose::KeySession(named) } else { Purpose::Session(named) };
-    let key_millis = key.and_then(|key| key.millis_left(now)).unwrap_or(u64::MAX);
+    let now = context.moment();
+    let key_millis = key.and_then(|key| key.deadline).map_or(u64::MAX, |deadline| now.millis_until(deadline));
     let expires_in_millis = context.config.timings.token_lifetime.as_millis().min(key_millis);
+    let named = |expires_wall_millis| ticket::v1::Session { user: user.name.clone(), expires_wall_millis };
+    let purpose = match key {
+        // Any supernode issues the tokens of keys, so they must not depend on the issuer's clock.
+        Some(key) => Purpose::KeySession(named(key.deadline.map(|deadline| deadline.wall_millis))),
+        None => Purpose::Session(named(Some(now.wall_millis.saturating_add(expires_in_millis)))),
+    };
     let principal = Principal { user: user.id, generation: user.token_generation, login };
-    let ticket = context.keyring.sign(now, Duration::from_millis(expires_in_millis), principal, purpose)?;
+    let ticket = context.keyring.sign(now.cluster, Duration::from_millis(expires_in_millis), principal, purpose)?;
     let user = Some(convert::own_user(user, key.map(|key| key.id)));
     Ok(wire::LoginReply { token: BASE64_URL_SAFE_NO_PAD.encode(ticket), expires_in_millis, user })
 }
@@ -307,7 +324,7 @@ pub(crate) fn issue_for_login(
 pub(crate) fn issue_anonymous(context: &Context) -> Result<wire::LoginReply, RpcError> {
     let (lifetime, principal) =
         (context.config.timings.token_lifetime, Principal { user: ANONYMOUS, generation: 1, login: 1 });
-    let purpose = Purpose::Session(ticket::v1::Session { user: ANONYMOUS_NAME.to_owned() });
+    let purpose = Purpose::Session(ticket::v1::Session { user: ANONYMOUS_NAME.to_owned(), expires_wall_millis: None });
     let token =
         BASE64_URL_SAFE_NO_PAD.encode(context.keyring.sign(context.now(), lifetime.get(), principal, purpose)?);
     Ok(wire::LoginReply { token, expires_in_millis: lifetime.as_millis(), user: Some(convert::anonymous_user()) })

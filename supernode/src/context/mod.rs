@@ -67,6 +67,7 @@ use crate::core::placement::Policy;
 use crate::core::pressure::Pressure;
 use crate::core::room::{Redundancy, Room};
 use crate::metrics::Metrics;
+use crate::model::access::expiry::Moment;
 use crate::model::access::key;
 use crate::model::buckets::tolerance::ToleranceSearch;
 use crate::model::clusters::cluster::Cluster;
@@ -181,6 +182,11 @@ impl Context {
     /// Creates a background loop that uses this supernode's clock and metrics.
     pub(crate) fn periodic_loop(&self, name: &'static str, period: Duration) -> PeriodicLoop {
         PeriodicLoop::new(name, period, self.clock.clone(), self.random.clone(), self.metrics.loops.clone())
+    }
+
+    /// The current time by both clocks.
+    pub(crate) fn moment(&self) -> Moment {
+        Moment { cluster: self.now(), wall_millis: self.clock.wall().as_millis() }
     }
 
     /// Loads the signing keys from the local tables into the keyring.

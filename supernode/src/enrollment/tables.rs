@@ -11,6 +11,7 @@ use service::row::{self, Encoded, FromRow, TableRow};
 
 use super::core::admission::numbered_name;
 use crate::core::refusal::Refusal;
+use crate::model::access::expiry::Moment;
 use crate::model::error::ApplyError;
 use crate::model::schema;
 
@@ -49,8 +50,8 @@ impl Invitation {
 
     /// 0 once it has expired by either clock.
     pub(super) fn millis_left(&self, now: ClusterTime, wall_millis: u64) -> u64 {
-        let by_cluster_time = self.expires.as_millis().saturating_sub(now.as_millis());
-        by_cluster_time.min(self.expires_wall_millis.saturating_sub(wall_millis))
+        let deadline = Moment { cluster: self.expires, wall_millis: self.expires_wall_millis };
+        Moment { cluster: now, wall_millis }.millis_until(deadline)
     }
 }
 

@@ -36,7 +36,7 @@ use crate::core::refusal::Refusal;
 use crate::files::apply::{delete, make_directory, rename};
 use crate::machine::command_level::level_of;
 use crate::machine::describe;
-use crate::model::access::{key_use, review_shares};
+use crate::model::access::{expiry, key_use, review_shares};
 use crate::model::apply_context::{ApplyContext, reply};
 use crate::model::audit::audit_log;
 use crate::model::changes::trim;
@@ -201,6 +201,9 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::TrimAudit(command) => {
             audit_log::trim(at.tables, command.bytes_max)?;
             Reply::Done(log::Done {})
+        }
+        Command::DateKeys(command) => {
+            Reply::Worked(log::Worked { count: expiry::date_keys(at, command.wall_millis)?, ..log::Worked::default() })
         }
         Command::RotateSigningKey(command) => Reply::KeyMade(rotate_signing_key::apply(at, command)?),
     })

@@ -34,7 +34,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result
             reply.key_id = Some(shares::create(at, caller, share, command.wall_millis)?.login())
         }
         Change::RevokeShare(id) => revoke_keys::revoke_share(at, caller, *id)?,
-        Change::CountDownload(id) => shares::count_download(at, *id)?,
+        Change::CountDownload(id) => shares::count_download(at, *id, command.wall_millis)?,
         Change::CreateStore(store) => stores::apply::create(at, caller, store, command.wall_millis)?,
         Change::ReplaceStore(store) => stores::apply::replace(at, caller, store)?,
         Change::UpdateStore(store) => stores::apply::update(at, caller, store)?,

@@ -65,6 +65,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         Command::ChangeTiers(_) | Command::ForgetTier(_) => levels::TIERS,
         Command::SsoLogin(it) if !it.subject_claim.is_empty() || !it.group_names.is_empty() => levels::SAFEGUARDS,
         Command::SsoLogin(_) => levels::SINGLE_SIGN_ON,
+        Command::DateKeys(_) => levels::WALL_EXPIRY,
         Command::CreateUser(it) if is_identity(&it.password_hash) => levels::SINGLE_SIGN_ON,
         Command::RequireEncryption(_) => levels::ENCRYPTION_RULE,
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {

@@ -116,6 +116,7 @@ pub(crate) fn describe(
         | Command::RegisterCluster(_)
         | Command::SettleRetired(_)
         | Command::RotateSigningKey(_)
+        | Command::DateKeys(_)
         | Command::Recovery(_)
         | Command::RecordLosses(_)
         | Command::AppendAudit(_)

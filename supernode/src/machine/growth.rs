@@ -79,6 +79,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::ChangeWebhook(_)
         | Command::AdvanceWebhook(_)
         | Command::SsoLogin(_)
+        | Command::DateKeys(_)
         | Command::StoreReply(_)
         | Command::RequireEncryption(_)
         | Command::RegisterCluster(_)

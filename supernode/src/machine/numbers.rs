@@ -208,6 +208,7 @@ impl LargestNumber {
             Command::ChangeWebhook(log::ChangeWebhook { caller, change: _ }) => self.observe(*caller, &[]),
             Command::AdvanceWebhook(command) => self.observe(None, &[command.bucket_id, command.to]),
             Command::ChangeMachines(command) => self.visit_machines(command),
+            Command::DateKeys(log::DateKeys { wall_millis }) => self.observe(None, &[*wall_millis]),
             Command::SsoLogin(it) => self.observe(None, &[it.quota_bytes.unwrap_or(0), it.wall_millis]),
             Command::RequireEncryption(log::RequireEncryption { required: _ }) => self.observe(None, &[]),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.observe(None, store_ids),

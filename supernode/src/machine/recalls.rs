@@ -32,6 +32,7 @@ pub(super) const fn on_conflict(command: &Command) -> OnConflict {
         // These demand nothing, and write many pages that a savepoint would have to copy.
         | Command::AppendAudit(_)
         | Command::TrimAudit(_)
+        | Command::DateKeys(_)
         | Command::TrimPatches(_)
         | Command::TrimChanges(_)
         | Command::ExpireTrash(_)

@@ -19,6 +19,7 @@ use crate::access::api::{keys, shares};
 use crate::context::convert;
 use crate::core::fingerprint::encode_in_order;
 use crate::files::api::make_directory::visible_entry;
+use crate::model::access::expiry::Moment;
 use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::config;
@@ -86,12 +87,13 @@ fn of_access(
     changed: log::AccessChanged,
     known: Option<Bytes>,
 ) -> Built {
-    let of_share = |id| Ok(Some(encode(&shares::describe(at.tables, id, at.now)?)));
+    let now = Moment::of_command(at, command.wall_millis)?;
+    let of_share = |id| Ok(Some(encode(&shares::describe(at.tables, id, now)?)));
     match &command.change {
         Some(
             Change::CreateBucket(log::CreateBucket { name, .. }) | Change::UpdateBucket(log::UpdateBucket { name, .. }),
         ) => of_bucket(at, command.caller, name),
-        Some(Change::CreateKey(_)) => Ok(Some(encode(&keys::describe_created(at.tables, changed, at.now)?))),
+        Some(Change::CreateKey(_)) => Ok(Some(encode(&keys::describe_created(at.tables, changed, now)?))),
         Some(Change::CreateShare(_)) => of_share(changed.key_id.unwrap_or_default()),
         Some(Change::CountDownload(id)) => of_share(*id),
         Some(

@@ -129,6 +129,8 @@ pub(crate) const REMOVED_LINKS: FeatureLevel = SETTINGS;
 
 /// The trash is purged only for a measured need, by a writer who may delete, and never while a file is open (P6).
 pub(crate) const PURGE_RULES: FeatureLevel = FeatureLevel::new(22);
+/// Access keys and share links also expire by the wall clock (P9).
+pub(crate) const WALL_EXPIRY: FeatureLevel = PURGE_RULES;
 /// Only a state that its successor has marked as intermediate is discarded or thinned (P6).
 pub(crate) const KEPT_SAVES: FeatureLevel = PURGE_RULES;
 /// A cluster's copy is released only after the others were read, and the copies in a dead cluster are supplemented.

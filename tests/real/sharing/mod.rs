@@ -3,6 +3,7 @@
 pub(crate) mod actor;
 mod administration;
 mod audit;
+mod expiry;
 mod links;
 mod transfers;
 pub(crate) mod upgraded;

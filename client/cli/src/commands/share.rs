@@ -192,13 +192,14 @@ async fn list(context: &Context, path: Option<&str>, user: Option<&str>) -> Resu
     let console = &context.console;
     let remote = path.map(str::parse::<Remote>).transpose()?;
     let client = context.connection(remote.as_ref().and_then(|remote| remote.profile.as_deref())).await?.client;
-    let shares = match &remote {
+    let mut shares = match &remote {
         Some(remote) => client.list_shares_below(&remote.path).all().await?,
         None => client.list_shares(user).await?,
     };
     if remote.is_none() && user.is_none() && !console.is_json() && manages_more(&client, shares.len()).await {
         console.note("other users have links to paths that you manage; `dbfs share list /` shows them too");
     }
+    shares.retain(|share| share.expires_in_millis > 0);
     if console.is_json() {
         return shares.iter().try_for_each(|share| console.object(share));
     }

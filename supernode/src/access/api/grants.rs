@@ -60,7 +60,8 @@ fn parse_position(position: &str) -> Result<(&str, UserId), Refusal> {
 
 pub(crate) async fn explain(call: Call, request: wire::ExplainRequest) -> Result<wire::ExplainReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    let (path, now) = (convert::parse_path(&request.path)?, call.context.now());
+    let path = convert::parse_path(&request.path)?;
+    let now = call.context.moment();
     let query = move |tables: &Connection| {
         let (mut user, mut subject) = session.user(tables)?;
         let of_everyone = access::read::public_at(tables, subject, &path)?;

@@ -1,7 +1,6 @@
 //! Creates, lists and revokes access keys, and exchanges them for tokens.
 
 use common::error::Kind;
-use common::time::ClusterTime;
 use proto::access::v1 as wire;
 use proto::audit::v1::Record;
 use proto::error::{ErrorCode, RpcError};
@@ -13,10 +12,11 @@ use zeroize::Zeroizing;
 
 use crate::context::access_change::{commit, commit_as};
 use crate::context::call::Call;
-use crate::context::login_session::{self, LoginSession};
+use crate::context::login_session::{self, KeyTerms, LoginSession};
 use crate::core::key_id::AccessKeyId;
 use crate::core::refusal::Refusal;
 use crate::model::access::access_key::{self, AccessKey};
+use crate::model::access::expiry::{self, Moment};
 use crate::model::access::key::SEED_BYTES;
 use crate::model::access::key_details::{self, KeyDetails, SecretText};
 use crate::model::access::key_use;
@@ -53,7 +53,7 @@ pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Resul
     }
     // For a retry, the reply names the key that the first attempt created.
     let created = commit_as(&call, session, Change::CreateKey(capped), Change::CreateKey(change)).await?;
-    let now = context.now();
+    let now = context.moment();
     let stored = call.stored_reply()?;
     // The secret is not part of the stored reply. It is shown only while the key exists and the caller controls it.
     let query = move |tables: &Connection| {
@@ -71,7 +71,7 @@ pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Resul
 pub(crate) fn describe_created(
     tables: &Connection,
     created: log::AccessChanged,
-    now: ClusterTime,
+    now: Moment,
 ) -> Result<wire::CreateKeyReply, ApplyError> {
     let key = created_key(tables, created)?;
     let user = user::by_id(tables, key.user)?.ok_or_else(Refusal::no_access_key)?;
@@ -88,7 +88,7 @@ fn created_key(tables: &Connection, created: log::AccessChanged) -> Result<Acces
 
 pub(crate) async fn list(call: Call, request: wire::ListKeysRequest) -> Result<wire::ListKeysReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    let now = call.context.now();
+    let now = call.context.moment();
     let query = move |tables: &Connection| {
         let user = user::account(tables, session.caller(tables)?, &request.user)?;
         let keys = access_key::of_user(tables, user.id)?;
@@ -135,6 +135,7 @@ pub(crate) struct ValidKey {
     user: User,
     key: AccessKey,
     details: KeyDetails,
+    deadline: Option<Moment>,
 }
 
 /// Finds the access key `id`, and attributes the call to it for the audit log. `None` counts as a failed login.
@@ -145,12 +146,14 @@ pub(crate) async fn find_key(call: &Call, id: &str) -> Result<Option<ValidKey>, 
         let (Some(key), details) = (access_key::by_id(tables, id)?, key_details::of_key(tables, id)?) else {
             return Ok(None);
         };
-        Ok(user::by_id(tables, key.user)?.map(|user| ValidKey { user, key, details }))
+        let deadline = expiry::deadline(tables, &key)?;
+        Ok(user::by_id(tables, key.user)?.map(|user| ValidKey { user, key, details, deadline }))
     };
     let found = call.context.read(query).await?;
     let id = found.as_ref().map(|found| found.key.id).or(generated);
     call.trail.identify(found.as_ref().map_or("", |found| &found.user.name), id);
-    let valid = found.filter(|found| found.user.enabled && found.key.is_valid_at(call.context.now()));
+    let now = call.context.moment();
+    let valid = found.filter(|found| found.user.enabled && found.deadline.is_none_or(|end| now.millis_until(end) > 0));
     if valid.is_none() {
         call.context.metrics.logins.with_label_values(&["wrong"]).inc();
     }
@@ -176,7 +179,8 @@ impl ValidKey {
         };
         count(if verified.is_some() { "ok" } else { "wrong" });
         let Some(verified) = verified else { return Ok(None) };
-        let login = login_session::issue(context, &self.user, Some(&self.key))?;
+        let login =
+            login_session::issue(context, &self.user, Some(KeyTerms { id: self.key.id, deadline: self.deadline }))?;
         call.trail.record(Record::default());
         Ok(Some((login, verified)))
     }
@@ -186,7 +190,7 @@ pub(super) fn to_wire(
     tables: &Connection,
     key: &AccessKey,
     user: &User,
-    now: ClusterTime,
+    now: Moment,
 ) -> rusqlite::Result<wire::AccessKey> {
     let details = key_details::of_key(tables, key.id)?;
     Ok(wire::AccessKey {
@@ -195,7 +199,7 @@ pub(super) fn to_wire(
         path: key.path.clone(),
         rights: key.rights.bits(),
         created_wall_millis: key.created_wall_millis,
-        expires_in_millis: key.millis_left(now),
+        expires_in_millis: expiry::millis_left(tables, key, now)?,
         name: details.name,
         last_used_wall_millis: key_use::last_wall_millis(tables, key.id)?,
     })

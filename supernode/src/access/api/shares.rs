@@ -1,6 +1,5 @@
 //! Creates, lists and revokes share links, and exchanges their secrets for tokens.
 
-use common::time::ClusterTime;
 use proto::access::v1 as wire;
 use proto::audit::v1::Record;
 use proto::error::{ErrorCode, RpcError};
@@ -16,11 +15,12 @@ use crate::access::read;
 use crate::context::access_change::commit;
 use crate::context::call::Call;
 use crate::context::convert;
-use crate::context::login_session::{self, LoginSession};
+use crate::context::login_session::{self, KeyTerms, LoginSession};
 use crate::context::names_group::unexpected_reply;
 use crate::core::key_id::AccessKeyId;
 use crate::core::page;
 use crate::core::refusal::Refusal;
+use crate::model::access::expiry::Moment;
 use crate::model::access::key::SEED_BYTES;
 use crate::model::access::share::{self, Share};
 use crate::model::access::user::User;
@@ -64,9 +64,9 @@ pub(crate) async fn create(call: Call, request: wire::CreateShareRequest) -> Res
 
 pub(crate) async fn list(call: Call, request: wire::ListSharesRequest) -> Result<wire::ListSharesReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    let now = call.context.now();
+    let now = call.context.moment();
     let (user, shares) =
-        call.scan(move |tables| share::visible(tables, session.caller(tables)?, &request.user, now)).await?;
+        call.scan(move |tables| share::visible(tables, session.caller(tables)?, &request.user, now.cluster)).await?;
     Ok(wire::ListSharesReply { shares: shares.iter().map(|share| to_wire(share, &user, now)).collect() })
 }
 
@@ -75,11 +75,11 @@ pub(crate) async fn list_below(
     request: wire::ListSharesBelowRequest,
 ) -> Result<wire::ListSharesBelowReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    let (path, now) = (convert::parse_path(&request.path)?, call.context.now());
+    let (path, now) = (convert::parse_path(&request.path)?, call.context.moment());
     let position = page::position(&request.page_token)?;
     let query = move |tables: &Connection| {
         let after = position.as_deref().map_or(Ok(("", 0)), parse_position)?;
-        let found = read::list_shares(tables, session.caller(tables)?, &path, after, now, PAGE_SHARES)?;
+        let found = read::list_shares(tables, session.caller(tables)?, &path, after, now.cluster, PAGE_SHARES)?;
         let token = |(prefix, id): (String, u64)| page::token(&format!("{id} {prefix}"));
         let next_page_token = found.get(PAGE_SHARES - 1).map(Share::position).map(token).unwrap_or_default();
         let shares = found.iter().map(|share| Ok(to_wire(share, &share.creator(tables)?, now)));
@@ -103,7 +103,7 @@ pub(crate) async fn revoke(call: Call, request: wire::RevokeShareRequest) -> Res
 /// A wrong secret causes no commit. Such attempts are not limited, because the secret cannot be guessed.
 pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<wire::OpenShareReply, RpcError> {
     call.require_gateway()?;
-    let (context, now) = (&call.context, call.context.now());
+    let (context, now) = (&call.context, call.context.moment());
     if request.count_download {
         context.require_leader()?;
     }
@@ -120,10 +120,11 @@ pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<
         usable.clone().map_err(|refusal| call.trail.refuse(refusal))?;
     }
     let unlock = share_password::verify(&call, &share, &request).await?;
-    let token = login_session::issue(context, &user, Some(&share.key))?.token;
+    let terms = KeyTerms { id: share.key.id, deadline: share.deadline };
+    let token = login_session::issue(context, &user, Some(terms))?.token;
     let shown = if request.count_download {
         let principal = Principal { user: user.id, generation: user.token_generation, login: share.key.id.login() };
-        count_download(&call, LoginSession { principal, expires: now, public: false }, usable).await?
+        count_download(&call, LoginSession { principal, expires: now.cluster, public: false }, usable).await?
     } else {
         call.trail.record(Record { path: share.key.path.clone(), ..Record::default() });
         to_wire(&share, &user, now)
@@ -133,8 +134,9 @@ pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<
 
 async fn count_download(call: &Call, link: LoginSession, usable: Result<(), Refusal>) -> Result<wire::Share, RpcError> {
     let (id, caller) = (link.principal.login, Some(link.to_log_caller()));
+    let wall_millis = call.context.clock.wall().as_millis();
     let command =
-        Command::ChangeAccess(log::ChangeAccess { caller, wall_millis: 0, change: Some(Change::CountDownload(id)) });
+        Command::ChangeAccess(log::ChangeAccess { caller, wall_millis, change: Some(Change::CountDownload(id)) });
     let dedupe = call.key.map(|key| key.dedupe(link.principal, &command));
     if let Err(refusal) = usable {
         // Do not refuse a retry that has a stored reply. Its own first attempt may have used up the link's last allowed
@@ -152,14 +154,14 @@ async fn count_download(call: &Call, link: LoginSession, usable: Result<(), Refu
 
 /// Reads a link that this leader has just changed.
 async fn read_share(call: &Call, id: u64) -> Result<wire::Share, RpcError> {
-    let now = call.context.now();
+    let now = call.context.moment();
     match call.stored_reply()? {
         Some(share) => Ok(share),
         None => call.context.read_local(move |tables| describe(tables, id, now)).await,
     }
 }
 
-pub(crate) fn describe(tables: &Connection, id: u64, now: ClusterTime) -> Result<wire::Share, ApplyError> {
+pub(crate) fn describe(tables: &Connection, id: u64, now: Moment) -> Result<wire::Share, ApplyError> {
     let share = share::by_login(tables, id)?.ok_or_else(Refusal::no_share)?;
     Ok(to_wire(&share, &share.creator(tables)?, now))
 }
@@ -169,7 +171,7 @@ fn parse_share_id(id: &str) -> u64 {
     AccessKeyId::parse(id).map_or(0, AccessKeyId::login)
 }
 
-fn to_wire(Share { key, row, password_hash }: &Share, user: &User, now: ClusterTime) -> wire::Share {
+fn to_wire(Share { key, row, password_hash, deadline }: &Share, user: &User, now: Moment) -> wire::Share {
     wire::Share {
         id: key.id.to_string(),
         user: user.name.clone(),
@@ -178,7 +180,7 @@ fn to_wire(Share { key, row, password_hash }: &Share, user: &User, now: ClusterT
         upload: key.rights == Rights::WRITE,
         max_downloads: row.max_downloads,
         downloads: row.downloads,
-        expires_in_millis: key.millis_left(now).unwrap_or(u64::MAX),
+        expires_in_millis: deadline.map_or(u64::MAX, |deadline| now.millis_until(deadline)),
         created_wall_millis: key.created_wall_millis,
         has_password: password_hash.is_some(),
     }

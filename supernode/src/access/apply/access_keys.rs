@@ -14,6 +14,7 @@ use crate::core::key_id::AccessKeyId;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::access_key::{self, AccessKey};
+use crate::model::access::expiry;
 use crate::model::access::key::Secret;
 use crate::model::access::key_details::{self, KeyDetails, SecretText};
 use crate::model::access::revoke_keys::{REVOCATION_KEPT, revoke_share_key};
@@ -41,7 +42,7 @@ pub(crate) fn create(
         proto::account::check_key_credentials(&command.chosen_id, &command.chosen_secret).map_err(invalid)?;
         let id = key_details::resolve_id(at.tables, &command.chosen_id)?;
         if let Some(key) = id.map(|id| access_key::by_id(at.tables, id)).transpose()?.flatten() {
-            return check_identical(at, &key, user.id, command).map(|()| (key.id, false));
+            return check_identical(at, &key, user.id, command, wall_millis).map(|()| (key.id, false));
         }
     }
     if !path.is_root() {
@@ -71,6 +72,7 @@ fn check_identical(
     key: &AccessKey,
     user: UserId,
     command: &log::CreateKey,
+    wall_millis: u64,
 ) -> Result<(), ApplyError> {
     let details = key_details::of_key(at.tables, key.id)?;
     let differences = [
@@ -79,7 +81,7 @@ fn check_identical(
         (key.scope()? != parse_scope_path(&command.path)?, "has another path"),
         (key.rights.bits() != command.rights, "has other rights"),
         (!command.name.is_empty() && details.name != command.name, "has another name"),
-        (!key.is_valid_at(at.now), "has expired"),
+        (!expiry::is_usable(at, key.id, wall_millis)?, "has expired"),
         (key.expires.is_some() != command.lifetime_millis.is_some(), "has another lifetime"),
     ];
     let Some((_, difference)) = differences.into_iter().find(|(differs, _)| *differs) else { return Ok(()) };
@@ -107,6 +109,9 @@ pub(super) fn insert(
     let expiry = |lifetime| ClusterTime::from_millis(at.now.as_millis().saturating_add(lifetime).min(row::NUMBER_MAX));
     let (path, expires) = (path.to_string(), command.lifetime_millis.map(expiry));
     AccessKey { id, user, secret, path, rights, created_wall_millis: wall_millis, expires }.insert(at.tables)?;
+    if expires.is_some() {
+        expiry::record_creation(at.tables, id, at.now)?;
+    }
     Ok(id)
 }
 

@@ -16,6 +16,7 @@ use super::access_keys;
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::model::access::expiry::{self, Moment};
 use crate::model::access::share::{self, ShareRow};
 use crate::model::access::{access_key, rules, share_target};
 use crate::model::apply_context::ApplyContext;
@@ -41,7 +42,7 @@ pub(crate) fn create(
         user: String::new(),
         path: command.path.clone(),
         rights: rights.bits(),
-        lifetime_millis: Some(lifetime_millis.min(lifetime_millis_max(at, caller)?)),
+        lifetime_millis: Some(lifetime_millis.min(lifetime_millis_max(at, caller, wall_millis)?)),
         key_id: command.key_id,
         secret: command.key_secret.clone(),
         ..log::CreateKey::default()
@@ -123,12 +124,13 @@ fn apply_bucket_rules(at: ApplyContext<'_>, bucket: &Bucket, command: &log::Crea
     Ok(command.lifetime_millis.min(max))
 }
 
-fn lifetime_millis_max(at: ApplyContext<'_>, caller: Caller) -> Result<u64, ApplyError> {
+fn lifetime_millis_max(at: ApplyContext<'_>, caller: Caller, wall_millis: u64) -> Result<u64, ApplyError> {
     let Some(id) = caller.key else { return Ok(u64::MAX) };
     if share::by_login(at.tables, id.login())?.is_some() {
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, "a share link cannot create other links").into());
     }
-    Ok(access_key::by_id(at.tables, id)?.and_then(|key| key.millis_left(at.now)).unwrap_or(u64::MAX))
+    let Some(key) = access_key::by_id(at.tables, id)? else { return Ok(u64::MAX) };
+    Ok(expiry::millis_left(at.tables, &key, Moment::of_command(at, wall_millis)?)?.unwrap_or(u64::MAX))
 }
 
 /// Returns the access keys of the expired links that should be deleted now. Expired links are deleted only when the
@@ -147,8 +149,8 @@ fn keys_to_purge(at: ApplyContext<'_>, user: UserId) -> Result<Vec<AccessKeyId>,
 }
 
 /// Counts a download through a link. The proposer has already verified the link's secret.
-pub(crate) fn count_download(at: ApplyContext<'_>, id: u64) -> Result<(), ApplyError> {
+pub(crate) fn count_download(at: ApplyContext<'_>, id: u64, wall_millis: u64) -> Result<(), ApplyError> {
     let share = share::by_login(at.tables, id)?.ok_or_else(Refusal::no_share)?;
-    share.check_usable(at.tables, &share.creator(at.tables)?, at.now)?;
+    share.check_usable(at.tables, &share.creator(at.tables)?, Moment::of_command(at, wall_millis)?)?;
     Ok(row::execute(at.tables, "UPDATE shares SET downloads = downloads + 1 WHERE key_id = ?1", [sql(id)])?)
 }

@@ -2,4 +2,5 @@
 
 pub(crate) mod admin_bootstrap;
 pub(crate) mod admin_key;
+pub(crate) mod key_ages;
 pub(crate) mod signing_keys;

@@ -2,6 +2,7 @@
 
 mod accounts;
 pub(crate) mod chosen_keys;
+mod expiry;
 mod public;
 mod share_lifetime;
 mod share_saves;

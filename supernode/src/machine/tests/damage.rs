@@ -226,6 +226,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         }
         for key in access_key::of_user(tables, one.id)? {
             key_details::of_key(tables, key.id)?;
+            crate::model::access::expiry::deadline(tables, &key)?;
             key_use::last_wall_millis(tables, key.id)?;
         }
         grant::held_below(tables, one.id, "/", Rights::ALL, 10)?;

@@ -19,7 +19,8 @@ use crate::model::{levels, schema};
 
 /// Tables that may be scanned, such as those with one row per cluster, store, signing key or counter. The inverted
 /// index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 17] = [
+const SMALL: [&str; 18] = [
+    "revoked_server_keys",
     "authority",
     "settings",
     "invitations",
@@ -61,7 +62,9 @@ const OF_ALL_USERS: [&str; 18] = [
     "SELECT coalesce(sum(d.files_below), 0) FROM buckets b CROSS JOIN directories d ON d.directory_id = b.directory_id",
 ];
 /// Statements that run once, when the group raises its feature level.
-const MIGRATIONS: [&str; 2] = [
+const MIGRATIONS: [&str; 3] = [
+    "SELECT * FROM access_keys k WHERE expires_millis IS NOT NULL \
+     AND NOT EXISTS (SELECT 1 FROM key_ages a WHERE a.key_id = k.key_id) ORDER BY key_id LIMIT ?1",
     "UPDATE directories SET metadata = x'2001' WHERE files_below = 0 AND metadata = x'';",
     "SELECT target, name FROM trash WHERE kind = 1 AND instr(name, '~') ORDER BY trash_id",
 ];

@@ -29,6 +29,7 @@ service::row! {
 }
 
 impl AccessKey {
+    /// By cluster time alone, which decides whether a key may be deleted. Access is decided by `expiry.rs`.
     pub(crate) fn is_valid_at(&self, now: ClusterTime) -> bool {
         self.millis_left(now) != Some(0)
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod access_key;
 pub(crate) mod by_key;
+pub(crate) mod expiry;
 pub(crate) mod grant;
 pub(crate) mod group;
 pub(crate) mod key;

@@ -18,6 +18,7 @@ use crate::core::key_id::AccessKeyId;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::access_key::{self, AccessKey};
+use crate::model::access::expiry::{self, Moment};
 use crate::model::access::rules;
 use crate::model::access::user::{self, User};
 use crate::model::added::AddedAt;
@@ -46,17 +47,18 @@ pub(crate) struct Share {
     pub(crate) row: ShareRow,
     /// A PHC string; `None` for a link without a password.
     pub(crate) password_hash: Option<String>,
+    pub(crate) deadline: Option<Moment>,
 }
 
 impl Share {
     /// Checks that the link has not expired or reached its download limit, and that `creator` is enabled and still has
     /// the link's rights.
-    pub(crate) fn check_usable(&self, tables: &Connection, creator: &User, now: ClusterTime) -> Result<(), ApplyError> {
+    pub(crate) fn check_usable(&self, tables: &Connection, creator: &User, now: Moment) -> Result<(), ApplyError> {
         let ended = |message| Err(Refusal::new(Kind::NotFound, ErrorCode::ShareEnded, message).into());
         if self.is_paused() {
             return Err(Refusal::no_share().into());
         }
-        if !self.key.is_valid_at(now) {
+        if self.deadline.is_some_and(|deadline| now.millis_until(deadline) == 0) {
             return ended("the share link has expired");
         }
         if self.row.max_downloads.is_some_and(|max| self.row.downloads >= max) {
@@ -128,6 +130,7 @@ pub(crate) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec
 }
 
 /// Returns the user `name` (the caller if `name` is empty), and that user's unexpired links that `caller` may see.
+/// A link that has expired only by the wall clock is included, because it may work again unless it is revoked.
 pub(crate) fn visible(
     tables: &Connection,
     caller: Caller,
@@ -155,5 +158,6 @@ fn of_key(tables: &Connection, key: AccessKey) -> rusqlite::Result<Option<Share>
         true => row::first(tables, "SELECT password_hash FROM share_passwords WHERE key_id = ?1", [sql(key.id)])?,
         false => None,
     };
-    Ok(Some(Share { key, row, password_hash }))
+    let deadline = expiry::deadline(tables, &key)?;
+    Ok(Some(Share { key, row, password_hash, deadline }))
 }

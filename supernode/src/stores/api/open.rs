@@ -13,7 +13,7 @@ use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::model::access::{access_key, rules};
+use crate::model::access::{access_key, expiry, rules};
 use crate::model::clusters::cluster;
 use crate::model::error::ApplyError;
 
@@ -25,17 +25,18 @@ pub(crate) async fn handle(call: Call, request: wire::OpenStoreRequest) -> Resul
         let (store, rights) = super::find(tables, caller, &name)?;
         let cluster = cluster::by_number(tables, store.cluster)?.filter(|cluster| !cluster.retired);
         let key = caller.key.map(|id| access_key::by_id(tables, id)).transpose()?.flatten();
-        Ok((store, rights, cluster.ok_or_else(|| store_lost_error(&name))?, key))
+        let deadline = key.map_or(Ok(None), |key| expiry::deadline(tables, &key))?;
+        Ok((store, rights, cluster.ok_or_else(|| store_lost_error(&name))?, deadline))
     };
-    let (store, rights, cluster, key) = call.read(query).await?;
-    let now = context.now();
-    let key_lifetime = key.and_then(|key| key.millis_left(now)).map(Duration::from_millis);
+    let (store, rights, cluster, deadline) = call.read(query).await?;
+    let now = context.moment();
+    let key_lifetime = deadline.map(|deadline| Duration::from_millis(now.millis_until(deadline)));
     let lifetime = key_lifetime.map_or(TICKET_LIFETIME, |left| left.min(TICKET_LIFETIME));
     let purpose = Purpose::Store(ticket::v1::Store { store_id: store.id, rights: rights.bits() });
     Ok(wire::OpenStoreReply {
         definition: Some(store.definition()),
-        ticket: context.keyring.sign(now, lifetime, session.principal, purpose)?.into(),
-        issued_millis: now.as_millis(),
+        ticket: context.keyring.sign(now.cluster, lifetime, session.principal, purpose)?.into(),
+        issued_millis: now.cluster.as_millis(),
         expires_in_millis: u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX),
         cluster: cluster.name,
         nodes: cluster.members.0.members.into_iter().map(|member| member.control).collect(),

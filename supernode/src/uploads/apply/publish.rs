@@ -17,7 +17,7 @@ use super::open_upload::mount_write;
 use super::opening::{self, SessionLookup};
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::refusal::Refusal;
-use crate::model::access::{access_key, user};
+use crate::model::access::{expiry, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::{audit_log, audit_record};
 use crate::model::backups::recovery;
@@ -243,7 +243,7 @@ pub(super) fn plan<'a>(
         .ok_or_else(|| Refusal::new(Kind::Denied, ErrorCode::Denied, "the user who began the upload is disabled"))?;
     let caller = uploader.caller(at.tables, session.login)?;
     if let Some(id) = caller.key
-        && !access_key::by_id(at.tables, id)?.is_some_and(|key| key.is_valid_at(at.now))
+        && !expiry::is_usable(at, id, item.modified_wall_millis)?
     {
         let message = "the access key that began the upload was revoked or has expired";
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, message).into());

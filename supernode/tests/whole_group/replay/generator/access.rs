@@ -41,6 +41,7 @@ pub fn account(draw: &Draw) -> Body {
         4 => create_user(draw, draw.one_of(["eve", "team", "/"])),
         5 => Body::SetBucket(log::SetBucket { caller, name: draw.bucket().to_owned(), copies: draw.one_of(0..4) }),
         6 => Body::TrimAudit(log::TrimAudit { bytes_max: 2000 }),
+        7 if draw.chance(30) => Body::DateKeys(log::DateKeys { wall_millis: 1 << 40 }),
         _ => {
             let user_id = draw.owner_of(&draw.path);
             Body::SetQuota(log::SetQuota { caller, user_id, quota_bytes: buckets::quota(draw) })
