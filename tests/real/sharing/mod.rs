@@ -5,6 +5,7 @@ mod administration;
 mod audit;
 mod expiry;
 mod links;
+mod namesakes;
 mod transfers;
 pub(crate) mod upgraded;
 

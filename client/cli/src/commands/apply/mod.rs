@@ -83,7 +83,7 @@ An example file with every key:
       rights: [list, read]           # initially all except manage; [] revokes the key
 Objects and settings that the file does not mention are left unchanged. password_file and secret_file are \
 relative to the directory of the YAML file, and only their first line is used. A key that differs, also in its secret, \
-is revoked and created again.")]
+is revoked and created again. A user with password_file must not have the name of a user of single sign-on.")]
 pub struct Args {
     /// The file (YAML), or - for stdin
     #[arg(short, long, value_name = "FILE")]
@@ -130,10 +130,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         // Steps for users run first, so a later step for a bucket or group of the same name never takes the password.
         let password = passwords.remove(step.name.as_str());
         let done = execute(client, step, password, secrets.get(&step.name), &context.seams.random).await;
-        // If the servers are unreachable, every remaining step would time out too.
-        let is_cut_off = done.as_ref().is_err_and(|failure| failure.retryable);
+        // If the servers are unreachable, every remaining step would time out too. If someone has taken a user's name
+        // since the plan, the remaining steps would give that user's rights to them.
+        let must_stop = done.as_ref().is_err_and(|failure| failure.retryable || failure.code == ErrorCode::UserExists);
         result.add(&step.title(), done, |()| print(context, step, false))?;
-        if is_cut_off {
+        if must_stop {
             break;
         }
     }

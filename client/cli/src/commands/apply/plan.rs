@@ -96,6 +96,12 @@ impl<'a> Planner<'a> {
     fn plan_user(&mut self, user: &DesiredUser, caller: &str) -> Result<Step, &'static str> {
         let name = &user.name.value;
         let known = self.current.users.get(name);
+        // Such a user may have chosen the name, and would get everything that the file gives to it.
+        if user.password_file.is_some() && self.current.sso_users.contains(name) {
+            return Err(
+                "a user of single sign-on has this name; choose another, or omit password_file if you mean them",
+            );
+        }
         if user.enabled == Some(false) && name == caller {
             return Err("you are logged in as this user, who would be disabled");
         }
@@ -272,6 +278,7 @@ mod tests {
             keys: [key("app"), key("old")].into(),
             other_secrets: ["old".to_owned()].into(),
             users: [user("ada"), user("bob")].into(),
+            sso_users: ["bob".to_owned()].into(),
             buckets: [("docs".to_owned(), docs.into())].into(),
             groups: [("team".to_owned(), ["ada".to_owned()].into())].into(),
             grants: [(("/docs".parse().unwrap(), Grantee::Group("team".to_owned())), Rights::READ)].into(),
@@ -347,6 +354,7 @@ grants: [{path: /docs, group: team, rights: [read]}, {path: /docs, user: bob, ri
         };
         for (text, said) in [
             ("users: [{name: docs, password_file: p}]", "that bucket already exists"),
+            ("users: [{name: bob, password_file: p}]", "single sign-on"),
             ("users: [{name: bob}]\nbuckets: [{name: bob}]", "needs an owner"),
             ("users: [{name: bob, quota: 4}]\nbuckets: [{name: docs, owner: bob}]", "quota of bob"),
             ("buckets: [{name: new, owner: eve}]", "no user"),
