@@ -4,6 +4,7 @@ use dbfs_tests::{Installation, write_generated};
 
 use super::SMALLEST;
 use super::actor::Actor;
+use crate::tenant::Tenant;
 
 const PLAN: &str = "
 buckets: [{name: project, owner: ann, quota: 100KiB, audit_reads: true}]
@@ -50,6 +51,23 @@ fn buckets_groups_and_users_are_created_changed_and_removed() {
     admin.ok("bucket create project");
     assert_eq!(admin.ok("list /project"), "");
     ann.exits(3, "list /project");
+}
+
+#[test]
+fn apply_replaces_the_secret_of_a_disabled_user() {
+    let tenant = Tenant::new("leakedkey");
+    let admin = Actor::admin(tenant.installation());
+    let file = tenant.scratch().join("access.yaml");
+    std::fs::write(&file, "keys: [{id: leaked-key, user: leakedkey, secret_env: SECRET}]").unwrap();
+    let apply = |secret: &str| admin.with("SECRET", secret).ok(&format!("apply -f {}", file.display()));
+    apply("the leaked secret");
+    admin.ok("user disable leakedkey");
+    assert!(apply("the leaked secret").starts_with("unchanged"));
+    assert!(apply("the new secret").starts_with("change"));
+    admin.ok("user enable leakedkey");
+    let key = admin.with("DBFS_ACCESS_KEY_ID", "leaked-key");
+    key.with("DBFS_SECRET_ACCESS_KEY", "the leaked secret").exits(4, "whoami");
+    key.with("DBFS_SECRET_ACCESS_KEY", "the new secret").ok("whoami");
 }
 
 fn used_bytes(user: &Actor) -> u64 {

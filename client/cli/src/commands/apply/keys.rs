@@ -71,6 +71,7 @@ impl DesiredKey {
 /// Reads the secrets of the keys that must exist, by id, and fills [`CurrentState::other_secrets`].
 pub(super) async fn read_secrets(
     context: &Context,
+    admin: &Client,
     desired: &DesiredState,
     current: &mut CurrentState,
     label: &str,
@@ -80,9 +81,13 @@ pub(super) async fn read_secrets(
     let mut probe: Option<Client> = None;
     for key in desired.keys.iter().filter(|key| !key.is_revoked()) {
         let (id, credentials) = (key.folded_id(), key.read_secret(context, label, directory)?);
-        // Only a login can compare a secret without changing anything, and a disabled user cannot log in.
-        let user = current.keys.get(&id).and_then(|known| current.users.get(&known.user));
-        if user.is_some_and(|user| user.enabled) {
+        let known = current.keys.get(&id);
+        let is_enabled = |known: &AccessKey| current.users.get(&known.user).is_some_and(|user| user.enabled);
+        if let Some(known) = known.filter(|known| !is_enabled(known)) {
+            if !has_secret(admin, known, &credentials).await? {
+                current.other_secrets.insert(id);
+            }
+        } else if known.is_some() {
             let client = match probe.take() {
                 Some(client) => client,
                 None => context.connect(&context.target(None)?, None).await?,
@@ -95,4 +100,22 @@ pub(super) async fn read_secrets(
         secrets.insert(key.id.value.clone(), credentials);
     }
     Ok(secrets)
+}
+
+/// Compares the secret of a key whose user cannot log in. A request for a key that exists changes nothing, and fails
+/// unless the key is identical.
+async fn has_secret(admin: &Client, known: &AccessKey, credentials: &KeyCredentials) -> Result<bool, Failure> {
+    let settings = KeySettings {
+        name: known.name.clone(),
+        path: known.path.clone(),
+        rights: known.rights,
+        lifetime: known.expires_in,
+    };
+    if settings.lifetime == Some(Duration::ZERO) {
+        return Ok(false);
+    }
+    match admin.create_key(settings.to_new_key(&known.user, credentials.clone())).await {
+        Err(error) if error.error_code() == ErrorCode::Exists => Ok(false),
+        created => Ok(created.map(|_| true)?),
+    }
 }

@@ -115,7 +115,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let caller = preflight::require_admin(client).await?;
     let directory = if is_stdin { Path::new("") } else { args.file.parent().unwrap_or(Path::new("")) };
     let mut current = CurrentState::read(client, &desired, &label).await?;
-    let secrets = keys::read_secrets(context, &desired, &mut current, &label, directory).await?;
+    let secrets = keys::read_secrets(context, client, &desired, &mut current, &label, directory).await?;
     let steps = plan(&desired, &label, &current, &caller.name)?;
     check_buckets(client, &desired, &label, &steps).await?;
     let changes = desired.buckets.iter().map(|bucket| (bucket.name.value.as_str(), bucket.config())).collect();
