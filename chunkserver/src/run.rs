@@ -194,6 +194,7 @@ fn routes(cluster: &Arc<Cluster>, overlay: &Arc<Overlay>) -> Routes {
     };
     let overlay = OverlayServer::new(OverlayService(Arc::clone(overlay)));
     Routes::new()
+        .with_revoked_keys(cluster.names.revoked_keys.clone())
         .with(files)
         .with(overlay)
         .with(ServerServer::new(inspect))

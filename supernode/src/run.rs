@@ -178,6 +178,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
     let readers = u32::try_from(consensus::Limits::for_scale(limits.hardware_scale).readers).unwrap_or(u32::MAX);
     Context {
         keyring: Keyring::new(group.timeline()),
+        revoked_keys: Default::default(),
         reports: ClusterReports::new(clock.clone()),
         pressure: Default::default(),
         purge_due: Arc::default(),
@@ -274,6 +275,7 @@ fn routes(context: &Arc<Context>) -> Routes {
         lane: context.clients.clone(),
     };
     Routes::new()
+        .with_revoked_keys(context.revoked_keys.clone())
         .with(names)
         .with(trash)
         .with(BackupsServer::new(BackupsService(Arc::clone(context))))

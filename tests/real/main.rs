@@ -68,6 +68,7 @@ mod repair;
 mod replication;
 mod reset;
 mod restart;
+mod retired_machine;
 mod revocation;
 mod rights;
 mod rolling_upgrade;

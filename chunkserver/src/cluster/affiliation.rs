@@ -86,6 +86,7 @@ impl Cluster {
             cluster_id: self.cluster_id().bytes().to_vec().into(),
             revocations_known: self.names.revocations_known(),
             wants_graph: false,
+            revoked_keys_known: self.names.revoked_keys.fingerprint().bytes().to_vec().into(),
         })
     }
 

@@ -8,11 +8,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::KeyId;
+use common::ids::{Digest, KeyId};
 use common::time::{Clock, ClusterTime, Instant};
 use parking_lot::RwLock;
 use proto::registry::v1::{Revocation, TicketRules};
 use proto::ticket::{self, Body, Principal, TicketVerifier, VerifyingKey};
+use server::control::RevokedKeys;
 
 /// Size of the cache of verified tickets: enough for the uploads in progress.
 const TICKETS_REMEMBERED: usize = 4096;
@@ -27,6 +28,8 @@ pub struct NamesView {
     /// Guards the time, the keys and the ended logins together, so that they reflect the same answer.
     view: Arc<RwLock<View>>,
     checker: Arc<TicketVerifier>,
+    /// The keys of servers, which the control port checks.
+    pub(crate) revoked_keys: RevokedKeys,
 }
 
 #[derive(Default)]
@@ -48,7 +51,8 @@ struct View {
 impl NamesView {
     /// A view that knows no key yet: every ticket is answered with `Retry`.
     pub fn new(clock: Clock) -> Self {
-        Self { clock, view: Arc::default(), checker: Arc::new(TicketVerifier::new(TICKETS_REMEMBERED)) }
+        let checker = Arc::new(TicketVerifier::new(TICKETS_REMEMBERED));
+        Self { clock, view: Arc::default(), checker, revoked_keys: RevokedKeys::default() }
     }
 
     /// Applies the answer to a request that was sent at `asked`. The names group's time is never set below the settled
@@ -81,6 +85,9 @@ impl NamesView {
         view.keys = keys.collect();
         view.requires_encryption = Some(rules.requires_encryption);
         view.ended.add(&rules.revocations, time);
+        if let Some(revoked) = &rules.revoked_keys {
+            self.revoked_keys.replace(revoked.digests.iter().filter_map(|key| Digest::try_from(&**key).ok()).collect());
+        }
         if !rules.more {
             view.good_until = view.good_until.max(asked + RULES_LIFETIME);
         }

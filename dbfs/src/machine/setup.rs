@@ -327,6 +327,13 @@ async fn join_again(
         return Err(Failure::of(ErrorCode::JoinToken, "the token does not grant the roles that this machine has")
             .hint(format!("run `dbfs invite --roles {roles} --cluster {}`", record.cluster)));
     }
+    // If the machine was retired, its keys are revoked. Only a gateway can take another key and keep its place.
+    for gateway in record.of_role(ServerRole::Gateway) {
+        let identity = record.directory_of(gateway, machine.data.path()).join("identity");
+        if identity.exists() {
+            std::fs::remove_dir_all(&identity).map_err(|error| Failure::local("cannot delete", &identity, &error))?;
+        }
+    }
     inviter.join(record, request).await?;
     roles::add_missing(record, machine.data.path());
     Ok(())

@@ -1862,6 +1862,9 @@ pub struct UpdateMachine {
     pub report: ::core::option::Option<MachineReport>,
     #[prost(message, optional, tag = "3")]
     pub login: ::core::option::Option<MachineLogin>,
+    /// Since feature level 22: additions to `MachineRecord.keys`.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeServerKeys {
@@ -1882,6 +1885,9 @@ pub struct MachineRecord {
     pub report: ::core::option::Option<MachineReport>,
     #[prost(message, optional, tag = "5")]
     pub login: ::core::option::Option<MachineLogin>,
+    /// Since feature level 22: the digests of all public keys for which it has asked for certificates, sorted.
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MachineReport {

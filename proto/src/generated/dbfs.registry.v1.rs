@@ -274,6 +274,9 @@ pub struct TicketRulesRequest {
     /// Asks for `TicketRules.graph`.
     #[prost(bool, tag = "3")]
     pub wants_graph: bool,
+    /// The BLAKE3 digest of the sorted revoked keys that the caller knows. Empty: the caller does not ask for them.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub revoked_keys_known: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VerifyingKey {
@@ -329,6 +332,15 @@ pub struct TicketRules {
     /// The installation is encrypted: nodes without a master key must store no data.
     #[prost(bool, tag = "140")]
     pub requires_encryption: bool,
+    /// Only if they differ from those that the caller knows.
+    #[prost(message, optional, tag = "7")]
+    pub revoked_keys: ::core::option::Option<RevokedKeys>,
+}
+/// The public keys whose certificates prove no role.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokedKeys {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub digests: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// The clusters that are not retired, and the links between them.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -88,6 +88,8 @@ pub(crate) struct Context {
     pub(crate) network: Network,
     /// Keys that sign tickets.
     pub(crate) keyring: Keyring,
+    /// The keys of servers whose certificates no longer count.
+    pub(crate) revoked_keys: server::control::RevokedKeys,
     /// The last report of every cluster.
     pub(crate) reports: ClusterReports,
     /// Guards the recent writes of the buckets, and the trash that they must purge.

@@ -7,6 +7,7 @@ use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
 use common::tls::is_cluster_name;
+use prost::bytes::Bytes;
 use proto::error::ErrorCode;
 use proto::machines::invitation_id;
 use proto::machines::v1::InviteRequest;
@@ -44,7 +45,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeMachines) -> Resu
         Change::Join(change) => join(at, command, change)?,
         Change::Update(change) => update(at, command, change)?,
         Change::Remove(name) => remove(at, command, name)?,
-        Change::RevokeKeys(keys) => revoke(at, keys)?,
+        Change::RevokeKeys(keys) => revoke(at, &keys.digests)?,
         Change::Withdraw(id) => withdraw(at, id)?,
         Change::ChangeSetting(request) => settings::change(at.tables, request)?,
     };
@@ -161,6 +162,10 @@ fn update(
     if change.report.is_some() {
         machine.record.0.report.clone_from(&change.report);
     }
+    let keys = &mut machine.record.0.keys;
+    keys.extend_from_slice(&change.keys);
+    keys.sort();
+    keys.dedup();
     machine.save(at.tables)?;
     Ok(true)
 }
@@ -172,12 +177,16 @@ fn remove(at: ApplyContext<'_>, command: &log::ChangeMachines, name: &str) -> Re
     })?;
     end_login(at, command, &machine)?;
     machine.delete(at.tables)?;
-    Ok(true)
+    let mut keys = machine.record.0.keys;
+    for other in tables::machines(at.tables)? {
+        keys.retain(|key| other.record.0.keys.binary_search(key).is_err());
+    }
+    revoke(at, &keys)
 }
 
-fn revoke(at: ApplyContext<'_>, keys: &log::RevokeServerKeys) -> Result<bool, ApplyError> {
+fn revoke(at: ApplyContext<'_>, digests: &[Bytes]) -> Result<bool, ApplyError> {
     tables::require_authority(at.tables)?;
-    for digest in &keys.digests {
+    for digest in digests {
         row::execute(at.tables, "INSERT OR IGNORE INTO revoked_server_keys (digest) VALUES (?1)", [&**digest])?;
     }
     Ok(true)

@@ -3,7 +3,7 @@
 //!
 //! Invariants (P9): an invitation admits one machine. A certificate has only a role that the machine's invitation has
 //! granted, and no name that the machine has taken from another. The tables hold only digests of the secrets of
-//! invitations and machines.
+//! invitations and machines. Removing a machine revokes every key for which it has asked for a certificate.
 //!
 //! Read `tables.rs` first, then `api/join.rs` and `api/check_in.rs`.
 
@@ -11,6 +11,7 @@ pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod audit;
 mod core;
+pub(crate) mod revoked_keys;
 mod settings;
 pub(crate) mod status;
 pub(crate) mod tables;

@@ -123,6 +123,10 @@ pub(super) fn is_revoked(tables: &Connection, key: &[u8]) -> rusqlite::Result<bo
     row::one(tables, "SELECT EXISTS (SELECT 1 FROM revoked_server_keys WHERE digest = ?1)", [key])
 }
 
+pub(super) fn revoked_keys(tables: &Connection) -> rusqlite::Result<Vec<Vec<u8>>> {
+    select(tables, "SELECT digest FROM revoked_server_keys ORDER BY digest", [])
+}
+
 /// The comparison need not take constant time, because a digest does not help to find its secret.
 pub(super) fn authenticate(tables: &Connection, proof: &log::MachineProof) -> Result<Machine, ApplyError> {
     let machine = by_id(tables, &proof.id)?.filter(|machine| machine.secret_digest == proof.secret_digest);
@@ -178,6 +182,7 @@ pub(super) fn plan_join(
         return Err(bad_token(if invitation.is_withdrawn() { "was withdrawn" } else { "has expired" }).into());
     }
     let InviteRequest { roles, cluster, .. } = invitation.terms.0;
+    let keys = known.as_ref().map(|known| known.record.0.keys.clone()).unwrap_or_default();
     match known.map(|known| known.record.0.cluster) {
         Some(own) if own != cluster => {
             let refusal = bad_token(&format!("is for cluster {cluster}, but this machine belongs to cluster {own}"));
@@ -192,8 +197,14 @@ pub(super) fn plan_join(
         _ => {}
     }
     let report = log::MachineReport { address: join.address.clone(), hosts: join.hosts.clone(), ..Default::default() };
-    let record =
-        log::MachineRecord { roles, cluster, granted_hosts: join.hosts.clone(), report: Some(report), login: None };
+    let record = log::MachineRecord {
+        roles,
+        cluster,
+        granted_hosts: join.hosts.clone(),
+        report: Some(report),
+        login: None,
+        keys,
+    };
     let machine = Machine {
         id: proof.id,
         name: choose_name(tables, join)?,

@@ -126,6 +126,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
 fn level_of_machines(command: &log::ChangeMachines) -> FeatureLevel {
     let has_settings = |report: &log::MachineReport| report.configuration.is_some() || report.may_restart;
     match &command.change {
+        Some(MachineChange::Update(update)) if !update.keys.is_empty() => levels::MACHINE_KEYS,
         Some(MachineChange::Withdraw(_) | MachineChange::ChangeSetting(_)) => levels::SETTINGS,
         Some(MachineChange::Update(update)) if update.report.as_ref().is_some_and(has_settings) => levels::SETTINGS,
         _ => levels::SAFEGUARDS,

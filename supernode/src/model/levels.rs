@@ -131,6 +131,8 @@ pub(crate) const REMOVED_LINKS: FeatureLevel = SETTINGS;
 pub(crate) const PURGE_RULES: FeatureLevel = FeatureLevel::new(22);
 /// Access keys and share links also expire by the wall clock (P9).
 pub(crate) const WALL_EXPIRY: FeatureLevel = PURGE_RULES;
+/// The keys of a machine are recorded, and revoked when it is removed (P9).
+pub(crate) const MACHINE_KEYS: FeatureLevel = PURGE_RULES;
 /// Only a state that its successor has marked as intermediate is discarded or thinned (P6).
 pub(crate) const KEPT_SAVES: FeatureLevel = PURGE_RULES;
 /// A cluster's copy is released only after the others were read, and the copies in a dead cluster are supplemented.

@@ -2,9 +2,9 @@
 
 use common::time::Clock;
 use common::tls::{certificate_in, expiry_of};
-use dbfs_tests::until;
+use dbfs_tests::{until, within};
 
-use super::machine::{Files, Machine, enter_network};
+use super::machine::{Files, Machine, PATIENCE, enter_network};
 
 /// Waits until the console, S3 and the Redis port present certificates that are valid for `host`.
 #[track_caller]
@@ -76,4 +76,27 @@ fn machines_follow_a_replacement_of_the_ca() {
     second.stop();
     second.start("");
     files.verify(&second);
+}
+
+#[test]
+fn gateway_of_a_retired_machine_is_refused_until_it_joins_again() {
+    if !enter_network(6) {
+        return;
+    }
+    let mut first = Machine::new("m1", 1, 1);
+    first.start("--name m1 --disk d1");
+    let mut second = Machine::new("m2", 2, 0);
+    let join = "--name m2 --join 10.0.0.1 --token-file token";
+    first.invite(&second, "--roles gateway");
+    second.start(join);
+    let url = first.retry("share /admin --gateway https://10.0.0.2:7080").out;
+    let serves = || first.shell(&format!("curl -skf '{}?info=true'", url.trim())).code == 0;
+    within(PATIENCE, "the gateway to serve", serves);
+    first.retry("node decommission --host m2 --yes");
+    assert!(!serves());
+
+    second.stop();
+    first.invite(&second, "--roles gateway");
+    second.start(join);
+    within(PATIENCE, "the gateway to serve again", serves);
 }

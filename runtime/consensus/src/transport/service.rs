@@ -94,9 +94,10 @@ impl RaftService {
         }
     }
 
-    /// Checks the role in the caller's certificate.
+    /// Checks the role in the caller's certificate. A revoked key passes, because a former member must learn of its
+    /// retirement. It is no member's key, and cannot join.
     fn admit<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
-        let peer = Peer::of(request).filter(|peer| peer.has_role(&self.role));
+        let peer = Peer::of(request).filter(|peer| peer.was_certified_as(&self.role));
         peer.and_then(Caller::from_peer).ok_or_else(|| {
             Status::permission_denied(format!("only members of the group ({}) may ask this", self.role.server_name()))
         })
@@ -304,6 +305,12 @@ impl RaftRpc for RaftService {
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Reply<pb::JoinReply> {
         let caller = self.admit(&request)?;
+        if Peer::of(&request).is_some_and(Peer::is_revoked) {
+            self.peer_requests.leading().map_err(status)?;
+            return Err(Status::failed_precondition(
+                "the key of this server is revoked: issue another identity for it",
+            ));
+        }
         let request = request.into_inner();
         let envelope = wire::check_kind(&self.gate.peers.identity.label, request.envelope.as_ref())?;
         let asked = &envelope.cluster_id;

@@ -30,6 +30,7 @@ use tonic::transport::server::{Connected, Server};
 
 use super::peer::Peer;
 use super::relay::{self, Relay};
+use super::revoked_keys::RevokedKeys;
 use super::routes::Routes;
 
 /// How many connections may be queued for the gRPC server after their handshake.
@@ -99,6 +100,7 @@ pub async fn serve(
     let acceptor = Acceptor {
         tls,
         relay: routes.relay.clone(),
+        revoked_keys: routes.revoked_keys.clone(),
         clock: clock.clone(),
         handshake_timeout: limits.handshake_timeout,
         clients: start_server(&clients, 1),
@@ -157,6 +159,7 @@ async fn serve_accepted(
 struct Acceptor {
     tls: Reloadable,
     relay: Option<Arc<Relay>>,
+    revoked_keys: RevokedKeys,
     clock: Clock,
     handshake_timeout: Duration,
     clients: mpsc::Sender<AcceptedConnection>,
@@ -213,10 +216,10 @@ impl Acceptor {
         let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let certificates: Arc<[_]> = shown.iter().map(|shown| shown.clone().into_owned()).collect();
         let slot = Arc::new(slot);
-        let peer = Peer::new(Arc::clone(&certificates), Arc::clone(&slot));
+        let peer = Peer::new(Arc::clone(&certificates), Arc::clone(&slot), self.revoked_keys.clone());
         let server = match certificates.first() {
             None => &self.clients,
-            Some(own) if peer.is_gateway() => {
+            Some(own) if !peer.is_internal() => {
                 if !slot.admit_gateway(own) {
                     return;
                 }

@@ -8,11 +8,13 @@ mod accept;
 mod messages;
 mod peer;
 mod relay;
+mod revoked_keys;
 mod routes;
 
 pub use accept::{Limits, serve};
 pub use peer::Peer;
 pub use relay::{Membership, Relay};
+pub use revoked_keys::RevokedKeys;
 pub use routes::{GrpcService, Routes};
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use super::revoked_keys::RevokedKeys;
 use crate::slots::{ConnectionSlot, Holder, network_of};
 use common::ids::{Digest, UserId};
 use common::tls::{self, Role};
@@ -16,6 +17,8 @@ pub struct Peer {
     certificates: Arc<[CertificateDer<'static>]>,
     slot: Arc<ConnectionSlot>,
     is_gateway: bool,
+    public_key: Option<Digest>,
+    revoked_keys: RevokedKeys,
     forwarded: Option<Arc<ForwardedCaller>>,
 }
 
@@ -27,14 +30,19 @@ struct ForwardedCaller {
 }
 
 impl Peer {
-    pub(super) fn new(certificates: Arc<[CertificateDer<'static>]>, slot: Arc<ConnectionSlot>) -> Self {
+    pub(super) fn new(
+        certificates: Arc<[CertificateDer<'static>]>,
+        slot: Arc<ConnectionSlot>,
+        revoked_keys: RevokedKeys,
+    ) -> Self {
         let is_gateway = tls::peer_has_role(Some(&certificates), &Role::Gateway);
-        Self { certificates, slot, is_gateway, forwarded: None }
+        let public_key = certificates.first().and_then(tls::key_of);
+        Self { certificates, slot, is_gateway, public_key, revoked_keys, forwarded: None }
     }
 
     /// The peer of a request that a gateway forwards; `None` for all other requests.
     pub(super) fn forwarded_peer(&self, headers: &HeaderMap) -> Option<Self> {
-        if !self.is_gateway {
+        if !self.is_gateway() {
             return None;
         }
         let address = SocketAddr::new(headers.get(FORWARDED_FOR_HEADER)?.to_str().ok()?.parse().ok()?, 0);
@@ -49,12 +57,22 @@ impl Peer {
 
     /// Whether the peer's certificate is valid for `role`. Handlers of node-to-node calls check this first.
     pub fn has_role(&self, role: &Role) -> bool {
+        self.was_certified_as(role) && !self.is_revoked()
+    }
+
+    /// Like [`Peer::has_role`], but also true for a revoked key.
+    pub fn was_certified_as(&self, role: &Role) -> bool {
         tls::peer_has_role(Some(&self.certificates), role)
     }
 
-    /// Whether the peer has a gateway certificate.
-    pub const fn is_gateway(&self) -> bool {
-        self.is_gateway
+    /// Whether the peer's key is among the [`RevokedKeys`].
+    pub fn is_revoked(&self) -> bool {
+        self.public_key.is_some_and(|key| self.revoked_keys.contains(key))
+    }
+
+    /// Whether the peer has a valid gateway certificate.
+    pub fn is_gateway(&self) -> bool {
+        self.is_gateway && !self.is_revoked()
     }
 
     /// Whether the peer may reach internal services. Their handlers still check the peer's role.
@@ -67,8 +85,8 @@ impl Peer {
     }
 
     /// The digest of the peer's authenticated public key; `None` if it presented no certificate.
-    pub fn public_key(&self) -> Option<Digest> {
-        self.certificates.first().and_then(tls::key_of)
+    pub const fn public_key(&self) -> Option<Digest> {
+        self.public_key
     }
 
     /// The address from which the peer connects (`host:port`), for logs and limits by source. For a request that a

@@ -13,6 +13,7 @@ use tonic::server::NamedService;
 
 use super::messages::{self, Route};
 use super::relay::Relay;
+use super::revoked_keys::RevokedKeys;
 
 /// A generated `...Server`.
 pub trait GrpcService:
@@ -40,6 +41,7 @@ impl<S> GrpcService for S where
 pub struct Routes {
     services: Arc<BTreeMap<&'static str, Arc<Route>>>,
     pub(super) relay: Option<Arc<Relay>>,
+    pub(super) revoked_keys: RevokedKeys,
 }
 
 impl Routes {
@@ -65,6 +67,12 @@ impl Routes {
     #[must_use]
     pub fn with_relay(self, relay: Relay) -> Self {
         Self { relay: Some(Arc::new(relay)), ..self }
+    }
+
+    /// Makes the certificates for `revoked_keys` prove no role.
+    #[must_use]
+    pub fn with_revoked_keys(self, revoked_keys: RevokedKeys) -> Self {
+        Self { revoked_keys, ..self }
     }
 
     fn add<S: GrpcService>(mut self, service: S, for_members: bool) -> Self {

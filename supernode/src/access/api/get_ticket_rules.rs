@@ -50,6 +50,7 @@ pub(crate) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
     Ok(wire::TicketRules {
         graph,
         requires_encryption,
+        revoked_keys: revoked_keys(context, &request.revoked_keys_known),
         names_timeline: context.group.timeline().get(),
         names_time_millis: time.settled.as_millis(),
         unsettled_millis: u64::try_from(time.unsettled.as_millis()).unwrap_or(u64::MAX),
@@ -62,6 +63,14 @@ pub(crate) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
         names_group_id: affiliation::own_group(context).bytes().to_vec().into(),
         supernodes: convert::supernodes(&context.group.status()),
     })
+}
+
+fn revoked_keys(context: &Context, known: &[u8]) -> Option<wire::RevokedKeys> {
+    if known.is_empty() || known == context.revoked_keys.fingerprint().bytes() {
+        return None;
+    }
+    let digests = context.revoked_keys.to_vec().iter().map(|key| key.bytes().to_vec().into()).collect();
+    Some(wire::RevokedKeys { digests })
 }
 
 /// Reads the cluster graph from the local tables, which the caller's linearizable read has just brought up to date.

@@ -1,5 +1,7 @@
 //! Invites and removes machines, and lists and withdraws invitations.
 
+use std::sync::Arc;
+
 use proto::error::{ErrorCode, RpcError};
 use proto::machines::{invitation_id, v1 as wire};
 use proto::names_log::v1::change_machines::Change;
@@ -10,7 +12,7 @@ use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
 use crate::enrollment::apply::{ACTION, check_terms};
-use crate::enrollment::tables;
+use crate::enrollment::{revoked_keys, tables};
 
 pub(crate) async fn invite(call: Call, request: wire::InviteRequest) -> Result<wire::InviteReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
@@ -66,5 +68,6 @@ pub(crate) async fn remove(
     session.require_admin(&call.context, ACTION).await?;
     let call = call.with_reply(&wire::RemoveMachineReply {});
     session.propose(&call, command(&call.context, Some(session), Change::Remove(request.name))).await?;
+    revoked_keys::refresh(Arc::clone(&call.context)).await?;
     Ok(wire::RemoveMachineReply {})
 }

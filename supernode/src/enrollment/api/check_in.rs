@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use common::error::Kind;
 use common::tls::{Authority, CertificateContent, Role, digest_of_key, key_of};
+use prost::bytes::Bytes;
 use proto::error::{ErrorCode, RpcError};
 use proto::machines::{SETTING_KEY_BYTES_MAX, SETTING_VALUE_BYTES_MAX, v1 as wire};
 use proto::names::v1::{MachineProcess, ServerKind};
@@ -23,6 +24,8 @@ use crate::enrollment::settings;
 use crate::enrollment::tables::{self, Machine};
 
 const PROCESSES_MAX: usize = 128;
+/// The keys that a machine may use in its whole life.
+const KEYS_MAX: usize = 1024;
 const LOCAL_SETTINGS_MAX: usize = 256;
 /// Longer names, paths and problems are shortened, because they must not prevent a renewal.
 const TEXT_BYTES_MAX: usize = 500;
@@ -66,8 +69,9 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
         .iter()
         .map(|it| it.as_ref().map_or(Ok(String::new()), |it| issuer.renew(it)))
         .collect::<Result<_, _>>()?;
-    if report != earlier {
-        let update = log::UpdateMachine { proof: Some(proof), report: Some(report), login: None };
+    let keys = new_keys(context, &machine, &wanted)?;
+    if report != earlier || !keys.is_empty() {
+        let update = log::UpdateMachine { proof: Some(proof), report: Some(report), login: None, keys };
         call.propose(command(context, None, Change::Update(update)), None).await?;
     }
     Ok(wire::CheckInReply {
@@ -76,6 +80,25 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
         refused_hosts: hosts.refused,
         shared: has_settings.then_some(shared),
     })
+}
+
+/// The digests of the `wanted` keys that are not yet recorded for `machine`; none while the group cannot record them.
+fn new_keys(
+    context: &Context,
+    machine: &Machine,
+    wanted: &[Option<wire::CertificateRequest>],
+) -> Result<Vec<Bytes>, RpcError> {
+    let known = &machine.record.0.keys;
+    let all = wanted.iter().flatten().map(|request| Bytes::copy_from_slice(digest_of_key(&request.public_key).bytes()));
+    let keys = Vec::from_iter(all.filter(|key| !known.contains(key)));
+    if known.len() + keys.len() > KEYS_MAX {
+        let message = format!("machine {} has used the maximum of {KEYS_MAX} server keys", machine.name);
+        return Err(
+            RpcError::new(Kind::Invalid, ErrorCode::Limit, message).hint("retire it, and join it as a new machine")
+        );
+    }
+    let update = log::UpdateMachine { keys: keys.clone(), ..Default::default() };
+    Ok(if context.accepts(command(context, None, Change::Update(update))) { keys } else { Vec::new() })
 }
 
 /// The settings for `machine`, which has just sent `report`.

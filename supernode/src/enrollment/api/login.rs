@@ -31,7 +31,7 @@ pub(crate) async fn handle(call: Call, request: LoginMachineRequest) -> Result<L
     let login_id = login.unwrap_or_else(|| password_login(context.random.number()));
     if login.is_none() {
         let login = Some(log::MachineLogin { user_id: user.id.get(), login_id });
-        let update = log::UpdateMachine { proof: Some(proof), report: None, login };
+        let update = log::UpdateMachine { proof: Some(proof), report: None, login, keys: Vec::new() };
         call.propose(command(context, None, Change::Update(update)), None).await?;
     }
     let reply = login_session::issue_for_login(context, &user, None, login_id)?;

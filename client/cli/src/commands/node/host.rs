@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use client::machines::ServerRole;
 use client::names::{NodeOrder, NodeState, Report, VotePolicy};
 use proto::error::ErrorCode;
 use serde_json::json;
@@ -109,8 +110,11 @@ impl<'a> Host<'a> {
         let current = Self::find(self.context, self.connection, &self.name, order).await?;
         host_checks::check_data_is_elsewhere(&current.report, &self.name)?;
         current.send(order).await?;
-        if current.report.machines.iter().any(|machine| machine.name == self.name) {
+        if let Some(machine) = current.report.machines.iter().find(|machine| machine.name == self.name) {
             self.connection.client.remove_machine(&self.name).await?;
+            if machine.roles.contains(&ServerRole::Supernode) {
+                console.note("its disks may hold the CA's key: erase them, or replace the CA with `dbfs cert rotate`");
+            }
         }
         current.print_result("retired")
     }

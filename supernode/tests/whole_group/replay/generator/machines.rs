@@ -30,6 +30,7 @@ pub fn change(draw: &Draw) -> Body {
         }
         9 => Change::Update(log::UpdateMachine {
             proof,
+            keys: Vec::from_iter(draw.maybe(30, || draw.digest())),
             report: Some(log::MachineReport {
                 address,
                 configuration: draw.maybe(40, || Configuration {
