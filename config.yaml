@@ -100,7 +100,8 @@ supernode:
     groups_claim: groups
     # The provider's group whose members are administrators. Empty: logins do not change roles.
     admin_group: ""
-    # The provider's groups that may log in, in addition to admin_group. Empty: everyone at the provider may.
+    # The provider's groups that may log in, in addition to admin_group. Empty: everyone at the provider may, but a
+    # public provider such as Google or gitlab.com then creates no users, unless allowed_domains is set.
     allowed_groups: []
     # Only users with a verified email address in one of these domains may log in. With Google, the account must belong
     # to the domain's organization. Empty: all domains.

@@ -3,6 +3,8 @@
 //! Invariant: a [`Config`] that passed [`Config::validate`] needs no further checks. An invalid value fails with an
 //! error that names the key and how to correct it (P11).
 
+pub mod issuers;
+
 use std::path::PathBuf;
 
 use common::address;
@@ -114,7 +116,7 @@ common::settings! {
         pub groups_claim: String = "groups".to_owned(),
         /// The provider's group of administrators. Empty: logins do not change roles.
         pub admin_group: String = String::new(),
-        /// The provider's groups that may log in. Empty: everyone may.
+        /// The provider's groups that may log in. Empty: everyone may, but a public provider creates no users.
         pub allowed_groups: Vec<String> = Vec::new(),
         /// The domains whose users may log in. Empty: all domains.
         #[serde(deserialize_with = "deserialize_domains")]

@@ -6,16 +6,9 @@ use cli::output::human;
 use client::Client;
 use client::names::SsoIdentities;
 use proto::error::ErrorCode;
-use supernode::config::Sso;
+use supernode::config::{Sso, issuers};
 
 use super::finding::Finding;
-
-/// Anyone can get an account at these issuers. The last one has Microsoft's personal accounts.
-const PUBLIC_ISSUERS: [&str; 3] = [
-    "https://accounts.google.com",
-    "https://gitlab.com",
-    "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0",
-];
 
 pub(super) async fn check_installation(client: &Client) -> Vec<Finding> {
     if !matches!(client.sso_provider().await, Ok(Some(_))) {
@@ -47,7 +40,10 @@ fn check_restriction(issuer: &str, is_restricted: bool) -> Option<Finding> {
     match issuer {
         "" => None,
         _ if is_restricted => Some(Finding::ok("single sign-on admits only certain groups or domains")),
-        _ if PUBLIC_ISSUERS.contains(&issuer) => Some(Finding::problem(text, fix)),
+        _ if issuers::is_public(issuer) => Some(Finding::problem(
+            format!("single sign-on has no restriction, and anyone can register at {issuer}, so it creates no users"),
+            format!("{fix}, and check the existing users with `dbfs user list`"),
+        )),
         _ => Some(Finding::hint(text, fix)),
     }
 }

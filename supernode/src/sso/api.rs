@@ -251,7 +251,8 @@ async fn log_in(call: &Call, id: &Verified, profile: &Value) -> Result<LoginRepl
     }
     let (wall_millis, source) = (context.clock.wall().as_millis(), call.trail.source());
     let command = log::SsoLogin { wall_millis, source, ..claims::plan_login(config, id, profile)? };
-    let mut command = context.read_local(move |tables| Ok(claims::limit_groups(tables, command)?)).await?;
+    let settings = config.clone();
+    let mut command = context.read_local(move |tables| claims::admit(tables, &settings, command)).await?;
     command.group_names = command.groups.iter().map(|group| spelling::name_group(group)).collect();
     if !context.accepts(Command::SsoLogin(command.clone())) {
         command.group_names.clear();

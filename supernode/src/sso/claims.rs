@@ -13,11 +13,13 @@ use serde_json::Value;
 use service::row::{self, sql};
 
 use super::core::spelling;
-use crate::config::Sso;
+use crate::config::{Sso, issuers};
 use crate::context::identity::provider::{failure, quote};
 use crate::core::id_token::{self, GOOGLE, Verified, claim, text};
+use crate::core::refusal::Refusal;
 use crate::core::user_name::{DEFAULT_SUBJECT_CLAIM, SUBJECT_BYTES_MAX};
 use crate::model::access::user;
+use crate::model::error::ApplyError;
 
 /// These two bound the size of a command.
 const GROUPS_MAX: usize = 1000;
@@ -35,7 +37,7 @@ pub(super) fn needs_profile(config: &Sso, token: &Value) -> bool {
         || (needs_email && verified_email(token).is_none())
 }
 
-/// Returns the command with all of the user's groups. [`limit_groups`] bounds them.
+/// Returns the command with all of the user's groups. [`admit`] bounds them.
 /// Errors: the user may not log in, or a claim is missing or incomplete.
 pub(super) fn plan_login(config: &Sso, id: &Verified, profile: &Value) -> Result<log::SsoLogin, RpcError> {
     config.check_claim_rules().map_err(failure)?;
@@ -67,6 +69,34 @@ pub(super) fn identify(config: &Sso, id: &Verified, profile: &Value) -> Result<l
         login.claimed_subject = read_subject(&login.subject_claim, [&id.claims, profile])?;
     }
     Ok(login)
+}
+
+/// Applies the rules that depend on the tables. Anyone can get an account at a public provider, and create groups
+/// there. Such a provider therefore creates users only under a restriction, and its groups are mapped only if they are
+/// at or below a group in the settings.
+/// Errors: the user is new, and may not be created.
+pub(super) fn admit(tables: &Connection, config: &Sso, mut login: log::SsoLogin) -> Result<log::SsoLogin, ApplyError> {
+    if issuers::is_public(config.issuer()) {
+        if !config.is_restricted() && user::of_sso_login(tables, &login)?.is_none() {
+            let message = "you have no account here. Anyone can register at this identity provider, so an \
+                           administrator must first set supernode.sso.allowed_domains or allowed_groups";
+            return Err(Refusal::new(Kind::Denied, ErrorCode::Sso, message).into());
+        }
+        let is_mapped = "SELECT EXISTS (SELECT 1 FROM group_claims WHERE claim = ?1)";
+        for group in std::mem::take(&mut login.groups) {
+            if is_within_settings(config, &group) || row::one::<bool>(tables, is_mapped, [&group])? {
+                login.groups.push(group);
+            }
+        }
+    }
+    Ok(limit_groups(tables, login)?)
+}
+
+fn is_within_settings(config: &Sso, group: &str) -> bool {
+    let mut named = config.allowed_groups.iter().chain([&config.admin_group]).map(|name| id_token::group(name));
+    named.any(|name| {
+        !name.is_empty() && group.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    })
 }
 
 /// Leaves out the groups that do not fit into a command, but none that the user is a member of.

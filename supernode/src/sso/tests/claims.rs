@@ -10,7 +10,7 @@ use crate::config::Sso;
 use crate::core::id_token::Verified;
 use crate::machine::fixture::TestGroup;
 use crate::model::levels;
-use crate::sso::claims::{limit_groups, needs_profile, plan_login};
+use crate::sso::claims::{admit, limit_groups, needs_profile, plan_login};
 use crate::sso::core::spelling;
 
 fn settings(yaml: &str) -> Sso {
@@ -38,6 +38,47 @@ fn log_in(bench: &mut TestGroup, yaml: &str, token: &Value) -> String {
 fn group_for(bench: &mut TestGroup, claim: &str) -> String {
     let user = log_in(bench, "", &json!({"groups": [claim]}));
     groups_of(bench, &user).concat()
+}
+
+/// Like [`log_in`], at the provider `issuer`.
+fn log_in_at(bench: &mut TestGroup, issuer: &str, yaml: &str, token: &Value) -> String {
+    let config = Sso { issuer: issuer.to_owned(), ..settings(yaml) };
+    let Ok(mut login) = admit(&bench.tables, &config, plan(&config, token, &Value::Null).unwrap()) else {
+        return "refused".to_owned();
+    };
+    bench.now += 1;
+    login.token_digest = bench.now.to_be_bytes().to_vec().into();
+    run(bench, login)
+}
+
+#[test]
+fn public_provider_creates_users_only_under_a_restriction() {
+    let token = json!({"preferred_username": "eve", "groups": ["staff"]});
+    for issuer in [
+        "https://accounts.google.com/",
+        "https://GitLab.com:443",
+        "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0",
+    ] {
+        let mut bench = TestGroup::new();
+        let settings = ["", "admin_group: staff", "allowed_groups: [staff]", ""];
+        let users = settings.map(|yaml| log_in_at(&mut bench, issuer, yaml, &token));
+        assert_eq!(users, ["refused", "refused", "eve", "eve"], "{issuer}");
+    }
+    for issuer in ["https://gitlab.com.example.org", "https://login.microsoftonline.com/1234/v2.0"] {
+        assert_eq!(log_in_at(&mut TestGroup::new(), issuer, "", &token), "eve", "{issuer}");
+    }
+}
+
+#[test]
+fn group_that_anyone_can_create_at_a_public_provider_is_not_mapped() {
+    let mut bench = TestGroup::new();
+    assert_eq!(bench.change("root", Change::CreateGroup("finance".into())), "ok");
+    let token = json!({"groups": ["acme", "acme/web", "acme-2", "finance"]});
+    // Known groups stay, also without the restriction.
+    for yaml in ["allowed_groups: [/acme]", ""] {
+        let user = log_in_at(&mut bench, "https://gitlab.com", yaml, &token);
+        assert_eq!(groups_of(&bench, &user), ["acme", "acme.web"]);
+    }
 }
 
 #[test]
