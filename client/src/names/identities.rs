@@ -33,6 +33,17 @@ pub struct SsoIdentities {
     pub users: BTreeMap<String, SsoIdentity>,
     /// The users who have lost their identity, each with the user who got it.
     pub replaced: BTreeMap<String, String>,
+    credential_digests: BTreeMap<String, Vec<u8>>,
+}
+
+impl SsoIdentities {
+    /// Whether `user` has `password_hash`, as after [`Client::import_user`]. Always false with supernodes of 0.4.0 or
+    /// earlier.
+    pub fn has_credential(&self, user: &str, password_hash: &str) -> bool {
+        self.credential_digests
+            .get(user)
+            .is_some_and(|known| known == blake3::hash(password_hash.as_bytes()).as_bytes())
+    }
 }
 
 impl Client {
@@ -49,6 +60,7 @@ impl Client {
                 all.users.insert(user, SsoIdentity { issuer, claim, subject });
             }
             all.replaced.extend(page.replaced);
+            all.credential_digests.extend(page.credential_digests.into_iter().map(|(user, it)| (user, it.to_vec())));
             if page.next_page_token.is_empty() {
                 let wire::ListIdentitiesReply { issuer, subject_claim, restricted, .. } = page;
                 return Ok(SsoIdentities { issuer, subject_claim, restricted, ..all });

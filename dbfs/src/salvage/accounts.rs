@@ -1,4 +1,5 @@
-//! Carries users, buckets, groups, grants and quotas over to a running installation. Objects are matched by name.
+//! Carries users, buckets, groups, grants and quotas over to a running installation. Objects are matched by name,
+//! once `namesakes.rs` has found that each name means the same people on both sides.
 //!
 //! Invariants:
 //! - An existing user keeps their password, role and quota, so the administrator's own login keeps working.
@@ -18,16 +19,8 @@ use service::row::{self, Encoded, FromRow};
 
 use super::installation::Installation;
 use super::names::Names;
+use super::namesakes::{self, UserRow};
 use super::report::{Report, damaged};
-
-service::row! {
-    struct UserRow in users {
-        name: String,
-        password_hash: String,
-        admin: bool,
-        enabled: bool,
-    }
-}
 
 pub(super) struct Accounts<'a> {
     names: &'a Names,
@@ -47,8 +40,8 @@ impl<'a> Accounts<'a> {
         Ok(Self { names, target, report, users, buckets, stores: names.stores() })
     }
 
-    /// Creates the users and buckets.
-    pub(super) fn create(&self) -> Result<(), Failure> {
+    /// Creates the users and buckets. `merged` has the names of `--merge`.
+    pub(super) fn create(&self, merged: &[String]) -> Result<(), Failure> {
         let client = &self.target.client;
         let users: Vec<UserRow> =
             self.rows("users", "SELECT name, password_hash, admin, enabled FROM users ORDER BY user_id")?;
@@ -59,6 +52,9 @@ impl<'a> Accounts<'a> {
         let mut buckets: Vec<(String, String, u32)> = self.rows("buckets", &query)?;
         buckets.retain(|(name, ..)| !self.is_store(name));
         buckets.iter().try_for_each(|(name, owner, _)| self.check_owner(name, owner, &users))?;
+        let mut different = namesakes::of_users(&users, self.target)?;
+        different.extend(namesakes::of_groups(self.names, self.target)?);
+        namesakes::require_merged(different, merged)?;
         for UserRow { name, password_hash, admin, enabled } in &users {
             let subject = format!("user {name}");
             if self.user(name).is_some() {
@@ -73,6 +69,8 @@ impl<'a> Accounts<'a> {
                 self.apply_change(&subject, client.set_user_enabled(name, false))?;
             }
         }
+        // A single sign-on may have taken a name meanwhile.
+        namesakes::require_merged(namesakes::of_users(&users, self.target)?, merged)?;
         for (name, owner, copies) in &buckets {
             let (subject, existing) = (format!("bucket {name}"), self.bucket(name));
             let came_with_user = self.user(name).is_none() && users.iter().any(|user| user.name == *name);

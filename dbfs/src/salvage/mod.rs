@@ -33,6 +33,7 @@ mod installation;
 
 mod accounts;
 mod history;
+mod namesakes;
 mod placement;
 mod snapshot_copies;
 mod trash;
@@ -89,6 +90,9 @@ pub(crate) struct Args {
     /// .history/VERSION/BUCKET/PATH. If TARGET is an installation, both are always copied
     #[arg(long)]
     trash: bool,
+    /// Treat a user, or a group as group:NAME, as the one that has this name in the target installation
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    merge: Vec<String>,
     /// The file with the master keys of encrypted directories. Default: master.key in the directory of `dbfs up`
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
@@ -117,7 +121,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let report = Arc::new(Report::new(context, args.dry_run));
     let (shown, filled) = (Arc::clone(&report), Arc::clone(&report));
     let display = ProgressDisplay::start(&context.console, &context.seams.clock, move || shown.progress());
-    let work = tokio::task::spawn_blocking(move || salvage(&sources, &access, &target, &filled, args.trash));
+    let work = tokio::task::spawn_blocking(move || salvage(&sources, &access, &target, &filled, &args));
     work.await.map_err(client::Error::of_task)??;
     drop(display);
     report.finish()
@@ -142,8 +146,9 @@ fn salvage(
     access: &TierAccess,
     target: &Target,
     report: &Report,
-    with_trash: bool,
+    args: &Args,
 ) -> Result<(), Failure> {
+    let with_trash = args.trash;
     let scratch = sources::Scratch::new()?;
     let names = names::load(sources, &scratch, report)?;
     for store in names.stores() {
@@ -185,7 +190,7 @@ fn salvage(
         }
         Target::Installation(installation) => {
             let accounts = Accounts::read(&names, installation, report)?;
-            accounts.create()?;
+            accounts.create(&args.merge)?;
             let history = History::read(&tree)?;
             let versioning = Versioning::read(&names, installation, &history.buckets())?;
             // The trash comes first, because each item must briefly occupy its original path.

@@ -362,6 +362,12 @@ pub struct ListIdentitiesReply {
     /// Only certain groups or domains may log in.
     #[prost(bool, tag = "6")]
     pub restricted: bool,
+    /// For every user, the BLAKE3 digest of the salted password hash or the identity. Empty from older supernodes.
+    #[prost(map = "string, bytes", tag = "7")]
+    pub credential_digests: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::bytes::Bytes,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RelinkUserRequest {

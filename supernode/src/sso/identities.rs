@@ -39,6 +39,8 @@ pub(crate) async fn list(
         ..Default::default()
     };
     for user in users {
+        let digest = blake3::hash(user.password_hash.as_bytes());
+        reply.credential_digests.insert(user.name.clone(), digest.as_bytes().to_vec().into());
         if let Some(successor) = user_name::successor(&user.password_hash) {
             reply.replaced.insert(user.name, successor.to_owned());
         } else if let Some(identity) = Identity::parse(&user.password_hash) {

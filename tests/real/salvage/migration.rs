@@ -4,6 +4,7 @@ use dbfs_tests::{Installation, Ran, Shape, until};
 use serde_json::{Value, json};
 
 use super::stopped::{Files, StoppedInstallation, expected_file, files_in, pre_release_files};
+use crate::sharing::actor::Actor;
 use crate::tier::fixture::MOVED;
 use crate::upgrade::PASSWORD;
 
@@ -97,6 +98,7 @@ fn groups_grants_and_restrictions_are_carried_over() {
     target.run(["bucket", "create", "ann"]).ok();
     assert_eq!(salvage(&target, &source, &["--no-tiers"]).code, 6, "the bucket has another owner");
     target.run(["bucket", "delete", "--yes", "ann"]).ok();
+    check_namesakes(&target, &source);
     for _ in 0..2 {
         // The fixture's S3 server no longer exists, so its moved file is reported as not salvaged.
         let ran = salvage(&target, &source, &["--no-tiers"]);
@@ -110,4 +112,27 @@ fn groups_grants_and_restrictions_are_carried_over() {
     assert!(buckets.as_array().unwrap().contains(&json!(["reader", 1024, ["pdf"]])), "{buckets}");
     run_as(&target, "reader", &["stat", "/admin/kept/100"]).ok();
     assert_eq!(run_as(&target, "reader", &["stat", "/admin/small/0"]).code, 3);
+}
+
+/// A user or a group of the target gets nothing of the source merely by its name.
+fn check_namesakes(target: &Installation, source: &StoppedInstallation) {
+    let admin = Actor::admin(target);
+    let refuses = |names: &str| {
+        for options in [&["--no-tiers", "-n"][..], &["--no-tiers"]] {
+            let ran = salvage(target, source, options);
+            assert!(ran.code == 6 && ran.err.contains(&format!("--merge {names},")), "{ran:?}");
+        }
+        assert_eq!(admin.ok("list /admin"), "");
+        assert_eq!(salvage(target, source, &["--no-tiers", "-n", "--merge", names]).code, 9);
+    };
+    admin.add_user(target, "reader");
+    refuses("reader");
+    admin.ok("bucket delete --yes reader");
+    admin.ok("user remove --yes reader");
+    for line in ["group add readers admin", "grant add /admin/own --group readers --rights read"] {
+        admin.ok("group create readers");
+        admin.ok(line);
+        refuses("group:readers");
+        admin.ok("group delete --yes readers");
+    }
 }

@@ -1,0 +1,82 @@
+//! Finds the users and groups of the source whose names belong to someone else in the target.
+//!
+//! Invariant (P9): a name alone never merges two accounts. Those that an earlier run has created are recognized by
+//! their content, so that a salvage can be repeated.
+
+use std::collections::BTreeSet;
+
+use cli::output::failure::Failure;
+use client::access::{Grantee, Rights};
+use client::names::SsoIdentities;
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+
+use super::installation::Installation;
+use super::names::Names;
+
+service::row! {
+    pub(super) struct UserRow in users {
+        pub(super) name: String,
+        pub(super) password_hash: String,
+        pub(super) admin: bool,
+        pub(super) enabled: bool,
+    }
+}
+
+/// The source's `users` that differ from the target's user of their name. The administrator who runs the salvage
+/// stands for an administrator of that name, because both can read everything.
+pub(super) fn of_users(users: &[UserRow], target: &Installation) -> Result<Vec<String>, Failure> {
+    let taken = BTreeSet::from_iter(target.wait(target.client.list_users())?.into_iter().map(|user| user.name));
+    let known = match target.wait(target.client.sso_identities()) {
+        Err(failure) if failure.code == ErrorCode::FeatureLevel => SsoIdentities::default(),
+        known => known?,
+    };
+    let is_same = |user: &UserRow| {
+        known.has_credential(&user.name, &user.password_hash) || (user.admin && user.name == target.user)
+    };
+    Ok(users.iter().filter(|user| taken.contains(&user.name) && !is_same(user)).map(|user| user.name.clone()).collect())
+}
+
+/// The source's groups, as `group:NAME`, whose name has further members or rights in the target.
+pub(super) fn of_groups(names: &Names, target: &Installation) -> Result<Vec<String>, Failure> {
+    let groups: Vec<String> = names.readable_rows("SELECT name FROM user_groups ORDER BY name", ()).0;
+    if groups.is_empty() {
+        return Ok(Vec::new());
+    }
+    let query = "SELECT g.name, u.name FROM group_members JOIN user_groups g USING (group_id)
+        JOIN users u USING (user_id) ORDER BY user_id";
+    let members = BTreeSet::from_iter(names.readable_rows::<(String, String)>(query, ()).0);
+    let query =
+        "SELECT name, rtrim(prefix, '/'), rights FROM grants JOIN user_groups ON group_id = grantee ORDER BY prefix";
+    let grants: Vec<(String, String, Rights)> = names.readable_rows(query, ()).0;
+    let mut different = BTreeSet::new();
+    for group in target.wait(target.client.list_groups(None).all())? {
+        if group.members.into_iter().any(|member| !members.contains(&(group.name.clone(), member))) {
+            different.insert(group.name);
+        }
+    }
+    for grant in target.wait(target.client.list_grants(&RemotePath::root()).all())? {
+        let Grantee::Group(group) = grant.grantee else { continue };
+        let covers = |(name, path, rights): &(String, String, Rights)| {
+            *name == group && path == grant.path.as_str() && rights.contains(grant.rights)
+        };
+        if !grants.iter().any(covers) {
+            different.insert(group);
+        }
+    }
+    Ok(groups.iter().filter(|name| different.contains(*name)).map(|name| format!("group:{name}")).collect())
+}
+
+/// Fails unless all `namesakes` are among the `merged` ones.
+pub(super) fn require_merged(mut namesakes: Vec<String>, merged: &[String]) -> Result<(), Failure> {
+    namesakes.retain(|name| !merged.contains(name));
+    if namesakes.is_empty() {
+        return Ok(());
+    }
+    let list = namesakes.join(",");
+    let message = format!("these names may belong to other people in the target than in the source: {list}");
+    Err(Failure::of(ErrorCode::UserExists, message).hint(format!(
+        "if they are the same, add --merge {list}, and otherwise remove them from the target, or \
+         salvage to a local directory"
+    )))
+}
