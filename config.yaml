@@ -207,8 +207,8 @@ supernode:
     # Space for the appends and small writes that are not folded into chunks yet. Above half of it, all of them are
     # folded; at the limit, or with 0, such writes rewrite whole chunks.
     patch_total_bytes_max: 512 MiB
-    # Size of the audit log; at least 64 KiB. Four categories get a quarter each: permission changes; data changes;
-    # logins and reads; denials. The oldest records are deleted first.
+    # Size of the audit log; at least 64 KiB. Each class of records has its own share (docs/security.md), and loses its
+    # oldest records first.
     audit_bytes_max: 256 MiB
     # Size of all change feeds together; at least 64 KiB. The largest feed loses its oldest changes first.
     change_feed_bytes_max: 256 MiB

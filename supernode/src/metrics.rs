@@ -38,7 +38,7 @@ server::metrics! {
         denials: IntCounter = "dbfs_denials_total",
         /// Anonymous requests that were denied. They count nowhere else, and have no audit record.
         anonymous_denials: IntCounter = "dbfs_anonymous_denials_total",
-        /// Audit records of logins, reads and denials that were lost, because the queue or a metadata disk was full.
+        /// Audit records of logins and denials that were lost, because their queue was full.
         audit_dropped: IntCounter = "dbfs_audit_records_dropped_total",
         /// Bytes of trash that this process purged as leader, because the disks were filling up.
         purged_bytes: IntCounter = "dbfs_trash_purged_bytes_total",

@@ -205,7 +205,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         sso_logins: Admission::shared(SSO_LOGINS_MAX, limits.password_checks_queued_max, wait_max, clock.clone()),
         port_checks: Admission::new(PORT_CHECKS_MAX, 0, wait_max, clock.clone()),
         network: seams.network.clone(),
-        audit: AuditQueue::default(),
+        audit: AuditQueue::new(&seams.random),
         backups: BackupState::default(),
         losses: WatchState::default(),
         peers: GroupClient::new(seams.network.clone(), group.client_tls(), clock.clone(), seams.random.clone()),

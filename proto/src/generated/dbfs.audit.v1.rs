@@ -4,9 +4,21 @@
 pub struct AppendRequest {
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<Record>,
+    #[prost(message, optional, tag = "2")]
+    pub batch: ::core::option::Option<BatchId>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {}
+/// Identifies a batch of records, so that it is stored only once.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BatchId {
+    /// The supernode that has queued the records.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// Increases with each batch. A process begins at a random number.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+}
 /// When and from where a supernode received a request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Source {

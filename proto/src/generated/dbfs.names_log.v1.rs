@@ -1194,6 +1194,9 @@ pub struct DateKeys {
 pub struct AppendAudit {
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<super::super::audit::v1::Record>,
+    /// Since feature level 22.
+    #[prost(message, optional, tag = "2")]
+    pub batch: ::core::option::Option<super::super::audit::v1::BatchId>,
 }
 /// Deletes a bounded number of the oldest audit records, if the log exceeds `bytes_max`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

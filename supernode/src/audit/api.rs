@@ -63,6 +63,7 @@ pub(crate) async fn append(call: Call, request: AppendRequest) -> Result<AppendR
         let message = format!("at most {BATCH_RECORDS_MAX} audit records in one request");
         return Err(Refusal::invalid(ErrorCode::TooMany, message).into());
     }
-    call.context.propose(Command::AppendAudit(log::AppendAudit { records: request.records }), None).await?;
+    let AppendRequest { records, batch } = request;
+    call.context.propose(Command::AppendAudit(log::AppendAudit { records, batch }), None).await?;
     Ok(AppendReply {})
 }

@@ -2,6 +2,7 @@
 //! `context/trail.rs` and `context/memory/audit_queue.rs`.
 
 pub(crate) mod api;
+pub(crate) mod apply;
 pub(crate) mod background;
 
 #[cfg(test)]

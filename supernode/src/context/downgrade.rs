@@ -17,6 +17,7 @@ pub(super) fn downgrade(command: &mut Command, level: FeatureLevel) {
             delete.wall_millis = 0;
             delete.permanent = false;
         }
+        Command::AppendAudit(append) if level < levels::AUDIT_RULES => append.batch = None,
         Command::EmptyTrash(empty) if level < levels::TRASH_PARTS => empty.parts = false,
         Command::ChangeMounts(log::ChangeMounts { change: Some(MountChange::Register(request)), .. })
             if level < levels::PURGE_RULES =>

@@ -9,10 +9,11 @@ use common::error::Kind;
 use common::ids::RequestId;
 use parking_lot::Mutex;
 use proto::audit::v1::{Record, Source};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::trace::TraceParent;
 
 use crate::context::Context;
+use crate::context::memory::audit_queue::{IfRefused, Receipt};
 use crate::context::parking::{self, Awaited};
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::ANONYMOUS_NAME;
@@ -22,6 +23,8 @@ use crate::model::levels;
 
 /// How long a reply waits for the commit of its records. After that time, the records stay queued.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long an audited read waits for the commit of its record before the client must try again.
+const READ_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Trail {
@@ -38,8 +41,8 @@ pub(crate) struct Trail {
 struct State {
     /// The user's name and access key. Requests without an identity are not recorded.
     identity: Option<(String, Option<AccessKeyId>)>,
-    /// The sequence number of this request's latest record in the audit queue.
-    latest: Option<u64>,
+    /// The receipt for this request's latest record in the audit queue.
+    latest: Option<Receipt>,
     has_denial: bool,
     awaited: Option<Awaited>,
 }
@@ -68,24 +71,50 @@ impl Trail {
         })
     }
 
-    /// Queues `record`, adding the request's source, identity and action.
-    pub(crate) fn record(&self, record: Record) {
+    /// Adds the request's source, identity and action to `record`. `None` if the request is not recorded.
+    fn complete(&self, record: Record) -> Option<Record> {
         let identity = self.state.lock().identity.clone();
-        let Some(((user, key), source)) = identity.zip(self.source()) else { return };
+        let ((user, key), source) = identity.zip(self.source())?;
+        let access_key_id = key.map(|key| key.to_string()).unwrap_or_default();
+        Some(Record { source: Some(source), user, access_key_id, action: action(self.call), ..record })
+    }
+
+    /// Queues `record`. The request proceeds even if the record cannot be committed.
+    pub(crate) fn record(&self, record: Record) {
+        let Some(mut record) = self.complete(record) else { return };
         // Anyone can cause anonymous denials, so they cause no commit.
-        if record.denied && user == ANONYMOUS_NAME {
+        if record.denied && record.user == ANONYMOUS_NAME {
             self.state.lock().has_denial = true;
             return self.context.metrics.anonymous_denials.inc();
         }
         if record.denied {
             self.count_denial();
         }
-        let access_key_id = key.map(|key| key.to_string()).unwrap_or_default();
-        let mut record = Record { source: Some(source), user, access_key_id, action: action(self.call), ..record };
         audit_log::limit_texts(&mut record);
-        match self.context.audit.push(record) {
-            Some(number) => self.state.lock().latest = Some(number),
+        match self.context.audit.push(record, IfRefused::Proceed) {
+            Some(receipt) => self.state.lock().latest = Some(receipt),
             None => self.context.metrics.audit_dropped.inc(),
+        }
+    }
+
+    /// Commits the `record` of a read. The caller must reveal nothing unless this succeeds.
+    /// Errors: `Full`: the metadata disk is. `Busy`: the queue is full, or the commit takes too long.
+    pub(crate) async fn commit(&self, record: Record) -> Result<(), RpcError> {
+        let Some(record) = self.complete(record) else { return Ok(()) };
+        let outcome = match self.context.audit.push(record, IfRefused::Fail) {
+            Some(receipt) => self.context.clock.timeout(READ_WAIT_MAX, receipt).await,
+            None => None,
+        };
+        match outcome {
+            Some(Ok(Ok(()))) => Ok(()),
+            Some(Ok(Err(full))) => {
+                let message = format!("this read is audited, and its record cannot be stored: {}", full.message);
+                Err(RpcError::new(Kind::Full, ErrorCode::NoSpace, message)
+                    .hint("ask an administrator to free space on the metadata disk of the supernodes"))
+            }
+            Some(Err(_)) | None => {
+                Err(Refusal::new(Kind::Busy, ErrorCode::Busy, "this read is audited, and the audit log is busy").into())
+            }
         }
     }
 
@@ -130,9 +159,9 @@ impl Trail {
     }
 
     pub(crate) async fn wait_for_commit(&self) {
-        let latest = self.state.lock().latest;
-        if let Some(number) = latest {
-            self.context.clock.timeout(COMMIT_WAIT_MAX, self.context.audit.wait_for(number)).await;
+        let latest = self.state.lock().latest.take();
+        if let Some(receipt) = latest {
+            let _ = self.context.clock.timeout(COMMIT_WAIT_MAX, receipt).await;
         }
     }
 }

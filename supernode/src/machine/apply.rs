@@ -36,7 +36,7 @@ use crate::core::refusal::Refusal;
 use crate::files::apply::{delete, make_directory, rename};
 use crate::machine::command_level::level_of;
 use crate::machine::describe;
-use crate::model::access::{expiry, key_use, review_shares};
+use crate::model::access::{expiry, review_shares};
 use crate::model::apply_context::{ApplyContext, reply};
 use crate::model::audit::audit_log;
 use crate::model::changes::trim;
@@ -52,7 +52,8 @@ use crate::uploads::apply::{
     save_progress,
 };
 use crate::{
-    backups, buckets, delegations, enrollment, folds, losses, mounts, objects, snapshots, sso, stores, tiers, webhooks,
+    audit, backups, buckets, delegations, enrollment, folds, losses, mounts, objects, snapshots, sso, stores, tiers,
+    webhooks,
 };
 
 /// Applies `command`.
@@ -191,13 +192,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ForgetStores(command) => Reply::Done(stores::dropped::apply::forget(at, &command)?),
         Command::ExpireStores(command) => Reply::Done(stores::dropped::apply::expire(at, &command)?),
         Command::StoreReply(done) => Reply::Done(done),
-        Command::AppendAudit(command) => {
-            for record in command.records {
-                key_use::record(at.tables, &record)?;
-                audit_log::append(at.tables, record)?;
-            }
-            Reply::Done(log::Done {})
-        }
+        Command::AppendAudit(command) => Reply::Done(audit::apply::append(at, command)?),
         Command::TrimAudit(command) => {
             audit_log::trim(at.tables, command.bytes_max)?;
             Reply::Done(log::Done {})

@@ -86,6 +86,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
             levels::VERIFIED_COPIES
         }
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => levels::REPLICATION,
+        Command::AppendAudit(it) if it.batch.is_some() => levels::AUDIT_RULES,
         Command::AppendAudit(_) | Command::TrimAudit(_) => levels::AUDIT_LOG,
         _ if uploads(command).any(|upload| upload.source.is_some()) => levels::AUDIT_LOG,
         Command::RestoreTrash(command) if !command.part.is_empty() => levels::TRASH_PARTS,

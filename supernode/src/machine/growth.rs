@@ -11,6 +11,8 @@ use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::Change as ObjectChange;
 use proto::objects::v1::change::Action;
 
+use crate::model::audit::class::is_order;
+
 /// Classifies `command`. The match is exhaustive: a new command does not compile until it is classified.
 pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
     let Some(command) = &command.body else {
@@ -36,6 +38,8 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
             Some(SnapshotAction::Delete(_) | SnapshotAction::Lock(_)) => SpaceUse::Frees,
             Some(SnapshotAction::Create(_) | SnapshotAction::Restore(_)) | None => SpaceUse::Adds,
         },
+        // Operators must be able to act on a full disk, and their requests are few.
+        Command::AppendAudit(command) if command.records.iter().all(is_order) => SpaceUse::Frees,
         Command::AppendAudit(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SpaceUse::Concludes,
         Command::ChangeAccess(command) => command.change.as_ref().map_or(SpaceUse::Adds, access_space_use),
         Command::ConfigureBucket(command) if command.create => SpaceUse::Adds,

@@ -227,7 +227,7 @@ impl LargestNumber {
             | Command::TrimChanges(log::TrimChanges { bucket_id: _, through: _ })
             | Command::LeaseCopies(log::LeaseCopies { cluster_id: _, running: _ })
             | Command::CloseUploads(log::CloseUploads {})
-            | Command::AppendAudit(log::AppendAudit { records: _ })
+            | Command::AppendAudit(log::AppendAudit { records: _, batch: _ })
             | Command::TrimAudit(log::TrimAudit { bytes_max: _ })
             | Command::ExpireSessions(log::ExpireSessions { idle_millis: _, limit: _, reserving_millis: _ })
             | Command::BeginMoves(log::BeginMoves { cluster_id: _, kept_bytes_max: _, lease_millis: _ })

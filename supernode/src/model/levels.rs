@@ -135,6 +135,8 @@ pub(crate) const WALL_EXPIRY: FeatureLevel = PURGE_RULES;
 pub(crate) const MACHINE_KEYS: FeatureLevel = PURGE_RULES;
 /// Only a state that its successor has marked as intermediate is discarded or thinned (P6).
 pub(crate) const KEPT_SAVES: FeatureLevel = PURGE_RULES;
+/// Administrators' audit records have a class of their own, and a batch of records is stored only once.
+pub(crate) const AUDIT_RULES: FeatureLevel = PURGE_RULES;
 /// A cluster's copy is released only after the others were read, and the copies in a dead cluster are supplemented.
 pub(crate) const VERIFIED_COPIES: FeatureLevel = PURGE_RULES;
 /// A change dates from its commit, a rename is a change, and every interface shows the times of directories (P13).

@@ -1,6 +1,7 @@
 //! The web gateway, with real processes.
 
 mod api;
+mod audited;
 mod browser;
 mod copies;
 mod dav;

@@ -74,7 +74,7 @@ pub(crate) fn login(wall_millis: u64, denied: bool) -> log::command::Body {
         denied,
         ..Record::default()
     };
-    log::command::Body::AppendAudit(log::AppendAudit { records: vec![record] })
+    log::command::Body::AppendAudit(log::AppendAudit { records: vec![record], batch: None })
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub(crate) async fn read(call: Call, request: wire::ReadSnapshotRequest) -> Resu
             Some((store, shard)) => (format!("/{store}"), format!("shard {shard}")),
             None => (format!("cluster:{}", request.group), String::new()),
         };
-        call.trail.record(Record { target, detail, ..Record::default() });
+        call.trail.commit(Record { target, detail, ..Record::default() }).await?;
     }
     Ok(piece)
 }

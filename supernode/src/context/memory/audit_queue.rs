@@ -1,91 +1,210 @@
-//! The audit records of logins, reads and denials that this supernode has not committed yet.
+//! The audit records of logins, reads, denials and administrators' orders that this supernode has not committed yet.
 //!
-//! `background.rs` commits them one batch at a time, so that a flood of denials takes only a small share of
-//! the Raft log. A record stays queued until its commit is confirmed, even if the leader changes.
+//! These requests write no Raft entry of their own, and may be handled by followers. One commit per denial would let
+//! any client flood the Raft log, so `audit/background.rs` commits one batch at a time. A batch is repeated unchanged
+//! until its outcome is known, and its number lets the state machine skip a repetition.
 //!
-//! Reads and denied requests write no Raft entry of their own, and may be handled by followers. One commit per denial
-//! would let any client flood the Raft log.
+//! Each kind of record has its own capacity, so that a flood of one kind displaces no other.
 
 use std::collections::VecDeque;
+use std::mem::take;
 use std::sync::Arc;
 
+use common::random::Random;
 use parking_lot::Mutex;
 use proto::audit::v1::Record;
-use tokio::sync::{Notify, watch};
+use proto::error::RpcError;
+use service::row::NUMBER_MAX;
+use tokio::sync::{Notify, oneshot};
 
 use crate::core::permission::ANONYMOUS_NAME;
+use crate::model::audit::class::is_order;
 
-/// The capacity of the queue. Denials may fill only half of it, and anonymous reads a quarter, so that they cannot
-/// displace other records.
+/// The capacity for each kind. Denials and anonymous callers may fill only half of it.
 const RECORDS_MAX: usize = 8192;
 pub(crate) const BATCH_RECORDS_MAX: usize = 256;
 
+/// The outcome of the first attempt to commit a record that has a known outcome.
+pub(crate) type Receipt = oneshot::Receiver<Result<(), RpcError>>;
+
+/// The effect on a request if its record cannot be committed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum IfRefused {
+    /// The request fails, and its record is withdrawn.
+    Fail,
+    /// The request succeeds, and its record stays queued.
+    Proceed,
+}
+
+#[derive(Debug)]
+struct Queued {
+    record: Record,
+    if_refused: IfRefused,
+    waiter: Option<oneshot::Sender<Result<(), RpcError>>>,
+}
+
+impl Queued {
+    fn report(&mut self, outcome: Result<(), RpcError>) {
+        if let Some(waiter) = self.waiter.take() {
+            // The request may have stopped waiting.
+            let _ = waiter.send(outcome);
+        }
+    }
+
+    fn is_withdrawn(&self) -> bool {
+        self.if_refused == IfRefused::Fail && self.waiter.as_ref().is_none_or(oneshot::Sender::is_closed)
+    }
+}
+
 #[derive(Debug, Default)]
+struct State {
+    orders: VecDeque<Queued>,
+    downloads: VecDeque<Queued>,
+    /// Logins, denials and the opening of links.
+    others: VecDeque<Queued>,
+    batch: Vec<Queued>,
+    batch_number: u64,
+}
+
+impl State {
+    fn queue_of(&mut self, queued: &Queued) -> &mut VecDeque<Queued> {
+        match queued.if_refused {
+            _ if is_order(&queued.record) => &mut self.orders,
+            IfRefused::Fail => &mut self.downloads,
+            IfRefused::Proceed => &mut self.others,
+        }
+    }
+
+    /// Orders get a batch of their own, which a full disk does not refuse.
+    fn fill_batch(&mut self) {
+        let Self { orders, downloads, others, batch, batch_number } = self;
+        *batch_number += 1;
+        orders.retain(|queued| !queued.is_withdrawn());
+        downloads.retain(|queued| !queued.is_withdrawn());
+        batch.extend(orders.drain(..orders.len().min(BATCH_RECORDS_MAX)));
+        if batch.is_empty() {
+            let room = BATCH_RECORDS_MAX - downloads.len().min(BATCH_RECORDS_MAX / 2);
+            batch.extend(others.drain(..others.len().min(room)));
+            let room = BATCH_RECORDS_MAX - batch.len();
+            batch.extend(downloads.drain(..downloads.len().min(room)));
+        }
+    }
+}
+
+pub(crate) struct Batch {
+    pub(crate) number: u64,
+    pub(crate) records: Vec<Record>,
+}
+
+#[derive(Debug)]
 pub(crate) struct AuditQueue {
-    records: Mutex<VecDeque<Record>>,
-    /// How many records have left the queue. It changes only while `records` is locked.
-    removed: watch::Sender<u64>,
+    state: Mutex<State>,
     /// Wakes the loop that commits the records.
     pub(crate) pushed: Arc<Notify>,
 }
 
 impl AuditQueue {
-    /// Returns the record's number for [`AuditQueue::wait_for`], or `None` if the queue is full.
-    pub(crate) fn push(&self, record: Record) -> Option<u64> {
-        let mut records = self.records.lock();
-        let capacity = match record.denied {
-            true => RECORDS_MAX / 2,
-            false if record.user == ANONYMOUS_NAME => RECORDS_MAX / 4,
-            false => RECORDS_MAX,
-        };
-        if records.len() >= capacity {
-            return None;
+    /// The numbers of batches begin at random, so that they differ from those of the previous process.
+    pub(crate) fn new(random: &Random) -> Self {
+        let state = State { batch_number: random.below(NUMBER_MAX / 2), ..State::default() };
+        Self { state: Mutex::new(state), pushed: Arc::default() }
+    }
+
+    /// Returns `None` if the queue is full.
+    pub(crate) fn push(&self, record: Record, if_refused: IfRefused) -> Option<Receipt> {
+        let capacity = if record.denied || record.user == ANONYMOUS_NAME { RECORDS_MAX / 2 } else { RECORDS_MAX };
+        let (waiter, receipt) = oneshot::channel();
+        let queued = Queued { record, if_refused, waiter: Some(waiter) };
+        let mut state = self.state.lock();
+        let queue = state.queue_of(&queued);
+        let has_room = queue.len() < capacity;
+        if has_room {
+            queue.push_back(queued);
         }
-        records.push_back(record);
         self.pushed.notify_one();
-        Some(*self.removed.borrow() + records.len() as u64)
+        has_room.then_some(receipt)
     }
 
-    /// Copies the oldest records.
-    pub(crate) fn next_batch(&self) -> Vec<Record> {
-        self.records.lock().iter().take(BATCH_RECORDS_MAX).cloned().collect()
+    /// Returns the same batch until it is confirmed or refused.
+    pub(crate) fn next_batch(&self) -> Option<Batch> {
+        let mut state = self.state.lock();
+        if state.batch.is_empty() {
+            state.fill_batch();
+        }
+        let records: Vec<Record> = state.batch.iter().map(|queued| queued.record.clone()).collect();
+        (!records.is_empty()).then_some(Batch { number: state.batch_number, records })
     }
 
-    /// Removes the `count` oldest records, which [`AuditQueue::next_batch`] has returned.
-    pub(crate) fn remove_batch(&self, count: usize) {
-        let mut records = self.records.lock();
-        records.drain(..count);
-        self.removed.send_modify(|removed| *removed += count as u64);
+    pub(crate) fn confirm_batch(&self) {
+        let batch = take(&mut self.state.lock().batch);
+        for mut queued in batch {
+            queued.report(Ok(()));
+        }
     }
 
-    /// Waits until the record with this number has left the queue.
-    pub(crate) async fn wait_for(&self, number: u64) {
-        // This cannot fail, because `self` holds the sender.
-        let _ = self.removed.subscribe().wait_for(|removed| *removed >= number).await;
+    /// Reports a full disk to every request that waits for a record, except for the orders that were not tried yet.
+    pub(crate) fn refuse_batch(&self, error: &RpcError) {
+        let state = &mut *self.state.lock();
+        for mut queued in take(&mut state.batch).into_iter().rev() {
+            queued.report(Err(error.clone()));
+            state.queue_of(&queued).push_front(queued);
+        }
+        for queued in state.downloads.iter_mut().chain(&mut state.others).filter(|queued| queued.waiter.is_some()) {
+            queued.report(Err(error.clone()));
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
+    use common::error::Kind;
+    use proto::error::ErrorCode;
 
     use super::*;
 
-    #[test]
-    fn denials_leave_room_for_other_records() {
-        let queue = AuditQueue::default();
-        let accepted =
-            |denied| (0..2 * RECORDS_MAX).filter_map(|_| queue.push(Record { denied, ..Record::default() })).count();
-        assert_eq!((accepted(true), accepted(false)), (RECORDS_MAX / 2, RECORDS_MAX / 2));
+    fn event(action: &str) -> Record {
+        Record { action: action.to_owned(), ..Record::default() }
+    }
+
+    fn next_actions(queue: &AuditQueue) -> Vec<String> {
+        queue.next_batch().into_iter().flat_map(|batch| batch.records).map(|record| record.action).collect()
     }
 
     #[test]
-    fn a_record_waits_for_its_own_batch() {
-        let queue = AuditQueue::default();
-        let first = queue.push(Record::default()).unwrap();
-        let batch = queue.next_batch();
-        let second = queue.push(Record::default()).unwrap();
-        queue.remove_batch(batch.len());
-        assert_eq!([first, second].map(|number| queue.wait_for(number).now_or_never()), [Some(()), None]);
+    fn flood_of_one_kind_leaves_room_for_the_others() {
+        let queue = AuditQueue::new(&Random::seeded(1));
+        let accepted = |record: Record, if_refused| {
+            (0..2 * RECORDS_MAX).filter_map(|_| queue.push(record.clone(), if_refused)).count()
+        };
+        assert_eq!(accepted(Record { denied: true, ..event("stat") }, IfRefused::Proceed), RECORDS_MAX / 2);
+        assert_eq!(accepted(event("login"), IfRefused::Proceed), RECORDS_MAX / 2);
+        assert_eq!(accepted(event("download"), IfRefused::Fail), RECORDS_MAX);
+        assert_eq!(accepted(event("node.order"), IfRefused::Proceed), RECORDS_MAX);
+    }
+
+    #[test]
+    fn batch_is_repeated_unchanged_and_a_record_waits_for_its_own_batch() {
+        let queue = AuditQueue::new(&Random::seeded(1));
+        let mut first = queue.push(event("login"), IfRefused::Proceed).unwrap();
+        let number = queue.next_batch().unwrap().number;
+        let mut second = queue.push(event("download"), IfRefused::Fail).unwrap();
+        assert_eq!(queue.next_batch().map(|batch| (batch.number, batch.records.len())), Some((number, 1)));
+        queue.confirm_batch();
+        assert_eq!([first.try_recv().ok(), second.try_recv().ok()], [Some(Ok(())), None]);
+        assert_eq!(queue.next_batch().unwrap().number, number + 1);
+    }
+
+    #[test]
+    fn full_disk_withdraws_downloads_keeps_logins_and_lets_orders_pass() {
+        let queue = AuditQueue::new(&Random::seeded(1));
+        let mut login = queue.push(event("login"), IfRefused::Proceed).unwrap();
+        assert_eq!(next_actions(&queue), ["login"]);
+        let mut download = queue.push(event("download"), IfRefused::Fail).unwrap();
+        let _order = queue.push(event("ca.download"), IfRefused::Fail).unwrap();
+        queue.refuse_batch(&RpcError::new(Kind::Full, ErrorCode::NoSpace, "full"));
+        assert!(login.try_recv().unwrap().is_err() && download.try_recv().unwrap().is_err());
+        assert_eq!(next_actions(&queue), ["ca.download"]);
+        queue.confirm_batch();
+        assert_eq!(next_actions(&queue), ["login"]);
     }
 }

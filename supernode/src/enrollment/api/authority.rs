@@ -80,7 +80,7 @@ pub(crate) async fn get(call: Call, request: wire::GetAuthorityRequest) -> Resul
     if !request.with_keys {
         return Ok(wire::Authority { ca_pem, keys_pem: String::new() });
     }
-    call.trail.record(Record::default());
+    call.trail.commit(Record::default()).await?;
     Ok(wire::Authority { ca_pem, keys_pem })
 }
 

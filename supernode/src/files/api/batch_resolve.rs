@@ -1,5 +1,6 @@
 //! Resolves several paths with one linearizable read.
 
+use futures::future::join_all;
 use proto::error::RpcError;
 use proto::mounts::WINDOW_BYTES_MAX;
 use proto::names::v1 as wire;
@@ -27,10 +28,13 @@ pub(crate) async fn handle(
     let all = call.read(session.query_each(items.collect(), resolve::find)).await?;
     let reads = all.iter().filter_map(|(item, found)| Some((&item.attempt, &found.as_ref().ok()?.content)));
     content_reply::require_folded(&call, reads)?;
-    for (item, found) in all {
-        let reply = found
-            .map_err(|refusal| call.trail.refuse(refusal))
-            .and_then(|found| resolve::reply(&call, session, found, item.attempt.request.takes_content));
+    let call = &call;
+    // The audit records of all items share one commit.
+    let replies = all.into_iter().map(|(item, found)| async move {
+        let found = found.map_err(|refusal| call.trail.refuse(refusal))?;
+        resolve::reply(call, session, found, item.attempt.request.takes_content).await
+    });
+    for reply in join_all(replies).await {
         let (reply, refusal) = batch::split_outcome(reply)?;
         outcomes.push(wire::ResolveOutcome { reply, refusal });
     }

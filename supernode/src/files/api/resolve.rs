@@ -27,7 +27,7 @@ pub(crate) async fn handle(call: Call, request: wire::ResolveRequest) -> Result<
     let (found, lookup) =
         call.read(move |tables| Ok((find(tables, session.caller(tables)?, &lookup)?, lookup))).await?;
     content_reply::require_folded(&call, std::iter::once((&lookup.attempt, &found.content)))?;
-    reply(&call, session, found, lookup.attempt.request.takes_content)
+    reply(&call, session, found, lookup.attempt.request.takes_content).await
 }
 
 pub(crate) struct Lookup {
@@ -86,17 +86,31 @@ pub(super) fn find(
     Ok(found)
 }
 
-pub(crate) fn reply(
+/// In a bucket that audits reads, returns only when the record of the read is committed.
+pub(crate) async fn reply(
+    call: &Call,
+    session: LoginSession,
+    found: Resolved,
+    takes_content: bool,
+) -> Result<wire::ResolveReply, RpcError> {
+    let commit = found.audited.then(|| {
+        let detail = format!("version={}", found.version);
+        Box::pin(call.trail.commit(Record { path: found.entry.path.clone(), detail, ..Record::default() }))
+    });
+    let reply = to_wire(call, session, found, takes_content)?;
+    if let Some(commit) = commit {
+        commit.await?;
+    }
+    Ok(reply)
+}
+
+fn to_wire(
     call: &Call,
     session: LoginSession,
     found: Resolved,
     takes_content: bool,
 ) -> Result<wire::ResolveReply, RpcError> {
     let context = &call.context;
-    if found.audited {
-        let detail = format!("version={}", found.version);
-        call.trail.record(Record { path: found.entry.path.clone(), detail, ..Record::default() });
-    }
     let sources = match &found.content.holder {
         ContentLocation::Clusters(sources) => sources.as_slice(),
         ContentLocation::Unfolded(_) => return Err(unexpected_reply()),

@@ -1,23 +1,21 @@
 //! Rows of the audit log.
 //!
-//! Records fall into four classes, each with a quarter of the size limit. A flood of denials or uploads therefore
-//! cannot evict the history of permission changes. A row's key is its class followed by its sequence number, so the
-//! table needs no index.
+//! A row's key is the record's class (`class.rs`) followed by its sequence number, so the table needs no index.
 //!
 //! The audit log is replicated because it must survive a failover: local log files are lost with their machine.
 
 use common::ids::UploadId;
 use prost::Message;
-use proto::audit::v1::{Record, Source};
+use proto::audit::v1::{BatchId, Record, Source};
 use rusqlite::Connection;
-use service::counter::Counter;
 use service::row::{self, Encoded, amount, sql};
 
+use super::class::{CLASSES, Class};
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::key_details;
 use crate::model::counter;
 
-const SEQUENCE_BITS: u32 = 56;
+const SEQUENCE_BITS: u32 = 55;
 const SEQUENCE_MAX: u64 = (1 << SEQUENCE_BITS) - 1;
 /// The space that a row takes in addition to its record.
 const ROW_BYTES: u64 = 20;
@@ -25,37 +23,12 @@ const ROW_BYTES: u64 = 20;
 const DENIAL_TEXT_BYTES_MAX: usize = 1024;
 /// Maximum number of rows per class that one command deletes.
 const TRIM_ROWS_MAX: u32 = 1000;
-
-#[derive(Clone, Copy)]
-struct Class {
-    number: u64,
-    bytes: Counter,
-}
-
-const PERMISSIONS: Class = Class { number: 0, bytes: Counter("audit_permission_bytes") };
-const READS: Class = Class { number: 1, bytes: Counter("audit_read_bytes") };
-const DENIALS: Class = Class { number: 2, bytes: Counter("audit_denial_bytes") };
-/// The busiest class comes last, because SQLite appends fastest at the end of a table.
-const DATA: Class = Class { number: 3, bytes: Counter("audit_data_bytes") };
-const CLASSES: [Class; 4] = [PERMISSIONS, READS, DENIALS, DATA];
+/// A batch whose number is further below the last one comes from a new process.
+const BATCH_LAG_MAX: u64 = 1 << 16;
 
 impl Class {
-    fn of(record: &Record) -> Self {
-        match record.action.as_str() {
-            _ if record.denied => DENIALS,
-            "login" | "logout" | "download" | "share.open" | "share.download" | "mount.begin" | "mount.end" => READS,
-            "upload" | "mkdir" | "link" | "move" | "delete" | "attributes" | "trash.restore" | "trash.empty"
-            | "trash.purge" => DATA,
-            _ => PERMISSIONS,
-        }
-    }
-
     fn position(self, sequence: u64) -> u64 {
         self.number << SEQUENCE_BITS | sequence.min(SEQUENCE_MAX)
-    }
-
-    fn excess(self, tables: &Connection, bytes_max: u64) -> rusqlite::Result<u64> {
-        Ok(self.bytes.get(tables)?.saturating_sub(bytes_max / CLASSES.len() as u64))
     }
 
     /// The positions and sizes of the first `limit` rows after `sequence`.
@@ -78,14 +51,27 @@ pub(crate) fn limit_texts(record: &mut Record) {
 
 pub(crate) fn append(tables: &Connection, mut record: Record) -> rusqlite::Result<()> {
     limit_texts(&mut record);
+    let class = Class::of(tables, &record)?;
     if let Some(key) = AccessKeyId::parse(&record.access_key_id) {
         record.access_key_id = key_details::of_key(tables, key)?.shown_id();
     }
     record.sequence = counter::AUDIT.next(tables)?;
-    let (class, bytes) = (Class::of(&record), record.encode_to_vec());
+    let bytes = record.encode_to_vec();
     class.bytes.add(tables, amount(ROW_BYTES + bytes.len() as u64)?)?;
     let statement = "INSERT INTO audit (position, record) VALUES (?1, ?2)";
     row::execute(tables, statement, (sql(class.position(record.sequence)), bytes))
+}
+
+/// Notes that `batch` is being stored. Returns false if it, or a later batch of its process, was stored before.
+pub(crate) fn begin_batch(tables: &Connection, batch: BatchId) -> rusqlite::Result<bool> {
+    let name = format!("audit_batch_{}", batch.node_id);
+    let last: Option<u64> = row::first(tables, "SELECT value FROM counters WHERE name = ?1", [&name])?;
+    if last.and_then(|last| last.checked_sub(batch.number)).is_some_and(|lag| lag <= BATCH_LAG_MAX) {
+        return Ok(false);
+    }
+    let statement = "INSERT INTO counters (name, value) VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = ?2";
+    row::execute(tables, statement, (&name, sql(batch.number.min(row::NUMBER_MAX))))?;
+    Ok(true)
 }
 
 /// Reads the first `limit` records after `sequence`, one at a time.

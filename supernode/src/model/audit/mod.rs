@@ -2,3 +2,4 @@
 
 pub(crate) mod audit_log;
 pub(crate) mod audit_record;
+pub(crate) mod class;

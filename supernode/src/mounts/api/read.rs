@@ -33,7 +33,10 @@ pub(crate) async fn lookup(call: Call, request: wire::LookupRequest) -> Result<w
         return Ok(wire::LookupReply { limits: Some(limits), ..Default::default() });
     }
     let (reply, found) = call.read(move |tables| nodes::lookup(tables, session.caller(tables)?, &request, now)).await?;
-    let content = found.map(|found| resolve::reply(&call, session, found, true)).transpose()?;
+    let content = match found {
+        Some(found) => Some(resolve::reply(&call, session, found, true).await?),
+        None => None,
+    };
     Ok(wire::LookupReply { content, ..reply })
 }
 

@@ -1,5 +1,6 @@
 //! Returns one version of a key, or the settings of a bucket.
 
+use futures::future::join_all;
 use proto::error::RpcError;
 use proto::mounts::WINDOW_BYTES_MAX;
 use proto::objects::v1 as wire;
@@ -41,7 +42,7 @@ pub(crate) async fn object(call: Call, request: wire::GetObjectRequest) -> Resul
     let (found, attempt) =
         call.read(move |tables| Ok((find(tables, session.caller(tables)?, &attempt)?, attempt))).await?;
     content_reply::require_folded(&call, found.content.iter().map(|resolved| (&attempt, &resolved.content)))?;
-    reply(&call, session, found)
+    reply(&call, session, found).await
 }
 
 pub(crate) async fn batch(
@@ -58,10 +59,15 @@ pub(crate) async fn batch(
     let all = call.read(session.query_each(items.collect(), find)).await?;
     let reads = all.iter().filter_map(|(item, found)| Some((item, &found.as_ref().ok()?.content.as_ref()?.content)));
     content_reply::require_folded(&call, reads)?;
-    for (item, found) in all {
+    let call = &call;
+    // The audit records of all items share one commit.
+    let replies = all.into_iter().map(|(item, found)| async move {
         let call = call.of_item(&item.request.request_id);
-        let found = found.map_err(|refusal| call.trail.refuse(refusal));
-        let (reply, refusal) = batch::split_outcome(found.and_then(|found| reply(&call, session, found)))?;
+        let found = found.map_err(|refusal| call.trail.refuse(refusal))?;
+        reply(&call, session, found).await
+    });
+    for reply in join_all(replies).await {
+        let (reply, refusal) = batch::split_outcome(reply)?;
         outcomes.push(wire::GetObjectOutcome { reply, refusal });
     }
     Ok(wire::BatchGetObjectReply { outcomes })
@@ -135,12 +141,15 @@ fn complete(
     Ok(Found { object, settings: settings::shown(tables, &permit.bucket)?, content, arrival })
 }
 
-fn reply(call: &Call, session: LoginSession, found: Found) -> Result<wire::GetObjectReply, RpcError> {
+async fn reply(call: &Call, session: LoginSession, found: Found) -> Result<wire::GetObjectReply, RpcError> {
     let Found { object, settings, content, arrival } = found;
     if let Some(found) = content.as_ref().filter(|found| found.content.is_gone) {
         return Err(Refusal::content_lost(&found.entry.path).into());
     }
-    let content = content.map(|found| resolve::reply(call, session, found, true)).transpose()?;
+    let content = match content {
+        Some(found) => Some(resolve::reply(call, session, found, true).await?),
+        None => None,
+    };
     Ok(wire::GetObjectReply { object: Some(to_wire(session, object)), content, settings: Some(settings), arrival })
 }
 
