@@ -35,7 +35,10 @@ pub const S3_MODIFIED: &str = "mtime";
 /// The key in which rclone stores the MD5 of the content, if the ETag is not that MD5.
 pub const S3_MD5: &str = "md5chksum";
 /// The keys in which S3 clients store the time or a digest of the content. They do not hold for other content.
-pub const OF_CONTENT: [&str; 4] = [S3_MODIFIED, S3_MD5, "s3cmd-attrs", "mc-attrs"];
+pub const OF_CONTENT: [&str; 4] = [S3_MODIFIED, S3_MD5, S3CMD_ATTRIBUTES, MC_ATTRIBUTES];
+/// The keys in which s3cmd and mc store a list such as `mode:33188/mtime:1546300800/uid:0`.
+const S3CMD_ATTRIBUTES: &str = "s3cmd-attrs";
+const MC_ATTRIBUTES: &str = "mc-attrs";
 
 /// The prefix of the keys that hold POSIX attributes. It is not [`PREFIX`], because servers refuse reserved keys that
 /// they do not know.
@@ -102,6 +105,23 @@ pub fn format_seconds(nanos: i64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
+/// The modification time to show for an entry, in milliseconds since 1970: the time that its writer has recorded, or
+/// else `stored_wall_millis`. `value_of` looks up a key of the entry's metadata.
+pub fn mtime_millis<'a>(value_of: impl Fn(&str) -> Option<&'a str>, stored_wall_millis: u64) -> i64 {
+    let nanos = value_of(MODIFIED_NANOS)
+        .and_then(|text| text.parse::<i64>().ok())
+        .or_else(|| parse_seconds(value_of(S3_MODIFIED)?))
+        .or_else(|| [S3CMD_ATTRIBUTES, MC_ATTRIBUTES].into_iter().find_map(|key| time_in_list(value_of(key)?)));
+    nanos.map_or_else(|| i64::try_from(stored_wall_millis).unwrap_or(i64::MAX), |nanos| nanos.div_euclid(1_000_000))
+}
+
+/// The nanoseconds in the item `mtime:SECONDS` or `mtime:SECONDS#NANOSECONDS`.
+fn time_in_list(list: &str) -> Option<i64> {
+    let time = list.split('/').find_map(|item| item.strip_prefix("mtime:"))?;
+    let (seconds, nanos) = time.split_once('#').unwrap_or((time, "0"));
+    parse_seconds(seconds)?.checked_add(nanos.parse().ok()?)
+}
+
 /// Whether the entry `key` is wrong for a file that has received new, regular content.
 pub fn describes_content(key: &str) -> bool {
     key == TYPE || key == DEVICE || OF_CONTENT.contains(&key)
@@ -154,6 +174,17 @@ mod tests {
         for text in ["", ".", "-", "-.5", "noon", "1e9", "1.5.1", "1.000000000x", "1700000000000", "2026-01-02"] {
             assert_eq!(parse_seconds(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn shown_time_is_the_first_valid_spelling_or_else_the_time_of_storing() {
+        let shown = |entries: &[(&str, &str)]| mtime_millis(|key| Some(entries.iter().find(|it| it.0 == key)?.1), 77);
+        assert_eq!(shown(&[(MODIFIED_NANOS, "-1"), (S3_MODIFIED, "5")]), -1);
+        assert_eq!(shown(&[(S3_MODIFIED, "5.25"), (S3CMD_ATTRIBUTES, "mtime:6")]), 5250);
+        assert_eq!(shown(&[(S3_MODIFIED, "noon"), (S3CMD_ATTRIBUTES, "atime:1/mtime:-6/uid:0")]), -6000);
+        assert_eq!(shown(&[(MC_ATTRIBUTES, "atime:1#2/mtime:6#7000000")]), 6007);
+        assert_eq!(shown(&[(MC_ATTRIBUTES, "mtime:9223372036#999999999")]), 77);
+        assert_eq!(shown(&[]), 77);
     }
 
     #[test]

@@ -15,22 +15,38 @@ use crate::error::Error;
 use crate::json;
 
 /// A file, directory or bucket with its path and metadata.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     /// The full path.
-    #[serde(serialize_with = "json::text")]
     pub path: RemotePath,
     /// The owner's name; empty if the server did not send it.
     pub owner: String,
-    /// The time of the last change, by the wall clock of a leader.
-    #[serde(rename = "modified_millis")]
+    /// The time of storing, by the wall clock of a leader. People are shown [`Entry::mtime_millis`] instead.
     pub modified: WallTime,
     /// The metadata stored with the file or directory. [`proto::metadata`] describes the keys.
-    #[serde(flatten, serialize_with = "serialize_metadata")]
     pub metadata: BTreeMap<String, String>,
     /// The kind of the entry, with the details of a file.
-    #[serde(flatten)]
     pub kind: EntryKind,
+}
+
+impl Serialize for Entry {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Fields<'a> {
+            path: &'a str,
+            owner: &'a str,
+            modified_millis: WallTime,
+            mtime_millis: i64,
+            #[serde(flatten, serialize_with = "serialize_metadata")]
+            metadata: &'a BTreeMap<String, String>,
+            #[serde(flatten)]
+            kind: &'a EntryKind,
+        }
+        let Self { path, owner, modified, metadata, kind } = self;
+        let mtime_millis = self.mtime_millis();
+        Fields { path: path.as_str(), owner, modified_millis: *modified, mtime_millis, metadata, kind }
+            .serialize(serializer)
+    }
 }
 
 /// Writes the field `metadata` unless it is empty, and the field `lost` for a file without content.
@@ -73,6 +89,13 @@ impl Entry {
     /// Whether it is a file.
     pub const fn is_file(&self) -> bool {
         matches!(self.kind, EntryKind::File { .. })
+    }
+
+    /// The modification time, in milliseconds since 1970 and negative before. It is the time that the writer has
+    /// recorded, as `cp -p`, `dbfs sync` and rclone do, or else the time of storing. A writer can choose any time, so
+    /// base decisions to delete on [`Entry::modified`].
+    pub fn mtime_millis(&self) -> i64 {
+        proto::metadata::mtime_millis(|key| self.metadata.get(key).map(String::as_str), self.modified.as_millis())
     }
 
     /// The length of a file; zero for any other entry.

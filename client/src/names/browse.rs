@@ -1,10 +1,11 @@
-//! Sorted listings, looser searches, and the details of entries. Each option needs feature level 17 of the supernodes,
-//! and fails with `E_FEATURE_LEVEL` below it.
+//! Sorted listings, looser searches, and the details of entries. Each option but the times of a search needs feature
+//! level 17 of the supernodes, and fails with `E_FEATURE_LEVEL` below it.
 
 use std::sync::{Arc, OnceLock};
 
 use common::path::RemotePath;
 use common::units::ByteCount;
+use proto::metadata::mtime_millis;
 use proto::names::v1 as wire;
 use proto::rights::Rights;
 
@@ -21,8 +22,10 @@ pub enum ListOrder {
     Name,
     /// Smallest first. A directory has the size of all files below it.
     Size,
-    /// Oldest first.
+    /// By the time of storing, oldest first.
     Modified,
+    /// By [modification time](Entry::mtime_millis), oldest first. Needs feature level 22.
+    Mtime,
 }
 
 /// The further options of [`Client::browse`].
@@ -49,6 +52,19 @@ pub struct SearchOptions {
     pub directories: bool,
     /// Requests the details of each entry.
     pub details: bool,
+    /// Finds only entries whose [modification time](Entry::mtime_millis) is this one or later.
+    pub mtime_after_millis: Option<i64>,
+    /// Finds only entries whose modification time is earlier than this one.
+    pub mtime_before_millis: Option<i64>,
+}
+
+impl SearchOptions {
+    /// The client applies the times itself, because an older supernode would ignore them and return every file.
+    fn matches_time(self, entry: &wire::Entry) -> bool {
+        let millis = mtime_millis(|key| entry.metadata.get(key).map(String::as_str), entry.modified_wall_millis);
+        self.mtime_after_millis.is_none_or(|after| millis >= after)
+            && self.mtime_before_millis.is_none_or(|before| millis < before)
+    }
 }
 
 /// An entry, with its details if they were requested.
@@ -115,14 +131,14 @@ impl Client {
             Some(ListOrder::Name) => wire::ListOrder::Name,
             Some(ListOrder::Size) => wire::ListOrder::Size,
             Some(ListOrder::Modified) => wire::ListOrder::Modified,
+            Some(ListOrder::Mtime) => wire::ListOrder::Mtime,
         });
         self.list_pages(request)
     }
 
     /// Like [`Client::search`], with further options.
     pub fn search_with(&self, path: &RemotePath, query: SearchQuery, further: SearchOptions) -> Pages<DetailedEntry> {
-        let SearchOptions { ignore_case, words, directories, details } = further;
-        self.search_pages(wire::SearchRequest { ignore_case, words, directories, details, ..query.into_request(path) })
+        self.search_pages(query.into_request(path), further)
     }
 
     /// Checks that the supernodes support [`BrowseOptions`], [`SearchOptions`] and the details of entries.
@@ -146,6 +162,9 @@ impl Client {
                 if request.order() != wire::ListOrder::Unspecified || request.descending || request.details {
                     client.require_browsing().await?;
                 }
+                if request.order() == wire::ListOrder::Mtime {
+                    client.0.require_level(levels::MTIME_ORDER, "listings in order of modification time").await?;
+                }
                 let reply: wire::ListReply = client.read("list", request).await?;
                 total.get_or_init(|| reply.total_entries);
                 Ok((parse_entries(reply.entries)?, reply.next_page_token))
@@ -154,10 +173,12 @@ impl Client {
         pages.with_total(total)
     }
 
-    pub(super) fn search_pages<T>(&self, request: wire::SearchRequest) -> Pages<T>
+    pub(super) fn search_pages<T>(&self, request: wire::SearchRequest, further: SearchOptions) -> Pages<T>
     where
         T: TryFrom<wire::Entry, Error = Error> + Send + 'static,
     {
+        let SearchOptions { ignore_case, words, directories, details, .. } = further;
+        let request = wire::SearchRequest { ignore_case, words, directories, details, ..request };
         let client = self.clone();
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::SearchRequest { page_token, ..request.clone() });
@@ -165,7 +186,8 @@ impl Client {
                 if request.ignore_case || request.words || request.directories || request.details {
                     client.require_browsing().await?;
                 }
-                let reply: wire::SearchReply = client.read("search", request).await?;
+                let mut reply: wire::SearchReply = client.read("search", request).await?;
+                reply.entries.retain(|entry| further.matches_time(entry));
                 Ok((parse_entries(reply.entries)?, reply.next_page_token))
             }
         })

@@ -8,7 +8,7 @@ use common::path::RemotePath;
 use proto::metadata::MODIFIED_NANOS;
 use proto::names::v1 as wire;
 
-use super::{Entry, Installation, ListOptions, NodeOrder, Pages, SearchQuery};
+use super::{Entry, Installation, ListOptions, NodeOrder, Pages, SearchOptions, SearchQuery};
 use crate::client::Client;
 use crate::error::Error;
 use crate::routing::CallSpec;
@@ -40,7 +40,7 @@ impl Client {
 
     /// Finds the files below `path` that match `query`, page by page.
     pub fn search(&self, path: &RemotePath, query: SearchQuery) -> Pages {
-        self.search_pages(query.into_request(path))
+        self.search_pages(query.into_request(path), SearchOptions::default())
     }
 
     /// Creates a directory and its missing parents. An existing directory is not an error. If `metadata` is not empty,

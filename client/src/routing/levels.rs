@@ -11,6 +11,8 @@ use crate::error::Error;
 pub(crate) const PUBLIC_READ: u32 = 16;
 /// Sorted listings, details, the options of searches, links with a password, and WebDAV locks.
 pub(crate) const BROWSING: u32 = 17;
+/// Listings in order of modification time.
+pub(crate) const MTIME_ORDER: u32 = 22;
 /// Writes that merge metadata, and the unsaved files of mounts.
 pub(crate) const SAFEGUARDS: u32 = 20;
 /// Patches that append an uploaded blob.

@@ -128,13 +128,13 @@ function folderView(page) {
 }
 
 /** @param {NonNullable<LinkInfo["entries"]>["items"][number]} entry */
-function entryRow({ name, kind, size, modified_millis }) {
+function entryRow({ name, kind, size, mtime_millis }) {
   const href = `${link}/${encodeURIComponent(name)}`;
   const save = { class: "button quiet", href: `${href}?download=true`, "aria-label": `Download ${name}` };
   const cells = [
     h("td", {}, h("a", { href }, pathLabel(name, kind))),
     h("td", { "data-label": "Size" }, typeof size === "number" && bytes(size)),
-    h("td", { "data-label": "Modified" }, date(modified_millis)),
+    h("td", { "data-label": "Modified" }, date(mtime_millis)),
     h("td", "actions", h("div", "row end grow", h("a", save, icon("download")))),
   ];
   return h("tr", {}, ...cells);

@@ -117,7 +117,7 @@ scenario("a folder of 100,000 files loads on demand and keeps few rows in the do
   let requests = 0;
   await page.route("**/api/v1/list?*", (route) => {
     const first = Number(new URL(route.request().url()).searchParams.get("page_token"));
-    const entry = (_, index) => ({ kind: "file", path: `${folder}/${first + index}`, size: 1, modified_millis: 0 });
+    const entry = (_, index) => ({ kind: "file", path: `${folder}/${first + index}`, size: 1, mtime_millis: 0 });
     const next_page_token = first < 95_000 ? `${first + 5000}` : null;
     requests += 1;
     return route.fulfill({ json: { items: Array.from({ length: 5000 }, entry), next_page_token, total: 100_000 } });

@@ -10,6 +10,18 @@ const seeOrder = (page, ...names) =>
 
 const seeFile = (page, name) => page.getByRole("dialog", { name, exact: true }).waitFor();
 
+scenario("a listing shows the modification time, and sorts by it", async (page, folder) => {
+  await store(page, `${folder}/new`, "1");
+  const key = await (await api(page, "POST", "keys", { path: folder })).json();
+  const authorization = `Basic ${btoa(`${key.access_key_id}:${key.secret_access_key}`)}`;
+  await page.request.put(`/dav${folder}/old`, { data: "1", headers: { authorization, "X-OC-Mtime": "-14182940" } });
+  await api(page, "DELETE", `keys/${key.access_key_id}`);
+  await visit(page, `files${folder}`);
+  await see(page.getByRole("row").nth(2), "1969");
+  for (let clicks = 0; clicks < 2; clicks++) await button(page, "Modified").click();
+  await seeOrder(page, "old", "new");
+});
+
 scenario(
   "the server sorts a folder, the choice is remembered, and a refused sort still lists",
   async (page, folder) => {

@@ -22,7 +22,10 @@ pub(super) struct Entry {
     kind: EntryKind,
     path: String,
     owner: String,
+    /// The time of storing.
     modified_millis: u64,
+    /// The modification time that the writer has recorded, or else the time of storing. Negative before 1970.
+    mtime_millis: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     version: Option<u64>,
@@ -82,6 +85,7 @@ enum EntryKind {
 impl From<names::Entry> for Entry {
     fn from(entry: names::Entry) -> Self {
         let (version, digest, lost) = (entry.version(), entry.digest(), entry.is_lost());
+        let mtime_millis = entry.mtime_millis();
         let (kind, size, clusters) = match entry.kind {
             names::EntryKind::File { size, clusters, .. } => (EntryKind::File, Some(size.get()), clusters),
             names::EntryKind::Directory => (EntryKind::Directory, None, Vec::new()),
@@ -92,6 +96,7 @@ impl From<names::Entry> for Entry {
             path: entry.path.to_string(),
             owner: entry.owner,
             modified_millis: entry.modified.as_millis(),
+            mtime_millis,
             version: version.map(VersionId::get),
             size,
             digest: digest.map(|digest| digest.to_string()),
@@ -124,6 +129,7 @@ enum Sort {
     Name,
     Size,
     Modified,
+    Mtime,
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -137,6 +143,7 @@ pub(super) struct ListQuery {
     /// Selects the entries whose path relative to the directory begins with this text.
     prefix: Option<String>,
     /// Lists the directories and then the files in this order. `name` ignores case and compares digits as numbers.
+    /// `modified` is the time of storing, and `mtime` the modification time.
     /// Cannot be combined with `recursive`. A directory that is too large to sort gets `E_TOO_MANY_ENTRIES`.
     #[param(inline)]
     sort: Option<Sort>,
@@ -169,6 +176,7 @@ pub(super) async fn list_directory(
         Sort::Name => ListOrder::Name,
         Sort::Size => ListOrder::Size,
         Sort::Modified => ListOrder::Modified,
+        Sort::Mtime => ListOrder::Mtime,
     });
     further.descending = query.descending.unwrap_or_default();
     further.details = query.details.unwrap_or_default();
@@ -189,9 +197,13 @@ pub(super) struct SearchQuery {
     size_min: Option<u64>,
     #[param(format = "uint64")]
     size_max: Option<u64>,
-    /// The earliest modification time, in milliseconds since the Unix epoch.
+    /// The earliest time of storing, in milliseconds since the Unix epoch.
     #[param(format = "uint64")]
     newer_millis: Option<u64>,
+    /// Finds entries whose `mtime_millis` is this time or later.
+    mtime_after_millis: Option<i64>,
+    /// Finds entries whose `mtime_millis` is earlier than this time.
+    mtime_before_millis: Option<i64>,
     /// Ignores letter case and Unicode form.
     ignore_case: Option<bool>,
     /// Splits `pattern` at white space. Every word must match, in any order.
@@ -226,6 +238,8 @@ pub(super) async fn search_files(
     further.words = query.words.unwrap_or_default();
     further.directories = query.directories.unwrap_or_default();
     further.details = query.details.unwrap_or_default();
+    further.mtime_after_millis = query.mtime_after_millis;
+    further.mtime_before_millis = query.mtime_before_millis;
     let pages = caller.search_with(&parse_path_or_root(query.path.as_deref())?, criteria, further);
     Page::fetch(pages, query.page_token).await.map(Json)
 }

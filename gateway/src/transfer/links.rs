@@ -90,7 +90,10 @@ struct LinkEntry {
     /// For a directory, the size of all files below it. Null if unknown.
     #[schema(required)]
     size: Option<u64>,
+    /// The time of storing.
     modified_millis: u64,
+    /// The modification time that the writer has recorded, or else the time of storing. Negative before 1970.
+    mtime_millis: i64,
 }
 
 impl From<DetailedEntry> for LinkEntry {
@@ -101,6 +104,7 @@ impl From<DetailedEntry> for LinkEntry {
             kind: if entry.is_file() { "file" } else { "directory" },
             size: size.map(|size| size.get()),
             modified_millis: entry.modified.as_millis(),
+            mtime_millis: entry.mtime_millis(),
         }
     }
 }

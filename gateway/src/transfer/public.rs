@@ -65,7 +65,10 @@ struct PublicEntry {
     /// `file` or `directory`.
     kind: &'static str,
     path: String,
+    /// The time of storing.
     modified_millis: u64,
+    /// The modification time that the writer has recorded, or else the time of storing. Negative before 1970.
+    mtime_millis: i64,
     /// Null for a directory.
     size: Option<u64>,
 }
@@ -76,6 +79,7 @@ impl From<Entry> for PublicEntry {
             kind: if entry.is_file() { "file" } else { "directory" },
             path: entry.path.to_string(),
             modified_millis: entry.modified.as_millis(),
+            mtime_millis: entry.mtime_millis(),
             size: entry.is_file().then(|| entry.size().get()),
         }
     }

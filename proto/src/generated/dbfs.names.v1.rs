@@ -1820,7 +1820,10 @@ pub enum ListOrder {
     Name = 1,
     /// Entries of the same size or time are ordered by name.
     Size = 2,
+    /// By `modified_wall_millis`, the time of storing.
     Modified = 3,
+    /// By the modification time in the metadata, or else the time of storing. Supernodes of 0.4.0 refuse this order.
+    Mtime = 4,
 }
 impl ListOrder {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1833,6 +1836,7 @@ impl ListOrder {
             Self::Name => "LIST_ORDER_NAME",
             Self::Size => "LIST_ORDER_SIZE",
             Self::Modified => "LIST_ORDER_MODIFIED",
+            Self::Mtime => "LIST_ORDER_MTIME",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1842,6 +1846,7 @@ impl ListOrder {
             "LIST_ORDER_NAME" => Some(Self::Name),
             "LIST_ORDER_SIZE" => Some(Self::Size),
             "LIST_ORDER_MODIFIED" => Some(Self::Modified),
+            "LIST_ORDER_MTIME" => Some(Self::Mtime),
             _ => None,
         }
     }

@@ -28,9 +28,11 @@ pub(crate) enum Sort {
     Natural,
     /// Largest first.
     Size,
-    /// Newest first.
+    /// By modification time, newest first.
     #[value(alias = "modified")]
     Time,
+    /// By the time of storing, newest first.
+    Stored,
 }
 
 /// Lists a directory; without a path, all of your files.
@@ -44,7 +46,7 @@ pub struct Args {
     /// A directory, a file, or a pattern in quotes
     #[arg(value_name = "PATH")]
     path: Option<String>,
-    /// Show kind, size, date (UTC), version and owner
+    /// Show kind, size, modification time (UTC), version and owner
     #[arg(short, long)]
     long: bool,
     /// List all files below the directory
@@ -74,7 +76,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         whole_paths: recursive,
         sort: args.sort,
         reverse: args.reverse,
-        sorter: (args.reverse || matches!(args.sort, Sort::Size | Sort::Time)).then(|| Sorter::new(&place)),
+        sorter: (args.reverse || matches!(args.sort, Sort::Size | Sort::Time | Sort::Stored))
+            .then(|| Sorter::new(&place)),
         added: 0,
         together: Vec::new(),
         is_first: true,
@@ -176,7 +179,8 @@ impl Listing<'_> {
         let first = match self.sort {
             Sort::Name | Sort::Natural => 0,
             Sort::Size => entry.size().get(),
-            Sort::Time => entry.modified.as_millis(),
+            Sort::Time => entry.mtime_millis().abs_diff(i64::MIN),
+            Sort::Stored => entry.modified.as_millis(),
         };
         self.added += 1;
         let key = u128::from(u64::MAX - first) << 64 | u128::from(self.added);
@@ -265,7 +269,7 @@ pub(crate) fn format_entries(
         };
         let date = match entry.modified.as_millis() {
             0 => "-".to_owned(),
-            _ => human::date(entry.modified),
+            _ => human::date_of_millis(entry.mtime_millis()),
         };
         let owner = if entry.owner.is_empty() { "-".to_owned() } else { console.name_out(&entry.owner) };
         vec![kind.to_owned(), size, date, version, owner, name(entry)]

@@ -1,7 +1,6 @@
 //! `dbfs stat`: shows the entry at a path.
 
 use proto::metadata::{LOST, MODIFIED_NANOS, PARTS, PATCH_DIGEST};
-use time::UtcDateTime;
 
 use crate::commands::public::PublicPaths;
 use crate::context::Context;
@@ -66,7 +65,8 @@ fn describe(context: &Context, entry: &Entry, public: &PublicPaths) -> Result<()
         }
     }
     if entry.modified.as_millis() != 0 {
-        row("modified", format!("{} UTC", human::date(entry.modified)));
+        row("modified", format!("{} UTC", human::date_of_millis(entry.mtime_millis())));
+        row("stored", format!("{} UTC", human::date(entry.modified)));
     }
     if !entry.owner.is_empty() {
         row("owner", console.name_out(&entry.owner));
@@ -75,10 +75,14 @@ fn describe(context: &Context, entry: &Entry, public: &PublicPaths) -> Result<()
         let extent = if public.rights_at(&entry.path).is_empty() { "partly" } else { "yes" };
         row("public", console.paint_out(Colour::Yellow, &format!("{extent} ({})", console.name_out(&grants))));
     }
-    let is_hidden = |key: &str| key == LOST || key == PATCH_DIGEST || (key == PARTS && entry.has_patches());
+    let is_hidden = |key: &str| match key {
+        LOST | PATCH_DIGEST => true,
+        PARTS => entry.has_patches(),
+        MODIFIED_NANOS => console.is_screen(),
+        _ => false,
+    };
     for (key, value) in entry.metadata.iter().filter(|(key, _)| !is_hidden(key)) {
-        let (name, value) = metadata_row(console, key, value);
-        row(&name, value);
+        row(&format!("meta {}", console.name_out(key)), console.name_out(value));
     }
     console.table(&rows, &[])
 }
@@ -89,30 +93,13 @@ fn digest_text(console: &Console, digest: &impl std::fmt::Display, has_parts: bo
     if console.is_screen() { format!("{digest} ({origin})") } else { digest.to_string() }
 }
 
-/// Formats a metadata entry as a label and a value. On a terminal, shows the source file's modification time as a date.
-fn metadata_row(console: &Console, key: &str, value: &str) -> (String, String) {
-    if console.is_screen()
-        && key == MODIFIED_NANOS
-        && let Ok(nanos) = value.parse::<i64>()
-        && let Ok(time) = UtcDateTime::from_unix_timestamp_nanos(i128::from(nanos))
-    {
-        return ("source modified".to_owned(), format!("{} UTC", human::utc_date(time)));
-    }
-    (format!("meta {}", console.name_out(key)), console.name_out(value))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn terminal_shows_dates_and_the_algorithm_and_a_pipe_shows_raw_values() {
+    fn terminal_shows_the_algorithm_and_a_pipe_shows_raw_values() {
         let (terminal, pipe) = (Console::discarding(true), Console::discarding(false));
-        let nanos = "1795227088123456789";
-        assert_eq!(metadata_row(&terminal, MODIFIED_NANOS, nanos).1, "2026-11-21 02:11:28 UTC");
-        assert_eq!(metadata_row(&terminal, MODIFIED_NANOS, "-1000000000").1, "1969-12-31 23:59:59 UTC");
-        assert_eq!(metadata_row(&terminal, "other", nanos).1, nanos);
-        assert_eq!(metadata_row(&pipe, MODIFIED_NANOS, nanos), (format!("meta {MODIFIED_NANOS}"), nanos.to_owned()));
         assert_eq!(digest_text(&terminal, &"ab12", false), "ab12 (BLAKE3)");
         assert_eq!(digest_text(&terminal, &"ab12", true), "ab12 (of the parts' digests)");
         assert_eq!(digest_text(&pipe, &"ab12", false), "ab12");

@@ -111,7 +111,7 @@ async fn list(console: &Console, client: &Client, remote: &Remote, now: WallTime
 
 /// Returns whether the listing had any entry.
 async fn print_pages(console: &Console, mut pages: Pages<FileVersion>, now: WallTime) -> Result<bool, Failure> {
-    const HEADER: [&str; 6] = ["VERSION", "SIZE", "MODIFIED (UTC)", "OWNER", "STATE", "PATH"];
+    const HEADER: [&str; 6] = ["VERSION", "SIZE", "STORED (UTC)", "OWNER", "STATE", "PATH"];
     let mut is_found = false;
     while let Some(page) = pages.next_page().await? {
         if console.is_json() {

@@ -14,23 +14,23 @@ use crate::output::failure::Failure;
 
 /// Formats a time in UTC, for example `2026-11-21 02:11:28`.
 pub fn date(time: WallTime) -> String {
-    let seconds = i64::try_from(time.as_millis() / 1000).unwrap_or(i64::MAX);
-    utc_date(UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX))
+    date_of_millis(i64::try_from(time.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// Like [`date`], but also supports times before 1970.
-pub(crate) fn utc_date(time: UtcDateTime) -> String {
+/// Like [`date`], for milliseconds since 1970, which are negative before.
+pub(crate) fn date_of_millis(millis: i64) -> String {
+    let time = UtcDateTime::from_unix_timestamp(millis.div_euclid(1000)).unwrap_or(UtcDateTime::MAX);
     format!("{} {:02}:{:02}:{:02}", time.date(), time.hour(), time.minute(), time.second())
 }
 
-/// Parses `2026-11-21` as midnight UTC. Returns `None` for a day that does not exist or is before 1970.
-fn parse_date(text: &str) -> Option<WallTime> {
-    let (year, rest) = text.split_once('-')?;
+/// Parses `2026-11-21` as midnight UTC, in milliseconds since 1970. Returns `None` for a day that does not exist.
+fn parse_date(text: &str) -> Option<i64> {
+    // `21-11-26` is no day of the year 21.
+    let (year, rest) = text.split_once('-').filter(|(year, _)| year.len() == 4)?;
     let (month, day) = rest.split_once('-')?;
     let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
     let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
-    let seconds = u64::try_from(date.midnight().as_utc().unix_timestamp()).ok()?;
-    Some(WallTime::from_millis(seconds * 1000))
+    Some(date.midnight().as_utc().unix_timestamp() * 1000)
 }
 
 /// Formats a transfer rate, for example `1.2 GiB/s`.
@@ -75,8 +75,13 @@ pub fn size_range(text: &str) -> Result<(Option<ByteCount>, Option<ByteCount>), 
 
 /// Parses a past time: an age (`7d`, `36h`, `10m`) before `now`, or a date (`2026-11-21`, UTC).
 pub fn time(text: &str, now: WallTime) -> Result<WallTime, Failure> {
+    Ok(WallTime::from_millis(time_millis(text, now)?.max(0).cast_unsigned()))
+}
+
+/// Like [`time()`], in milliseconds since 1970, which are negative before.
+pub(crate) fn time_millis(text: &str, now: WallTime) -> Result<i64, Failure> {
     if let Ok(age) = text.parse::<Span>() {
-        return Ok(WallTime::from_millis(now.as_millis().saturating_sub(age.as_millis())));
+        return Ok(now.as_millis().cast_signed().saturating_sub_unsigned(age.as_millis()));
     }
     parse_date(text).ok_or_else(|| {
         Failure::usage(format!("'{text}' is neither an age nor a date")).hint("use for example 36h, 7d or 2026-11-21")
@@ -90,7 +95,7 @@ pub(crate) fn future_time(text: &str, now: WallTime) -> Result<WallTime, Failure
         let mut parts = clock.splitn(3, ':');
         let [hour, minute, second] = [(); 3].map(|()| parts.next().map_or(Some(0), |part| part.parse().ok()));
         let since_midnight = Time::from_hms(hour?, minute?, second?).ok()? - Time::MIDNIGHT;
-        Some(parse_date(day)?.as_millis() + since_midnight.whole_seconds().unsigned_abs() * 1000)
+        Some(u64::try_from(parse_date(day)?).ok()? + since_midnight.whole_seconds().unsigned_abs() * 1000)
     };
     let millis = text.parse::<Span>().ok().map(|span| now.as_millis().saturating_add(span.as_millis()));
     millis.or_else(from_date).map(WallTime::from_millis).filter(|time| *time > now).ok_or_else(|| {
@@ -220,8 +225,10 @@ mod tests {
             assert_eq!(date(WallTime::from_millis(millis)), text);
         }
         assert_eq!(date(WallTime::from_millis(u64::MAX)), "9999-12-31 23:59:59");
-        assert_eq!(parse_date("2000-02-29"), Some(WallTime::from_millis(951_782_400_000)));
-        for text in ["2026-02-29", "2026-13-01", "2026-00-01", "1969-12-31", "10000-01-01", "2026-01-01-01"] {
+        assert_eq!(parse_date("2000-02-29"), Some(951_782_400_000));
+        assert_eq!(parse_date("1969-12-31"), Some(-86_400_000));
+        assert_eq!(date_of_millis(-1), "1969-12-31 23:59:59");
+        for text in ["2026-02-29", "2026-13-01", "2026-00-01", "21-11-26", "10000-01-01", "2026-01-01-01"] {
             assert_eq!(parse_date(text), None, "{text}");
         }
     }
@@ -231,6 +238,7 @@ mod tests {
         let now = WallTime::from_millis(10 * 86_400_000);
         assert_eq!(time("7d", now).unwrap(), WallTime::from_millis(3 * 86_400_000));
         assert_eq!(time("1970-01-03", now).unwrap(), WallTime::from_millis(2 * 86_400_000));
+        assert_eq!(time_millis("11d", now).unwrap(), -86_400_000);
         assert!(time("yesterday", now).is_err());
     }
 

@@ -184,6 +184,7 @@ export interface components {
                 [key: string]: string;
             };
             modified_millis: number;
+            mtime_millis: number;
             owner: string;
             path: string;
             size?: number;
@@ -486,6 +487,7 @@ export interface components {
                     [key: string]: string;
                 };
                 modified_millis: number;
+                mtime_millis: number;
                 owner: string;
                 path: string;
                 size?: number;
@@ -518,6 +520,7 @@ export interface components {
             items: {
                 kind: string;
                 modified_millis: number;
+                mtime_millis: number;
                 name: string;
                 size: number | null;
             }[];
@@ -537,6 +540,7 @@ export interface components {
             items: {
                 kind: string;
                 modified_millis: number;
+                mtime_millis: number;
                 path: string;
                 size?: number | null;
             }[];
@@ -642,6 +646,7 @@ export interface components {
         PublicEntry: {
             kind: string;
             modified_millis: number;
+            mtime_millis: number;
             path: string;
             size?: number | null;
         };

@@ -62,8 +62,10 @@ export async function loadEntries({ route, query, signal }, options, length, det
     await pages.load(length);
     return pages;
   } catch (error) {
-    const isOld = details && hasCode(error, "E_FEATURE_LEVEL");
-    if (!isOld && !(options.sort && hasCode(error, "E_TOO_MANY_ENTRIES"))) throw error;
+    const lacksLevel = hasCode(error, "E_FEATURE_LEVEL");
+    // Supernodes that lack only this order still have details.
+    const isOld = details && lacksLevel && options.sort !== "mtime";
+    if (!isOld && !(options.sort && (lacksLevel || hasCode(error, "E_TOO_MANY_ENTRIES")))) throw error;
     return loadEntries({ route, query, signal }, {}, length, !isOld);
   }
 }

@@ -24,10 +24,10 @@ const isTechnical = (key) => key.startsWith("dbfs.") && !LABELS.has(key);
 
 /** @param {Entry} entry */
 export function fileFacts(entry) {
-  const { path, size, modified_millis, owner, metadata = {} } = entry;
+  const { path, size, mtime_millis, owner, metadata = {} } = entry;
   const common = facts([
     ["Size", bytes(size ?? 0)],
-    ["Modified", date(modified_millis)],
+    ["Modified", date(mtime_millis)],
     ["Owner", owner],
     ["Folder", parentOf(path)],
     ...Object.entries(metadata).flatMap(([key, value]) => (isTechnical(key) ? [] : [[LABELS.get(key) ?? key, value]])),

@@ -110,7 +110,8 @@ export class Listing {
     const { sort, descending, grid } = this.view;
     const generation = ++this.#generation;
     const isSearch = route === "search";
-    const options = isSearch ? { ignore_case: true, words: true, directories: true } : { sort, descending };
+    const order = { sort: sort === "modified" ? "mtime" : sort, descending };
+    const options = isSearch ? { ignore_case: true, words: true, directories: true } : order;
     const kept = this.selection.entries.findLastIndex(({ path }) => this.selection.paths.has(path)) + 1;
     const length = Math.max(kept, this.rows.end, isSearch ? RESULTS_SORTED_MAX : 1);
     const [loaded, exposureOf, locks, folder] = await Promise.all([
@@ -230,7 +231,7 @@ function savedView() {
 /** The server's order. @param {Entry} a @param {Entry} b @param {View} view */
 function compare(a, b, { sort, descending }) {
   /** @param {Entry} entry */
-  const key = (entry) => ({ size: entry.size ?? entry.details?.bytes, modified: entry.modified_millis })[sort] ?? 0;
+  const key = (entry) => ({ size: entry.size ?? entry.details?.bytes, modified: entry.mtime_millis })[sort] ?? 0;
   const order = key(a) - key(b) || NATURAL.compare(nameOf(a.path), nameOf(b.path));
   return Number(a.kind === "file") - Number(b.kind === "file") || (descending ? -order : order);
 }

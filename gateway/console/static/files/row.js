@@ -86,7 +86,7 @@ export function entryRow(listing, index) {
     [h("input", { type: "checkbox", "aria-label": `Select ${name}`, disabled: kind === "bucket" })],
     [opener, marks],
     [typeof size === "number" && h("span", { title: files }, bytes(size))],
-    [date(entry.modified_millis)],
+    [date(entry.mtime_millis)],
     [entry.owner],
     [
       canShare(entry) && iconButton(`Share ${name}`, "link", () => share(entry), "optional"),

@@ -45,7 +45,7 @@ export function searchPage({ query, signal }) {
     pattern: pattern || "*",
     path,
     size_min,
-    newer_millis: days && Date.now() - Number(days) * DAY_MILLIS,
+    mtime_after_millis: days && Date.now() - Number(days) * DAY_MILLIS,
   };
   const empty = () => emptyState("search", "No files match", ADVICE);
   return [...top, new Listing({ route: "search", query: criteria, signal, empty }).element];

@@ -129,9 +129,9 @@ function conflictPrompt(verb, batchSize) {
   /** A choice that replaces nothing applies to every group. */
   let harmless = "";
   /** @param {string} label @param {Entry} entry */
-  const fact = (label, { size, details, modified_millis }) => [
+  const fact = (label, { size, details, mtime_millis }) => [
     label,
-    `${bytes(size ?? details?.bytes ?? 0)} · ${date(modified_millis)}`,
+    `${bytes(size ?? details?.bytes ?? 0)} · ${date(mtime_millis)}`,
   ];
   /** @param {Entry} entry @param {Replaceable} [replaceable] */
   return async (entry, replaceable) => {

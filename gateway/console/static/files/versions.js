@@ -28,7 +28,7 @@ export function showVersions(path) {
       empty: emptyState("clock", "No versions", "This file has no version history."),
       cells: (/** @type {Version} */ item) => ({
         Version: h("span", "row wrap", `${item.version}`, ...badges(item)),
-        Modified: date(item.modified_millis),
+        Stored: date(item.modified_millis),
         Size: !item.delete_marker && bytes(item.size),
         Owner: item.owner,
       }),

@@ -96,13 +96,12 @@ async fn write_archive(tree: Tree, base: Base, index_bytes: u64, window: u64, to
 
 fn member(base: &Base, entry: &Entry) -> Member {
     let below: Vec<&str> = entry.path.components().skip(base.path.components().count()).collect();
-    let stored = entry.metadata.get(proto::metadata::MODIFIED_NANOS).and_then(|nanos| nanos.parse::<i128>().ok());
-    let seconds = stored.map_or(i128::from(entry.modified.as_millis() / 1000), |nanos| nanos / 1_000_000_000);
     Member {
         // Escape backslashes. Windows reads them as separators, so a name could point outside the target directory.
         name: below.join("/").replace('\\', "%5C"),
         size: entry.size().get(),
-        modified_seconds: seconds.clamp(0, u32::MAX.into()) as u32,
+        // Readers take the format's 32 bits as 1970 to 2106.
+        modified_seconds: (entry.mtime_millis() / 1000).clamp(0, u32::MAX.into()) as u32,
         mode: match entry.is_file() {
             true => new_file_mode(&entry.metadata, usual_file_mode(&entry.metadata) & base.allowed),
             false => new_directory_mode(&entry.metadata, base.allowed),

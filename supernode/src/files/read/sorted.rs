@@ -6,7 +6,9 @@
 
 use std::collections::BinaryHeap;
 
+use common::ids::{DirectoryId, VersionId};
 use proto::error::ErrorCode;
+use proto::metadata::mtime_millis;
 use proto::names::v1::ListOrder;
 use rusqlite::Connection;
 use service::row::{FromRow, sql};
@@ -163,6 +165,13 @@ fn scan(
                 if !name.starts_with(from) || (is_partial && name != from) {
                     break;
                 }
+                let number = match order.by {
+                    ListOrder::Mtime if is_file => {
+                        mtime(connection, start, &name, Content::Version(VersionId::new(number)))?
+                    }
+                    ListOrder::Mtime => mtime(connection, start, &name, Content::Directory(DirectoryId::new(number)))?,
+                    _ => number,
+                };
                 // The order must not reveal the size of a directory that is only partly visible (P9).
                 let is_hidden = is_partial && order.by == ListOrder::Size && !start.visible.covers(&format!("{name}/"));
                 if marker.as_ref() != Some(&name) {
@@ -185,6 +194,7 @@ fn scan_snapshot(connection: &Connection, start: &Start, prefix: &str, order: Or
         for (name, content) in found.into_iter().take_while(|(name, _)| name.starts_with(prefix)) {
             let (size, modified) = match content {
                 _ if matches!(order.by, ListOrder::Unspecified | ListOrder::Name) => (0, 0),
+                _ if order.by == ListOrder::Mtime => (0, mtime(connection, start, &name, content)?),
                 Content::Version(id) => {
                     version::referenced(connection, id).map(|it| (it.size_bytes, it.modified_wall_millis))?
                 }
@@ -202,7 +212,23 @@ fn scan_snapshot(connection: &Connection, start: &Start, prefix: &str, order: Or
     Ok(places)
 }
 
-/// Selects the names in a directory from a given one on, with the numbers to sort by.
+/// The modification time that the caller sees for the entry `name`, as a number in the same order.
+fn mtime(connection: &Connection, start: &Start, name: &str, content: Content) -> rusqlite::Result<u64> {
+    let (metadata, stored_wall_millis) = match content {
+        Content::Version(id) => {
+            start.view.version(connection, id).map(|row| (row.metadata.0.entries, row.modified_wall_millis))?
+        }
+        Content::Directory(id) => {
+            let is_covered = start.visible.covers(&format!("{name}/"));
+            let found = entry::directory(connection, start.view, String::new(), id, is_covered)?;
+            found.map(|entry| (entry.metadata, entry.modified_wall_millis)).unwrap_or_default()
+        }
+    };
+    let value_of = |key: &str| metadata.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str());
+    Ok(mtime_millis(value_of, stored_wall_millis).abs_diff(i64::MIN))
+}
+
+/// Selects the names in a directory from a given one on, with the numbers to sort by, or with the ids for [`mtime`].
 const fn query(is_file: bool, by: ListOrder) -> &'static str {
     match (is_file, by) {
         (false, ListOrder::Unspecified | ListOrder::Name) => {
@@ -213,6 +239,12 @@ const fn query(is_file: bool, by: ListOrder) -> &'static str {
         }
         (false, ListOrder::Modified) => {
             "SELECT name, created_wall_millis FROM directories WHERE parent_id = ?1 AND name >= ?2 ORDER BY name"
+        }
+        (false, ListOrder::Mtime) => {
+            "SELECT name, directory_id FROM directories WHERE parent_id = ?1 AND name >= ?2 ORDER BY name"
+        }
+        (true, ListOrder::Mtime) => {
+            "SELECT name, version_id FROM files WHERE directory_id = ?1 AND name >= ?2 ORDER BY name"
         }
         (true, ListOrder::Unspecified | ListOrder::Name) => {
             "SELECT name, 0 FROM files WHERE directory_id = ?1 AND name >= ?2 ORDER BY name"

@@ -21,7 +21,7 @@ const REGEX_BYTES_MAX: usize = 16 << 20;
 pub(super) struct Filter {
     /// `None` if the pattern is evaluated by the supernodes instead.
     pub(super) name: Option<NameFilter>,
-    /// Matches files that were modified before this time.
+    /// Matches files that were stored before this time.
     pub(super) older: Option<WallTime>,
     pub(super) metadata: Vec<MetadataFilter>,
 }

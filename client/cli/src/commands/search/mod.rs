@@ -27,10 +27,12 @@ Examples:
   dbfs search -iwd 'report 2026'            files and directories with both words, in any case
   dbfs search -i --regex '[.]jpe?g$'        .jpg, .JPG, .jpeg and so on
   dbfs search '*' --meta state=draft --older 90d
+  dbfs search /admin --modified-before 2020-01-01
   dbfs search '*.tmp' -0 | xargs -0 dbfs delete --no-glob"
 )]
 pub struct Args {
-    /// A word or a quoted pattern. An optional PATH before it limits the search to that directory
+    /// A word or a quoted pattern. An optional PATH before it limits the search to that directory. With
+    /// --modified-before or --modified-after, a PATH needs no pattern
     #[arg(required = true, num_args = 1..=2, value_name = "PATTERN")]
     arguments: Vec<String>,
     /// Ignore letter case and, except with --regex, Unicode form
@@ -48,19 +50,25 @@ pub struct Args {
     /// Filter by size: +10M (at least), -10M (at most), 10M (exactly) or 1M..10M
     #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
     size: Option<String>,
-    /// Find only files modified within this time (7d, 36h) or since this date (2026-11-21)
+    /// Find only files stored within this time (7d, 36h) or since this date (2026-11-21)
     #[arg(long, value_name = "WHEN")]
     newer: Option<String>,
-    /// Find only files modified longer ago than this (7d, 36h) or before this date (2026-11-21)
+    /// Find only files stored longer ago than this (7d, 36h) or before this date (2026-11-21)
     #[arg(long, value_name = "WHEN")]
     older: Option<String>,
+    /// Like --newer, for the file's own modification time, which `list -l` shows
+    #[arg(long, value_name = "WHEN")]
+    modified_after: Option<String>,
+    /// Like --older, for the file's own modification time
+    #[arg(long, value_name = "WHEN")]
+    modified_before: Option<String>,
     /// Find only files with this metadata key, or this key and value (repeatable; all must match)
     #[arg(long, value_name = "KEY[=VALUE]")]
     meta: Vec<MetadataFilter>,
     /// Print at most this many results
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
-    /// Show kind, size, date (UTC), version and owner
+    /// Show kind, size, modification time (UTC), version and owner
     #[arg(short, long)]
     long: bool,
     /// End each path with a zero byte instead of a newline
@@ -70,20 +78,14 @@ pub struct Args {
 
 /// Runs the command. An empty result is not a failure.
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let (place, pattern) = match args.arguments.as_slice() {
-        [pattern] => (None, pattern),
-        [place, pattern] => (Some(place.parse::<Remote>()?), pattern),
-        _ => return Err(Failure::usage("expected a pattern, or a path and a pattern")),
-    };
+    let (place, pattern) = split_arguments(&args)?;
     let (query, filter) = parse_criteria(context, &args, pattern)?;
+    let options = parse_options(context, &args)?;
     let connection = context.connection(place.as_ref().and_then(|place| place.profile.as_deref())).await?;
     let path = place.map_or_else(RemotePath::root, |place| place.path);
     let mut left = args.limit.unwrap_or(usize::MAX);
     let mut is_first = true;
     let mut public = PublicPaths::look_up(&connection.client, [&path]);
-    let mut options = SearchOptions::default();
-    (options.words, options.directories) = (args.words, args.directories);
-    options.ignore_case = args.ignore_case && !args.regex;
     let mut pages = connection.client.search_with(&path, query, options);
     while left > 0
         && let Some(page) = pages.next_page().await?
@@ -97,14 +99,43 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         is_first &= page.is_empty();
     }
     let is_plain = !(args.ignore_case || args.words || args.directories || args.regex);
-    if is_first && left > 0 && is_plain && pattern != "*" && !context.console.is_json() {
+    if is_first && left > 0 && is_plain && pattern.is_some_and(|text| text != "*") && !context.console.is_json() {
         context.console.note("no file matches; try -i (any letter case), -w (words in any order) or -d (directories)");
     }
     Ok(())
 }
 
+/// Returns the directory to search, and the pattern, as far as they are given.
+fn split_arguments(args: &Args) -> Result<(Option<Remote>, Option<&str>), Failure> {
+    let is_by_time = args.modified_after.is_some() || args.modified_before.is_some();
+    match args.arguments.as_slice() {
+        [only] => match only.parse::<Remote>() {
+            Ok(place) if is_by_time && !args.regex && !common::glob::has_wildcard(only) => Ok((Some(place), None)),
+            _ => Ok((None, Some(only.as_str()))),
+        },
+        [place, pattern] => Ok((Some(place.parse()?), Some(pattern.as_str()))),
+        _ => Err(Failure::usage("expected a pattern, or a path and a pattern")),
+    }
+}
+
+fn parse_options(context: &Context, args: &Args) -> Result<SearchOptions, Failure> {
+    let now = context.seams.clock.wall();
+    let parse_time = |text: Option<&str>| text.map(|text| human::time_millis(text, now)).transpose();
+    let mut options = SearchOptions::default();
+    options.words = args.words;
+    options.directories = args.directories;
+    options.ignore_case = args.ignore_case && !args.regex;
+    options.mtime_after_millis = parse_time(args.modified_after.as_deref())?;
+    options.mtime_before_millis = parse_time(args.modified_before.as_deref())?;
+    if options.mtime_after_millis.zip(options.mtime_before_millis).is_some_and(|(after, before)| after >= before) {
+        return Err(Failure::usage("--modified-after and --modified-before select an empty range of times")
+            .hint("give --modified-after the earlier time"));
+    }
+    Ok(options)
+}
+
 /// Splits the criteria into a query for the supernodes and a filter for its results.
-fn parse_criteria(context: &Context, args: &Args, text: &str) -> Result<(SearchQuery, Filter), Failure> {
+fn parse_criteria(context: &Context, args: &Args, text: Option<&str>) -> Result<(SearchQuery, Filter), Failure> {
     let now = context.seams.clock.wall();
     let parse_time = |text: Option<&str>| text.map(|text| human::time(text, now)).transpose();
     let (newer, older) = (parse_time(args.newer.as_deref())?, parse_time(args.older.as_deref())?);
@@ -113,9 +144,12 @@ fn parse_criteria(context: &Context, args: &Args, text: &str) -> Result<(SearchQ
             .hint("give --newer the earlier time, for example --newer 30d --older 7d"));
     }
     let (size_min, size_max) = args.size.as_deref().map(human::size_range).transpose()?.unwrap_or_default();
-    let pattern = if context.is_glob_disabled() { common::glob::escape(text) } else { text.to_owned() };
-    let name = args.regex.then(|| NameFilter::regex(text, args.ignore_case)).transpose()?;
-    let pattern = if name.is_some() { "*".to_owned() } else { pattern };
+    let name = text.filter(|_| args.regex).map(|text| NameFilter::regex(text, args.ignore_case)).transpose()?;
+    let pattern = match text.filter(|_| !args.regex) {
+        Some(text) if context.is_glob_disabled() => common::glob::escape(text),
+        Some(text) => text.to_owned(),
+        None => "*".to_owned(),
+    };
     let query = SearchQuery { pattern, size_min, size_max, newer, page_entries_max: None };
     Ok((query, Filter { name, older, metadata: args.meta.clone() }))
 }
