@@ -60,6 +60,8 @@ pub(super) struct State {
     properties: BTreeMap<String, String>,
     /// Whether that entry is a file.
     is_file: bool,
+    /// The dates of that entry that the library cannot format.
+    early_dates: Vec<DavProp>,
     /// The changes of a PROPPATCH, which are not stored yet.
     pub(super) edit: Edit,
     /// The lock that a LOCK has taken.
@@ -114,6 +116,7 @@ impl Backend {
         state.properties = entry.map(dead_properties::stored).unwrap_or_default();
         state.is_file = entry.is_some_and(Entry::is_file);
         let metadata = entry.map(|entry| Metadata::new(entry, self.used_bytes().unwrap_or_default().0));
+        state.early_dates = metadata.as_ref().map(Metadata::early_dates).unwrap_or_default();
         ready(Ok(Box::new(metadata.unwrap_or_default()) as Box<dyn DavMetaData>)).boxed()
     }
 
@@ -182,6 +185,12 @@ impl DavFileSystem for Backend {
         let state = self.0.state.lock();
         let Known { selection, wants_names, .. } = &self.0.known;
         let all = state.properties.values().filter(|_| selection.is_none()).filter_map(|it| dead_properties::parse(it));
+        let is_selected = |date: &&DavProp| {
+            selection
+                .as_ref()
+                .is_none_or(|all| all.iter().any(|it| it.name == date.name && it.namespace == date.namespace))
+        };
+        let all = all.chain(state.early_dates.iter().filter(is_selected).cloned());
         ready(Ok(all.map(|it| if *wants_names { DavProp { xml: None, ..it } } else { it }).collect())).boxed()
     }
 

@@ -4,22 +4,21 @@
 //! value is its XML element.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
 
-use axum::http::HeaderValue;
 use client::names::Entry;
 use common::path::RemotePath;
 use dav_server::fs::DavProp;
-use headers::{Date, Header};
 use proto::metadata::WEBDAV_PREFIX;
 use proto::mounts::ROOT_NUMBER;
 use proto::mounts::v1::change::Action;
 use proto::mounts::v1::{Change, ChangeFilesRequest, LookupRequest, Pair, Place, SetAttributes};
+use time::PrimitiveDateTime;
 use xmltree::Element;
 
 use super::xml;
 use crate::auth::Caller;
 use crate::problem::Problem;
+use crate::transfer::dates::HTTP;
 
 /// The namespace of the properties of Windows.
 pub(super) const WINDOWS: &str = "urn:schemas-microsoft-com:";
@@ -51,8 +50,7 @@ pub(super) fn windows_time(update: &Element) -> Option<i64> {
     let sets = xml::children(update).filter(|instruction| instruction.name == "set");
     let name = ("Win32LastModifiedTime", WINDOWS);
     let text = sets.flat_map(xml::children).find_map(|properties| properties.get_child(name))?.get_text()?;
-    let date = Date::decode(&mut [HeaderValue::from_str(text.trim()).ok()?].iter()).ok()?;
-    SystemTime::from(date).duration_since(SystemTime::UNIX_EPOCH).ok()?.as_nanos().try_into().ok()
+    PrimitiveDateTime::parse(text.trim(), HTTP).ok()?.assume_utc().unix_timestamp_nanos().try_into().ok()
 }
 
 /// Returns the place of `path` and its inode number.

@@ -38,16 +38,14 @@ fn webdav_input_is_refused_or_round_trips() {
     let lists = ["(<a:b> [\"1\"]) (not<DAV:no-lock>)", "<http://h/dav/b> ([W/\"x\"])(<c:d>)"];
     let read_lists = |bytes: &[u8]| if_header::parse(from_utf8(bytes).ok()?);
     let write_time = |nanos: &i64| {
-        let time = std::time::SystemTime::UNIX_EPOCH + std::time::Duration::from_nanos(nanos.cast_unsigned());
-        let mut values = Vec::new();
-        headers::Header::encode(&headers::Date::from(time), &mut values);
-        windows_update(values[0].to_str().unwrap())
+        let time = time::OffsetDateTime::from_unix_timestamp_nanos((*nanos).into()).unwrap();
+        windows_update(&time.format(crate::transfer::dates::HTTP).unwrap())
     };
     let read_time = |bytes: &[u8]| dead_properties::windows_time(&xml::parse(bytes).ok()?);
     run(&[
         Target::new("WebDAV URL", paths, |it| url::format(it).into_bytes(), read_url).with(b"https://u@h:1/dav//a/?q"),
         Target::new("If header", lists.map(|it| if_header::parse(it).unwrap()), |it| write_lists(it), read_lists),
-        Target::new("PROPPATCH", [1_700_000_000_000_000_000], write_time, read_time),
+        Target::new("PROPPATCH", [1_700_000_000_000_000_000, -1_000_000_000], write_time, read_time),
     ]);
 }
 

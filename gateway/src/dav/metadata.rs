@@ -3,33 +3,49 @@
 use std::time::{Duration, SystemTime};
 
 use client::names::Entry;
-use dav_server::fs::{DavMetaData, FsResult};
+use dav_server::fs::{DavMetaData, DavProp, FsError, FsResult};
 use proto::metadata::{MODIFIED_NANOS, S3_MODIFIED, format_seconds};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
-use crate::transfer::conditions;
+use super::dead_properties::WINDOWS;
+use crate::transfer::conditions::{self, DATE_MILLIS_MAX};
+use crate::transfer::dates::HTTP;
 
 /// The default is an empty file.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Metadata {
     is_directory: bool,
     bytes: u64,
-    since_1970: Duration,
+    mtime_millis: i64,
     etag: Option<String>,
 }
 
 impl Metadata {
     /// `dav-server` reports the length of a directory as its `quota-used-bytes`.
     pub(super) fn new(entry: &Entry, used_bytes: u64) -> Self {
-        let stored = entry.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse::<i64>().ok());
-        let stored = stored.map(|nanos| Duration::from_nanos(nanos.max(0).cast_unsigned()));
-        // Sync tools then replace a lost file instead of skipping it (P14).
-        let stored = if entry.is_lost() { Some(Duration::ZERO) } else { stored };
         Self {
             is_directory: !entry.is_file(),
             bytes: if entry.is_file() { entry.size().get() } else { used_bytes },
-            since_1970: stored.unwrap_or(Duration::from_millis(entry.modified.as_millis())),
+            // Sync tools then replace a lost file instead of skipping it (P14).
+            mtime_millis: if entry.is_lost() { 0 } else { entry.mtime_millis().min(DATE_MILLIS_MAX.cast_signed()) },
             etag: etag(entry),
         }
+    }
+
+    /// The dates of an entry from before 1970. The library panics on such a time, so it gets none.
+    pub(super) fn early_dates(&self) -> Vec<DavProp> {
+        let time = OffsetDateTime::from_unix_timestamp(self.mtime_millis.div_euclid(1000));
+        let Some(time) = time.ok().filter(|_| self.mtime_millis < 0) else { return Vec::new() };
+        let http = time.format(HTTP).unwrap_or_default();
+        let dav = |name: &str, value: String| DavProp::new(name.into(), "D".into(), "DAV:".into(), value);
+        let windows = |name: &str| DavProp::new(name.into(), "Z".into(), WINDOWS.into(), http.clone());
+        vec![
+            dav("creationdate", time.format(&Rfc3339).unwrap_or_default()),
+            dav("getlastmodified", http.clone()),
+            windows("Win32CreationTime"),
+            windows("Win32LastModifiedTime"),
+        ]
     }
 }
 
@@ -39,7 +55,8 @@ impl DavMetaData for Metadata {
     }
 
     fn modified(&self) -> FsResult<SystemTime> {
-        Ok(SystemTime::UNIX_EPOCH + self.since_1970)
+        let millis = u64::try_from(self.mtime_millis).map_err(|_| FsError::NotImplemented)?;
+        Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(millis))
     }
 
     fn created(&self) -> FsResult<SystemTime> {

@@ -18,6 +18,9 @@ use super::dates::Dates;
 use crate::auth::Caller;
 use crate::problem::Problem;
 
+/// The end of the year 9999. An import can store a later time, on which the formatting of a header would panic.
+pub(crate) const DATE_MILLIS_MAX: u64 = 253_402_300_799_999;
+
 /// Validates no cached copy, and allows a write only with the file's own date.
 const UNKNOWN_ARRIVAL: Arrival = Arrival { wall_seconds: u64::MAX, shares_second: true };
 
@@ -39,7 +42,7 @@ pub(crate) struct Validators {
 impl Validators {
     /// `None` for a directory.
     pub(super) fn from_entry(entry: &Entry, arrival: Option<Arrival>) -> Option<Self> {
-        let modified = SystemTime::UNIX_EPOCH + Duration::from_millis(entry.modified.as_millis());
+        let modified = SystemTime::UNIX_EPOCH + Duration::from_millis(entry.modified.as_millis().min(DATE_MILLIS_MAX));
         let dates = Dates::new(entry.modified.as_millis(), arrival);
         Some(Self { tag: etag(entry.version()?, entry.stable_digest()?), modified, dates })
     }

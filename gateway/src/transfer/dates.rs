@@ -4,6 +4,12 @@
 //! only if it is that time, or is later than the file's arrival at its path.
 
 use proto::objects::v1::Arrival;
+use time::format_description::BorrowedFormatItem;
+use time::macros::format_description;
+
+/// The layout of a date in HTTP.
+pub(crate) const HTTP: &[BorrowedFormatItem<'_>] =
+    format_description!("[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT");
 
 /// The times of a file. All dates are seconds since 1970.
 #[derive(Clone, Copy)]

@@ -22,6 +22,7 @@ mod security;
 mod shutdown;
 mod snapshots;
 mod team;
+mod times;
 mod versions;
 pub(crate) mod web;
 
