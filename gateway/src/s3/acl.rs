@@ -1,15 +1,15 @@
 //! ACLs. A bucket is `private` or `public-read`, which is a grant to everyone. An object has no ACL of its own: it is
 //! `public-read` if a grant to everyone covers it.
 //!
-//! Invariant: an ACL is accepted only if it then holds. The one exception is `private` on an upload, which many clients
-//! send by default.
+//! Invariant: an ACL is accepted only if it then holds. The one exception is `private` on an upload to a key that a
+//! policy makes public. Many clients send it by default, and a policy overrides it in S3 too.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use common::path::RemotePath;
 use proto::objects::path_of_key;
-use proto::objects::v1::GetObjectRequest;
 use proto::objects::v1::change::Action;
+use proto::objects::v1::{GetBucketSettingsReply, GetObjectRequest};
 use proto::rights::Rights;
 
 use super::call::Call;
@@ -137,14 +137,36 @@ fn object_path(call: &Call) -> Result<RemotePath> {
     Ok(path_of_key(&call.address.bucket, &call.address.key).map_err(Problem::from)?)
 }
 
-/// The ACL that holds for the request's key and version. Only a current version can be public.
-async fn of_object(call: &Call) -> Result<Acl> {
+pub(super) fn asks_for_private(call: &Call) -> bool {
+    matches!(from_headers(call), Ok(Some(Acl::Private)))
+}
+
+/// Refuses a private upload that only the bucket's ACL makes public, because S3 would keep it private (P9).
+pub(super) async fn check_private_upload(call: &Call, bucket: &GetBucketSettingsReply) -> Result<()> {
+    let block = bucket.settings.as_ref().and_then(|settings| settings.public_access_block).unwrap_or_default();
+    // The bucket's ACL is one of the grants.
+    if !bucket.public_acl || block.ignore_acls || !asks_for_private(call) || count_public_grants(call).await? > 1 {
+        return Ok(());
+    }
+    Err(Error::request(
+        "the object cannot be private, because the bucket ACL public-read makes every object public; upload it \
+         without an ACL, or replace the bucket ACL with a bucket policy that names the public directories",
+    ))
+}
+
+/// The number of grants that let everyone read the request's key.
+async fn count_public_grants(call: &Call) -> Result<usize> {
     let path = object_path(call)?;
     // The grants at the ancestors sort first, so they are on the first page.
     let page = call.caller.list_public_grants(&path).next_page().await;
     let grants = page.map_err(|error| Error::from(error).recode(Code::NoSuchKey, Code::AccessDenied))?;
-    let mut in_force = grants.iter().flatten().filter(|grant| !grant.suspended && grant.rights.contains(Rights::READ));
-    let mut is_public = in_force.any(|grant| grant.path != path && grant.path.contains(&path));
+    let in_force = grants.iter().flatten().filter(|grant| !grant.suspended && grant.rights.contains(Rights::READ));
+    Ok(in_force.filter(|grant| grant.path != path && grant.path.contains(&path)).count())
+}
+
+/// The ACL that holds for the request's key and version. Only a current version can be public.
+async fn of_object(call: &Call) -> Result<Acl> {
+    let mut is_public = count_public_grants(call).await? > 0;
     if is_public && call.version()?.is_some() {
         let request = GetObjectRequest { bucket: call.bucket(), key: call.key(), ..GetObjectRequest::default() };
         is_public = match ObjectInfo::get(call, request).await {
@@ -167,7 +189,11 @@ async fn require_on_object(call: &Call, asked: Acl) -> Result<()> {
         Acl::PublicRead => format!(
             "ACLs on single objects; publish the directory with `dbfs grant add {directory} --everyone --rights read`"
         ),
-        Acl::Private => "private objects below a public path; move the object, or use `dbfs grant remove`".to_owned(),
+        Acl::Private => {
+            "private objects below a public path; move the object, or publish only other directories, with \
+                         a bucket policy or `dbfs grant`"
+                .to_owned()
+        }
     }))
 }
 

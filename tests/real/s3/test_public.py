@@ -7,6 +7,7 @@ from pathlib import Path
 import django
 import pytest
 from botocore import UNSIGNED
+from botocore.exceptions import ClientError
 from django.conf import settings
 from django.contrib.staticfiles.storage import staticfiles_storage
 from django.core.management import call_command
@@ -23,6 +24,7 @@ from harness import (
     dbfs,
     error_of,
     keys,
+    post_form,
     read,
     run,
     send,
@@ -138,7 +140,7 @@ def test_acl_and_public_access_block(s3, anyone):
     bucket = {"Bucket": "with-acl"}
     file = {**bucket, "Key": "file"}
     s3.create_bucket(**bucket, ACL="public-read")
-    s3.put_object(**file, Body=b"data", ACL="private")
+    s3.put_object(**file, Body=b"data")
     s3.copy_object(**bucket, Key="copy", CopySource=file, ACL="public-read")
     assert is_public(s3.get_bucket_acl(**bucket)) and is_public(s3.get_object_acl(**file))
     assert error_of(s3.put_object_acl, **file, ACL="private") == "NotImplemented"
@@ -161,6 +163,44 @@ def test_acl_and_public_access_block(s3, anyone):
     assert error_of(anyone.get_object, **file) == "AccessDenied"
     s3.put_bucket_acl(**bucket, GrantRead=f'uri="{ALL_USERS}"')
     assert read(anyone, "with-acl", "file") == b"data"
+
+
+def test_private_upload_is_refused_where_only_the_bucket_acl_would_publish_it(s3, anyone, bucket):
+    def post(key):
+        form = s3.generate_presigned_post(bucket, key, Fields={"acl": "private"}, Conditions=[{"acl": "private"}])
+        return post_form(form, b"secret")
+
+    def uploads(key, acl="private"):
+        target = {"Bucket": bucket, "Key": key, "ACL": acl}
+        return [
+            lambda: s3.put_object(**target, Body=b"secret"),
+            lambda: s3.copy_object(**target, CopySource=f"{bucket}/source"),
+            lambda: s3.create_multipart_upload(**target),
+        ]
+
+    s3.put_object(Bucket=bucket, Key="source", ACL="private")
+    s3.put_bucket_acl(Bucket=bucket, ACL="public-read")
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy(f"{bucket}/site/*"))
+    set_acl = [lambda: s3.put_object_acl(Bucket=bucket, Key="source", ACL="private")]
+    for upload in uploads("file") + uploads("file", "bucket-owner-full-control") + set_acl:
+        with pytest.raises(ClientError, match="bucket policy"):
+            upload()
+    refused = post("file")
+    assert refused.status == 400 and b"bucket policy" in refused.body
+    assert keys(anyone, bucket) == ["source"]
+
+    def assert_accepted(key):
+        for upload in uploads(key):
+            upload()
+        assert post(key).status == 204
+
+    assert_accepted("site/file")
+    s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration={"IgnorePublicAcls": True})
+    assert_accepted("ignored")
+    s3.delete_public_access_block(Bucket=bucket)
+    s3.put_bucket_acl(Bucket=bucket, ACL="private")
+    publish(bucket)
+    assert_accepted("granted")
 
 
 def test_public_pages_never_run_in_the_origin_of_the_console(s3, bucket):

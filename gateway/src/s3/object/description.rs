@@ -13,7 +13,7 @@ use super::{ObjectInfo, lock, set_header, tags};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, Error, Result};
 use crate::s3::guard::ENCRYPTION;
-use crate::s3::timestamp;
+use crate::s3::{acl, timestamp};
 use crate::transfer::media_type;
 
 pub(in crate::s3) const METADATA_PREFIX: &str = "x-amz-meta-";
@@ -23,7 +23,9 @@ pub(in crate::s3) const STORED_HEADERS: [&str; 6] =
 
 /// Describes the version that the request writes. Also returns the settings of its bucket.
 pub(in crate::s3) async fn from_request(call: &Call) -> Result<(Description, BucketSettings)> {
-    let settings = call.settings().await?.settings.unwrap_or_default();
+    let bucket = call.settings().await?;
+    Box::pin(acl::check_private_upload(call, &bucket)).await?;
+    let settings = bucket.settings.unwrap_or_default();
     let encrypted = settings.requires_encryption || call.header(ENCRYPTION).is_some_and(|value| !value.is_empty());
     if encrypted {
         call.require_encryption().await?;
@@ -31,9 +33,10 @@ pub(in crate::s3) async fn from_request(call: &Call) -> Result<(Description, Buc
     Ok((describe(call, &settings, encrypted)?, settings))
 }
 
-/// Whether the request asks for encryption or a lock, which [`from_request`] checks.
+/// Whether the request asks for encryption, a lock or privacy, which [`from_request`] checks.
 pub(super) fn needs_settings(call: &Call) -> bool {
     [ENCRYPTION, lock::MODE, lock::UNTIL, lock::LEGAL_HOLD].into_iter().any(|name| call.headers.contains_key(name))
+        || acl::asks_for_private(call)
 }
 
 pub(super) fn describe(call: &Call, settings: &BucketSettings, encrypted: bool) -> Result<Description> {
