@@ -7,9 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import (
+    ENDPOINT,
     MIB,
     PART,
     Multipart,
+    admin_key,
     connect,
     content,
     dbfs,
@@ -17,6 +19,7 @@ from harness import (
     keys,
     read,
     rows,
+    run,
 )
 
 IRREGULAR = ["d/", "d/a//b", "d/empty/", "d/k", "d/k/x", "d/k~f77d6db3.txt"]
@@ -26,6 +29,28 @@ ATTRIBUTES = {
     "CacheControl": "max-age=5",
 }
 TIME = 1_600_000_000
+ACCESS = {
+    "posix.mode": "4600",
+    "posix.uid": "7",
+    "posix.gid": "+8",
+    "posix.acl": "u::rw-,u:9:rw-,g::---,m::rw-,o::---",
+    "posix.nt-acl": "AAE=",
+}
+# Extended attributes as a mount stores them, which headers cannot carry as they are.
+UNUSUAL = {
+    "Colour": "Blue",
+    "Twin": "upper",
+    "twin": "lower",
+    "MTime": "no time",
+    "POSIX.mode": "0777",
+    "DosStream.Zone:$DATA": "a&b=%20",
+    "größe": "5 €",
+    "Padded": " a  b ",
+    "Word": "=?UTF-8?B?YQ==?=",
+    "Empty": "",
+    "posix.xattr.DOSATTRIB": "AAE=",
+    "posix.xattr64.BQ": "AAE=",
+}
 
 
 @pytest.fixture
@@ -157,6 +182,50 @@ def test_modification_time_is_the_same_in_both_directions(s3, bucket, tmp_path):
         "9000000000",
         "true",
     )
+
+
+def upload_with_attributes(path, directory):
+    """Returns the stored metadata."""
+    (directory / "f").write_bytes(b"content")
+    entries = ACCESS | UNUSUAL | {"plain": "ü"}
+    dbfs("upload", directory / "f", path, *(f"--meta={key}={value}" for key, value in entries.items()))
+    assert lasting_metadata(path).items() >= UNUSUAL.items()
+    return lasting_metadata(path)
+
+
+def lasting_metadata(path):
+    metadata = rows("stat", path)[0]["metadata"]
+    return {key: metadata[key] for key in metadata if not key.startswith(("dbfs.", "mtime", "content-type"))}
+
+
+@pytest.mark.parametrize("flags", [[], ["--s3-copy-cutoff=7B"]], ids=["one request", "in parts"])
+def test_rclone_touch_changes_only_the_time(bucket, tmp_path, flags):
+    stored = upload_with_attributes(f"/{bucket}/f", tmp_path)
+    key_id, secret = admin_key()
+    remote = {"PROVIDER": "Other", "ENDPOINT": ENDPOINT, "ACCESS_KEY_ID": key_id, "SECRET_ACCESS_KEY": secret}
+    variables = {**os.environ, **{f"RCLONE_S3_{name}": value for name, value in remote.items()}}
+    run("rclone", "touch", "--timestamp=2020-09-13T12:26:40", *flags, f":s3:{bucket}/f", env=variables)
+    assert rows("stat", f"/{bucket}/f")[0]["metadata"]["mtime"] == str(TIME)
+    assert lasting_metadata(f"/{bucket}/f") == stored
+
+
+def test_metadata_survives_a_round_trip_through_headers(s3, bucket, tmp_path):
+    stored = upload_with_attributes(f"/{bucket}/f", tmp_path)
+    shown = s3.head_object(Bucket=bucket, Key="f")["Metadata"]
+    assert shown["colour"] == "Blue"
+    s3.put_object(Bucket=bucket, Key="put", Metadata=shown)
+    s3.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/f", MetadataDirective="REPLACE", Metadata=shown)
+    assert [lasting_metadata(f"/{bucket}/{key}") for key in ["put", "copy"]] == [stored] * 2
+
+
+def test_copy_that_replaces_metadata_keeps_access_and_on_itself_the_extended_attributes(s3, bucket, tmp_path):
+    stored = upload_with_attributes(f"/{bucket}/f", tmp_path)
+    replace = {"Bucket": bucket, "CopySource": f"{bucket}/f", "MetadataDirective": "REPLACE"}
+    s3.copy_object(**replace, Key="copy")
+    assert lasting_metadata(f"/{bucket}/copy") == {key: stored[key] for key in ACCESS}
+    s3.copy_object(**replace, Key="f", Metadata={"colour": "Red", "twin": "lower"})
+    del stored["plain"]
+    assert lasting_metadata(f"/{bucket}/f") == stored | {"Colour": "Red"}
 
 
 def test_copy_of_a_key_that_is_being_overwritten_gets_one_version(s3, bucket, other):

@@ -6,12 +6,15 @@ use std::ops::Range;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, TryStreamExt};
-use proto::metadata::{CONTENT_TYPE, EXECUTABLE, for_copy};
+use proto::metadata::{CONTENT_TYPE, for_copy};
+use proto::objects::PARTS_MAX;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, CopyObject, Description, GetObjectRequest, Pair, VersioningState};
 use tokio::sync::Semaphore;
 
-use super::{ObjectInfo, StoredObject, WriteMode, conditions, description, get, set_header, store_object};
+use super::{
+    ObjectInfo, StoredObject, WriteMode, conditions, description, get, metadata_keys, set_header, store_object,
+};
 use crate::s3::address::{decode, parse_query};
 use crate::s3::body::{ExpectedDigests, Payload, checksum};
 use crate::s3::call::{Call, parse_version};
@@ -161,22 +164,23 @@ fn inherit(call: &Call, source: &CopySource, description: &mut Description) -> R
         Some(_) => Err(Error::argument(format!("{header} must be COPY or REPLACE"))),
     };
     let (CopySource { request, found }, attributes) = (source, description.attributes.get_or_insert_default());
-    if replaces("x-amz-metadata-directive")? {
-        // S3 clients cannot see this entry, so they cannot send it back.
-        description.metadata.extend(found.entry.metadata.get(EXECUTABLE).map(|value| Pair::new(EXECUTABLE, value)));
+    let is_itself = request.bucket == call.address.bucket && request.key == call.address.key;
+    let metadata = if replaces("x-amz-metadata-directive")? {
+        let mut sent = description.metadata.iter().map(|pair| (pair.name.clone(), pair.value.clone())).collect();
+        metadata_keys::keep_from_source(&mut sent, &found.entry.metadata, is_itself);
+        sent
     } else {
-        let is_itself = request.bucket == call.address.bucket && request.key == call.address.key;
         let changes = ["x-amz-storage-class", "x-amz-checksum-algorithm", crate::s3::guard::ENCRYPTION];
         if is_itself && request.version.is_none() && !changes.iter().any(|name| call.headers.contains_key(*name)) {
             return Err(Error::request("a copy of an object to itself must change its metadata"));
         }
-        description.metadata =
-            for_copy(found.entry.metadata.clone()).into_iter().map(|(name, value)| Pair::new(name, value)).collect();
         attributes.headers.clone_from(&found.attributes.headers);
         if attributes.headers.iter().all(|header| header.name != CONTENT_TYPE) {
             attributes.headers.extend(description::implied_content_type(found).map(|it| Pair::new(CONTENT_TYPE, it)));
         }
-    }
+        for_copy(found.entry.metadata.clone())
+    };
+    description.metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
     if !replaces("x-amz-tagging-directive")? {
         attributes.tags.clone_from(&found.attributes.tags);
     }

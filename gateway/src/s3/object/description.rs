@@ -3,13 +3,12 @@
 
 use axum::http::HeaderMap;
 use proto::metadata::{
-    BYTES_MAX, CONTENT_TYPE, MODIFIED_NANOS, PREFIX, S3_MODIFIED, WEBDAV_PREFIX, charged_bytes, format_seconds,
-    parse_seconds,
+    BYTES_MAX, CONTENT_TYPE, MODIFIED_NANOS, PREFIX, S3_MODIFIED, charged_bytes, format_seconds, parse_seconds,
 };
 use proto::objects::v1::{Attributes, BucketSettings, Description, Pair};
 
 use super::metadata_text::{self, LATIN_1, RAW_CHARSET, UTF_8};
-use super::{ObjectInfo, lock, set_header, tags};
+use super::{ObjectInfo, lock, metadata_keys, set_header, tags};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, Error, Result};
 use crate::s3::guard::ENCRYPTION;
@@ -76,6 +75,7 @@ impl StoredHeaders {
                 metadata.insert(key.to_owned(), text);
             }
         }
+        metadata_keys::restore(&mut metadata);
         let headers = STORED_HEADERS.into_iter().filter_map(|name| {
             let value = header_text(received, name);
             let value = if name == "content-encoding" { without_chunking(&value) } else { value };
@@ -120,26 +120,24 @@ pub(in crate::s3) fn add_headers(call: &Call, found: &ObjectInfo, headers: &mut 
         set_header(headers, name, value);
     }
     let declared = media_type::metadata(headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()));
-    let of_user = |(key, value): &(&String, &String)| {
-        !key.starts_with(PREFIX) && !key.starts_with(WEBDAV_PREFIX) && declared.get(*key) != Some(*value)
-    };
     let charset = match attributes.headers.iter().find(|pair| pair.name == RAW_CHARSET).map(|it| it.value.as_str()) {
         // botocore writes headers in UTF-8, but reads them as Latin-1.
         Some(UTF_8) if call.is_from_botocore() => Some(LATIN_1),
         other => other,
     };
-    let shown = entry.metadata.iter().filter(of_user).map(|(key, value)| (key, metadata_text::encode(value, charset)));
-    let missing = shown.filter(|(key, value)| !set_header(headers, &format!("{METADATA_PREFIX}{key}"), value)).count();
+    for (key, value) in metadata_keys::for_headers(&entry.metadata) {
+        if declared.get(&key) != Some(&value) {
+            set_header(headers, &format!("{METADATA_PREFIX}{key}"), metadata_text::encode(&value, charset));
+        }
+    }
     // Keep the writer's own spelling of the time, and a value that is no time.
     if let Some(nanos) = entry.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse::<i64>().ok())
         && entry.metadata.get(S3_MODIFIED).is_none_or(|text| parse_seconds(text).is_some_and(|other| other != nanos))
     {
         set_header(headers, &format!("{METADATA_PREFIX}{S3_MODIFIED}"), format_seconds(nanos));
     }
-    for (name, count) in [("x-amz-missing-meta", missing), ("x-amz-tagging-count", attributes.tags.len())] {
-        if count > 0 {
-            set_header(headers, name, count.to_string());
-        }
+    if !attributes.tags.is_empty() {
+        set_header(headers, "x-amz-tagging-count", attributes.tags.len().to_string());
     }
     if let Some(retention) = attributes.retention {
         let until = timestamp::format_iso(retention.until_wall_millis);

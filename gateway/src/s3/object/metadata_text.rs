@@ -21,10 +21,11 @@ pub(in crate::s3) fn decode(value: &[u8]) -> (String, Option<&'static str>) {
     }
 }
 
-/// Uses an encoded word unless `text` is printable in ASCII or in `raw_charset`.
+/// Uses an encoded word unless `text` is printable in ASCII or in `raw_charset`, and would come back unchanged.
 pub(in crate::s3) fn encode(text: &str, raw_charset: Option<&str>) -> Vec<u8> {
     let raw = match raw_charset {
         _ if text.contains(|it: char| it.is_control() && it != '\t') => None,
+        _ if text.trim_ascii() != text || decode_words(text).is_some() => None,
         Some(LATIN_1) => text.chars().map(|it| u8::try_from(it).ok()).collect(),
         _ => (text.is_ascii() || raw_charset == Some(UTF_8)).then(|| text.into()),
     };

@@ -7,6 +7,8 @@ pub(super) mod delete;
 pub(super) mod description;
 mod get;
 pub(super) mod lock;
+pub(super) mod lost;
+mod metadata_keys;
 pub(super) mod metadata_text;
 mod put;
 pub(super) mod range;
