@@ -207,12 +207,8 @@ fn multipart_md5(named: &[&Element]) -> Vec<u8> {
 fn checksum_of(call: &Call, of_upload: Option<Checksum>, parts: &[&wire::Part]) -> Result<Option<Checksum>> {
     let given = checksum::from_headers(call)?;
     let Some(kind) = of_upload.or(given.clone()) else { return Ok(None) };
-    let values = parts.iter().map(|part| {
-        let checksum = part.digests.as_ref()?.checksum.as_ref().filter(|it| it.algorithm == kind.algorithm)?;
-        Some((part.size, checksum.value.as_ref()))
-    });
-    let values: Vec<_> = values.collect::<Option<_>>().ok_or_else(|| Error::request("a part has no such checksum"))?;
-    let computed = checksum::combine_parts(&kind, values.into_iter());
+    let computed = checksum::of_parts(&kind, parts.iter().copied())
+        .ok_or_else(|| Error::request("a part has no such checksum"))?;
     if given.is_some_and(|given| given.algorithm != computed.algorithm || given.value != computed.value) {
         return Err(checksum::mismatch());
     }

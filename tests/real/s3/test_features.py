@@ -144,6 +144,24 @@ def test_multipart_checksum_covers_all_parts(s3, bucket, kind):
     assert s3.head_object(Bucket=bucket, Key="file", ChecksumMode="ENABLED")["ChecksumCRC32"] == expected
 
 
+@pytest.mark.parametrize("algorithm", ["CRC32", "SHA256"])
+def test_copy_of_a_multipart_object_has_the_checksum_of_its_content(s3, bucket, algorithm):
+    field, parts, listed = f"Checksum{algorithm}", [content(PART), b"end"], []
+    upload = Multipart(s3, bucket, "file", ChecksumAlgorithm=algorithm)
+    for number, part in enumerate(parts, 1):
+        reply = s3.upload_part(**upload.target, PartNumber=number, Body=part, ChecksumAlgorithm=algorithm)
+        listed.append({"PartNumber": number, "ETag": reply["ETag"], field: reply[field]})
+    s3.complete_multipart_upload(**upload.target, MultipartUpload={"Parts": listed})
+    whole = b"".join(parts)
+    expected = encode(zlib.crc32(whole).to_bytes(4, "big") if algorithm == "CRC32" else hashlib.sha256(whole).digest())
+    for key in ["copy", "file"]:
+        options = {"ChecksumAlgorithm": algorithm} if key == "file" else {}
+        result = s3.copy_object(Bucket=bucket, Key=key, CopySource=f"{bucket}/file", **options)["CopyObjectResult"]
+        reply = s3.get_object(Bucket=bucket, Key=key, ChecksumMode="ENABLED")
+        assert [(it[field], it["ChecksumType"]) for it in (result, reply)] == [(expected, "FULL_OBJECT")] * 2
+        assert reply["Body"].read() == whole
+
+
 def test_conditions_guard_reads_and_writes(s3, bucket):
     target = {"Bucket": bucket, "Key": "file"}
     etag = s3.put_object(**target, Body=b"one", IfNoneMatch="*")["ETag"]

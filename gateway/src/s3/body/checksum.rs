@@ -4,7 +4,7 @@ use aws_lc_rs::digest;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use crc_fast::CrcAlgorithm;
-use proto::objects::v1::{Checksum, ChecksumAlgorithm as Algorithm};
+use proto::objects::v1::{Checksum, ChecksumAlgorithm as Algorithm, Part};
 
 use crate::s3::call::Call;
 use crate::s3::error::{Code, Error, Result};
@@ -89,6 +89,16 @@ pub(in crate::s3) fn combine_parts<'a>(kind: &Checksum, parts: impl Iterator<Ite
         kind.algorithm(),
         parts.fold(0, |all, (size, value)| crc_fast::checksum_combine(crc, all, number(value), size)),
     )
+}
+
+/// Like [`combine_parts`], for stored parts. `None` if a part has no checksum with the algorithm of `kind`.
+pub(in crate::s3) fn of_parts<'a>(kind: &Checksum, parts: impl IntoIterator<Item = &'a Part>) -> Option<Checksum> {
+    let values = parts.into_iter().map(|part| {
+        let checksum = part.digests.as_ref()?.checksum.as_ref().filter(|it| it.algorithm == kind.algorithm)?;
+        Some((part.size, checksum.value.as_ref()))
+    });
+    let values: Vec<(u64, &[u8])> = values.collect::<Option<_>>()?;
+    Some(combine_parts(kind, values.into_iter()))
 }
 
 pub(in crate::s3) fn name(algorithm: Algorithm) -> &'static str {

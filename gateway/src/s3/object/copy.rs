@@ -9,14 +9,16 @@ use futures::{StreamExt, TryStreamExt};
 use proto::metadata::{CONTENT_TYPE, for_copy};
 use proto::objects::PARTS_MAX;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{Change, CopyObject, Description, GetObjectRequest, Pair, VersioningState};
+use proto::objects::v1::{
+    Change, Checksum, CopyObject, Description, Digests, GetObjectRequest, ListPartsRequest, Pair, VersioningState,
+};
 use tokio::sync::Semaphore;
 
 use super::{
     ObjectInfo, StoredObject, WriteMode, conditions, description, get, metadata_keys, set_header, store_object,
 };
 use crate::s3::address::{decode, parse_query};
-use crate::s3::body::{ExpectedDigests, Payload, checksum};
+use crate::s3::body::{ExpectedDigests, Hashing, Payload, Pieces, checksum};
 use crate::s3::call::{Call, parse_version};
 use crate::s3::error::{Code, Error, Result};
 use crate::s3::operations::Operation;
@@ -66,6 +68,10 @@ impl CopySource {
 
     /// Starts to read `range` of the source.
     pub(in crate::s3) async fn read(&self, call: &Call, range: Range<u64>) -> Result<Payload> {
+        Ok(Payload::plain(Some(range.end - range.start), self.read_pieces(call, range).await?))
+    }
+
+    async fn read_pieces(&self, call: &Call, range: Range<u64>) -> Result<Pieces> {
         let (version, read_offset) = (Some(self.found.entry.version), Some(range.start));
         // The path also finds a version that has gone to the trash since the lookup.
         let request =
@@ -74,9 +80,43 @@ impl CopySource {
             Some(content) => content.clone(),
             None => ObjectInfo::get(call, request).await?.content.unwrap_or_default(),
         };
-        let length = range.end - range.start;
         let pieces = get::read(call, content, range, WINDOW_BYTES).await?.into_data_stream();
-        Ok(Payload::plain(Some(length), pieces.map_err(Error::internal).boxed()))
+        Ok(pieces.map_err(Error::internal).boxed())
+    }
+
+    /// The digests of a copy that shares the content. As in S3, its checksum is that of the whole content.
+    async fn digests_of_copy(&self, call: &Call, streams: &Semaphore) -> Result<Option<Digests>> {
+        let ObjectInfo { entry, attributes, .. } = &self.found;
+        let Some(of_parts) = self.found.checksum().filter(|it| it.composite) else { return Ok(None) };
+        let mut checksum = self.combine_crcs(call, of_parts).await?;
+        if checksum.is_none() {
+            let _permit = streams.acquire().await.map_err(Error::internal)?;
+            let mut hashing = Hashing::new(false, Some(of_parts.algorithm()));
+            let mut pieces = self.read_pieces(call, 0..entry.size).await?;
+            while let Some(piece) = pieces.try_next().await? {
+                hashing.update(piece).await?;
+            }
+            checksum = hashing.finish().await?.0.checksum;
+        }
+        Ok(attributes.digests.clone().map(|digests| Digests { checksum, ..digests }))
+    }
+
+    /// `None` unless every part has a CRC like `kind`.
+    async fn combine_crcs(&self, call: &Call, kind: &Checksum) -> Result<Option<Checksum>> {
+        if !checksum::is_combinable(kind.algorithm()) {
+            return Ok(None);
+        }
+        let request = ListPartsRequest {
+            bucket: self.request.bucket.clone(),
+            key: self.request.key.clone(),
+            id: self.found.entry.version,
+            completed: true,
+            after_number: 0,
+            limit: PARTS_MAX,
+        };
+        let parts = call.caller.objects().list_parts(request).await?.parts;
+        let whole = Checksum { composite: false, ..kind.clone() };
+        Ok(checksum::of_parts(&whole, &parts).filter(|_| parts.len() == self.found.attributes.parts as usize))
     }
 
     /// Announces the response headers of a copy that may take long.
@@ -131,6 +171,8 @@ async fn copy_version(
     let encrypted = description.attributes.as_ref().is_some_and(|it| it.encrypted);
     let can_share = source.request.bucket == call.address.bucket && source.found.content.is_none();
     let (stored, etag, parts, modified) = if can_share && algorithm == kept_algorithm {
+        let digests = source.digests_of_copy(call, streams).await?;
+        description.attributes.get_or_insert_default().digests.clone_from(&digests);
         let copy = CopyObject {
             source_key: source.request.key.clone(),
             source_version: entry.version,
@@ -140,7 +182,11 @@ async fn copy_version(
         let change = Change { condition: Some(condition.into()), ..call.build_change(Action::CopyObject(copy))? };
         let outcome = call.caller.objects().change(change).await?;
         let version_id = outcome.versioned.then(|| outcome.version.to_string());
-        let stored = StoredObject { digests: attributes.digests.clone().unwrap_or_default(), version_id, encrypted };
+        let stored = StoredObject {
+            digests: digests.or_else(|| attributes.digests.clone()).unwrap_or_default(),
+            version_id,
+            encrypted,
+        };
         (stored, source.found.etag(), attributes.parts, outcome.modified_wall_millis)
     } else {
         source.announce(call, encrypted, mode.versioning == VersioningState::Enabled);
