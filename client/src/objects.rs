@@ -77,6 +77,16 @@ impl<'a> Objects<'a> {
         Box::pin(self.0.0.require_level(levels::SAFEGUARDS, "imports"))
     }
 
+    /// Whether the supernodes remember imports, and answer [`Objects::find_import`].
+    pub fn remembers_imports(self) -> Reply<'a, bool> {
+        Box::pin(self.0.0.has_level(levels::PAST_IMPORTS))
+    }
+
+    /// Admin: tells whether a key has ever imported a version.
+    pub fn find_import(self, request: wire::FindImportRequest) -> Reply<'a, wire::FindImportReply> {
+        Box::pin(self.0.read("find import", request))
+    }
+
     /// Resolves the current version of the file at `path`, or else `version`, for [`Objects::read`]. Unlike the id in
     /// an entry, the result stays readable when appends supersede the version.
     pub fn resolve(self, path: &'a RemotePath, version: Option<VersionId>) -> Reply<'a, (Entry, ResolveReply)> {

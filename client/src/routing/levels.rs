@@ -21,6 +21,8 @@ pub(crate) const APPENDED_BLOBS: u32 = 21;
 pub(crate) const KEPT_LOCKS: u32 = 21;
 /// New entries inherit owners and ACLs, and new content keeps ACLs.
 pub(crate) const POSIX_ACCESS: u32 = 21;
+/// A bucket remembers the versions that it has imported.
+pub(crate) const PAST_IMPORTS: u32 = 22;
 /// A mount's write names the version that its open file continues.
 pub(crate) const KEPT_SAVES: u32 = 22;
 /// The epochs of locks, and incomplete files.

@@ -20,6 +20,8 @@ use super::{content, cross_check, multipart, removal, schedule, settings};
 
 const NOT_CHECKED: &str = "not checked, and never copied: the ACLs, owners and storage classes of objects, and keys \
                            that the source omits from all its listings, such as a/b beside an object a in MinIO";
+const NOT_REMEMBERED: &str =
+    "until all supernodes are upgraded, an import brings back versions that were deleted in DBFS";
 
 /// Copies a bucket from MinIO or another S3 store, with its versions, locks and settings
 #[derive(Clone, Debug, clap::Args)]
@@ -82,6 +84,11 @@ async fn open(
     let readable = Readable::probe(&source, &mapping, settings.has_object_lock(), report).await?;
     let mut limits = Limits::read(&client, &mapping.bucket, &settings).await?;
     context.console.note(&format!("from {mapping}"));
+    let remembers_imports = client.objects().remembers_imports().await?;
+    if !remembers_imports {
+        context.console.warn(NOT_REMEMBERED);
+    }
+    let checks_past_imports = remembers_imports && limits.bucket_exists && !args.options.restore_deleted;
     for change in settings.changes() {
         report.setting(&change);
     }
@@ -99,6 +106,7 @@ async fn open(
         options: args.options,
         readable,
         limits,
+        checks_past_imports,
         began: context.seams.clock.wall(),
         report: Arc::clone(report),
         ledger: Ledger::new()?,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{CompleteImport, CompleteMultipart, GetObjectRequest};
+use proto::objects::v1::{CompleteImport, CompleteMultipart, FindImportRequest, GetObjectRequest};
 use proto::objects::{NULL_VERSION, UNKNOWN_VERSION};
 use tier::source::{self, Head, Listed, Portion};
 
@@ -21,6 +21,8 @@ use super::session::Session;
 use super::stored::Stored;
 use super::verify::Evidence;
 
+const DELETED: &str = "it was imported before, and then deleted or moved in DBFS; --restore-deleted copies it again";
+
 pub(super) struct Copied {
     pub(super) version: u64,
     pub(super) outcome: Outcome,
@@ -29,10 +31,15 @@ pub(super) struct Copied {
 /// Makes every check of [`copy`] that needs no content.
 pub(super) async fn rehearse(session: &Session, listed: &Listed) -> Result<Outcome, Error> {
     check(session, listed)?;
+    refuse_deleted(session, listed).await?;
     if !listed.is_delete_marker {
         // Only a request proves that the version is readable.
         let head = match session.source.head(listed, None).await {
-            Err(error) => session.source.head(&session.source.with_served_etag(listed).await.ok_or(error)?, None).await,
+            Err(error) => {
+                let served = session.source.with_served_etag(listed).await.ok_or(error)?;
+                refuse_deleted(session, &served).await?;
+                session.source.head(&served, None).await
+            }
             head => head,
         }?;
         Described::of_head(session, listed, &head).await?.report_losses(session, listed);
@@ -54,7 +61,9 @@ pub(super) async fn copy(session: &Arc<Session>, listed: &Listed, turn: &Turn) -
 }
 
 async fn attempt(session: &Arc<Session>, listed: &Listed, turn: &Turn) -> Result<Copied, Error> {
-    let copied = if listed.is_delete_marker {
+    let copied = if let Err(error) = refuse_deleted(session, listed).await {
+        Err(error)
+    } else if listed.is_delete_marker {
         copy_marker(session, listed, turn).await
     } else if let Some(layout) = Layout::read(session, listed).await? {
         Box::pin(copy_parts(session, listed, layout, turn)).await
@@ -73,6 +82,20 @@ fn check(session: &Session, listed: &Listed) -> Result<(), Error> {
     }
     session.origin(listed, None).validate().map_err(Error::Omitted)?;
     session.limits.check_version(&session.mapping, listed).map_err(Error::Omitted)
+}
+
+/// Fails for a version that DBFS has had, although its listing lacks it.
+async fn refuse_deleted(session: &Session, listed: &Listed) -> Result<(), Error> {
+    if !session.checks_past_imports {
+        return Ok(());
+    }
+    let request = FindImportRequest {
+        bucket: session.mapping.bucket.clone(),
+        key: session.mapping.key(&listed.key),
+        origin: Some(session.origin(listed, None)),
+    };
+    let reply = session.client.objects().find_import(request).await?;
+    if reply.was_imported { Err(Error::Omitted(DELETED.to_owned())) } else { Ok(()) }
 }
 
 async fn copy_marker(session: &Session, listed: &Listed, turn: &Turn) -> Result<Copied, Error> {

@@ -31,7 +31,8 @@ use super::session::Session;
 /// A shorter run is not worth a second listing for its progress bar.
 const ESTIMATE_AFTER: Duration = Duration::from_secs(3);
 const HIDDEN: &str = "it is only an earlier version in DBFS, where the key has a version that is not from this source";
-const MISPLACED: &str = "it lies above the source's current version in DBFS; delete it there, and repeat the command";
+const MISPLACED: &str = "it lies above the source's current version in DBFS; delete it there, and repeat the command \
+                         with --restore-deleted";
 
 pub(super) async fn copy_all(context: &Context, session: &Arc<Session>) -> Result<(), Failure> {
     let wants_estimate = context.console.shown() != Shown::Nothing && !session.options.dry_run;

@@ -35,6 +35,9 @@ pub(super) struct Options {
     /// Keep imported versions that the source no longer has
     #[arg(long)]
     pub(super) keep_removed: bool,
+    /// Copy versions again that were imported before, and then deleted or moved in DBFS
+    #[arg(long)]
+    pub(super) restore_deleted: bool,
     /// Accept content that differs from its ETag, for a source whose ETags only look like MD5 digests
     #[arg(long)]
     pub(super) ignore_etags: bool,
@@ -50,6 +53,8 @@ pub(super) struct Session {
     pub(super) options: Options,
     pub(super) readable: Readable,
     pub(super) limits: Limits,
+    /// An earlier run may have imported versions that must not come back.
+    pub(super) checks_past_imports: bool,
     pub(super) began: WallTime,
     pub(super) report: Arc<Report>,
     pub(super) ledger: Ledger,

@@ -650,6 +650,22 @@ pub struct ListPartsReply {
     #[prost(message, optional, tag = "3")]
     pub upload: ::core::option::Option<MultipartUpload>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindImportRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// Only the version id, the time and the ETag are compared.
+    #[prost(message, optional, tag = "3")]
+    pub origin: ::core::option::Option<Origin>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindImportReply {
+    /// Stays set after the version is deleted or moved. Imports below feature level 22 are not known.
+    #[prost(bool, tag = "1")]
+    pub was_imported: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeObjectsRequest {
     #[prost(message, repeated, tag = "1")]
@@ -938,5 +954,6 @@ crate::control::unary_service! {
     list_objects "/dbfs.objects.v1.Objects/ListObjects" (crate::objects::v1::ListObjectsRequest) -> crate::objects::v1::ListObjectsReply, is_idempotent: true;
     list_multipart_uploads "/dbfs.objects.v1.Objects/ListMultipartUploads" (crate::objects::v1::ListMultipartUploadsRequest) -> crate::objects::v1::ListMultipartUploadsReply, is_idempotent: true;
     list_parts "/dbfs.objects.v1.Objects/ListParts" (crate::objects::v1::ListPartsRequest) -> crate::objects::v1::ListPartsReply, is_idempotent: true;
+    find_import "/dbfs.objects.v1.Objects/FindImport" (crate::objects::v1::FindImportRequest) -> crate::objects::v1::FindImportReply, is_idempotent: true;
     change_objects "/dbfs.objects.v1.Objects/ChangeObjects" (crate::objects::v1::ChangeObjectsRequest) -> crate::objects::v1::ChangeObjectsReply, is_idempotent: false;
 }

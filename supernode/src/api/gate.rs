@@ -70,6 +70,7 @@ pub(super) const UPLOAD_PROGRESS: Need = Need::new(levels::UPLOAD_PROGRESS, "res
 pub(super) const STORES: Need = Need::new(levels::KV_STORES, "key-value stores");
 pub(super) const CLUSTER_LINKS: Need = Need::new(levels::CLUSTER_LINKS, "links between clusters");
 pub(super) const OBJECTS: Need = Need::new(levels::OBJECTS, "the S3 API, versions and server-side copies");
+pub(super) const PAST_IMPORTS: Need = Need::new(levels::PAST_IMPORTS, "records of imports");
 pub(super) const LINKS_BY_PATH: Need = Need::new(levels::SHARE_TARGETS, "listings of share links by path");
 pub(super) const DELEGATIONS: Need = Need::new(levels::SAFEGUARDS, "delegations");
 pub(super) const WRITE_OFF: Need = Need::new(levels::LOST_CONTENT, "write-offs");

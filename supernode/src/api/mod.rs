@@ -325,6 +325,8 @@ calls! {
             = "ListMultipartUploads" objects::api::list::multipart_uploads in clients, needs OBJECTS;
         list_parts(object::ListPartsRequest) -> object::ListPartsReply
             = "ListParts" objects::api::list::parts in clients, needs OBJECTS;
+        find_import(object::FindImportRequest) -> object::FindImportReply
+            = "FindImport" objects::api::find_import::handle in lookups, needs PAST_IMPORTS;
         change_objects(object::ChangeObjectsRequest) -> object::ChangeObjectsReply
             = "ChangeObjects" objects::api::change::handle in changes * weight::change_objects,
             needs change_objects, fit change_options;

@@ -173,7 +173,7 @@ fn action(call: &str) -> String {
         "Resolve" | "BatchResolve" | "GetObject" | "BatchGetObject" | "Lookup" => "download",
         "OpenUpload" | "BatchOpenUpload" | "PutFiles" | "GetUpload" | "AbortUpload" => "upload",
         "BatchStat" | "GetSpace" | "ForecastTrash" => "stat",
-        "ListObjects" | "ListMultipartUploads" | "ListParts" | "ReadDirectory" => "list",
+        "ListObjects" | "ListMultipartUploads" | "ListParts" | "FindImport" | "ReadDirectory" => "list",
         "GetBucketSettings" | "GetCorsRules" => "bucket.list",
         "ChangeObjects" => "object.change",
         "ChangeFiles" => "mount.change",

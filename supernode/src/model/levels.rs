@@ -141,6 +141,8 @@ pub(crate) const AUDIT_RULES: FeatureLevel = PURGE_RULES;
 pub(crate) const VERIFIED_COPIES: FeatureLevel = PURGE_RULES;
 /// A change dates from its commit, a rename is a change, and every interface shows the times of directories (P13).
 pub(crate) const CHANGE_TIMES: FeatureLevel = PURGE_RULES;
+/// A bucket remembers the versions that it has imported.
+pub(crate) const PAST_IMPORTS: FeatureLevel = PURGE_RULES;
 /// A fold releases the blobs that it has copied, charges only the chunks that it has written, and leaves large holes.
 pub(crate) const FOLD_RULES: FeatureLevel = PURGE_RULES;
 /// New content keeps the Windows ACL of a file.

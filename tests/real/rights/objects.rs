@@ -96,6 +96,7 @@ impl Objects {
             "ListMultipartUploads" => {
                 !ask!(list_multipart_uploads(ListMultipartUploadsRequest { limit: 10 })).uploads.is_empty()
             }
+            "FindImport" => !ask!(find_import(FindImportRequest { key: "file".into() })).was_imported,
             "ListParts of an upload" => {
                 ask!(list_parts(ListPartsRequest { key: "parts".into(), id: multipart, limit: 10 })).upload.is_some()
             }

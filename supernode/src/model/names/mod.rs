@@ -10,6 +10,7 @@ pub(crate) mod imported;
 pub(crate) mod inode;
 pub(crate) mod keys;
 pub(super) mod parent;
+pub(crate) mod past_imports;
 pub(crate) mod real_key;
 pub(crate) mod slot;
 pub(crate) mod subtree_totals;

@@ -354,6 +354,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         levels::PURGE_RULES => {
             connection.execute_batch(include_str!("change_times.sql"))?;
             connection.execute_batch(include_str!("key_ages.sql"))?;
+            connection.execute_batch(include_str!("past_imports.sql"))?;
             connection.execute_batch(include_str!("purge_rules.sql"))?;
             connection.execute_batch(include_str!("saves.sql"))
         }

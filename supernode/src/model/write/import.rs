@@ -16,7 +16,7 @@ use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::names::history::{self, Record, SelectedVersion};
 use crate::model::names::slot::Slot;
-use crate::model::names::version_id;
+use crate::model::names::{past_imports, version_id};
 use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Editor;
@@ -47,7 +47,7 @@ impl Authorized<'_> {
         let editor = self.admit_entry()?.for_import(&import.origin);
         editor.check_entries(1)?;
         editor.end_leases()?;
-        editor.skip_imported_id(&import.origin)?;
+        editor.record_import(slot, &import.origin)?;
         let Some(successor) = import.successor else {
             let marker = editor.delete(slot)?.expect("a bucket with a history gets a marker");
             editor.prune(slot)?;
@@ -146,7 +146,7 @@ impl Editor<'_> {
     /// Inserts `row` with its original time, and puts it in its place.
     pub(super) fn import_version(&self, slot: &Slot, row: &Version, import: &Import) -> rusqlite::Result<()> {
         let editor = self.for_import(&import.origin);
-        editor.skip_imported_id(&import.origin)?;
+        editor.record_import(slot, &import.origin)?;
         let row = &Version { modified_wall_millis: import.origin.modified_wall_millis, ..row.clone() };
         editor.insert(row)?;
         let Some(successor) = import.successor else { return editor.link(slot, row) };
@@ -162,6 +162,7 @@ impl Editor<'_> {
     pub(crate) fn reinstate_imported(&self, slot: &Slot, row: &Version, origin: &Origin) -> rusqlite::Result<bool> {
         let tables = self.at.tables;
         self.begin_reinstating()?;
+        past_imports::record(tables, self.bucket.id, &slot.key, origin)?;
         let editor = self.for_import(origin);
         let successor = history::oldest_since(tables, self.bucket.id, slot, origin.modified_wall_millis)?;
         let is_taken = match origin.version_id.as_str() {
@@ -189,7 +190,9 @@ impl Editor<'_> {
         history::insert_below(self.at.tables, record, &import.origin, successor)
     }
 
-    fn skip_imported_id(&self, origin: &Origin) -> rusqlite::Result<()> {
+    /// Remembers the import, and makes new versions skip its id.
+    fn record_import(&self, slot: &Slot, origin: &Origin) -> rusqlite::Result<()> {
+        past_imports::record(self.at.tables, self.bucket.id, &slot.key, origin)?;
         match origin.version_id.parse::<u64>() {
             Ok(number @ ..=SKIPPED_ID_MAX) => counter::UPLOAD.raise(self.at.tables, number),
             _ => Ok(()),

@@ -1,6 +1,7 @@
 //! The calls of `objects.proto`.
 
 pub(crate) mod change;
+pub(crate) mod find_import;
 pub(crate) mod for_gateways;
 pub(crate) mod get;
 pub(crate) mod list;
