@@ -171,5 +171,6 @@ async fn find_copy(session: &Session, listed: &Listed) -> Option<Copied> {
     };
     let object = session.client.objects().get(request).await.ok()?.object?;
     let stored = Stored::new(object, listed.key.clone(), &session.fingerprint(&listed.key));
-    stored.is_copy_of(listed).then_some(Copied { version: stored.version, outcome: Outcome::Unchanged })
+    (stored.is_copy_of(listed) && !stored.is_lost)
+        .then_some(Copied { version: stored.version, outcome: Outcome::Unchanged })
 }

@@ -17,6 +17,7 @@ const WINDOW_VERSIONS: usize = 2000;
 
 const NULL_CONFLICT: &str = "DBFS has another object with this key, which was not imported from this source";
 const ID_CONFLICT: &str = "DBFS has a version with this id, but with another time or content";
+const LOST: &str = "its copy in DBFS is lost; run `dbfs heal write-off`, and repeat the command with --restore-deleted";
 
 pub(super) enum Step {
     Copy(Listed, Placement),
@@ -162,7 +163,9 @@ impl Merge {
         let stored = self.window.pop_front()?;
         self.key.position = Some(Position::OlderThan(stored.version));
         self.key.has_placed = true;
-        Some(if stored.is_copy_of(&listed) {
+        Some(if stored.is_lost {
+            Step::Conflict(listed, LOST)
+        } else if stored.is_copy_of(&listed) {
             Step::Compare(listed, stored)
         } else {
             Step::Conflict(listed, ID_CONFLICT)

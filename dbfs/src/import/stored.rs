@@ -30,6 +30,7 @@ pub(super) struct Stored {
     pub(super) lock: Lock,
     /// Its tags or its lock were changed in DBFS.
     pub(super) is_edited: bool,
+    pub(super) is_lost: bool,
 }
 
 impl Stored {
@@ -56,6 +57,7 @@ impl Stored {
             tags_digest: object.tags_digest,
             lock: Lock { retention, legal_hold: attributes.legal_hold },
             is_edited: origin.edited,
+            is_lost: entry.metadata.contains_key(proto::metadata::LOST),
         }
     }
 

@@ -26,7 +26,7 @@ impl Metadata {
     pub(super) fn new(entry: &Entry, used_bytes: u64) -> Self {
         Self {
             is_directory: !entry.is_file(),
-            bytes: if entry.is_file() { entry.size().get() } else { used_bytes },
+            bytes: if entry.is_file() { entry.size().get() + u64::from(entry.is_lost()) } else { used_bytes },
             // Sync tools then replace a lost file instead of skipping it (P14).
             mtime_millis: if entry.is_lost() { 0 } else { entry.mtime_millis().min(DATE_MILLIS_MAX.cast_signed()) },
             etag: etag(entry),

@@ -61,7 +61,7 @@ pub(super) struct Error {
     /// The version id of the delete marker that caused the error.
     pub(super) delete_marker: Option<String>,
     /// The header whose precondition does not hold.
-    condition: Option<&'static str>,
+    pub(super) condition: Option<&'static str>,
 }
 
 impl Error {

@@ -3,14 +3,13 @@
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use proto::names::v1::Entry;
 use proto::objects::v1::{self as wire, ListObjectsReply, ListObjectsRequest};
 use proto::objects::{PAGE_ITEMS_MAX, version_id};
 
 use super::address::encode_path;
 use super::call::{Call, parse_version};
 use super::error::{Error, Result};
-use super::object::{STORAGE_CLASS, etag};
+use super::object::{STORAGE_CLASS, etag, lost};
 use super::xml::substitute;
 use super::xml::write::Writer;
 
@@ -84,8 +83,8 @@ impl<'a> Options<'a> {
     fn write_object(&self, xml: &mut Writer, object: wire::Object, detail: Detail) {
         let (mut entry, mut attributes) = (object.entry.unwrap_or_default(), object.attributes.unwrap_or_default());
         let (is_version, has_content) = (detail == Detail::Version, !object.delete_marker);
-        if !is_version && entry.metadata.contains_key(proto::metadata::LOST) {
-            show_as_different(&mut entry, &mut attributes);
+        if !is_version && lost::is_lost(&entry) {
+            lost::show_as_different(&mut entry, &mut attributes);
         }
         if has_content {
             xml.open(if is_version { "Version" } else { "Contents" });
@@ -118,16 +117,6 @@ fn key_parameter(call: &Call, name: &str) -> Result<Option<String>> {
     let is_exact = call.address.parameter("encoding-type").is_some() || call.is_from_rclone();
     let text = call.address.unique_parameter(name)?;
     Ok(text.map(|text| if is_exact { text.to_owned() } else { substitute::decode(text) }))
-}
-
-/// S3 cannot say that an object is lost, so a listing makes it differ from its source in everything that sync tools
-/// compare (P14). Leaving it out would make them delete its last copy elsewhere, and readers never fetch a size of 0.
-fn show_as_different(entry: &mut Entry, attributes: &mut wire::Attributes) {
-    entry.size += 1;
-    entry.modified_wall_millis = 0;
-    attributes.parts = 0;
-    attributes.origin = None;
-    attributes.digests = Some(wire::Digests { md5: vec![0; 16].into(), checksum: None });
 }
 
 /// The optional fields of a listed object. Each variant includes the fields of the one before it.
@@ -190,7 +179,13 @@ pub(super) async fn versions(call: &Call) -> Result<Response> {
     let id_marker = call.address.unique_parameter("version-id-marker")?.unwrap_or_default();
     let page = options.page(call, marker, Some(id_marker)).await?;
     let next_id = next_id_marker(&page);
-    let (delete_markers, versions): (Vec<_>, Vec<_>) = page.objects.into_iter().partition(|it| it.delete_marker);
+    let (delete_markers, mut versions): (Vec<_>, Vec<_>) = page.objects.into_iter().partition(|it| it.delete_marker);
+    // With `--s3-versions`, rclone syncs by this listing.
+    for wire::Object { entry, attributes, .. } in versions.iter_mut().filter(|_| call.is_from_rclone()) {
+        if let Some(entry) = entry.as_mut().filter(|entry| lost::is_lost(entry)) {
+            lost::show_as_different(entry, attributes.get_or_insert_default());
+        }
+    }
     let mut xml = start_listing(call, "ListVersionsResult");
     options.write_prefixes(&mut xml, &page.common_prefixes);
     delete_markers.into_iter().for_each(|object| options.write_object(&mut xml, object, Detail::Version));
@@ -243,6 +238,7 @@ pub(super) async fn multipart_uploads(call: &Call) -> Result<Response> {
 
 #[cfg(test)]
 mod tests {
+    use proto::names::v1::Entry;
     use proto::objects::v1::{Attributes, Checksum, ChecksumAlgorithm, Digests};
 
     use super::*;

@@ -124,6 +124,9 @@ impl Service {
                 self.logins.authenticate(exchange, &signed.signature).await?;
                 Err(Error::new(Code::ServiceUnavailable, "the gateway has renewed its login; repeat the request"))
             }
+            Err(error) if error.condition == Some("If-None-Match") => {
+                Err(Box::pin(object::lost::explain_existence(&call, error)).await)
+            }
             outcome => outcome,
         }
     }

@@ -92,6 +92,7 @@ pub(super) async fn respond_with_version(
     headers.typed_insert(AcceptRanges::bytes());
     let described = media_type::headers(entry, &request.headers, is_attachment);
     if validators.is_cached(&request.headers) {
+        entry.require_content()?;
         return Ok((StatusCode::NOT_MODIFIED, headers, described).into_response());
     }
     let size = entry.size().get();
@@ -102,7 +103,7 @@ pub(super) async fn respond_with_version(
         return Ok(([(header::CONTENT_RANGE, format!("bytes */{size}"))], problem).into_response());
     }
     let length = range.as_ref().map_or(size, |range| range.end - range.start);
-    if length == size {
+    if length == size || request.method == Method::HEAD {
         entry.require_content()?;
     }
     headers.typed_insert(ContentLength(length));

@@ -3,7 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use proto::objects::v1::ListPartsRequest;
 
-use super::{ObjectInfo, STORAGE_CLASS, version_header};
+use super::{ObjectInfo, STORAGE_CLASS, lost, version_header};
 use crate::s3::call::Call;
 use crate::s3::error::{Error, Result};
 use crate::s3::list::page_size;
@@ -17,6 +17,7 @@ pub(in crate::s3) async fn get(call: &Call) -> Result<Response> {
         return Err(Error::argument("the header x-amz-object-attributes is missing"));
     }
     let (found, wants) = (call.object().await?, |name| names.contains(&name));
+    lost::require_content(&found)?;
     let mut xml = Writer::without_namespace("GetObjectAttributesResponse");
     // This is the only document in which the ETag has no quotes.
     xml.optional("ETag", wants("ETag").then(|| found.etag()));

@@ -9,7 +9,7 @@ use client::download::ByteRange;
 use proto::names::v1::ResolveReply;
 use proto::objects::v1::{Checksum, GetObjectRequest, ListPartsRequest};
 
-use super::{ObjectInfo, conditions, description, range, set_header};
+use super::{ObjectInfo, conditions, description, lost, range, set_header};
 use crate::s3::body::checksum;
 use crate::s3::call::{Call, parse_part_number};
 use crate::s3::error::{Code, Error, Result};
@@ -23,8 +23,15 @@ pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response>
     let first = if let Some(ByteRange::Between(first, _) | ByteRange::From(first)) = asked { first } else { 0 };
     let request = GetObjectRequest { read_offset: with_body.then_some(first), ..call.build_lookup()? };
     let mut found = ObjectInfo::get(call, request).await?;
+    if !with_body && call.is_from_rclone() && lost::is_lost(&found.entry) {
+        // After a failed HEAD, rclone takes the object for new, and `rclone move --update` deletes its source.
+        lost::show_as_different(&mut found.entry, &mut found.attributes);
+    } else if !with_body {
+        lost::require_content(&found)?;
+    }
     let mut headers = headers_of(call, &found)?;
     if !conditions::check_read(call, &found)? {
+        lost::require_content(&found)?;
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
     let size = found.entry.size;

@@ -2,6 +2,7 @@
 //! cannot be read (P14).
 
 mod site;
+mod sync_tools;
 
 use dbfs_tests::{Installation, Shape, until};
 
