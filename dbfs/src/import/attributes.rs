@@ -26,29 +26,31 @@ pub(super) struct Described {
 }
 
 impl Described {
-    pub(super) async fn of_get(session: &Session, listed: &Listed, head: &Head) -> Result<Self, Error> {
-        let tags = match &listed.details {
-            Some(details) if !details.tags.is_empty() => details.tags.clone(),
-            _ if head.tag_count == 0 || !session.readable.tags => Vec::new(),
-            _ => session.source.tags(listed).await?,
-        };
-        Self::new(session, listed, head, tags)
-    }
-
-    /// Not every server counts the tags in its reply to HEAD.
+    /// Unlike a GET, a HEAD succeeds for an archived version.
     pub(super) async fn of_head(session: &Session, listed: &Listed, head: &Head) -> Result<Self, Error> {
         if head.is_archived {
             return Err(source::Error::Archived.into());
         }
-        Self::new(session, listed, head, read_tags(session, listed).await?.unwrap_or_default())
+        Self::of_get(session, listed, head).await
     }
 
-    fn new(session: &Session, listed: &Listed, head: &Head, tags: Vec<Pair>) -> Result<Self, Error> {
+    /// A reply omits the tags and the lock that the source's policy hides for this key. Only a request for the
+    /// attribute itself fails then, so it is sent for each one that `head` does not show.
+    pub(super) async fn of_get(session: &Session, listed: &Listed, head: &Head) -> Result<Self, Error> {
+        let tags = match &listed.details {
+            Some(details) if !details.tags.is_empty() => details.tags.clone(),
+            _ if session.readable.tags => session.source.tags(listed).await?,
+            _ => Vec::new(),
+        };
+        let source_lock = read_lock(session, listed, head).await?;
         let ForeignObject { metadata, headers, dropped } = ForeignObject::from_headers(&head.headers);
         let mut losses = describe_dropped(&dropped);
+        if head.tag_count > 0 && tags.is_empty() && !session.readable.tags {
+            losses.push("its tags".to_owned());
+        }
         let limits = &session.limits;
-        let lock = if limits.has_object_lock { head.lock } else { Lock::default() };
-        if lock != head.lock {
+        let lock = if limits.has_object_lock { source_lock } else { Lock::default() };
+        if lock != source_lock {
             losses.push(NO_OBJECT_LOCK.to_owned());
         }
         if head.is_encrypted && !limits.encrypts {
@@ -84,16 +86,17 @@ pub(super) async fn update(session: &Session, listed: &Listed, stored: &Stored) 
     if session.options.quick || listed.is_delete_marker {
         return Ok(Outcome::Unchanged);
     }
-    if let Some(details) = &listed.details {
-        report_losses(session, listed, &describe_dropped(&ForeignObject::from_headers(&details.headers).dropped));
-    }
     let _slot = session.budgets.slots.reserve(1).await;
-    let tags = read_tags(session, listed).await?;
-    let lock = match &listed.details {
-        _ if !session.readable.locks => stored.lock,
-        Some(details) => details.lock,
-        None => session.source.head(listed, None).await?.lock,
+    let (described, lock) = if let Some(details) = &listed.details {
+        // MinIO lists a lock whatever its policy says.
+        (ForeignObject::from_headers(&details.headers), details.lock)
+    } else {
+        let head = session.source.head(listed, None).await?;
+        (ForeignObject::from_headers(&head.headers), read_lock(session, listed, &head).await?)
     };
+    report_losses(session, listed, &describe_dropped(&described.dropped));
+    let lock = if session.readable.locks { lock } else { stored.lock };
+    let tags = read_tags(session, listed).await?;
     if lock == stored.lock && tags.as_ref().is_none_or(|tags| tags_digest(tags) == stored.tags_digest) {
         return Ok(Outcome::Unchanged);
     }
@@ -139,6 +142,16 @@ fn report_losses(session: &Session, listed: &Listed, losses: &[String]) {
 
 fn changeable(tags: Vec<Pair>, lock: Lock) -> Attributes {
     Attributes { tags, retention: lock.retention, legal_hold: lock.legal_hold, ..Attributes::default() }
+}
+
+/// Fails if the source hides a part of the lock that `head` lacks.
+async fn read_lock(session: &Session, listed: &Listed, head: &Head) -> Result<Lock, Error> {
+    let shown = head.lock;
+    if !session.readable.locks || (shown.retention.is_some() && shown.legal_hold) {
+        return Ok(shown);
+    }
+    let asked = session.source.lock(listed).await?;
+    Ok(Lock { retention: asked.retention.or(shown.retention), legal_hold: asked.legal_hold || shown.legal_hold })
 }
 
 /// Returns `None` if the source does not show tags.

@@ -126,9 +126,10 @@ impl Report {
             Outcome::Copied if shows_all => ("copy", None),
             Outcome::Updated if shows_all => ("update", None),
             Outcome::Removed => ("remove", None),
+            Outcome::Vanished => ("vanished", None),
             Outcome::Unverified(reason) => ("unverified", Some(*reason)),
             Outcome::Omitted(reason) => ("not-imported", Some(reason.as_str())),
-            Outcome::Copied | Outcome::Updated | Outcome::Unchanged | Outcome::Vanished => return,
+            Outcome::Copied | Outcome::Updated | Outcome::Unchanged => return,
         };
         let version = subject.version_id.as_ref().map(|id| format!(" (version {id})")).unwrap_or_default();
         let name = format!("s3://{}/{}{version}", subject.bucket, subject.key);
@@ -190,12 +191,14 @@ impl Report {
     pub(super) fn summarize(&self) -> Result<(), Failure> {
         let counts = self.counts();
         self.console.item(&Summary { summary: true, counts, dry_run: self.dry_run }, || self.describe(counts))?;
-        if counts.vanished > 0 {
-            let vanished = count(counts.vanished, "version");
-            self.console.note(&format!("the source replaced or deleted {vanished} during the run; repeat the command"));
+        if counts.not_imported == 0 && counts.vanished == 0 {
+            return Ok(());
         }
         if counts.not_imported == 0 {
-            return Ok(());
+            let message =
+                format!("the source replaced or deleted {} during the run", count(counts.vanished, "version"));
+            let hint = "repeat the command; stop the source's writers before the last run";
+            return Err(Failure::new(Exit::Partial, ErrorCode::Partial, message).hint(hint));
         }
         let verb = if self.dry_run { "cannot" } else { "could not" };
         let message = format!("{} {verb} be imported", count(counts.not_imported, "item"));

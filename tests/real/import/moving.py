@@ -6,7 +6,8 @@ import os
 import subprocess
 from typing import Any
 
-from harness import INSTALLATION, connect, dbfs, digest
+import boto3
+from harness import INSTALLATION, REGION, connect, dbfs, digest
 
 MINIO_ADDRESS = os.environ["MINIO_ADDRESS"]
 MINIO_URL = f"http://{MINIO_ADDRESS}"
@@ -38,11 +39,21 @@ def environment(key: tuple[str, str] = MINIO_KEY) -> dict[str, str]:
     return os.environ | {"AWS_ACCESS_KEY_ID": key[0], "AWS_SECRET_ACCESS_KEY": key[1]}
 
 
+def environment_without(action: str, resource: str) -> dict[str, str]:
+    """With a temporary key of MinIO that may read everything, except for one action."""
+    allow = {"Effect": "Allow", "Action": ["s3:Get*", "s3:List*"], "Resource": ["arn:aws:s3:::*"]}
+    deny = {"Effect": "Deny", "Action": [f"s3:{action}"], "Resource": [f"arn:aws:s3:::{resource}"]}
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [allow, deny]})
+    sts = boto3.Session(*MINIO_KEY, region_name=REGION).client("sts", endpoint_url=MINIO_URL)
+    key = sts.assume_role(RoleArn="arn:minio:iam:::role/any", RoleSessionName="import", Policy=policy)["Credentials"]
+    return environment((key["AccessKeyId"], key["SecretAccessKey"])) | {"AWS_SESSION_TOKEN": key["SessionToken"]}
+
+
 def run_import(
-    source: str, destination: str, *flags: str, status: int = 0, url: str = MINIO_URL, env: dict[str, str] | None = None
+    source: str, destination: str, *flags: str, status: int | None = 0, url: str = MINIO_URL, env: dict[str, str] | None = None
 ) -> subprocess.CompletedProcess[bytes]:
     ran = dbfs("import", source, destination, "--endpoint-url", url, *flags, status=None, env=env or environment())
-    assert ran.returncode == status, (ran.stdout + ran.stderr).decode()[-4000:]
+    assert status in (None, ran.returncode), (ran.stdout + ran.stderr).decode()[-4000:]
     return ran
 
 

@@ -33,6 +33,7 @@ class Proxy(ThreadingHTTPServer):
         self.holds: Callable[[Request], bool] = lambda _: False
         self.denies: Callable[[Request], bool] = lambda _: False
         self.corrupts: Callable[[Request], bool] = lambda _: False
+        self.rewrites: Callable[[bytes], bytes] | None = None
         self.holding = threading.Event()
         self.resume = threading.Event()
         threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
@@ -61,6 +62,9 @@ class Handler(BaseHTTPRequestHandler):
             connection.request(self.command, self.path, headers=dict(self.headers))
             reply = connection.getresponse()
             body = reply.read()
+        if self.server.rewrites and not request.key:
+            body = self.server.rewrites(body)
+            del reply.headers["content-length"]
         self.send_response_only(reply.status)
         for name, value in reply.getheaders():
             if name.lower() != "transfer-encoding":

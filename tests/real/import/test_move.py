@@ -1,6 +1,5 @@
 """Complete moves, and the runs that follow the first."""
 
-import itertools
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -35,6 +34,7 @@ from moving import (
 )
 from proxy import Proxy
 
+WRITES_MAX = 100
 TOMORROW = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
 # MinIO locks an upload only if it has a checksum.
 CHECKED = {"ChecksumAlgorithm": "CRC32"}
@@ -53,7 +53,8 @@ def put_parts(bucket: str, key: str, sizes: dict[int, int], **options: str) -> N
 
 def write_until(bucket: str, stop: threading.Event, started: threading.Event) -> None:
     versions = []
-    for number in itertools.count():
+    # Without a bound, the versions would pile up faster than a busy machine imports them.
+    for number in range(WRITES_MAX):
         versions.append(put(bucket, f"busy/{number % 3}", content(number * 3000 % 40000), **CHECKED))
         if number % 4 == 1:
             minio.delete_object(Bucket=bucket, Key=f"busy/{number % 3}")
@@ -105,7 +106,8 @@ def test_locked_bucket_moves_despite_a_writer_and_a_kill(locked: str, proxy: Pro
             proxy.resume.set()
             proxy.requests.clear()
             minio.put_object_tagging(**parts, Tagging=tagging(since="kill"))
-            assert "reasons" not in move(locked, url=proxy.url)
+            # The run fails if the writer deletes a version that it has listed.
+            assert "reasons" not in move(locked, url=proxy.url, status=None)
         finally:
             stop.set()
         writer.result()

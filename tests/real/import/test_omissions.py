@@ -1,7 +1,10 @@
 """An import names everything that it leaves out, and destroys nothing on doubtful evidence."""
 
+import re
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 
+import pytest
 from harness import (
     MIB,
     PART,
@@ -15,8 +18,10 @@ from harness import (
     read,
 )
 from moving import (
+    MINIO_URL,
     assert_equal,
     environment,
+    environment_without,
     list_versions,
     minio,
     move,
@@ -79,7 +84,7 @@ def test_files_written_in_dbfs_are_not_replaced_or_removed(bucket: str) -> None:
     s3.put_object_tagging(Bucket=bucket, Key="tagged", Tagging=tagging(by="us"))
     dbfs("mv", f"/{bucket}/moved", f"/{bucket}/renamed")
     put(bucket, "replaced", b"theirs")
-    assert sorted(move(bucket, "--yes", status=9)["reasons"]) == ["replaced", "tagged"]
+    assert sorted(move(bucket, "--yes", status=9)["reasons"]) == ["moved", "replaced", "tagged"]
     assert read(s3, bucket, "replaced") == b"ours"
     assert s3.get_object_tagging(Bucket=bucket, Key="tagged")["TagSet"] == tagging(by="us")["TagSet"]
     assert "renamed" in keys(s3, bucket)
@@ -114,12 +119,66 @@ def test_hidden_tags_and_locks_are_reported(locked: str, proxy: Proxy) -> None:
     assert sorted(move(locked, url=proxy.url, status=9)["reasons"]) == ["object locks", "object tags"]
 
 
-def test_version_that_vanishes_is_no_failure(locked: str, proxy: Proxy) -> None:
+@pytest.mark.parametrize("action", ["GetObjectRetention", "GetObjectLegalHold", "GetObjectTagging"])
+def test_attribute_that_a_policy_hides_for_some_keys_fails_every_run(locked: str, action: str) -> None:
+    put(locked, "a")
+    until = datetime.now(UTC) + timedelta(days=1)
+    lock = {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": until, "ObjectLockLegalHoldStatus": "ON"}
+    put(locked, "hidden", Tagging="a=b", ChecksumAlgorithm="CRC32", **lock)
+    upload = Multipart(minio, locked, "hidden-parts", Tagging="a=b")
+    upload.put(1, content(PART))
+    upload.put(2, b"end")
+    upload.complete()
+    restricted = environment_without(action, f"{locked}/hidden*")
+    for flags in (["-n"], [], []):
+        assert sorted(move(locked, *flags, status=9, env=restricted)["reasons"]) == ["hidden", "hidden-parts"]
+    move(locked)
+    assert_equal(locked)
+
+
+def test_source_without_minio_extensions_is_asked_for_hidden_locks_and_headers(locked: str, proxy: Proxy) -> None:
+    put(locked, "a")
+    hidden = put(locked, "hidden")
+    put(locked, "reserved", Metadata={"dbfs.mine": "1"})
+    proxy.rewrites = lambda body: re.sub(rb"<(UserMetadata|Internal)>.*?</\1>", b"", body)
+    assert list(move(locked, url=proxy.url, status=9)["reasons"]) == ["reserved"]
+    minio.put_object_legal_hold(**hidden, LegalHold={"Status": "ON"})
+    restricted = environment_without("GetObjectLegalHold", f"{locked}/hidden")
+    assert sorted(move(locked, url=proxy.url, status=9, env=restricted)["reasons"]) == ["hidden", "reserved"]
+
+
+def test_objects_that_were_deleted_or_moved_in_dbfs_stay_away(bucket: str, proxy: Proxy) -> None:
+    for key in ["deleted", "directory/inside", "kept", "moved", "rewritten"]:
+        put(bucket, key)
+    move(bucket)
+    dbfs("delete", "-r", "--permanent", "--yes", *(f"/{bucket}/{it}" for it in ["deleted", "directory", "rewritten"]))
+    dbfs("mv", f"/{bucket}/moved", f"/{bucket}/renamed")
+    put(bucket, "rewritten", b"new")
+    for flags, url in [(["-n"], MINIO_URL), ([], MINIO_URL), ([], proxy.url)]:
+        assert sorted(move(bucket, *flags, url=url, status=9)["reasons"]) == ["deleted", "directory/inside", "moved"]
+    assert keys(s3, bucket) == ["kept", "renamed", "rewritten"]
+    assert move(bucket, "--restore-deleted") == {"versions": 3, "unchanged": 2}
+
+
+def test_versions_and_markers_that_were_deleted_in_dbfs_stay_away(locked: str) -> None:
+    erased = put(locked, "a")
+    kept = put(locked, "a")
+    marker = minio.delete_object(Bucket=locked, Key="a")["VersionId"]
+    move(locked)
+    s3.delete_object(**erased)
+    s3.delete_object(Bucket=locked, Key="a", VersionId=marker)
+    assert move(locked, status=9)["not_imported"] == 2
+    assert [(it["VersionId"], it["IsLatest"]) for it in list_versions(s3, locked)] == [(kept["VersionId"], True)]
+    move(locked, "--restore-deleted")
+    assert_equal(locked)
+
+
+def test_version_that_vanishes_fails_the_run(locked: str, proxy: Proxy) -> None:
     put(locked, "a")
     newest = put(locked, "a")
     proxy.holds = lambda request: request.reads("a")
     with ThreadPoolExecutor() as pool:
-        result = pool.submit(move, locked, url=proxy.url)
+        result = pool.submit(move, locked, url=proxy.url, status=9)
         assert proxy.holding.wait(PATIENCE_SECONDS)
         minio.delete_object(**newest)
         proxy.resume.set()
