@@ -15,6 +15,7 @@ use super::{ListOptions, Pages};
 use crate::client::Client;
 use crate::error::Error;
 use crate::json;
+use crate::routing::levels;
 
 /// The maximum number of passes when a directory is deleted file by file. Later passes find files that were added
 /// meanwhile.
@@ -71,18 +72,19 @@ impl Client {
     /// # Errors
     /// The same as for [`Client::delete`].
     pub async fn delete_with_details(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deletion, Error> {
-        match self.delete_entry(path, options).await {
+        match self.delete_entry(path, options, "").await {
             Err(error) if error.error_code() == ErrorCode::Versioned => self.delete_file_by_file(path, options).await,
             result => result,
         }
     }
 
-    async fn delete_entry(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deletion, Error> {
+    async fn delete_entry(&self, path: &RemotePath, options: DeleteOptions, part_of: &str) -> Result<Deletion, Error> {
         let request = wire::DeleteRequest {
             path: path.to_string(),
             recursive: options.recursive,
             permanent: options.permanent,
             if_version: options.if_version.map(VersionId::get),
+            part_of: part_of.to_owned(),
         };
         let reply = self.0.delete(request).await?;
         let deleted = Deleted { files: reply.files, size: ByteCount::new(reply.bytes) };
@@ -97,17 +99,18 @@ impl Client {
         Box::pin(async move {
             let mut total = Deletion { deleted: Deleted { files: 0, size: ByteCount::new(0) }, snapshot: None };
             let mut is_listed = false;
+            let part_of = if self.0.has_level(levels::FULL_RESTORES).await? { directory.as_str() } else { "" };
             for pass in 0..PASSES_MAX {
                 // The supernodes delete the directory markers themselves, unless there are very many.
                 let files =
                     self.list_entries(directory, ListOptions { recursive: true, ..ListOptions::default() }, pass > 0);
-                match self.delete_listed(files, options.permanent, &mut total).await {
+                match self.delete_listed(files, part_of, options.permanent, &mut total).await {
                     Ok(()) => is_listed = true,
                     // The directory is gone, or the caller may not list it.
                     Err(error) if error.kind() == Kind::NotFound => {}
                     Err(error) => return Err(error),
                 }
-                match self.delete_entry(directory, options).await {
+                match self.delete_entry(directory, options, "").await {
                     Err(error) if error.error_code() == ErrorCode::Versioned => {}
                     Err(error) if error.kind() != Kind::NotFound => return Err(error),
                     _ => return Ok(total),
@@ -127,11 +130,18 @@ impl Client {
 
     /// Deletes the files of `pages`, and counts them in `total`. Skips locked files, and returns the error for
     /// the first of them at the end.
-    async fn delete_listed(&self, mut pages: Pages, permanent: bool, total: &mut Deletion) -> Result<(), Error> {
+    async fn delete_listed(
+        &self,
+        mut pages: Pages,
+        part_of: &str,
+        permanent: bool,
+        total: &mut Deletion,
+    ) -> Result<(), Error> {
         let options = DeleteOptions { permanent, ..DeleteOptions::default() };
         let mut locked = None;
         while let Some(page) = pages.next_page().await? {
-            let deletions = page.into_iter().map(|file| async move { self.delete_entry(&file.path, options).await });
+            let deletions =
+                page.into_iter().map(|file| async move { self.delete_entry(&file.path, options, part_of).await });
             // Concurrent deletions share a request.
             let mut results = futures::stream::iter(deletions).buffer_unordered(ITEMS_PER_REQUEST_MAX);
             while let Some(result) = results.next().await {

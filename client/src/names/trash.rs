@@ -129,7 +129,9 @@ impl Client {
         })
     }
 
-    /// Restores an item of the trash to its original path, or to `to` in the same bucket.
+    /// Restores an item of the trash to its original path, or to `to` in the same bucket. A directory returns with the
+    /// files that were deleted with it, also from the history. If that takes several requests and is interrupted, the
+    /// item stays in the trash, and the same call continues.
     ///
     /// # Errors
     /// `NotFound`, `Denied`, `Conflict` if the target path exists.
@@ -150,7 +152,13 @@ impl Client {
 
     async fn restore_from(&self, trash_id: u64, part: String, to: Option<&RemotePath>) -> Result<Entry, Error> {
         let request = wire::RestoreRequest { trash_id, part, to: to.map(RemotePath::to_string).unwrap_or_default() };
-        self.change("restore from the trash", request).await?.try_into()
+        loop {
+            match self.change("restore from the trash", request.clone()).await {
+                // One step of a large directory has succeeded.
+                Err(error) if error.error_code() == ErrorCode::Partial => {}
+                reply => return reply?.try_into(),
+            }
+        }
     }
 
     /// Permanently deletes only the trash item `id`, which was at or below `path`. If the item is a deleted directory

@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use common::error::Kind;
 use common::ids::NodeId;
 use common::path::RemotePath;
+use futures::future::BoxFuture;
+use proto::access_rule::stored;
 use proto::metadata::MODIFIED_NANOS;
-use proto::names::v1 as wire;
+use proto::names::v1::{self as wire, ExistingDirectory};
 
 use super::{Entry, Installation, ListOptions, NodeOrder, Pages, SearchOptions, SearchQuery};
 use crate::client::Client;
 use crate::error::Error;
-use crate::routing::CallSpec;
+use crate::routing::{CallSpec, levels};
 
 impl Client {
     /// Returns the entry at `path`.
@@ -50,8 +53,66 @@ impl Client {
     /// `Denied`, `Conflict` if a file has the path of the directory or of a parent, `Invalid` if the metadata is too
     /// large or uses a reserved key in a way that [`proto::metadata`] does not allow.
     pub async fn make_directory(&self, path: &RemotePath, metadata: BTreeMap<String, String>) -> Result<Entry, Error> {
+        self.send_directory(path, metadata, ExistingDirectory::Replace).await
+    }
+
+    /// Like [`Client::make_directory`], but an existing directory keeps all its metadata. Use it for copies.
+    ///
+    /// # Errors
+    /// The same as for [`Client::make_directory`].
+    pub async fn ensure_directory(
+        &self,
+        path: &RemotePath,
+        metadata: BTreeMap<String, String>,
+    ) -> Result<Entry, Error> {
+        self.write_directory(path, metadata, ExistingDirectory::Keep).await
+    }
+
+    /// Like [`Client::make_directory`], but an existing directory keeps the entries that `metadata` does not set. A
+    /// mode also replaces the ACLs.
+    ///
+    /// # Errors
+    /// The same as for [`Client::make_directory`].
+    pub async fn update_directory(
+        &self,
+        path: &RemotePath,
+        metadata: BTreeMap<String, String>,
+    ) -> Result<Entry, Error> {
+        self.write_directory(path, metadata, ExistingDirectory::Update).await
+    }
+
+    fn write_directory<'a>(
+        &'a self,
+        path: &'a RemotePath,
+        metadata: BTreeMap<String, String>,
+        existing: ExistingDirectory,
+    ) -> BoxFuture<'a, Result<Entry, Error>> {
+        Box::pin(async move {
+            if metadata.is_empty() {
+                return self.make_directory(path, metadata).await;
+            }
+            if self.0.has_level(levels::FULL_RESTORES).await? {
+                return self.send_directory(path, metadata, existing).await;
+            }
+            let metadata = match self.stat(path).await {
+                Ok(found) if !found.is_file() => stored::of_existing_directory(existing, found.metadata, metadata),
+                Err(error) if !matches!(error.kind(), Kind::NotFound | Kind::Denied | Kind::Conflict) => {
+                    return Err(error);
+                }
+                _ => metadata,
+            };
+            self.make_directory(path, metadata).await
+        })
+    }
+
+    async fn send_directory(
+        &self,
+        path: &RemotePath,
+        metadata: BTreeMap<String, String>,
+        existing: ExistingDirectory,
+    ) -> Result<Entry, Error> {
         let metadata = metadata.into_iter().collect();
-        let request = wire::MakeDirectoryRequest { path: path.to_string(), metadata };
+        let request = wire::MakeDirectoryRequest { path: path.to_string(), metadata, existing: existing.into() };
         self.change("make directory", request).await?.try_into()
     }
 
@@ -61,9 +122,8 @@ impl Client {
     /// # Errors
     /// `NotFound` if nothing is there, and those of [`Client::make_directory`].
     pub async fn set_directory_time(&self, path: &RemotePath, modified_nanos: i64) -> Result<(), Error> {
-        let mut metadata = self.stat(path).await?.metadata;
-        metadata.insert(MODIFIED_NANOS.to_owned(), modified_nanos.to_string());
-        self.make_directory(path, metadata).await.map(drop)
+        self.stat(path).await?;
+        self.update_directory(path, [(MODIFIED_NANOS.to_owned(), modified_nanos.to_string())].into()).await.map(drop)
     }
 
     /// Moves a file or directory within one bucket. With `replace`, an existing file at `to` is replaced. A file that

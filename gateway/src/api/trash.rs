@@ -84,10 +84,15 @@ pub(super) struct Restore {
     responses((status = OK, description = "The restored entry", body = Entry)))]
 pub(super) async fn restore_item(caller: Caller, Json(request): Json<Restore>) -> Result<Json<Entry>, Problem> {
     let to = request.to.as_deref().map(str::parse).transpose()?;
-    let entry = match request.part {
-        Some(part) => caller.restore_part(request.id, &parse_path(&part)?, to.as_ref()).await?,
-        None => caller.restore(request.id, to.as_ref()).await?,
+    let part = request.part.as_deref().map(parse_path).transpose()?;
+    // A large directory takes many requests, which a proxy's timeout must not interrupt.
+    let restoring = async move {
+        match part {
+            Some(part) => caller.restore_part(request.id, &part, to.as_ref()).await,
+            None => caller.restore(request.id, to.as_ref()).await,
+        }
     };
+    let entry = common::task::spawn(restoring).await.map_err(Problem::internal)??;
     Ok(Json(entry.into()))
 }
 

@@ -12,3 +12,4 @@
 //! Every path that creates or replaces an entry asks this module, which only computes.
 
 pub mod local;
+pub mod stored;

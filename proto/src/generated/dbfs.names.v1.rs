@@ -756,12 +756,15 @@ pub struct SearchReply {
 pub struct MakeDirectoryRequest {
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
-    /// If not empty, replaces the directory's metadata. Missing parents are created without metadata.
+    /// Missing parents are created without metadata.
     #[prost(map = "string, string", tag = "2")]
     pub metadata: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Values other than the first need feature level 22.
+    #[prost(enumeration = "ExistingDirectory", tag = "3")]
+    pub existing: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenameRequest {
@@ -785,6 +788,10 @@ pub struct DeleteRequest {
     /// The current version must be this one.
     #[prost(uint64, optional, tag = "4")]
     pub if_version: ::core::option::Option<u64>,
+    /// The directory above `path` that the caller deletes file by file. A restore of that directory brings the file back.
+    /// Ignored below feature level 22.
+    #[prost(string, tag = "5")]
+    pub part_of: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteReply {
@@ -1847,6 +1854,39 @@ impl ListOrder {
             "LIST_ORDER_SIZE" => Some(Self::Size),
             "LIST_ORDER_MODIFIED" => Some(Self::Modified),
             "LIST_ORDER_MTIME" => Some(Self::Mtime),
+            _ => None,
+        }
+    }
+}
+/// What the metadata of MakeDirectory does to a directory that already exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ExistingDirectory {
+    /// If it is not empty, it replaces the directory's metadata.
+    Replace = 0,
+    /// Nothing.
+    Keep = 1,
+    /// Its entries are set, and the others stay. A mode also replaces the ACLs.
+    Update = 2,
+}
+impl ExistingDirectory {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Replace => "EXISTING_DIRECTORY_REPLACE",
+            Self::Keep => "EXISTING_DIRECTORY_KEEP",
+            Self::Update => "EXISTING_DIRECTORY_UPDATE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EXISTING_DIRECTORY_REPLACE" => Some(Self::Replace),
+            "EXISTING_DIRECTORY_KEEP" => Some(Self::Keep),
+            "EXISTING_DIRECTORY_UPDATE" => Some(Self::Update),
             _ => None,
         }
     }

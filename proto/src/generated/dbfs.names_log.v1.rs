@@ -334,6 +334,9 @@ pub struct MetadataList {
     /// Only for versions that a patch has made: the login of the writer's access key, or 0. Since feature level 22.
     #[prost(uint64, tag = "20")]
     pub patch_login_id: u64,
+    /// Only for deleted versions and those in snapshots: the id of the file, if it had hard links. Since feature level 22.
+    #[prost(uint64, tag = "31")]
+    pub linked_file: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUser {
@@ -780,9 +783,12 @@ pub struct MakeDirectory {
     pub path: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
     pub wall_millis: u64,
-    /// If not empty, replaces the directory's metadata. In key order.
+    /// In key order.
     #[prost(message, repeated, tag = "4")]
     pub metadata: ::prost::alloc::vec::Vec<Metadata>,
+    /// Since feature level 22.
+    #[prost(enumeration = "super::super::names::v1::ExistingDirectory", tag = "5")]
+    pub existing: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Rename {
@@ -818,6 +824,9 @@ pub struct Delete {
     /// Bypasses the version history. Since feature level 11.
     #[prost(bool, tag = "7")]
     pub permanent: bool,
+    /// As in DeleteRequest. Since feature level 22.
+    #[prost(string, tag = "8")]
+    pub part_of: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExpireTrash {
@@ -862,6 +871,9 @@ pub struct RestoreTrash {
 pub struct Restored {
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
+    /// Files of the directory remain to be restored, by the same command. Since feature level 22.
+    #[prost(bool, tag = "2")]
+    pub unfinished: bool,
 }
 /// The reply to Rename if the file's new path differs from `to`. Since feature level 13.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

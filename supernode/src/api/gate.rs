@@ -94,6 +94,10 @@ pub(super) fn create_user(request: &names::CreateUserRequest) -> Need {
     if uses_sso { Need::new(levels::SINGLE_SIGN_ON, "users of single sign-on") } else { NOTHING }
 }
 
+pub(super) fn make_directory(request: &names::MakeDirectoryRequest) -> Need {
+    if request.existing == 0 { NOTHING } else { Need::new(levels::FULL_RESTORES, "options for existing directories") }
+}
+
 pub(super) fn stat(request: &names::StatRequest) -> Need {
     if request.details { BROWSING } else { NOTHING }
 }

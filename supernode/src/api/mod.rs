@@ -209,7 +209,7 @@ calls! { Names for NamesService {
     list(wire::ListRequest) -> wire::ListReply = "List" list in clients, needs list;
     search(wire::SearchRequest) -> wire::SearchReply = "Search" search::api::handle in clients, needs search;
     make_directory(wire::MakeDirectoryRequest) -> wire::Entry
-            = "MakeDirectory" make_directory in changes, retry replayed;
+            = "MakeDirectory" make_directory in changes, needs make_directory, retry replayed;
     rename(wire::RenameRequest) -> wire::Entry = "Rename" rename in changes, retry replayed;
     delete(wire::DeleteRequest) -> wire::DeleteReply = "Delete" delete in changes, retry replayed;
     batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply

@@ -13,9 +13,12 @@ use crate::model::levels;
 
 pub(super) fn downgrade(command: &mut Command, level: FeatureLevel) {
     match command {
-        Command::Delete(delete) if level < levels::OBJECTS => {
-            delete.wall_millis = 0;
-            delete.permanent = false;
+        Command::Delete(delete) if level < levels::FULL_RESTORES => {
+            delete.part_of.clear();
+            if level < levels::OBJECTS {
+                delete.wall_millis = 0;
+                delete.permanent = false;
+            }
         }
         Command::AppendAudit(append) if level < levels::AUDIT_RULES => append.batch = None,
         Command::EmptyTrash(empty) if level < levels::TRASH_PARTS => empty.parts = false,

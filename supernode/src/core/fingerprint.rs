@@ -69,6 +69,7 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             // deletion).
             command.trash_keep_millis = command.trash_keep_millis.min(1);
             (command.wall_millis, command.permanent) = (0, false);
+            command.part_of.clear();
         }
         Command::ChangeObjects(command) => {
             clear_login(&mut command.caller);

@@ -24,7 +24,7 @@ const OWNER_EXECUTES: u32 = 0o100;
 /// Leaves room for the framing, and for the entries that the supernodes derive.
 const SEEN_BYTES_MAX: usize = proto::metadata::BYTES_MAX + 1024;
 
-pub(super) type Entries = BTreeMap<String, String>;
+pub(crate) type Entries = BTreeMap<String, String>;
 
 /// Removes the entries that describe the old content, and that the writer has only copied from `old`.
 pub(crate) fn drop_stale_entries(entries: &mut Vec<log::Metadata>, old: &log::MetadataList) {
@@ -134,11 +134,11 @@ fn set_mode(entries: &mut Entries, mode: u32) {
     entries.extend((mode & OWNER_EXECUTES != 0).then(|| (EXECUTABLE.to_owned(), TRUE.to_owned())));
 }
 
-pub(super) fn to_map(entries: &[log::Metadata]) -> Entries {
+pub(crate) fn to_map(entries: &[log::Metadata]) -> Entries {
     entries.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect()
 }
 
-pub(super) fn to_log(entries: Entries) -> Result<Vec<log::Metadata>, Refusal> {
+pub(crate) fn to_log(entries: Entries) -> Result<Vec<log::Metadata>, Refusal> {
     Metadata::new(entries, Limits::Size).map(Metadata::into_log)
 }
 

@@ -22,6 +22,8 @@ use crate::model::levels;
 pub(crate) fn level_of(command: &Command) -> FeatureLevel {
     match command {
         _ if limits_purges(command) => levels::PURGE_RULES,
+        Command::Delete(it) if !it.part_of.is_empty() => levels::FULL_RESTORES,
+        Command::MakeDirectory(it) if it.existing != 0 => levels::FULL_RESTORES,
         Command::ExpireTrash(it) if it.trash_keep_millis.is_some() => levels::KEPT_SAVES,
         _ if continues_version(command) => levels::KEPT_SAVES,
         _ if needs_fencing(command) => levels::FENCED_WRITES,

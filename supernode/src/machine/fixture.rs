@@ -286,6 +286,7 @@ impl TestGroup {
             path: path.to_owned(),
             wall_millis: self.now,
             metadata: Vec::new(),
+            ..Default::default()
         };
         self.code(Command::MakeDirectory(command))
     }

@@ -337,7 +337,7 @@ impl LargestNumber {
 
     fn visit_tree(&mut self, body: &Command) {
         match body {
-            Command::MakeDirectory(log::MakeDirectory { caller, path: _, wall_millis, metadata: _ }) => {
+            Command::MakeDirectory(log::MakeDirectory { caller, path: _, wall_millis, metadata: _, existing: _ }) => {
                 self.observe(*caller, &[*wall_millis])
             }
             Command::Rename(log::Rename { caller, from: _, to: _, replace: _, trash_keep_millis: _, wall_millis }) => {
@@ -351,6 +351,7 @@ impl LargestNumber {
                 trash_keep_millis: _,
                 wall_millis,
                 permanent: _,
+                part_of: _,
             }) => self.observe(*caller, &[if_version.unwrap_or(0), *wall_millis]),
             Command::RestoreTrash(log::RestoreTrash { caller, trash_id, to: _, wall_millis, part: _ }) => {
                 self.observe(*caller, &[*trash_id, *wall_millis])

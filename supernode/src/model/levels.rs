@@ -151,6 +151,8 @@ pub(crate) const KEPT_NT_ACLS: FeatureLevel = PURGE_RULES;
 pub(crate) const TRIAL_TIMELINES: FeatureLevel = PURGE_RULES;
 /// The changes of a mount can depend on its locks, and a file whose content was refused replaces no other (P15).
 pub(crate) const FENCED_WRITES: FeatureLevel = PURGE_RULES;
+/// A restore brings back the attributes of parents, the files of a directory, and hard links (P9, P13).
+pub(crate) const FULL_RESTORES: FeatureLevel = PURGE_RULES;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = PURGE_RULES;

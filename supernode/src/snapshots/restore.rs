@@ -6,7 +6,7 @@
 //! A file that someone writes during the restore is never deleted by it, but may be replaced.
 
 use common::error::Kind;
-use common::ids::{BucketId, UserId, VersionId};
+use common::ids::{BucketId, DirectoryId, UserId, VersionId};
 use common::path::RemotePath;
 use proto::buckets::v1 as wire;
 use proto::error::ErrorCode;
@@ -25,10 +25,11 @@ use crate::model::counter;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::{exists, parse_path, path_in};
 use crate::model::mounts::lease::Leases;
+use crate::model::names::former::Past;
 use crate::model::names::slot::Slot;
 use crate::model::names::subtree_totals::SubtreeTotals;
 use crate::model::names::tree::{self, PathLookup};
-use crate::model::names::{inode, real_key};
+use crate::model::names::{inode, linked, real_key};
 use crate::model::snapshots::snapshot::{self, Snapshot, View};
 use crate::model::snapshots::view::Named;
 use crate::model::versions::version::{self, Version};
@@ -165,7 +166,12 @@ pub(super) fn step(
                 .map(|(view, path)| entry_at(at.tables, bucket, view, path));
             // Under a new name, an aliased file gets a new key.
             let new = new?.map(|named| Named { rest: named.rest.filter(|_| top == restore.path), ..named });
-            let mut step = Step { editor: &editor, comparison: &comparison, top, left: ROWS_PER_STEP, progress };
+            let is_in_place = top == restore.path;
+            let editor =
+                editor.restoring(if is_in_place { Past::Snapshot(comparison.new) } else { Past::Elsewhere })?;
+            let copy_id = (!is_in_place).then_some(undo.id);
+            let mut step =
+                Step { editor: &editor, comparison: &comparison, top, copy_id, left: ROWS_PER_STEP, progress };
             restore.position =
                 comparison.walk(&mut step, &Pair { old: old?, new }, &restore.position.unwrap_or_default())?;
             (progress.finished, progress.waits_for) = (restore.position.is_none(), String::new());
@@ -181,6 +187,8 @@ struct Step<'a> {
     comparison: &'a Comparison<'a>,
     /// The target, relative to the bucket.
     top: String,
+    /// Identifies a restore to another path.
+    copy_id: Option<u64>,
     left: u32,
     progress: &'a mut wire::Restore,
 }
@@ -217,6 +225,7 @@ impl Step<'_> {
             return Ok(());
         };
         let slot = self.slot(below, named)?;
+        let file = self.linked_file(&source)?;
         let id = counter::next_upload_id(tables)?.version();
         editor.reinstate_row(&extents::share(tables, &source, Version { id, metadata, ..source.clone() })?)?;
         let replaced = slot.current.map(|id| version::referenced(tables, id)).transpose()?;
@@ -224,7 +233,32 @@ impl Step<'_> {
         self.left = self.left.saturating_sub(source.extent_count().saturating_sub(1));
         self.progress.restored_files += u64::from(slot.rest() != Some(""));
         self.progress.restored_bytes = self.progress.restored_bytes.saturating_add(source.size_bytes);
-        editor.reinstate_current(&slot, id)
+        editor.reinstate_current(&slot, id)?;
+        editor.relink_key(&slot.key, file)
+    }
+
+    /// The id that the restored names of `source` share, or 0 if it has no hard links. At another path, they are linked
+    /// with each other, but not with the original.
+    fn linked_file(&self, source: &Version) -> rusqlite::Result<u64> {
+        let file = match source.metadata.0.linked_file {
+            0 => linked::file_of(self.editor.at.tables, source.id, inode::of_version(source).number)?,
+            saved => saved,
+        };
+        Ok(self.copy_id.filter(|_| file != 0).map_or(file, |copy_id| linked::id_of_copy(file, copy_id)))
+    }
+
+    /// Creates the directory `id` of the snapshot if it is missing, and closes it before its content arrives (P9).
+    fn prepare_directory(&self, below: &str, id: DirectoryId) -> rusqlite::Result<()> {
+        let saved = self.comparison.new.directory(self.editor.at.tables, id)?;
+        let mut found = self.lookup(below)?;
+        let mut is_new = false;
+        if let Some(PathLookup::Nothing { above, missing }) = &found {
+            self.editor.reinstate_directories(*above, missing, saved.created_wall_millis)?;
+            found = self.lookup(below)?;
+            is_new = true;
+        }
+        let Some(PathLookup::Directory(live)) = found else { return Ok(()) };
+        self.editor.reinstate_directory_access(live, saved.metadata.unwrap_or_default(), is_new)
     }
 }
 
@@ -258,12 +292,7 @@ impl Visitor for Step<'_> {
         }
         match (new, directories) {
             (Some(new), (None, _)) => self.write(below, pair.new.as_ref(), new)?,
-            (_, (_, Some(id))) => {
-                if let Some(PathLookup::Nothing { above, missing }) = self.lookup(below)? {
-                    let created = self.comparison.new.directory(tables, id)?.created_wall_millis;
-                    self.editor.reinstate_directories(above, &missing, created)?;
-                }
-            }
+            (_, (_, Some(id))) => self.prepare_directory(below, id)?,
             _ => {}
         }
         Ok(())

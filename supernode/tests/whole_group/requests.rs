@@ -366,6 +366,7 @@ async fn trees_are_made_moved_listed_and_deleted() {
     let making = names::MakeDirectoryRequest {
         path: "/root/d/e".to_owned(),
         metadata: [("dbfs.modified-nanos".to_owned(), "7".to_owned())].into(),
+        ..Default::default()
     };
     let bad =
         names::MakeDirectoryRequest { metadata: [("dbfs.other".to_owned(), "7".to_owned())].into(), ..making.clone() };

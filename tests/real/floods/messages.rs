@@ -78,6 +78,7 @@ async fn make_directories(known: &FloodContext) {
         let directory = MakeDirectoryRequest {
             path: format!("/mallory/{number}"),
             metadata: [("key".to_owned(), metadata.clone())].into(),
+            ..Default::default()
         };
         to_names.make_directory(known.user.request(directory)).await.unwrap();
     }

@@ -44,7 +44,7 @@ export function trashPage({ user, signal }) {
   return [
     heading(
       "Trash",
-      "Writes that need quota purge the oldest items, unless a bucket’s trash is strict. With versioning, look under a folder’s Deleted files.",
+      "Writes that need quota purge the oldest items, unless a bucket’s trash is strict. With versioning, single files are under a folder’s Deleted files.",
       empty,
     ),
     element,

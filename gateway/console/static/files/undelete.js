@@ -1,12 +1,12 @@
 // Brings back what the user has just deleted or replaced, from the trash or the history. It never overwrites a file.
 
-import { hasStatus, send } from "../api/http.js";
+import { get, hasStatus, send } from "../api/http.js";
 import { Pages } from "../api/pages.js";
 import { describe } from "../ui/format.js";
 
 /** @import { Bucket, Entry, TrashItem } from "../api/documents.js" */
 
-/** A larger folder in a bucket with versions gets no undo, because its files are restored one by one. */
+/** Without the trash, the files of a folder are restored one by one, so a larger folder gets no undo. */
 const FILES_MAX = 10_000;
 /** The supernodes' time advances in steps. */
 const CLOCK_SLACK_MILLIS = 2000;
@@ -32,19 +32,21 @@ export async function prepareUndelete({ path, kind, details }, bucket, version) 
   }
   if (kind === "file") return () => restoreFile(path);
 
-  // The history cannot tell these files from those that were deleted earlier.
+  // Without an item in the trash, the history cannot tell these files from those that were deleted earlier.
   /** @type {Pages<Entry>} */
   const files = pagesOf("list", { path, recursive: true });
   if (versioning !== "off") {
     await files.load(FILES_MAX).catch(() => {});
-    if (!files.isComplete) return false;
+    if (!files.isComplete && bucket.trash_millis === 0) return false;
   }
   return async () => {
     // An empty folder leaves nothing in the trash.
-    if (!(await restoreFromTrash(path, start))) {
-      if (versioning === "off" && details?.files) throw new Error("It is no longer in the trash.");
-      await send("POST", "directories", { path });
-    }
+    const isRestored = await restoreFromTrash(path, start);
+    const [first] = files.items;
+    // Supernodes that are not yet upgraded restore the folder without its files.
+    if (isRestored && (!first || (await get("stat", { path: first.path }).catch(() => false)))) return;
+    if (versioning === "off" ? details?.files : !files.isComplete) throw new Error("It is no longer in the trash.");
+    if (!isRestored) await send("POST", "directories", { path });
     /** @type {string[]} */
     const failures = [];
     for (const file of files.items) await restoreFile(file.path).catch((error) => failures.push(describe(error)));

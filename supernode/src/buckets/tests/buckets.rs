@@ -46,7 +46,13 @@ fn a_bucket_is_deleted_only_when_empty_and_its_successor_inherits_nothing() {
     let metadata = vec![log::Metadata { key: "k".into(), value: "v".repeat(3000) }];
     let caller = Some(group.caller("ada"));
     group
-        .run(Command::MakeDirectory(log::MakeDirectory { caller, path: "/lab".into(), wall_millis: 1, metadata }))
+        .run(Command::MakeDirectory(log::MakeDirectory {
+            caller,
+            path: "/lab".into(),
+            wall_millis: 1,
+            metadata,
+            ..Default::default()
+        }))
         .unwrap();
     group.put("bob", "/lab/file");
     let late = [group.open("bob", "/lab/late"), group.open("ada", "/lab/later")];

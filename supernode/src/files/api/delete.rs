@@ -64,6 +64,7 @@ pub(super) async fn commit(
         recursive: request.recursive,
         if_version: request.if_version,
         trash_keep_millis: if request.permanent { 0 } else { keep },
+        part_of: convert::parse_path(&request.part_of).map(|path| path.to_string()).unwrap_or_default(),
     });
     let dedupe = call.key.map(|key| key.dedupe(session.principal, &command));
     before(VersionEvent::Trash.transition());

@@ -21,12 +21,14 @@ pub(crate) async fn handle(call: Call, request: wire::MakeDirectoryRequest) -> R
     let session = LoginSession::authenticate(&call).await?;
     context.require_leader()?;
     let path = convert::parse_path(&request.path)?;
+    let existing = request.existing().into();
     let metadata = Metadata::new(request.metadata, context.metadata_limits())?;
     let command = log::MakeDirectory {
         caller: Some(session.to_log_caller()),
         path: path.as_str().to_owned(),
         wall_millis: context.clock.wall().as_millis(),
         metadata: metadata.into_log(),
+        existing,
     };
     session.propose(&call, Command::MakeDirectory(command)).await?;
     read_entry(&call, session, path).await

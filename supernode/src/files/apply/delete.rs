@@ -9,7 +9,7 @@ use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_path;
-use crate::model::names::tree::PathLookup;
+use crate::model::names::tree::{self, PathLookup};
 use crate::model::write::author::{Address, Author};
 use crate::model::write::delete::Deletion;
 use crate::model::write::writer::Timing;
@@ -30,7 +30,12 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
         PathLookup::File { version, .. } => {
             check_condition(path.as_str(), Condition { if_version, ..Condition::default() }, Some(version))?;
             let slot = target.slot()?.ok_or_else(|| Refusal::no_path(&path))?;
-            editor.delete_file(&slot, version, deletion)?;
+            let ancestor = match parse_path(&command.part_of).ok().filter(|above| above.contains(&path)) {
+                Some(above) => Some(tree::lookup(at.tables, &target.bucket, &above)?),
+                None => None,
+            };
+            let ancestor = if let Some(PathLookup::Directory(id)) = ancestor { Some(id) } else { None };
+            editor.delete_file_of(ancestor, &slot, version, deletion)?;
         }
         PathLookup::Directory(id) => {
             editor.check_not_bucket(id, &path)?;

@@ -12,6 +12,7 @@ use crate::model::write::writer::Timing;
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result<log::Done, ApplyError> {
     let author = Author::load(at, command.caller, Timing { wall_millis: command.wall_millis, ..Timing::default() })?;
     let target = author.authorize(Address::Path(&parse_path(&command.path)?), Rights::WRITE)?;
-    target.admit_entry()?.make_directory(&target, command.metadata)?;
+    let existing = command.existing();
+    target.admit_entry()?.make_directory(&target, command.metadata, existing)?;
     Ok(log::Done {})
 }

@@ -180,6 +180,7 @@ fn directories_keep_metadata() {
             path: path.to_owned(),
             wall_millis: 7,
             metadata: metadata.iter().map(one).collect(),
+            ..Default::default()
         };
         assert_eq!(bench.code(Command::MakeDirectory(command)), "ok");
     };

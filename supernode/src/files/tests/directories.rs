@@ -287,7 +287,13 @@ fn files_and_directories_of_a_user_are_limited() {
     let make = |path: &str, metadata_bytes: usize| {
         let value = "v".repeat(metadata_bytes);
         let metadata = vec![log::Metadata { key: "k".to_owned(), value }];
-        Command::MakeDirectory(log::MakeDirectory { caller, path: path.to_owned(), wall_millis: 1, metadata })
+        Command::MakeDirectory(log::MakeDirectory {
+            caller,
+            path: path.to_owned(),
+            wall_millis: 1,
+            metadata,
+            ..Default::default()
+        })
     };
     assert_eq!(try_at(&mut bench, 2, make("/ada/a/b/c", 1)), "E_TOO_MANY_ENTRIES");
     assert_eq!(try_at(&mut bench, 3, make("/ada/a/b/c", 1)), "ok");

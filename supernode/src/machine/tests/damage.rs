@@ -110,6 +110,7 @@ fn populated_group() -> TestGroup {
         path: "/ada/e".to_owned(),
         wall_millis: 1,
         metadata: Vec::new(),
+        ..Default::default()
     };
     bench.apply(log::Command {
         source: None,
@@ -376,6 +377,9 @@ fn damaged_rows_fail_their_readers() {
             ("unsent_paths", "delegation_id"),
             ("unsent_paths", "scope"),
             ("spare_trash", "turn"),
+            // Every value of these two is valid.
+            ("deletion_series", "channel"),
+            ("former_entries", "is_moved"),
             ("spare_trash", "cost_bytes"),
         ]
         .contains(&(&table, &column));

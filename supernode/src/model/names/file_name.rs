@@ -34,7 +34,7 @@ service::row! {
         pub(crate) number: u64,
         pub(crate) bucket: BucketId = bucket_id,
         /// Identifies the file: its version when it got its first row. Writers choose their numbers, so an equal
-        /// number must not make a name part of another file (P9).
+        /// number must not make a name part of another file (P9). The first hard link changes it (`linked.rs`).
         pub(crate) file: VersionId = file_id,
         pub(crate) directory: DirectoryId = directory_id,
         pub(crate) name: String,
@@ -61,6 +61,18 @@ pub(crate) fn exist_in(tables: &Connection, directory: DirectoryId) -> rusqlite:
 pub(crate) fn with_number(tables: &Connection, number: u64) -> rusqlite::Result<Vec<FileName>> {
     let query = "SELECT * FROM file_names WHERE number = ?1 ORDER BY bucket_id, file_id, directory_id, name LIMIT ?2";
     TABLES.all(tables, query, (sql(number.min(NUMBER_MAX)), LINKS_MAX))
+}
+
+/// The names of the linked files with the id `file`. A restore of a file that has changed gives that id to another.
+pub(in crate::model) fn of_linked_file(
+    tables: &Connection,
+    bucket: BucketId,
+    file: u64,
+) -> rusqlite::Result<Vec<FileName>> {
+    let query = "SELECT * FROM file_names INDEXED BY linked_names
+                 WHERE file_id = ?1 AND file_id >= 4611686018427387904 AND bucket_id = ?2
+                 ORDER BY number DESC, directory_id, name LIMIT ?3";
+    row::all(tables, query, (sql(file), sql(bucket), 2 * LINKS_MAX))
 }
 
 /// The other paths of the file at `place`.
@@ -165,7 +177,7 @@ impl FileName {
         row::execute(at.tables, statement, (sql(other.directory), &other.name, time_nanos))
     }
 
-    fn delete(&self, tables: &Connection) -> rusqlite::Result<()> {
+    pub(in crate::model) fn delete(&self, tables: &Connection) -> rusqlite::Result<()> {
         let statement = "DELETE FROM file_names WHERE directory_id = ?1 AND name = ?2";
         row::execute(tables, statement, (sql(self.directory), &self.name))
     }

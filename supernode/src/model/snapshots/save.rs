@@ -4,12 +4,13 @@
 //! all changes by following saved names from the top.
 
 use common::ids::{BucketId, DirectoryId, VersionId};
-use proto::names_log::v1::SavedAttributes;
+use proto::names_log::v1::{MetadataList, SavedAttributes};
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
 use crate::core::node::{Content, NameIn};
 use crate::model::added::AddedAt;
+use crate::model::names::linked;
 use crate::model::schema::TRASH;
 use crate::model::snapshots::saved::{Saved, previous};
 use crate::model::snapshots::snapshot::{self, View};
@@ -91,7 +92,9 @@ fn save(tables: &Connection, id: u64, directory: DirectoryId, name: &str) -> rus
     let (mut version, mut rest, mut child, mut attributes) = (None, None, None, SavedAttributes::default());
     match View::LIVE.entry(tables, directory, name)? {
         Some(Named { content: Content::Version(id), rest: of_alias }) => {
-            attributes.metadata = Some(version::referenced(tables, id)?.metadata.0);
+            let row = version::referenced(tables, id)?;
+            let linked_file = linked::file_at(tables, NameIn { directory, name })?;
+            attributes.metadata = Some(MetadataList { linked_file, ..row.metadata.0 });
             (version, rest) = (Some(id), of_alias);
         }
         Some(Named { content: Content::Directory(id), .. }) => {

@@ -6,6 +6,7 @@ pub(crate) mod open_items;
 pub(crate) mod purge;
 pub(crate) mod purger;
 pub(crate) mod reschedule;
+pub(crate) mod series;
 pub(crate) mod spare;
 pub(crate) mod trash_item;
 pub(crate) mod trash_merge;

@@ -49,6 +49,11 @@ impl Item {
         }
     }
 
+    /// Inserts the row again, with the directory `id` as its content.
+    pub(in crate::model) fn insert_with(&self, connection: &Connection, id: DirectoryId) -> rusqlite::Result<()> {
+        Self { target: id.get(), ..self.clone() }.insert(connection)
+    }
+
     /// Whether it has no trash period to wait for.
     pub(crate) fn is_deleted_permanently(&self) -> bool {
         self.path.is_empty() || self.due <= self.trashed

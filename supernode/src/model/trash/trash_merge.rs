@@ -60,8 +60,8 @@ pub(crate) fn recreated(connection: &Connection, original: DirectoryId) -> rusql
 pub(crate) struct Merge {
     /// Each entry, with the directory to which it moves.
     moves: Vec<(Part, DirectoryId)>,
-    /// The directories that are empty after the moves, parents first.
-    emptied: Vec<DirectoryId>,
+    /// The directories that are empty after the moves, parents first, each with the one that takes its place.
+    emptied: Vec<(DirectoryId, DirectoryId)>,
 }
 
 impl Merge {
@@ -87,7 +87,7 @@ impl Merge {
                 return refuse(format!("{path} already exists and has more than {ENTRIES_MAX} entries to merge"));
             };
             left = rest;
-            merge.emptied.push(from);
+            merge.emptied.push((from, into));
             for entry in entries {
                 match (existing_entry(connection, into, &entry)?, entry.content) {
                     (None, _) => merge.moves.push((entry, into)),
@@ -121,7 +121,16 @@ impl Merge {
                 }
             }
         }
-        self.emptied.into_iter().rev().try_for_each(|directory| tree::remove(connection, directory))
+        let keeps_attributes = level_of_tables(connection)? >= levels::FULL_RESTORES;
+        for (existing, original) in self.emptied.into_iter().rev() {
+            let metadata = tree::metadata(connection, existing)?;
+            // A directory that has only inherited its attributes may be wider than the original.
+            if keeps_attributes && !metadata.inherited && !metadata.entries.is_empty() {
+                tree::set_metadata(connection, original, metadata)?;
+            }
+            tree::remove(connection, existing)?;
+        }
+        Ok(())
     }
 }
 

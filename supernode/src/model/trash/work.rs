@@ -11,7 +11,7 @@ use service::row::{self, sql};
 
 use crate::core::node::Content;
 use crate::model::apply_context::ApplyContext;
-use crate::model::names::tree;
+use crate::model::names::{former, tree};
 use crate::model::trash::trash_item::{self, Item, Origin, TrashRetention};
 use crate::model::versions::{release, version};
 
@@ -68,6 +68,7 @@ impl Work {
             (sql(directory), self.left),
         )?;
         for (name, child) in children {
+            former::record_expiry(at.tables, at.now, directory, &name, child)?;
             let origin = Origin { bucket: item.bucket, directory, name: &name, path: "" };
             // The subdirectory expires at the same time as its parent, so that it is processed next.
             let retention = TrashRetention { now: item.due, keep: Duration::ZERO };

@@ -80,7 +80,10 @@ impl Admitted<'_> {
             ..source.clone()
         };
         let copy = extents::share(tables, source, copy)?;
+        let undeleted = self.slot().filter(|slot| slot.current.is_none() && self.editor.past.is_some());
+        let undeleted = undeleted.map(|slot| (self.editor.clone(), slot.key.clone()));
         self.with_cause(Cause::Copy).store(&copy)?;
+        undeleted.map(|(editor, key)| editor.relink_key(&key, source.metadata.0.linked_file)).transpose()?;
         Ok(copy)
     }
 }

@@ -13,15 +13,18 @@ use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::changes::v1::change::Kind as ChangeKind;
 use proto::error::ErrorCode;
+use proto::objects::key_of_path;
 
 use crate::core::node::Content;
 use crate::core::refusal::Refusal;
 use crate::model::delegations;
 use crate::model::error::ApplyError;
 use crate::model::levels;
+use crate::model::names::former::{self, Departure, Moment, Start};
 use crate::model::names::history::SelectedVersion;
 use crate::model::names::slot::{self, Slot};
 use crate::model::names::{below, subtree_totals, tree};
+use crate::model::trash::series::{self, Channel, Deleter};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
 use crate::model::trash::trash_part::{self, Part};
 use crate::model::write::editor::Editor;
@@ -37,10 +40,48 @@ pub(crate) enum Deletion {
 impl Editor<'_> {
     /// Deletes the file `version` by its path, which an object lock forbids.
     pub(crate) fn delete_file(&self, slot: &Slot, version: VersionId, deletion: Deletion) -> Result<(), ApplyError> {
+        self.delete_file_of(None, slot, version, deletion)
+    }
+
+    /// Like [`Editor::delete_file`]. `ancestor` is a directory that the caller deletes file by file.
+    pub(crate) fn delete_file_of(
+        &self,
+        ancestor: Option<DirectoryId>,
+        slot: &Slot,
+        version: VersionId,
+        deletion: Deletion,
+    ) -> Result<(), ApplyError> {
         self.check_movable(slot, version)?;
         self.end_leases()?;
+        if deletion == Deletion::Restorable {
+            self.extend_series(ancestor.map_or(self.deleter(slot.above), |id| self.announced_deleter(id)), None)?;
+        }
         self.note_deletion(slot, Moves::Directly)?;
         Ok(self.for_deletion(deletion).unlink_file(slot, version, deletion)?)
+    }
+
+    fn extend_series(&self, deleter: Deleter, start: Option<Start>) -> rusqlite::Result<()> {
+        // A bucket is never an item of the trash.
+        if deleter.directory == self.bucket.directory {
+            return Ok(());
+        }
+        deleter.extend(self.at.tables, start, self.at.now)
+    }
+
+    fn deleter(&self, directory: DirectoryId) -> Deleter {
+        Deleter { directory, user: self.user, channel: self.at.mount.id.map_or(Channel::ByPath, Channel::Mount) }
+    }
+
+    fn announced_deleter(&self, directory: DirectoryId) -> Deleter {
+        Deleter { channel: Channel::Announced, ..self.deleter(directory) }
+    }
+
+    /// The start of the deletions that belong to that of the directory `id`.
+    fn start_of_series(&self, id: DirectoryId, is_emptied: bool) -> rusqlite::Result<Option<Start>> {
+        match self.announced_deleter(id).start(self.at.tables, self.at.now)? {
+            None if is_emptied => self.deleter(id).start(self.at.tables, self.at.now),
+            announced => Ok(announced),
+        }
     }
 
     /// Deletes an S3 key, which need not exist. A locked version stays in the history. Returns the delete marker, if
@@ -81,13 +122,34 @@ impl Editor<'_> {
         path: &RemotePath,
         deletion: Deletion,
     ) -> Result<(), ApplyError> {
-        self.for_deletion(deletion).unlink_directory(id, path, deletion)
+        if deletion == Deletion::Permanent {
+            return self.without_trash().unlink_directory(id, path, deletion, None);
+        }
+        let start = self.start_of_series(id, tree::is_empty(self.at.tables, id)?)?;
+        self.unlink_in_series(id, path, start)
+    }
+
+    /// Deletes a directory that holds at most its marker. It goes to the trash only if it was just emptied.
+    pub(crate) fn delete_emptied_directory(&self, id: DirectoryId, path: &RemotePath) -> Result<(), ApplyError> {
+        self.check_empty(id, path)?;
+        match self.start_of_series(id, true)? {
+            Some(start) => self.unlink_in_series(id, path, Some(start)),
+            None => self.without_trash().unlink_in_series(id, path, None),
+        }
+    }
+
+    /// Deletes the directory `id` with its own series from `start`, as a part of the series in its parent.
+    fn unlink_in_series(&self, id: DirectoryId, path: &RemotePath, start: Option<Start>) -> Result<(), ApplyError> {
+        let parent = tree::parent_of(self.at.tables, id)?;
+        let began = start.unwrap_or(Start { moment: Moment::now(self.at.tables)?, time: self.at.now });
+        self.unlink_directory(id, path, Deletion::Restorable, start.filter(|_| !self.trash.keep.is_zero()))?;
+        Ok(self.extend_series(self.deleter(parent), Some(began))?)
     }
 
     /// Deletes a directory that holds at most its marker, and leaves nothing to restore.
     pub(crate) fn delete_empty_directory(&self, id: DirectoryId, path: &RemotePath) -> Result<(), ApplyError> {
         self.check_empty(id, path)?;
-        self.without_trash().unlink_directory(id, path, Deletion::Restorable)
+        self.without_trash().unlink_directory(id, path, Deletion::Restorable, None)
     }
 
     /// Permanently deletes a part of a directory in the trash: it becomes an item with `path` that expires at once.
@@ -144,7 +206,14 @@ impl Editor<'_> {
         Ok(())
     }
 
-    fn unlink_directory(&self, id: DirectoryId, path: &RemotePath, deletion: Deletion) -> Result<(), ApplyError> {
+    /// With the `start` of a series, even an empty directory goes to the trash.
+    fn unlink_directory(
+        &self,
+        id: DirectoryId,
+        path: &RemotePath,
+        deletion: Deletion,
+        start: Option<Start>,
+    ) -> Result<(), ApplyError> {
         let tables = self.at.tables;
         let name = path.name().unwrap_or_default();
         let files = subtree_totals::of(tables, id)?.files;
@@ -162,16 +231,34 @@ impl Editor<'_> {
         let parent = tree::parent_of(tables, id)?;
         self.touch(parent)?;
         self.record_deleted_tree(detail, id, path)?;
-        if tree::is_empty(tables, id)? {
-            tree::remove(tables, id)?;
+        if start.is_none() && tree::is_empty(tables, id)? {
+            self.remove_directory(id, path)?;
         } else {
             let origin = Origin { bucket: self.bucket.id, directory: parent, name, path: path.as_str() };
             trash_item::put_directory(tables, id, &origin, self.trash)?;
+            series::finish(tables, id, start)?;
+            self.remember(path, Departure::Deleted(id, tree::metadata(tables, id)?))?;
         }
         if self.has_stable_keys()? {
             self.restore_name(parent, name)?;
         }
         Ok(())
+    }
+
+    /// Removes the empty directory `id` from `path`.
+    pub(super) fn remove_directory(&self, id: DirectoryId, path: &RemotePath) -> rusqlite::Result<()> {
+        let metadata = tree::metadata(self.at.tables, id)?;
+        tree::remove(self.at.tables, id)?;
+        // Most directories that S3 removes have no attributes.
+        if metadata.entries.is_empty() && !metadata.explicit {
+            return Ok(());
+        }
+        self.remember(path, Departure::Deleted(id, metadata))
+    }
+
+    /// Records that an entry has left `path`.
+    pub(super) fn remember(&self, path: &RemotePath, departure: Departure) -> rusqlite::Result<()> {
+        former::record(self.at.tables, self.at.now, self.bucket.id, key_of_path(path), departure)
     }
 
     /// Records the deletion of the `files` below `path` in their histories. Refuses if the client must delete them one

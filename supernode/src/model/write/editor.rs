@@ -13,6 +13,7 @@ use crate::core::difference::Difference;
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::mounts::lease::{self, Expired, Leases};
+use crate::model::names::former::Past;
 use crate::model::names::slot::Slot;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::writer::Writer;
@@ -58,6 +59,8 @@ pub(crate) struct Editor<'a> {
     pub(super) difference: Option<Difference>,
     /// The origin of the version or delete marker that the editor imports.
     pub(super) origin: Option<Box<Origin>>,
+    /// Set if the write is a restore.
+    pub(super) past: Option<Past>,
     /// For the change feed.
     pub(super) cause: Cause,
 }
@@ -80,6 +83,7 @@ impl<'a> Writer<'a> {
             disposal: Disposal::default(),
             difference: None,
             origin: None,
+            past: None,
             cause: Cause::Unspecified,
         })
     }

@@ -126,6 +126,7 @@ impl Admitted<'_> {
             return Ok(entries);
         }
         Ok(match slot.current {
+            None if self.editor.past.is_some() => entries,
             None => posix::of_new_file(&entries, &tree::metadata(tables, slot.above)?.entries)?,
             Some(id) if attributes.origin.is_some() => self.keep_access(&entries, &version::referenced(tables, id)?)?,
             Some(_) => entries,

@@ -15,9 +15,9 @@ use crate::model::error::ApplyError;
 use crate::model::fields::exists;
 use crate::model::mounts::place;
 use crate::model::names::file_name::{self, FileName, LinkCounter};
-use crate::model::names::inode;
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::PathLookup;
+use crate::model::names::{inode, linked};
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{extents, loss};
 use crate::model::write::author::Authorized;
@@ -71,6 +71,7 @@ impl Authorized<'_> {
         if known.is_none() {
             name.insert(tables)?;
         }
+        let name = FileName { file: linked::mark(tables, place, name.file)?, ..name };
         let id = counter::next_upload_id(tables)?.version();
         admitted.store(&extents::share(tables, &source, Version { id, metadata, ..source.clone() })?)?;
         let other_names = LinkCounter::default().count(tables, &name)?.names;

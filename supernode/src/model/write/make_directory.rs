@@ -3,8 +3,10 @@
 use common::ids::DirectoryId;
 use consensus::level_of_tables;
 use prost::Message;
+use proto::access_rule::stored;
 use proto::changes::v1::change::Kind as ChangeKind;
 use proto::mounts::v1::Inode;
+use proto::names::v1::ExistingDirectory;
 use proto::names_log::v1 as log;
 use service::row::unreadable;
 
@@ -41,16 +43,22 @@ impl Editor<'_> {
         Ok(self.end_leases()?)
     }
 
-    /// Creates a directory and its missing parents. An existing directory is not an error: its metadata is replaced if
-    /// there are `entries`.
+    /// Creates a directory and its missing parents. An existing directory is not an error.
     pub(crate) fn make_directory(
         &self,
         target: &Authorized<'_>,
-        written: Vec<log::Metadata>,
+        mut written: Vec<log::Metadata>,
+        existing: ExistingDirectory,
     ) -> Result<(), ApplyError> {
         let at = self.at;
         kv_store::require_file_bucket(at.tables, &self.bucket)?;
         let found = target.lookup()?;
+        if let PathLookup::Directory(id) = found
+            && existing != ExistingDirectory::Replace
+        {
+            let current = update::to_map(&tree::metadata(at.tables, id)?.entries);
+            written = update::to_log(stored::of_existing_directory(existing, current, update::to_map(&written)))?;
+        }
         let entries = self.entries_of_directory(&found, written)?;
         let metadata = log::MetadataList { entries, ..log::MetadataList::default() };
         let weight = entry_weight(metadata.encoded_len() as u64);

@@ -179,7 +179,7 @@ impl Editor<'_> {
         })
     }
 
-    fn directory_path(&self, id: DirectoryId) -> rusqlite::Result<String> {
+    pub(super) fn directory_path(&self, id: DirectoryId) -> rusqlite::Result<String> {
         View::LIVE.path_of(self.at.tables, id)?.ok_or_else(|| unreadable("a changed directory has no path"))
     }
 }

@@ -4,11 +4,13 @@
 //! version that they replace stays in the history or the trash.
 
 use common::ids::{DirectoryId, VersionId};
+use proto::access_rule::stored;
 use proto::changes::v1::change::{Cause, Kind as ChangeKind};
 use proto::names_log::v1 as log;
 use proto::objects::v1::VersioningState;
 use service::row::unreadable;
 
+use crate::core::update::to_map;
 use crate::model::names::history::{self, Record};
 use crate::model::names::slot::Slot;
 use crate::model::names::{inode, tree};
@@ -56,7 +58,8 @@ impl Editor<'_> {
         self.begin_reinstating()?;
         self.touch(above)?;
         self.record_new_directories(above, names)?;
-        tree::create_directories(self.at.tables, self.bucket.id, above, names, created_wall_millis).map(drop)
+        let id = tree::create_directories(self.at.tables, self.bucket.id, above, names, created_wall_millis)?;
+        self.past.map_or(Ok(()), |_| self.set_access_of_parents(above, id))
     }
 
     pub(crate) fn reinstate_directory_metadata(
@@ -68,6 +71,24 @@ impl Editor<'_> {
         self.begin_reinstating()?;
         inode::touch_metadata(self.at, id, self.wall_millis, Some(modified_nanos))?;
         self.record_directory(ChangeKind::Attributes, id)?;
+        tree::set_metadata(self.at.tables, id, metadata)
+    }
+
+    /// Gives the directory `id` the entries of `metadata` before its content is reinstated, if the rule says so.
+    /// `is_new`: it has no content yet.
+    pub(crate) fn reinstate_directory_access(
+        &self,
+        id: DirectoryId,
+        metadata: log::MetadataList,
+        is_new: bool,
+    ) -> rusqlite::Result<()> {
+        let current = tree::metadata(self.at.tables, id)?.entries;
+        let is_due = is_new || stored::precedes_content(&to_map(&metadata.entries), &to_map(&current));
+        if self.past.is_none() || !is_due || current == metadata.entries {
+            return Ok(());
+        }
+        self.begin_reinstating()?;
+        inode::touch_metadata(self.at, id, self.wall_millis, None)?;
         tree::set_metadata(self.at.tables, id, metadata)
     }
 
@@ -86,7 +107,7 @@ impl Editor<'_> {
         }
         let (parent, name) = View::LIVE.place_of(tables, id)?.ok_or_else(|| unreadable("a directory has no row"))?;
         self.record_directory(ChangeKind::Deleted, id)?;
-        tree::remove(tables, id)?;
+        self.remove_directory(id, &self.directory_path(id)?.parse().map_err(unreadable)?)?;
         self.touch(parent)?;
         self.restore_name(parent, &name)
     }

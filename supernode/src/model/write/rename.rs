@@ -17,6 +17,7 @@ use crate::model::fields::exists;
 use crate::model::mounts::lease::Leases;
 use crate::model::mounts::lock;
 use crate::model::names::file_name::{self, FileName};
+use crate::model::names::former::Departure;
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::{arrival, below, inode, subtree_totals};
@@ -118,6 +119,7 @@ impl Move<'_> {
         tree::move_directory(at.tables, id, parent, &destination.name)?;
         arrival::record_directory(at.tables, id, editor.wall_millis)?;
         inode::touch_moved(at, id, editor.wall_millis)?;
+        editor.remember(from, Departure::Moved(id, tree::metadata(at.tables, id)?))?;
         editor.record_moved_tree(detail, id, from, to)?;
         editor.touch(old_parent)?;
         editor.touch(destination.above)?;

@@ -1,19 +1,20 @@
 //! Moves a file or directory from the trash back into the tree. It never replaces a file.
 
-use common::ids::DirectoryId;
+use common::ids::{DirectoryId, VersionId};
 use common::lifecycle::VersionEvent;
 use common::path::RemotePath;
 use proto::objects::key_of_copy;
 
-use crate::core::node::Content;
+use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
 use crate::model::access::by_key;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::fields::{check_entries, exists, parse_path};
+use crate::model::names::former::Past;
 use crate::model::names::slot::{self, Slot};
 use crate::model::names::tree::{self, PathLookup};
-use crate::model::names::{arrival, inode, real_key, subtree_totals};
+use crate::model::names::{arrival, inode, linked, real_key, subtree_totals};
 use crate::model::trash::trash_item::{self, Item};
 use crate::model::trash::trash_merge::{self, Merge};
 use crate::model::trash::trash_part::Part;
@@ -30,13 +31,24 @@ pub(crate) struct Trashed<'a> {
     pub(crate) path: &'a str,
 }
 
+impl Trashed<'_> {
+    pub(super) fn content(&self) -> rusqlite::Result<Content> {
+        self.part.as_ref().map_or_else(|| self.item.content(), |part| Ok(part.content))
+    }
+}
+
 impl Editor<'_> {
     /// Restores `trashed` to `target` in the same bucket, and creates missing parents. Returns the new path.
-    pub(crate) fn restore(&self, trashed: &Trashed<'_>, target: &Authorized<'_>) -> Result<String, ApplyError> {
+    pub(super) fn restore_entry(&self, trashed: &Trashed<'_>, target: &Authorized<'_>) -> Result<String, ApplyError> {
+        let past = if target.path.as_str() == trashed.path { Past::Trash(trashed.item.id) } else { Past::Elsewhere };
+        self.restoring(past)?.move_back(trashed, target)
+    }
+
+    fn move_back(&self, trashed: &Trashed<'_>, target: &Authorized<'_>) -> Result<String, ApplyError> {
         let tables = self.at.tables;
         let to = &target.path;
         let part = trashed.part.as_ref();
-        let content = part.map_or_else(|| trashed.item.content(), |part| Ok(part.content))?;
+        let content = trashed.content()?;
         purge::admit_restore(self.at, &self.bucket, content)?;
         let before = match content {
             Content::Directory(id) => {
@@ -68,19 +80,7 @@ impl Editor<'_> {
         }
         let parent = self.make_parents(&slot)?;
         let path = match content {
-            Content::Version(id) => {
-                match part {
-                    // A file inside a deleted directory is still in the published state.
-                    Some(part) => tree::unlink(tables, part.parent, &part.name)?,
-                    None => version::transition(tables, id, VersionEvent::Restore, 0)?,
-                }
-                edited::revive(tables, id)?;
-                arrival::record_file(tables, &version::referenced(tables, id)?, None, self.wall_millis)?;
-                inode::revive(self.at, id, None, self.wall_millis)?;
-                slot.link(tables, parent, id)?;
-                self.record_write(&slot, id)?;
-                slot.path()
-            }
+            Content::Version(id) => self.link_restored(id, part, &slot, parent).map(|()| slot.path())?,
             Content::Directory(id) => {
                 let name = to.name().unwrap_or_default();
                 self.free_for_directory(parent, name)?;
@@ -99,6 +99,31 @@ impl Editor<'_> {
             Some(_) => {}
         }
         Ok(path)
+    }
+
+    fn link_restored(
+        &self,
+        id: VersionId,
+        part: Option<&Part>,
+        slot: &Slot,
+        parent: DirectoryId,
+    ) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        let file = match part {
+            Some(part) => linked::file_at(tables, NameIn { directory: part.parent, name: &part.name })?,
+            None => version::referenced(tables, id)?.metadata.0.linked_file,
+        };
+        match part {
+            // A file inside a deleted directory is still in the published state.
+            Some(part) => tree::unlink(tables, part.parent, &part.name)?,
+            None => version::transition(tables, id, VersionEvent::Restore, 0)?,
+        }
+        edited::revive(tables, id)?;
+        arrival::record_file(tables, &version::referenced(tables, id)?, None, self.wall_millis)?;
+        inode::revive(self.at, id, None, self.wall_millis)?;
+        slot.link(tables, parent, id)?;
+        self.relink(NameIn { directory: parent, name: &slot.name }, file)?;
+        self.record_write(slot, id)
     }
 }
 

@@ -21,6 +21,7 @@ use service::row::{TableRow, unreadable};
 use crate::core::node::NameIn;
 use crate::model::access::{rules, share_target, user};
 use crate::model::mounts::lease;
+use crate::model::names::former::Past;
 use crate::model::names::history::{self, Record, SelectedVersion};
 use crate::model::names::slot::{self, Slot};
 use crate::model::names::{arrival, below, change_time, inode, tree};
@@ -56,7 +57,7 @@ impl Editor<'_> {
         let Some(name) = slot.parents.first() else { return Ok(slot.above) };
         let create = || slot.make_parents(self.at.tables, &self.bucket, self.wall_millis);
         let directory = self.record_alias(NameIn { directory: slot.above, name }, create)?;
-        self.pass_access_down(slot.above, directory)?;
+        self.set_access_of_parents(slot.above, directory)?;
         self.record_new_directories(slot.above, &slot.parents)?;
         Ok(directory)
     }
@@ -105,6 +106,7 @@ impl Editor<'_> {
     /// Deletes the current version of `slot`, if there is one. Returns the delete marker, if the bucket gets one.
     pub(super) fn delete(&self, slot: &Slot) -> rusqlite::Result<Option<VersionId>> {
         slot.current.map(|_| self.touch(slot.above)).transpose()?;
+        self.remember_link(slot)?;
         let is_discarded = slot.current.is_some() && slot.current == self.disposal.discarded;
         if is_discarded || !self.keeps_history() {
             slot.current.map(|id| self.record_deletion(slot, id)).transpose()?;
@@ -177,10 +179,15 @@ impl Editor<'_> {
             arrival::record_file(tables, &version::referenced(tables, next.version)?, slot.current, self.wall_millis)?;
             inode::revive(self.at, next.version, replaced, self.wall_millis)?;
             self.touch(slot.above)?;
-            let directory = self.make_parents(slot)?;
+            let editor = self.restoring(Past::History(next.sequence))?;
+            let directory = editor.make_parents(slot)?;
             slot.link(tables, directory, next.version)?;
             self.record_reveal(slot, next.version)?;
             known.map(|known| known.continue_alone(self.at, NameIn { directory, name: &slot.name })).transpose()?;
+            if replaced.is_none() {
+                let file = version::referenced(tables, next.version)?.metadata.0.linked_file;
+                editor.relink(NameIn { directory, name: &slot.name }, file)?;
+            }
         }
         Ok(())
     }
@@ -216,7 +223,7 @@ impl Editor<'_> {
         {
             let parent = tree::parent_of(tables, directory)?;
             self.record_directory(ChangeKind::Deleted, directory)?;
-            tree::remove(tables, directory)?;
+            self.remove_directory(directory, &path)?;
             self.touch(parent)?;
             self.restore_name(parent, path.name().unwrap_or_default())?;
             (directory, path) = (parent, path.parent().unwrap_or_else(RemotePath::root));

@@ -91,7 +91,7 @@ pub(super) fn remove(request: Request<'_>, asked: &Remove) -> Result<Applied, Ap
     let mut detail = "";
     match target.lookup()? {
         PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => return Err(place::absent(path).into()),
-        PathLookup::Directory(id) if asked.is_directory => editor.delete_empty_directory(id, path)?,
+        PathLookup::Directory(id) if asked.is_directory => editor.delete_emptied_directory(id, path)?,
         PathLookup::Directory(_) => return Err(Refusal::is_a_directory(path.as_str()).into()),
         PathLookup::File { .. } if asked.is_directory => return Err(Refusal::not_a_directory(path.as_str()).into()),
         PathLookup::File { version, .. } => {

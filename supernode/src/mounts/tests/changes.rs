@@ -76,7 +76,7 @@ fn renames_and_removals_follow_posix() {
         assert_eq!(group.unlink(SHARED, path, is_directory), expected, "{path}");
     }
     group.expire(10);
-    assert_eq!(group.count("trash"), 2, "only the replaced and the removed file");
+    assert_eq!(group.count("trash"), 3, "only the replaced file, and the removed one with its directory");
 }
 
 #[test]
@@ -204,7 +204,13 @@ fn replacements_keep_the_mode_from_the_level_of_safeguards() {
         let metadata = vec![log::Metadata { key: "a".into(), value: "1".into() }];
         let caller = Some(group.caller("ada"));
         group
-            .run(Command::MakeDirectory(log::MakeDirectory { caller, path: "/ada/d".into(), metadata, wall_millis: 1 }))
+            .run(Command::MakeDirectory(log::MakeDirectory {
+                caller,
+                path: "/ada/d".into(),
+                metadata,
+                wall_millis: 1,
+                ..Default::default()
+            }))
             .unwrap();
         for path in ["/ada/d", "/ada/d/f"] {
             assert_eq!(group.entry(path).metadata.get("posix.mode").map(String::as_str), expected, "{path}");

@@ -89,7 +89,15 @@ fn set_time_of_a_directory_lasts_until_its_names_change() {
     let make = |group: &mut TestGroup, nanos: &str| {
         let metadata = vec![log::Metadata { key: MODIFIED_NANOS.into(), value: nanos.into() }];
         let (caller, path) = (Some(group.caller("ada")), "/ada/d".into());
-        group.run(Command::MakeDirectory(log::MakeDirectory { caller, path, wall_millis: 7, metadata })).unwrap();
+        group
+            .run(Command::MakeDirectory(log::MakeDirectory {
+                caller,
+                path,
+                wall_millis: 7,
+                metadata,
+                ..Default::default()
+            }))
+            .unwrap();
     };
     make(&mut group, "-5");
     let versions = [group.put("ada", "/ada/d/f"), group.put("ada", "/ada/d/f")];

@@ -15,6 +15,7 @@ pub(crate) mod patches;
 mod path_locks;
 mod purges;
 mod read_locks;
+mod restores;
 mod uploads;
 
 use common::ids::DirectoryId;
@@ -223,6 +224,7 @@ pub(crate) fn fill_tables(group: &mut TestGroup) {
     ];
     group.run(Command::ChangeFiles(group.files_command(HOLDER, actions))).unwrap();
     assert_eq!(group.count("locks"), 1);
+    restores::fill_tables(group);
     assert_eq!(group.lock_path(("ada", 9), Step::Begin, "/ada/locked", "deep"), "ok");
     assert_eq!(group.make_directory("root", "/root/delegated"), "ok");
     assert_eq!(group.mount(("root", 10, false), Step::Begin, "/root"), "ok");
@@ -233,6 +235,7 @@ pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
     for id in row::all::<DirectoryId>(tables, "SELECT directory_id FROM directory_inodes", [])? {
         inode::of_directory(tables, id)?;
     }
+    restores::read_tables(tables)?;
     registration::by_id(tables, HOLDER.1)?;
     registration::by_id(tables, 9)?;
     registration::by_id(tables, 10)?;

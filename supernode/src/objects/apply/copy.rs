@@ -33,7 +33,10 @@ pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome,
         }
     };
     loss::require_content(at.tables, source.id, from.as_str())?;
-    let admitted = target.offer(request.new_version(source.size_bytes))?.admit_at_key(&change.key)?;
+    let mut admitted = target.offer(request.new_version(source.size_bytes))?.admit_at_key(&change.key)?;
+    if copy.source_key == change.key {
+        admitted.editor = admitted.editor.restoring_version(&source)?;
+    }
     let description = copy.description.clone().unwrap_or_default();
     let entries = Metadata::from_pairs(description.metadata, metadata_limits(at)?)?.into_log();
     Ok(outcome_of(&admitted.store_copy(&source, entries, description.attributes.unwrap_or_default())?))
@@ -57,13 +60,16 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     let source = find_readable(at.tables, caller, &of_source, &from, copy.from_version)?;
     loss::require_content(at.tables, source.id, from.as_str())?;
     let candidate = target.offer(request.new_version(source.size_bytes))?;
-    let admitted = match target_key(&target, &of_source.bucket, &from, &source)? {
+    let mut admitted = match target_key(&target, &of_source.bucket, &from, &source)? {
         Some(key) => {
             by_key::authorize(at.tables, caller, &by_key::key_path(&target.bucket.name, &key)?, Rights::WRITE)?;
             candidate.admit_at_key(&key)?
         }
         None => candidate.admit_at_path()?,
     };
+    if from == to {
+        admitted.editor = admitted.editor.restoring_version(&source)?;
+    }
     let Attributes { headers, tags, .. } = source.attributes();
     let tags = if of_source.is_public { Vec::new() } else { tags };
     let attributes = Attributes { headers, tags, ..Default::default() };

@@ -1,7 +1,8 @@
 //! Restores one item from the trash, or a part of a deleted directory.
 
+use common::error::Kind;
 use common::lifecycle::VersionEvent;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::Entry;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -31,5 +32,9 @@ pub(crate) async fn handle(call: Call, request: wire::RestoreRequest) -> Result<
         return Err(unexpected_reply());
     };
     after(VersionEvent::Restore.transition());
+    if restored.unfinished {
+        let message = format!("{} is restored, but not yet all of its files", restored.path);
+        return Err(RpcError::new(Kind::Conflict, ErrorCode::Partial, message).hint("restore it again to continue"));
+    }
     read_entry(&call, session, convert::parse_path(&restored.path)?).await
 }

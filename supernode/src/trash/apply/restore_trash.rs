@@ -40,9 +40,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         let message = format!("{} was in another bucket than {to}", item.path);
         return Err(Refusal::invalid(ErrorCode::OtherBucket, message).into());
     }
-    let path =
-        target.admit_tree()?.with_cause(Cause::Restore).restore(&Trashed { item: &item, part, path: from }, &target)?;
-    Ok(log::Restored { path })
+    target.admit_tree()?.with_cause(Cause::Restore).restore(&Trashed { item: &item, part, path: from }, &target)
 }
 
 /// The trash item that `command` names, if `caller` may list the item or the requested part of it.

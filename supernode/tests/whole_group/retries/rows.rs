@@ -143,7 +143,7 @@ fn put(table: &Table, path: &str, count: usize) -> names::PutFilesRequest {
 /// Has enough metadata to show a dependence on the order of a map.
 fn directory(path: &str) -> names::MakeDirectoryRequest {
     let metadata = (0..8).map(|number| (format!("key{number}"), "value".into())).collect();
-    names::MakeDirectoryRequest { path: path.into(), metadata }
+    names::MakeDirectoryRequest { path: path.into(), metadata, ..Default::default() }
 }
 
 async fn newest_trash_id(table: &Table) -> u64 {

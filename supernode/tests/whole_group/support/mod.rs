@@ -348,7 +348,13 @@ impl Client {
     }
 
     pub async fn delete_path(&self, path: &str, recursive: bool, permanent: bool) -> Outcome<names::DeleteReply> {
-        let request = names::DeleteRequest { path: path.to_owned(), recursive, permanent, if_version: None };
+        let request = names::DeleteRequest {
+            path: path.to_owned(),
+            recursive,
+            permanent,
+            if_version: None,
+            ..Default::default()
+        };
         self.delete(request).await
     }
 }

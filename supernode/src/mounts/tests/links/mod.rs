@@ -46,11 +46,11 @@ impl TestGroup {
         nodes::lookup(&self.tables, self.as_caller(user), &request, self.time()).unwrap().0
     }
 
-    fn shared_number(&self, path: &str) -> u64 {
+    pub(super) fn shared_number(&self, path: &str) -> u64 {
         self.find_file("root", path, 0).node.unwrap().inode.unwrap().number
     }
 
-    fn link_count(&self, path: &str) -> u32 {
+    pub(super) fn link_count(&self, path: &str) -> u32 {
         self.find_file("root", path, 0).node.unwrap().other_names + 1
     }
 
@@ -63,7 +63,7 @@ impl TestGroup {
     }
 
     /// Returns the number of names that the file still has.
-    fn remove_link(&mut self, path: &str) -> u32 {
+    pub(super) fn remove_link(&mut self, path: &str) -> u32 {
         let remove = Action::Remove(wire::Remove { place: self.place(path), ..Default::default() });
         self.outcome_in_place(SHARED, remove).unwrap().other_names
     }

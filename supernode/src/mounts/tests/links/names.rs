@@ -22,12 +22,12 @@ fn count_follows_the_changes_of_every_interface() {
     assert_eq!(["/ada/1", "/ada/f"].map(|it| group.link_count(it)), [1, 5]);
     group.rename("ada", "/ada/1", "/ada/2", true);
     assert_eq!(group.remove_link("/ada/3"), 3);
-    for (path, count) in [("/ada/4", 2), ("/ada/d", 1)] {
+    for (path, count) in [("/ada/4", 2), ("/ada/d", 2)] {
         group.delete("ada", path, true);
         assert_eq!(group.link_count("/ada/f"), count);
         let item = newest_trash(&group);
         assert_eq!(restore(&mut group, item, "", ""), "ok");
-        assert_eq!(group.link_count("/ada/f"), 2);
+        assert_eq!(group.link_count("/ada/f"), 3);
     }
     assert_eq!(["/ada/d/5", "/ada/f"].map(|it| group.shared_number(it)), [CHOSEN; 2]);
 }

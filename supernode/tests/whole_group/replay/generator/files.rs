@@ -11,6 +11,7 @@ pub fn make_directory(draw: &Draw) -> Body {
         path: draw.path.clone(),
         wall_millis: draw.wall_millis(),
         metadata: draw.metadata(),
+        ..Default::default()
     })
 }
 
@@ -46,6 +47,7 @@ pub fn delete(draw: &Draw) -> Body {
         wall_millis: draw.one_of([0, draw.wall_millis()]),
         permanent: draw.chance(20),
         path,
+        ..Default::default()
     })
 }
 

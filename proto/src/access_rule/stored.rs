@@ -1,0 +1,78 @@
+//! The rule for entries that a copy or a restore stores in DBFS.
+//!
+//! - An existing directory keeps its owner, mode, ACLs and attributes ([`of_existing_directory`]).
+//! - A new directory gets those of its source, before anything is stored in it.
+//! - A restored entry and its missing parents get back their own, and inherit nothing.
+
+use std::collections::BTreeMap;
+
+use crate::acl::Permissions;
+use crate::metadata::{MODE, OF_ACCESS, OF_ACLS, WEBDAV_PREFIX};
+use crate::names::v1::ExistingDirectory;
+
+type Entries = BTreeMap<String, String>;
+
+/// The mode that a mount shows for a directory without a stored one.
+const DIRECTORY_MODE: u32 = 0o755;
+
+/// The entries to write to an existing directory that has `current`, for a writer who brings `written`. Empty if the
+/// directory does not change.
+pub fn of_existing_directory(existing: ExistingDirectory, mut current: Entries, written: Entries) -> Entries {
+    match existing {
+        ExistingDirectory::Keep => Entries::new(),
+        ExistingDirectory::Update if !written.is_empty() => {
+            current.retain(|key, _| !(written.contains_key(MODE) && OF_ACLS.contains(&key.as_str())));
+            current.extend(written);
+            current
+        }
+        ExistingDirectory::Update | ExistingDirectory::Replace => written,
+    }
+}
+
+/// The entries of a directory that WebDAV has replaced with `source`. The protocol replaces only its own properties.
+pub fn of_replaced_directory(replaced: &Entries, source: &Entries) -> Entries {
+    let kept = replaced.iter().filter(|(key, _)| !key.starts_with(WEBDAV_PREFIX));
+    let properties = source.iter().filter(|(key, _)| key.starts_with(WEBDAV_PREFIX));
+    kept.chain(properties).map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+/// The entries of `source` that a copy keeps even if its writer replaces the metadata. A writer who `sets` a mode has
+/// also replaced the ACL.
+pub fn access_of_copy(source: &Entries, sets: impl Fn(&str) -> bool) -> Entries {
+    let acls = OF_ACLS.into_iter().filter(|_| !sets(MODE));
+    let keys = OF_ACCESS.into_iter().chain(acls).filter(|key| !sets(key));
+    keys.filter_map(|key| Some((key.to_owned(), source.get(key)?.clone()))).collect()
+}
+
+/// Whether an existing directory gets its `restored` entries before its content is restored. One that the restore
+/// opens up gets them afterwards, when the files that were added to it are gone.
+pub fn precedes_content(restored: &Entries, current: &Entries) -> bool {
+    let mode = |entries| Permissions::from_stored(entries).map_or(DIRECTORY_MODE, |it| it.mode());
+    mode(restored) & !mode(current) & 0o077 == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::{ACL, MODIFIED_NANOS, UID};
+
+    fn entries(pairs: &[(&str, &str)]) -> Entries {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn update_changes_only_the_written_entries_and_a_mode_replaces_the_acl() {
+        let current = entries(&[(UID, "5"), (MODE, "0700"), (ACL, "list"), ("user.a", "b")]);
+        let update = |written| of_existing_directory(ExistingDirectory::Update, current.clone(), entries(written));
+        assert_eq!(update(&[(MODE, "0750")]), entries(&[(UID, "5"), (MODE, "0750"), ("user.a", "b")]));
+        assert_eq!(update(&[(MODIFIED_NANOS, "1")]).len(), 5);
+        assert!(update(&[]).is_empty());
+    }
+
+    #[test]
+    fn only_a_narrower_mode_precedes_the_content() {
+        let private = entries(&[(MODE, "0700")]);
+        assert!(precedes_content(&private, &Entries::new()));
+        assert!(!precedes_content(&Entries::new(), &private));
+    }
+}

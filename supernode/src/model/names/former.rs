@@ -1,0 +1,259 @@
+//! The directories and hard links that have left their paths. A restore needs them, because the trash and the history
+//! know only the path of a file, and may outlast its directories. Works at every feature level.
+//!
+//! Invariant (P8): a row is removed some days after nothing below its path can be restored any more. Each insertion
+//! checks more old rows than it adds.
+
+use std::time::Duration;
+
+use common::ids::{BucketId, Digest, DirectoryId};
+use common::time::ClusterTime;
+use proto::names_log::v1::MetadataList;
+use rusqlite::Connection;
+use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
+
+use crate::model::added::AddedAt;
+use crate::model::buckets::bucket::Bucket;
+use crate::model::names::{history, tree};
+use crate::model::snapshots::snapshot::View;
+use crate::model::{counter, levels};
+
+const TABLES: AddedAt = AddedAt(levels::FULL_RESTORES);
+const CHECK_PERIOD: Duration = Duration::from_secs(24 * 3600);
+const CHECKS_PER_INSERTION: u32 = 3;
+/// The earlier paths of an expiring directory for which its subdirectories are recorded (P10).
+const PATHS_MAX: u32 = 4;
+
+/// A point in the order of deletions: the latest id of a trash item, and the latest sequence number of the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Moment {
+    pub(crate) trash_id: u64,
+    pub(crate) sequence: u64,
+}
+
+impl Moment {
+    pub(crate) fn now(tables: &Connection) -> rusqlite::Result<Self> {
+        Ok(Self { trash_id: counter::TRASH.get(tables)?, sequence: counter::HISTORY.get(tables)? })
+    }
+}
+
+/// The point just before a deletion. Removing an empty directory does not advance the [`Moment`], so it has a time too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Start {
+    pub(crate) moment: Moment,
+    pub(crate) time: ClusterTime,
+}
+
+/// The state of the tree from which an entry is restored.
+#[derive(Clone, Copy)]
+pub(crate) enum Past {
+    /// When the trash item with this id was deleted.
+    Trash(u64),
+    /// When the row with this sequence number entered the history.
+    History(u64),
+    Snapshot(View),
+    /// The entry goes to another path, so its parents are new directories.
+    Elsewhere,
+}
+
+service::row! {
+    #[derive(Clone, Debug)]
+    pub(crate) struct Former in former_entries {
+        bucket: BucketId = bucket_id,
+        /// The path below the bucket.
+        key: String,
+        /// The [`Moment`] at which the entry left.
+        trash_id: u64,
+        sequence: u64,
+        left: ClusterTime = left_millis,
+        check: ClusterTime = check_millis,
+        /// The newest trash item that may need the row. `None` until a check finds no history below the path.
+        horizon: Option<u64>,
+        /// `None` for a hard link.
+        directory: Option<DirectoryId> = directory_id,
+        is_moved: bool,
+        /// Only for a hard link.
+        pub(crate) digest: Option<Digest>,
+        pub(crate) metadata: Encoded<MetadataList>,
+    }
+}
+
+/// An entry that leaves its path.
+pub(crate) enum Departure {
+    Deleted(DirectoryId, MetadataList),
+    Moved(DirectoryId, MetadataList),
+    /// A name whose version is discarded, because its file has other names.
+    Link {
+        file: u64,
+        digest: Digest,
+    },
+}
+
+/// A directory as it was.
+pub(crate) struct Original {
+    pub(crate) id: DirectoryId,
+    pub(crate) metadata: MetadataList,
+}
+
+/// Call this after the entry and its content have left `key`.
+pub(in crate::model) fn record(
+    tables: &Connection,
+    now: ClusterTime,
+    bucket: BucketId,
+    key: String,
+    departure: Departure,
+) -> rusqlite::Result<()> {
+    if !TABLES.exist(tables)? {
+        return Ok(());
+    }
+    let is_moved = matches!(departure, Departure::Moved(..));
+    let (directory, digest, metadata) = match departure {
+        Departure::Deleted(id, metadata) | Departure::Moved(id, metadata) => (Some(id), None, metadata),
+        Departure::Link { file, digest } => {
+            (None, Some(digest), MetadataList { linked_file: file, ..MetadataList::default() })
+        }
+    };
+    let Moment { trash_id, sequence } = Moment::now(tables)?;
+    let check = now + CHECK_PERIOD;
+    let metadata = Encoded(metadata);
+    Former { bucket, key, trash_id, sequence, left: now, check, horizon: None, directory, is_moved, digest, metadata }
+        .add(tables, now)
+}
+
+/// Call this before the directory `id` expires from the trash, where it is `name` in `parent`.
+pub(in crate::model) fn record_expiry(
+    tables: &Connection,
+    now: ClusterTime,
+    parent: DirectoryId,
+    name: &str,
+    id: DirectoryId,
+) -> rusqlite::Result<()> {
+    let query =
+        "SELECT * FROM former_entries WHERE directory_id = ?1 ORDER BY trash_id DESC, sequence DESC, key LIMIT ?2";
+    for above in TABLES.all::<Former>(tables, query, (sql(parent), PATHS_MAX))? {
+        let key = format!("{}/{name}", above.key);
+        let row = Former { key, directory: Some(id), metadata: Encoded(tree::metadata(tables, id)?), ..above };
+        if row.has_history(tables)? || row.has_trash(tables, row.trash_id.saturating_sub(1))? {
+            row.add(tables, now)?;
+        }
+    }
+    Ok(())
+}
+
+impl Former {
+    const fn moment(&self) -> Moment {
+        Moment { trash_id: self.trash_id, sequence: self.sequence }
+    }
+
+    /// If nothing was deleted since the last row of the path, that row describes the parent of all deleted files.
+    fn add(&self, tables: &Connection, now: ClusterTime) -> rusqlite::Result<()> {
+        let statement = "UPDATE former_entries SET left_millis = ?5, horizon = NULL
+                         WHERE bucket_id = ?1 AND key = ?2 AND trash_id = ?3 AND sequence = ?4";
+        let values = (sql(self.bucket), &self.key, sql(self.trash_id), sql(self.sequence), sql(self.left));
+        if tables.prepare_cached(statement)?.execute(values)? == 0 {
+            self.insert(tables)?;
+        }
+        let query = "SELECT * FROM former_entries WHERE check_millis <= ?1
+                     ORDER BY check_millis, bucket_id, key, trash_id, sequence LIMIT ?2";
+        let due = row::all::<Self>(tables, query, (sql(now), CHECKS_PER_INSERTION))?;
+        due.into_iter().try_for_each(|row| row.review(tables, now))
+    }
+
+    /// Versions move from the history to the trash, so the horizon is set only when the history is gone.
+    fn review(self, tables: &Connection, now: ClusterTime) -> rusqlite::Result<()> {
+        let statement =
+            "DELETE FROM former_entries WHERE bucket_id = ?1 AND key = ?2 AND trash_id = ?3 AND sequence = ?4";
+        row::execute(tables, statement, (sql(self.bucket), &self.key, sql(self.trash_id), sql(self.sequence)))?;
+        let check = now + CHECK_PERIOD;
+        if self.has_history(tables)? {
+            return Self { check, horizon: None, ..self }.insert(tables);
+        }
+        let horizon = self.horizon.unwrap_or(counter::TRASH.get(tables)?);
+        if self.has_trash(tables, horizon)? {
+            Self { check, horizon: Some(horizon), ..self }.insert(tables)?;
+        }
+        Ok(())
+    }
+
+    fn has_history(&self, tables: &Connection) -> rusqlite::Result<bool> {
+        let prefix = format!("{}/", self.key);
+        Ok(history::first_key(tables, self.bucket, &prefix)?.is_some_and(|key| key.starts_with(&prefix)))
+    }
+
+    fn has_trash(&self, tables: &Connection, id_max: u64) -> rusqlite::Result<bool> {
+        let query = "SELECT EXISTS (SELECT 1 FROM trash WHERE bucket_id = ?1 AND path != '' AND trash_id <= ?2)";
+        row::one(tables, query, (sql(self.bucket), sql(id_max)))
+    }
+
+    fn into_original(self) -> Option<Original> {
+        Some(Original { id: self.directory?, metadata: self.metadata.0 })
+    }
+}
+
+/// The first key at or after `from` that has a row.
+pub(crate) fn first_key(tables: &Connection, bucket: BucketId, from: &str) -> rusqlite::Result<Option<String>> {
+    let query = "SELECT key FROM former_entries WHERE bucket_id = ?1 AND key >= ?2 ORDER BY key LIMIT 1";
+    row::first(tables, query, (sql(bucket), from))
+}
+
+/// The last entry that left `key` before the trash item `before_id`, if it was deleted at or after `since`.
+pub(crate) fn deleted(
+    tables: &Connection,
+    bucket: BucketId,
+    key: &str,
+    since: Start,
+    before_id: u64,
+) -> rusqlite::Result<Option<Former>> {
+    let last = last(tables, bucket, key, before_id)?;
+    Ok(last.filter(|row| !row.is_moved && row.moment() >= since.moment && row.left >= since.time))
+}
+
+fn last(tables: &Connection, bucket: BucketId, key: &str, before_id: u64) -> rusqlite::Result<Option<Former>> {
+    let query = "SELECT * FROM former_entries WHERE bucket_id = ?1 AND key = ?2 AND trash_id < ?3
+                 ORDER BY trash_id DESC, sequence DESC LIMIT 1";
+    row::first(tables, query, (sql(bucket), key, sql(before_id)))
+}
+
+/// The directories that the nested `names` in `bucket` stood for in the `past`, where they are known.
+pub(crate) fn originals(
+    tables: &Connection,
+    bucket: &Bucket,
+    names: &[&str],
+    past: Past,
+) -> rusqlite::Result<Vec<Option<Original>>> {
+    let (view, since) = match past {
+        Past::Trash(trash_id) => (View::LIVE, Some(Moment { trash_id, sequence: 0 })),
+        Past::History(sequence) => (View::LIVE, Some(Moment { trash_id: 0, sequence })),
+        Past::Snapshot(view) => (view, None),
+        Past::Elsewhere => return Ok(Vec::new()),
+    };
+    let mut found = Vec::new();
+    let mut above = Some(bucket.directory);
+    // When an ancestor left its path. Rows from after that describe the children of another directory.
+    let mut end = Moment { trash_id: NUMBER_MAX, sequence: NUMBER_MAX };
+    let mut key = String::new();
+    for name in names {
+        key = if key.is_empty() { (*name).to_owned() } else { format!("{key}/{name}") };
+        let next = since.map(|since| first_since(tables, bucket.id, &key, since)).transpose()?.flatten();
+        let child = above.map(|above| view.child(tables, above, name)).transpose()?.flatten();
+        let original = match (next, child) {
+            (Some(row), _) if row.moment() <= end || child.is_none() => {
+                end = end.min(row.moment());
+                row.into_original()
+            }
+            (_, Some(id)) => Some(Original { id, metadata: view.directory(tables, id)?.metadata.unwrap_or_default() }),
+            // A version may have entered the trash from the history, after its directory was deleted.
+            _ if since.is_some() => last(tables, bucket.id, &key, NUMBER_MAX)?.and_then(Former::into_original),
+            _ => None,
+        };
+        above = original.as_ref().map(|original| original.id);
+        found.push(original);
+    }
+    Ok(found)
+}
+
+fn first_since(tables: &Connection, bucket: BucketId, key: &str, since: Moment) -> rusqlite::Result<Option<Former>> {
+    let query = "SELECT * FROM former_entries WHERE bucket_id = ?1 AND key = ?2 AND trash_id >= ?3 AND sequence >= ?4
+                 AND digest IS NULL ORDER BY trash_id, sequence LIMIT 1";
+    row::first(tables, query, (sql(bucket), key, sql(since.trash_id), sql(since.sequence)))
+}

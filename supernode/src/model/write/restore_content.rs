@@ -1,0 +1,281 @@
+//! Restores a directory that was deleted file by file, together with its series of deletions (`trash/series.rs`).
+//!
+//! The directory returns first, so that its attributes protect the content. Then come the trash items of the series,
+//! newest first, the versions below its delete markers, and the empty directories and hard links that left no item.
+//!
+//! Invariants: no entry is replaced. One command does bounded work (P10). While work remains, an empty directory stands
+//! in for the restored one in the trash, so that the same command continues, with its caller's rights at that time.
+
+use common::error::Kind;
+use common::ids::DirectoryId;
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+use proto::names_log::v1 as log;
+use proto::objects::key_of_path;
+use proto::objects::v1::Attributes;
+use proto::rights::Rights;
+use service::row::{self, TableRow, sql};
+
+use crate::core::node::{Content, NameIn};
+use crate::core::refusal::Refusal;
+use crate::model::access::by_key;
+use crate::model::error::{ApplyError, split_refusal};
+use crate::model::fields::parse_path;
+use crate::model::names::former::{self, Past};
+use crate::model::names::history::{self, SelectedVersion};
+use crate::model::names::slot::Slot;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::schema::TRASH;
+use crate::model::trash::series::{self, Series};
+use crate::model::trash::{deadline, trash_item, trash_merge};
+use crate::model::versions::loss;
+use crate::model::versions::version::{self, Version};
+use crate::model::write::author::Authorized;
+use crate::model::write::editor::Editor;
+use crate::model::write::new_version::NewVersion;
+use crate::model::write::restore::Trashed;
+
+/// The trash items and keys that one command visits.
+const ROWS_PER_STEP: u32 = if cfg!(test) { 12 } else { 500 };
+
+service::row! {
+    #[derive(Clone, Debug)]
+    pub(crate) struct Progress in directory_restores {
+        trash_id: u64,
+        /// The directory that stands in for the restored one.
+        stand_in: DirectoryId = directory_id,
+        target: String,
+        /// The trash items from this id on are done.
+        before_id: u64,
+        /// The next key of the history. `None` when all are done.
+        history_key: Option<String>,
+        /// The next key of the former entries.
+        former_key: String,
+    }
+}
+
+/// The result of a visit to the next item or key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Visit {
+    Restored,
+    Skipped,
+    Finished,
+}
+
+impl Editor<'_> {
+    /// Restores `trashed` to `target` in the same bucket, or continues to do so.
+    pub(crate) fn restore(&self, trashed: &Trashed<'_>, target: &Authorized<'_>) -> Result<log::Restored, ApplyError> {
+        let tables = self.at.tables;
+        let item = trashed.item;
+        let (Content::Directory(id), Some(series)) = (trashed.content()?, series::of_item(tables, item.id)?) else {
+            return Ok(log::Restored { path: self.restore_entry(trashed, target)?, unfinished: false });
+        };
+        let from = parse_path(trashed.path)?;
+        let prefix = key_of_path(&from) + "/";
+        let query = "SELECT * FROM directory_restores WHERE trash_id = ?1 AND directory_id = ?2";
+        let earlier: Option<Progress> = row::first(tables, query, (sql(item.id), sql(id)))?;
+        let is_first = earlier.is_none();
+        let progress = match earlier {
+            Some(progress) if progress.target == target.path.as_str() => progress,
+            Some(progress) => return Err(restored_elsewhere(&from, &progress.target)),
+            None => Progress {
+                trash_id: item.id,
+                stand_in: id,
+                target: self.restore_entry(trashed, target)?,
+                before_id: item.id,
+                history_key: Some(prefix.clone()),
+                former_key: prefix.clone(),
+            },
+        };
+        let mut step = Step { editor: self, target, series, from, prefix, progress };
+        let is_finished = step.run(is_first)?;
+        let mut progress = step.progress;
+        let path = progress.target.clone();
+        // A copy to another path may have purged the item. The next command then fails.
+        let is_purged =
+            (!is_first || trashed.part.is_some()) && deadline::restorable(tables, item.id, self.at.now)?.is_none();
+        let statement = "DELETE FROM directory_restores WHERE trash_id = ?1 AND directory_id = ?2";
+        row::execute(tables, statement, (sql(item.id), sql(id)))?;
+        if !is_purged && !is_finished {
+            if is_first {
+                progress.stand_in = self.add_stand_in(trashed, series, id)?;
+            }
+            progress.insert(tables)?;
+        } else if !is_purged && !is_first {
+            tree::remove(tables, id)?;
+            trashed.part.as_ref().map_or_else(|| trash_item::remove(tables, item.id), |_| Ok(()))?;
+        }
+        Ok(log::Restored { path, unfinished: !is_finished })
+    }
+
+    /// Puts an empty directory at the place in the trash that the directory `restored` has left.
+    fn add_stand_in(
+        &self,
+        trashed: &Trashed<'_>,
+        series: Series,
+        restored: DirectoryId,
+    ) -> rusqlite::Result<DirectoryId> {
+        let tables = self.at.tables;
+        let name = trashed.item.id.to_string();
+        let place = match &trashed.part {
+            Some(part) => NameIn { directory: part.parent, name: &part.name },
+            None => NameIn { directory: DirectoryId::new(TRASH), name: &name },
+        };
+        let id = tree::create_directory(tables, &self.bucket, place, self.wall_millis, &[])?;
+        if trashed.part.is_none() {
+            trashed.item.insert_with(tables, id)?;
+            series.insert(tables)?;
+        }
+        trash_merge::record(tables, id, restored, 1).map(|()| id)
+    }
+}
+
+fn restored_elsewhere(from: &RemotePath, target: &str) -> ApplyError {
+    let refusal = Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{from} is partly restored to {target}"));
+    refusal.hint("restore it to that path again").into()
+}
+
+struct Step<'a> {
+    editor: &'a Editor<'a>,
+    target: &'a Authorized<'a>,
+    series: Series,
+    from: RemotePath,
+    /// The common prefix of the keys below `from`.
+    prefix: String,
+    progress: Progress,
+}
+
+impl Step<'_> {
+    /// Returns whether the restore is finished. A refusal after a write ends the step, and the next one reports it.
+    fn run(&mut self, mut has_written: bool) -> Result<bool, ApplyError> {
+        for _ in 0..ROWS_PER_STEP {
+            let position = self.progress.clone();
+            match split_refusal(self.visit_next())? {
+                Ok(Visit::Finished) => return Ok(true),
+                Ok(visit) => has_written |= visit == Visit::Restored,
+                Err(refusal) if is_occupied(&refusal) => {}
+                Err(refusal) if !has_written => return Err(refusal.into()),
+                Err(_) => {
+                    self.progress = position;
+                    break;
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    fn visit_next(&mut self) -> Result<Visit, ApplyError> {
+        let tables = self.editor.at.tables;
+        let bucket = self.editor.bucket.id;
+        if self.progress.before_id > self.series.after_trash_id + 1 {
+            let item = trash_item::items(tables, bucket, self.progress.before_id, 1)?.pop();
+            let item = item.filter(|item| item.id > self.series.after_trash_id);
+            self.progress.before_id = item.as_ref().map_or(0, |item| item.id);
+            return item.map_or(Ok(Visit::Skipped), |item| self.restore_item(&item));
+        }
+        if let Some(next) = &self.progress.history_key {
+            let key = history::first_key(tables, bucket, next)?.filter(|key| key.starts_with(&self.prefix));
+            self.progress.history_key = key.as_ref().map(|key| format!("{key}\0"));
+            return key.map_or(Ok(Visit::Skipped), |key| self.restore_version(&key));
+        }
+        let key = former::first_key(tables, bucket, &self.progress.former_key)?;
+        let Some(key) = key.filter(|key| key.starts_with(&self.prefix)) else { return Ok(Visit::Finished) };
+        self.progress.former_key = format!("{key}\0");
+        self.restore_former(&key)
+    }
+
+    fn restore_item(&self, item: &trash_item::Item) -> Result<Visit, ApplyError> {
+        let at = self.editor.at;
+        let below = item.path.strip_prefix(self.from.as_str()).filter(|below| below.starts_with('/'));
+        let (Some(below), true) = (below, deadline::is_restorable(at.tables, item, at.now)?) else {
+            return Ok(Visit::Skipped);
+        };
+        let target =
+            self.target.authorize_other(parse_path(&format!("{}{below}", self.target.path))?, Rights::WRITE)?;
+        self.editor.restore_entry(&Trashed { item, part: None, path: &item.path }, &target)?;
+        Ok(Visit::Restored)
+    }
+
+    fn restore_version(&self, key: &str) -> Result<Visit, ApplyError> {
+        let tables = self.editor.at.tables;
+        let bucket = &self.editor.bucket;
+        let is_in_place = self.target.path == self.from;
+        // At its own path, a key that was written since stays as it is.
+        let end = if is_in_place { row::NUMBER_MAX } else { self.series.last_sequence + 1 };
+        let range = self.series.after_sequence + 1..=self.series.last_sequence;
+        let marker =
+            history::before(tables, bucket.id, key, end)?.filter(|it| it.marker && range.contains(&it.sequence));
+        let Some(marker) = marker else { return Ok(Visit::Skipped) };
+        let deleted = history::before(tables, bucket.id, key, marker.sequence)?;
+        let Some(deleted) = deleted.filter(|it| !it.marker && range.contains(&it.sequence)) else {
+            return Ok(Visit::Skipped);
+        };
+        if !is_in_place {
+            return self.copy(key, &version::referenced(tables, deleted.version)?);
+        }
+        let slot = Slot::of_key(tables, bucket, key)?;
+        if slot.current.is_some() {
+            return Ok(Visit::Skipped);
+        }
+        self.editor.remove(&slot, &SelectedVersion::Marker(marker))?;
+        Ok(Visit::Restored)
+    }
+
+    fn restore_former(&self, key: &str) -> Result<Visit, ApplyError> {
+        let editor = self.editor;
+        let tables = editor.at.tables;
+        let Some(row) = former::deleted(tables, editor.bucket.id, key, self.series.start(), self.series.trash_id)?
+        else {
+            return Ok(Visit::Skipped);
+        };
+        if let Some(digest) = row.digest {
+            let file = row.metadata.0.linked_file;
+            let Some(mut other) = editor.find_linked(file, &|other| other.digest == digest, usize::MAX)? else {
+                return Ok(Visit::Skipped);
+            };
+            other.metadata.0.linked_file = file;
+            return self.copy(key, &other);
+        }
+        let path = parse_path(&format!("/{}/{}", editor.bucket.name, self.target_key(key)))?;
+        let PathLookup::Nothing { above, missing } = tree::lookup(tables, &editor.bucket, &path)? else {
+            return Ok(Visit::Skipped);
+        };
+        editor.check_entries(missing.len())?;
+        editor.touch(above)?;
+        editor.record_new_directories(above, &missing)?;
+        let id = tree::create_directories(tables, editor.bucket.id, above, &missing, editor.wall_millis)?;
+        editor.pass_access_down(above, tree::parent_of(tables, id)?)?;
+        tree::set_metadata(tables, id, row.metadata.0)?;
+        Ok(Visit::Restored)
+    }
+
+    /// Stores a copy of `source` for the deleted `key`, like any other new file.
+    fn copy(&self, key: &str, source: &Version) -> Result<Visit, ApplyError> {
+        let tables = self.editor.at.tables;
+        let bucket = &self.editor.bucket;
+        let key = self.target_key(key);
+        if Slot::of_key(tables, bucket, &key)?.current.is_some() || loss::of_version(tables, source.id)?.is_some() {
+            return Ok(Visit::Skipped);
+        }
+        let target = self.target.authorize_other(by_key::key_path(&bucket.name, &key)?, Rights::WRITE)?;
+        let new = NewVersion { size_bytes: source.size_bytes, ..NewVersion::default() };
+        let mut admitted = target.offer(new)?.admit_at_key(&key)?;
+        admitted.editor = admitted.editor.restoring(Past::Elsewhere)?;
+        let Attributes { headers, tags, .. } = source.attributes();
+        admitted.store_copy(
+            source,
+            source.metadata.0.entries.clone(),
+            Attributes { headers, tags, ..Attributes::default() },
+        )?;
+        Ok(Visit::Restored)
+    }
+
+    fn target_key(&self, key: &str) -> String {
+        format!("{}/{}", key_of_path(&self.target.path), key.strip_prefix(&self.prefix).unwrap_or(key))
+    }
+}
+
+/// Whether a newer entry has the path.
+fn is_occupied(refusal: &Refusal) -> bool {
+    matches!(refusal.error_code(), ErrorCode::Exists | ErrorCode::NotADirectory)
+}

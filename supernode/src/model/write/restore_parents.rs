@@ -1,0 +1,65 @@
+//! Gives the missing parents of a restored entry the attributes that they had (P9).
+
+use common::ids::DirectoryId;
+use consensus::level_of_tables;
+use proto::names_log::v1::MetadataList;
+use service::row::unreadable;
+
+use crate::model::levels;
+use crate::model::names::former::{self, Original, Past};
+use crate::model::names::history;
+use crate::model::names::tree;
+use crate::model::snapshots::snapshot::View;
+use crate::model::trash::trash_merge;
+use crate::model::versions::version::Version;
+use crate::model::write::editor::Editor;
+
+impl Editor<'_> {
+    /// An editor whose new entries return from the `past`.
+    pub(crate) fn restoring(&self, past: Past) -> rusqlite::Result<Self> {
+        let mut editor = self.clone();
+        editor.past = (level_of_tables(self.at.tables)? >= levels::FULL_RESTORES).then_some(past);
+        Ok(editor)
+    }
+
+    /// An editor that restores `row` to its own path, if it is in the history or the trash.
+    pub(crate) fn restoring_version(&self, row: &Version) -> rusqlite::Result<Self> {
+        match history::by_version(self.at.tables, row.id)? {
+            Some(record) => self.restoring(Past::History(record.sequence)),
+            None if row.trash_id != 0 => self.restoring(Past::Trash(row.trash_id)),
+            None => Ok(self.clone()),
+        }
+    }
+
+    /// Gives attributes to the new directories that lead from `above` to `innermost`: their own in a restore, or else
+    /// those that they inherit.
+    pub(super) fn set_access_of_parents(&self, above: DirectoryId, innermost: DirectoryId) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        let Some(past) = self.past.filter(|_| innermost != above) else {
+            return self.pass_access_down(above, innermost);
+        };
+        let path = View::LIVE.path_of(tables, innermost)?.ok_or_else(|| unreadable("a new directory has no path"))?;
+        let names: Vec<&str> = path.split('/').skip(2).collect();
+        let mut originals = former::originals(tables, &self.bucket, &names, past)?;
+        let mut created = Vec::new();
+        let mut id = innermost;
+        while id != above {
+            let parent = tree::parent_of(tables, id)?;
+            created.push((parent, id, originals.pop().flatten()));
+            id = parent;
+        }
+        created.into_iter().rev().try_for_each(|(parent, id, original)| match original {
+            Some(original) => self.recreate(id, original),
+            None => self.pass_access_down(parent, id),
+        })
+    }
+
+    fn recreate(&self, id: DirectoryId, original: Original) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        let MetadataList { entries, explicit, inherited, .. } = original.metadata;
+        tree::set_metadata(tables, id, MetadataList { entries, explicit, inherited, ..MetadataList::default() })?;
+        let exists = View::LIVE.place_of(tables, original.id)?.is_some();
+        let is_in_trash = exists && View::LIVE.path_of(tables, original.id)?.is_none();
+        trash_merge::record(tables, original.id, id, is_in_trash.into())
+    }
+}

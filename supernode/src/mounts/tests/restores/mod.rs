@@ -1,0 +1,112 @@
+//! Restores bring back the attributes of parents, the files of a directory, and hard links.
+
+mod content;
+mod links;
+mod parents;
+
+use proto::metadata::{ACL, MODE, MODIFIED_NANOS, UID};
+use proto::objects::v1::change::Action as ObjectAction;
+use proto::objects::v1::{CopyFile, VersioningState};
+
+use super::*;
+use crate::model::names::former::Former;
+use crate::model::trash::series::{Open, Series};
+use crate::model::write::restore_content::Progress;
+use crate::objects::tests::objects::change;
+use crate::trash::tests::trash_parts::restore;
+
+const PRIVATE: [(&str, &str); 4] =
+    [(UID, "5"), (MODE, "0700"), (ACL, "u::rwx,u:7:r-x,g::---,m::r-x,o::---"), ("user.note", "1")];
+const FILES: [&str; 3] = ["/ada/home/a", "/ada/home/sub/f", "/ada/home/z"];
+const DIRECTORIES: [&str; 3] = ["/ada/home/empty", "/ada/home/sub", "/ada/home"];
+const DAY_MILLIS: u64 = 24 * 3600 * 1000;
+
+#[derive(Clone, Copy, Debug)]
+enum Deletion {
+    Command,
+    Mount,
+}
+
+pub(super) fn fill_tables(group: &TestGroup) {
+    let rows = "INSERT INTO former_entries VALUES (1, 'gone', 1, 1, 1, 1 << 60, 1, NULL, 0, zeroblob(32), x'');
+                INSERT INTO deletion_series VALUES (1 << 40, 1, 0, 1, 1, 1, 1);
+                INSERT INTO trashed_series VALUES (1 << 40, 1, 1, 1, 1);
+                INSERT INTO directory_restores VALUES (1 << 40, 1, '/ada/gone', 1, NULL, '')";
+    group.tables.execute_batch(rows).unwrap();
+}
+
+pub(super) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
+    row::all::<Former>(tables, "SELECT * FROM former_entries", [])?;
+    row::all::<Open>(tables, "SELECT * FROM deletion_series", [])?;
+    row::all::<Series>(tables, "SELECT * FROM trashed_series", [])?;
+    row::all::<Progress>(tables, "SELECT * FROM directory_restores", []).map(drop)
+}
+
+impl TestGroup {
+    /// A group with [`FILES`] in [`DIRECTORIES`], each of which is private in its own way.
+    fn with_home(is_versioned: bool) -> Self {
+        let mut group = Self::new();
+        if is_versioned {
+            group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+        }
+        FILES.iter().for_each(|path| _ = group.put("ada", path));
+        for path in DIRECTORIES {
+            group.make_directory("ada", path);
+            assert_eq!(group.set_attributes(SHARED, path, &[&PRIVATE[..], &[("user.path", path)]].concat(), &[]), "ok");
+        }
+        group
+    }
+
+    fn attributes(&self, paths: &[&str]) -> Vec<std::collections::HashMap<String, String>> {
+        let without_time = |path: &&str| self.entry(path).metadata.into_iter().filter(|(key, _)| key != MODIFIED_NANOS);
+        paths.iter().map(|path| without_time(path).collect()).collect()
+    }
+
+    /// Deletes `home`, which has `files`, as the client library or `rm -r` does.
+    fn delete_home(&mut self, deletion: Deletion, files: &[&str]) {
+        match deletion {
+            Deletion::Command if self.delete("ada", "/ada/home", true) == "ok" => {}
+            Deletion::Command => {
+                for path in files {
+                    let command = log::Delete {
+                        caller: Some(self.caller("ada")),
+                        path: (*path).to_owned(),
+                        part_of: "/ada/home".into(),
+                        trash_keep_millis: KEEP_MILLIS,
+                        ..Default::default()
+                    };
+                    assert_eq!(self.code(Command::Delete(command)), "ok");
+                }
+                assert_eq!(self.delete("ada", "/ada/home", true), "ok");
+            }
+            Deletion::Mount => {
+                for path in files {
+                    self.remove_link(path);
+                }
+                DIRECTORIES.iter().for_each(|path| assert_eq!(self.unlink(SHARED, path, true), "ok"));
+            }
+        }
+    }
+
+    fn item(&self, path: &str) -> Option<u64> {
+        row::one(&self.tables, "SELECT max(trash_id) FROM trash WHERE path = ?1", [path]).unwrap()
+    }
+
+    /// Restores the newest item of `path` in as many steps as that takes, and returns their number.
+    fn restore_all(&mut self, path: &str, part: &str, to: &str) -> usize {
+        let trash_id = self.item(path).unwrap();
+        let caller = Some(self.caller("ada"));
+        let command = log::RestoreTrash { caller, trash_id, part: part.into(), to: to.into(), wall_millis: 1 };
+        let is_finished = |_: &usize| {
+            let reply = self.run(Command::RestoreTrash(command.clone())).unwrap();
+            self.check_accounts();
+            matches!(reply, Reply::Restored(log::Restored { unfinished: false, .. }))
+        };
+        (1..100).find(is_finished).unwrap()
+    }
+
+    fn restore_version(&mut self, path: &str, version: u64) {
+        let copy = CopyFile { from: path.into(), from_version: Some(version), to: path.into() };
+        self.change_object("ada", change("", None, ObjectAction::CopyFile(copy))).unwrap();
+    }
+}
