@@ -12,6 +12,7 @@ use client::names::{DeleteOptions, Entry, EntryKind};
 use client::upload::Condition;
 use common::path::RemotePath;
 use futures::FutureExt;
+use proto::access_rule::stored;
 use proto::error::ErrorCode;
 use proto::metadata::CONTENT_TYPE;
 use proto::mounts::v1::{SetAttributes, Step};
@@ -202,7 +203,7 @@ impl Transfer {
         let Self { caller, verb, source } = self;
         match verb {
             Verb::Copy => copy::copy(caller, &source.path, to, replaces).boxed().await.map(drop),
-            Verb::CopyEmpty => Ok(caller.make_directory(to, source.metadata.clone()).await.map(drop)?),
+            Verb::CopyEmpty => Ok(caller.ensure_directory(to, source.metadata.clone()).await.map(drop)?),
             Verb::Move => copy::move_to(caller, &source.path, to, replaces).boxed().await.map(drop),
         }
     }
@@ -220,7 +221,13 @@ impl Transfer {
             if !(old.is_file() && self.source.is_file()) {
                 caller.delete(&old.path, RECURSIVE).await?;
             }
-            Ok::<_, Problem>(caller.rename(&staged, &old.path, true).await.map(drop)?)
+            caller.rename(&staged, &old.path, true).await?;
+            if !old.is_file() && !self.source.is_file() {
+                caller
+                    .make_directory(&old.path, stored::of_replaced_directory(&old.metadata, &self.source.metadata))
+                    .await?;
+            }
+            Ok::<_, Problem>(())
         };
         let mut outcome = replacing.boxed().await;
         if let Err(problem) = &mut outcome

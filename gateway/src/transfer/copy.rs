@@ -125,6 +125,14 @@ struct Item {
     metadata: BTreeMap<String, String>,
 }
 
+impl Item {
+    /// The items of one stage run together. A directory precedes its subdirectories, which would otherwise create it
+    /// without its attributes (P9).
+    fn stage(&self) -> (Step, usize) {
+        (self.step, if self.step == Step::MakeDirectory { self.from.components().count() } else { 0 })
+    }
+}
+
 struct Job {
     caller: Caller,
     from: RemotePath,
@@ -162,7 +170,7 @@ impl Job {
         let (streams, done) = (Semaphore::new(streams_mib as usize), Mutex::default());
         let mut job = Self { caller: caller.clone(), from, to, items: Vec::new(), options, streams, done, _memory };
         job.items = job.list(tree.walk(extent.list_bytes), exists, file_bytes_max).await?;
-        job.items.sort_by_key(|item| item.step);
+        job.items.sort_by_key(Item::stage);
         Ok(job)
     }
 
@@ -221,7 +229,7 @@ impl Job {
 
     async fn run(mut self, deletes_source: bool) -> Result<Summary, Problem> {
         let total = self.items.iter().filter(|item| item.is_counted).count();
-        for items in self.items.chunk_by(|one, other| one.step == other.step) {
+        for items in self.items.chunk_by(|one, other| one.stage() == other.stage()) {
             let (batch, at_once) = match items.first().map(|item| item.step) {
                 Some(Step::Share) => (ITEMS_PER_REQUEST_MAX, 4),
                 Some(Step::CopyLast) => (1, 1),
@@ -310,7 +318,7 @@ impl Job {
         let (to, mut options) = (self.target_of(&item.from)?, self.options.clone());
         match item.step {
             Step::Skip => self.count(item, None),
-            Step::MakeDirectory => drop(self.caller.make_directory(&to, item.metadata.clone()).await?),
+            Step::MakeDirectory => drop(self.caller.ensure_directory(&to, item.metadata.clone()).await?),
             Step::Share | Step::Stream | Step::CopyLast => {
                 let streams = live_bucket(&item.from) != to.bucket();
                 let mib = if streams { stream_mib(&self.caller, &mut options, item.size) } else { 0 };

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::acl::Permissions;
-use crate::metadata::{MODE, OF_ACCESS, OF_ACLS, WEBDAV_PREFIX};
+use crate::metadata::{MODE, OF_ACLS, WEBDAV_PREFIX};
 use crate::names::v1::ExistingDirectory;
 
 type Entries = BTreeMap<String, String>;
@@ -34,14 +34,6 @@ pub fn of_replaced_directory(replaced: &Entries, source: &Entries) -> Entries {
     let kept = replaced.iter().filter(|(key, _)| !key.starts_with(WEBDAV_PREFIX));
     let properties = source.iter().filter(|(key, _)| key.starts_with(WEBDAV_PREFIX));
     kept.chain(properties).map(|(key, value)| (key.clone(), value.clone())).collect()
-}
-
-/// The entries of `source` that a copy keeps even if its writer replaces the metadata. A writer who `sets` a mode has
-/// also replaced the ACL.
-pub fn access_of_copy(source: &Entries, sets: impl Fn(&str) -> bool) -> Entries {
-    let acls = OF_ACLS.into_iter().filter(|_| !sets(MODE));
-    let keys = OF_ACCESS.into_iter().chain(acls).filter(|key| !sets(key));
-    keys.filter_map(|key| Some((key.to_owned(), source.get(key)?.clone()))).collect()
 }
 
 /// Whether an existing directory gets its `restored` entries before its content is restored. One that the restore

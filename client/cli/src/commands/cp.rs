@@ -6,7 +6,7 @@ use std::pin::pin;
 
 use common::ids::VersionId;
 use common::path::RemotePath;
-use futures::StreamExt;
+use futures::{StreamExt, TryFutureExt};
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::error::ErrorCode;
 use serde_json::json;
@@ -154,7 +154,7 @@ fn check_copy(from: &RemotePath, to: &RemotePath) -> Result<(), Failure> {
 /// Streams a file, or creates a directory.
 async fn copy_one(client: &Client, item: Item, options: CopyOptions) -> Result<Option<Copied>, Failure> {
     if !item.source.is_file() {
-        client.make_directory(&item.to, item.source.metadata).await?;
+        client.ensure_directory(&item.to, item.source.metadata).await?;
     } else if item.same.is_none() {
         return Ok(Some(client.copy(&item.source.path, &item.to, options).await.map_err(copy_failure)?));
     }
@@ -173,10 +173,14 @@ async fn copy_server_side(
     let requests =
         futures::stream::iter(plan.server_side_copies()).chunks(ITEMS_PER_REQUEST_MAX).map(|items| async move {
             let items = items.into_iter().collect::<Result<Vec<Item>, Failure>>()?;
-            let changed = items.iter().filter(|item| item.same.is_none());
-            let pairs: Vec<_> = changed.map(|item| (item.source.path.clone(), item.to.clone())).collect();
+            let mut checked = Vec::new();
+            for item in items {
+                checked.push((plan.require_directory(&item).await, item));
+            }
+            let changed = checked.iter().filter(|(directory, item)| directory.is_ok() && item.same.is_none());
+            let pairs: Vec<_> = changed.map(|(_, item)| (item.source.path.clone(), item.to.clone())).collect();
             let results = client.copy_within_bucket(&pairs, options).await?;
-            Ok::<_, Failure>((items, results))
+            Ok::<_, Failure>((checked, results))
         });
     let mut replies = pin!(requests.buffered(REQUESTS_AT_ONCE));
     while let Some(reply) = replies.next().await {
@@ -188,15 +192,18 @@ async fn copy_server_side(
                 break;
             }
         };
-        for item in items {
-            let result = if item.same.is_none() { results.next() } else { None };
+        for (directory, item) in items {
+            let result = directory.and_then(|()| {
+                let result = if item.same.is_none() { results.next() } else { None };
+                result.transpose().map_err(copy_failure)
+            });
             let print = |copied| print_copied(console, &item, copied);
-            parts.add(item.source.path.as_str(), result.transpose().map_err(copy_failure), print)?;
+            parts.add(item.source.path.as_str(), result, print)?;
         }
     }
     for item in plan.colliding() {
         let item = item?;
-        let result = copy_one(client, item.clone(), options.clone()).await;
+        let result = plan.require_directory(&item).and_then(|()| copy_one(client, item.clone(), options.clone())).await;
         parts.add(item.source.path.as_str(), result, |copied| print_copied(console, &item, copied))?;
     }
     Ok(())

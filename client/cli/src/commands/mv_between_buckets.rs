@@ -7,6 +7,7 @@
 use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
+use futures::TryFutureExt;
 use proto::error::ErrorCode;
 
 use crate::context::Context;
@@ -100,7 +101,7 @@ pub(super) async fn run(
     let mut parts = plan.run_transfers(context, client, ("moving", "moved"), &transfer, &print).await?;
     for item in plan.colliding() {
         let item = item?;
-        let result = transfer(item.clone(), Progress::default()).await;
+        let result = plan.require_directory(&item).and_then(|()| transfer(item.clone(), Progress::default())).await;
         if context.shutdown.is_triggered() {
             return Err(Failure::interrupted());
         }
@@ -118,7 +119,7 @@ pub(super) async fn run(
 async fn move_one(client: &Client, item: Item, mut options: CopyOptions) -> Result<Entry, Failure> {
     let (from, to) = (&item.source.path, &item.to);
     if !item.source.is_file() {
-        return Ok(client.make_directory(to, item.source.metadata).await?);
+        return Ok(client.ensure_directory(to, item.source.metadata).await?);
     }
     // The source and the target may have changed since the plan was made.
     let source = client.stat(from).await?;

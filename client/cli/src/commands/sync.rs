@@ -15,6 +15,7 @@ use crate::output::human;
 use crate::output::json::WithExtra;
 use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::batch::BatchResult;
+use crate::transfer::directory_order::{DirectoryOrder, Turn};
 use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::local_target::{FollowLinks, LocalTarget, TargetOptions};
 use crate::transfer::parallel::{self, JOBS_DEFAULT, PARALLEL_MAX};
@@ -165,11 +166,13 @@ async fn run_phases(
     let Executor { context, client, roots, .. } = *executor;
     let mut parts = BatchResult::new(context, if args.dry_run { "planned" } else { "synced" });
     let mut bad_copies = BadCopies::new(&context.console, true);
-    let apply = |step: Step, progress| async move {
+    let order = DirectoryOrder::default();
+    let ordered = |step: Step| (if args.up { turn_of(&order, roots, &step) } else { Turn::default() }, step);
+    let apply = |(turn, step): (Turn, Step), progress| async move {
         match step.difference.failure() {
             Some(failure) => Err(failure),
             None if args.dry_run => Ok((StepResult::default(), step)),
-            None => Ok((Box::pin(executor.apply(&step, progress)).await?, step)),
+            None => Ok((turn.run(Box::pin(executor.apply(&step, progress))).await?, step)),
         }
     };
     let most = if args.down { args.jobs.min(parallel::DOWNLOADS_MAX) } else { args.jobs };
@@ -193,7 +196,10 @@ async fn run_phases(
         let verb = if steps.phase.deletes() { "deleting" } else { "syncing" };
         let at_once =
             if steps.phase.is_sequential() || args.dry_run { 1 } else { most.min(client.files_at_once() as u64) };
-        let jobs = (steps.expected.clone(), futures::stream::iter(steps.jobs(roots)));
+        let jobs = (
+            steps.expected.clone(),
+            futures::stream::iter(steps.jobs(roots).map(|job| job.map(|job| job.map(ordered)))),
+        );
         parts = parallel::run_phase(context, verb, parts, jobs, at_once, apply, print).await?;
         executor.target.restore_read_only()?;
         if parts.is_stopped() || (steps.phase == Phase::Root && parts.has_failures()) {
@@ -205,6 +211,15 @@ async fn run_phases(
     }
     bad_copies.print_unreachable();
     Ok(parts)
+}
+
+/// A new remote entry waits for the directories that are created or get their mode.
+fn turn_of(order: &DirectoryOrder, roots: &Roots, step: &Step) -> Turn {
+    match (step.action, roots.remote_path(step.difference.relative())) {
+        (Action::Mkdir | Action::Chmod, Ok(path)) => order.add(&path, true),
+        (Action::Upload, Ok(path)) => order.add(&path, false),
+        _ => Turn::default(),
+    }
 }
 
 /// Prints `step` if `--json`, `--dry-run` or `-v` is given. Returns the step's path in the destination tree.

@@ -22,9 +22,10 @@ use crate::output::json::WithExtra;
 use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::batch::BatchResult;
 use crate::transfer::destination;
+use crate::transfer::directory_order::{DirectoryOrder, Turn};
 use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::forecast::Replaced;
-use crate::transfer::parallel::{self, TransferOptions};
+use crate::transfer::parallel::{self, Job, TransferOptions};
 use crate::transfer::remote::{Remote, sources_and_destination};
 use crate::transfer::resume::ResumeStates;
 use crate::transfer::rights;
@@ -159,10 +160,10 @@ async fn upload_all(
     let states = ResumeStates::new(context, connection, !transfer.no_resume);
     let fingerprints = plan.only_tree.as_deref().map(|root| Fingerprints::new(context, root));
     let fingerprints = fingerprints.as_ref();
-    let send = |work: Work, progress: Progress| {
+    let send = |(turn, work): (Turn, Work), progress: Progress| {
         let options = UploadOptions { progress, ..options.clone() };
         let (client, states) = (connection.client.clone(), states.clone());
-        async move { Box::pin(upload_one(&client, &states, fingerprints, work, options, args)).await }
+        async move { turn.run(Box::pin(upload_one(&client, &states, fingerprints, work, options, args))).await }
     };
     let (mut files, mut bytes) = (0, 0);
     let mut times = DirectoryTimes::new(context);
@@ -182,7 +183,9 @@ async fn upload_all(
         }
     };
     let verbs = ("uploading", "uploaded");
-    let jobs = (plan.expected, plan.jobs);
+    let order = DirectoryOrder::default();
+    let ordered = |job: Job<Work>| job.map(|work| (turn_of(&order, &work), work));
+    let jobs = (plan.expected, plan.jobs.map_ok(ordered));
     let at_once = transfer.files_at_once(&connection.client);
     let mut parts = parallel::run(context, verbs, jobs, at_once, send, print).await?;
     fingerprints.into_iter().for_each(Fingerprints::save);
@@ -200,6 +203,15 @@ async fn upload_all(
         context.console.line(&totals)?;
     }
     parts.finish(None)
+}
+
+fn turn_of(order: &DirectoryOrder, work: &Work) -> Turn {
+    match work {
+        Work::Refused(_) => Turn::default(),
+        Work::Directory { to, .. } => order.add(to, true),
+        Work::Link { to, .. } => order.add(to, false),
+        Work::File(item) => order.add(&item.to, false),
+    }
 }
 
 /// Uploads one entry of the plan. With `-r` or `--preserve`, also stores its modification time and mode.
@@ -220,7 +232,7 @@ async fn upload_one(
             Ok(ItemOutcome::File(local.display().to_string(), Box::new(details)))
         }
         Work::Directory { local, to } => {
-            let made = client.make_directory(&to, attributes::read(&local, args.preserve)?).await;
+            let made = client.update_directory(&to, attributes::read(&local, args.preserve)?).await;
             made.map_err(|error| with_upload_hint(error.into(), false))?;
             Ok(ItemOutcome::Directory(local, to))
         }

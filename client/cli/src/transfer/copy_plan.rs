@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::batch::BatchResult;
+use crate::transfer::directory_order::{DirectoryOrder, Turn};
 use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::forecast::Forecast;
 use crate::transfer::parallel::{self, Job, TransferTotals};
@@ -99,6 +100,7 @@ pub(crate) struct CopyPlan {
     expected: Arc<TransferTotals>,
     /// All source directories.
     directories: Spool<String>,
+    order: DirectoryOrder,
     /// The fate of the replaced files.
     pub(crate) forecast: Forecast,
 }
@@ -127,6 +129,7 @@ impl CopyPlan {
             colliding: Spool::new(place),
             expected: Arc::default(),
             directories: Spool::new(place),
+            order: DirectoryOrder::default(),
             forecast: Forecast::default(),
         };
         let checks = futures::stream::iter(listed.reader()).map(|record| compare(client, record, existing));
@@ -182,6 +185,11 @@ impl CopyPlan {
         self.colliding.reader().map(|record| record?.item())
     }
 
+    /// Fails if [`CopyPlan::run_transfers`] has not created the directory of the file `item`.
+    pub(crate) async fn require_directory(&self, item: &Item) -> Result<(), Failure> {
+        self.order.add(&item.to, false).wait().await
+    }
+
     /// The number of all items.
     pub(crate) fn count(&self) -> u64 {
         self.shared.count() + self.transfers.count() + self.colliding.count()
@@ -212,15 +220,20 @@ impl CopyPlan {
         transfer: impl Fn(Item, Progress) -> Fut,
         mut print: impl FnMut(&Item, R) -> Result<(), Failure>,
     ) -> Result<BatchResult, Failure> {
-        let job = |work: Item| Job { name: work.source.path.to_string(), size: Some(work.source.size().get()), work };
+        let job = |item: Item| Job {
+            name: item.source.path.to_string(),
+            size: Some(item.source.size().get()),
+            work: (self.order.add(&item.to, !item.source.is_file()), item),
+        };
         let jobs = (Arc::clone(&self.expected), futures::stream::iter(self.transfers().map(|item| item.map(job))));
         let memory = Semaphore::new(STREAMED_MIB_MAX);
         let (memory, transfer) = (&memory, &transfer);
-        let limited = |item: Item, progress| async move {
+        let limited = |(mut turn, item): (Turn, Item), progress| async move {
+            turn.wait().await?;
             let mib = u32::try_from(item.source.size().get() >> 20).unwrap_or(u32::MAX).min(FILE_MIB_MAX);
             // The semaphore is never closed, so `acquire_many` cannot fail.
             let _permit = memory.acquire_many(mib).await;
-            let result = transfer(item.clone(), progress).await?;
+            let result = turn.run(transfer(item.clone(), progress)).await?;
             Ok((item, result))
         };
         let print = |(item, result): (Item, R)| print(&item, result).map(|()| item.source.path.to_string());

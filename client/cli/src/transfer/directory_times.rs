@@ -21,7 +21,7 @@ use crate::transfer::spool::SpoolStorage;
 struct Directory {
     #[prost(string, tag = "1")]
     remote: String,
-    /// The local directory whose attributes are stored, if there is no `nanos`.
+    /// The local directory whose time is stored, if there is no `nanos`.
     #[prost(string, tag = "2")]
     local: String,
     #[prost(int64, optional, tag = "3")]
@@ -36,7 +36,7 @@ impl DirectoryTimes {
         Self(Sorter::new(&SpoolStorage::from_context(context)))
     }
 
-    /// Adds a directory that gets the attributes of `local`. The caller need not be allowed to see it.
+    /// Adds a directory that gets the time of `local`. The caller need not be allowed to see it.
     pub(crate) fn add(&mut self, remote: &RemotePath, local: &Path) -> Result<(), Failure> {
         let local = local.display().to_string();
         self.0.push(remote.as_str(), &Directory { remote: remote.to_string(), local, nanos: None })
@@ -79,9 +79,9 @@ async fn store_one(client: &Client, directory: Directory) -> Result<(), Failure>
             _ => Ok(()),
         };
     }
-    let metadata = attributes::read(Path::new(&directory.local), true)?;
+    let metadata = attributes::read(Path::new(&directory.local), false)?;
     if attributes::stored_nanos(&metadata).is_some() {
-        client.make_directory(&path, metadata).await?;
+        client.update_directory(&path, metadata).await?;
     }
     Ok(())
 }

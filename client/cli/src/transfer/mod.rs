@@ -5,6 +5,7 @@ pub(crate) mod attributes;
 pub(crate) mod batch;
 pub(crate) mod copy_plan;
 pub(crate) mod destination;
+pub(crate) mod directory_order;
 pub(crate) mod directory_times;
 pub(crate) mod download_plan;
 pub(crate) mod enclosing;

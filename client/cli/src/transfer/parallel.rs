@@ -64,6 +64,12 @@ pub(crate) struct Job<T> {
     pub work: T,
 }
 
+impl<T> Job<T> {
+    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Job<U> {
+        Job { name: self.name, size: self.size, work: change(self.work) }
+    }
+}
+
 /// The number and total size of the files found so far. Transfers begin before the last file is found.
 #[derive(Debug, Default)]
 pub(crate) struct TransferTotals {

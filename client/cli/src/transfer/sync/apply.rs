@@ -147,15 +147,13 @@ impl Executor<'_> {
     }
 
     async fn write_remote_directory(&self, step: &Step, local: &Path, path: &RemotePath) -> Result<(), Failure> {
-        let mut metadata =
-            if step.action == Action::Mkdir { BTreeMap::new() } else { self.client.stat(path).await?.metadata };
+        let mut metadata = BTreeMap::new();
         let source = step.difference.local.as_ref().filter(|_| self.preserve);
         if let Some(found) = source {
-            metadata.retain(|key, _| !permissions::is_permission(key));
             metadata.extend(attributes::read_permissions(local, found.mode, true)?);
         }
         metadata.extend(source.and_then(|found| Some((MODIFIED_NANOS.to_owned(), found.modified_nanos?.to_string()))));
-        self.client.make_directory(path, metadata).await?;
+        self.client.update_directory(path, metadata).await?;
         Ok(())
     }
 
