@@ -10,6 +10,7 @@ use proto::error::ErrorCode;
 use proto::objects::is_name;
 
 use super::directory::LocalDirectory;
+use super::file::FileContent;
 use super::installation::{Installation, Key};
 use super::locks::Lock;
 use super::report::{Outcome, Report};
@@ -38,7 +39,10 @@ impl Copier<'_> {
         place: PathMapper<'_>,
         walk: impl FnOnce(Visit<'_>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        self.copy_with(&|entry| self.copy_entry(entry, &place(&entry.path)?), walk)
+        let copy = |entry: &Entry| {
+            self.copy_or_link(entry, &place(&entry.path)?, entry.first_name.as_ref().map(place).transpose()?.as_ref())
+        };
+        self.copy_with(&copy, walk)
     }
 
     /// Like [`Copier::copy`], but passes each entry to `copy`.
@@ -52,19 +56,22 @@ impl Copier<'_> {
         };
         // A key that collides with a directory must come after it, or it would take the directory's name.
         let mut colliding = Vec::new();
+        let mut linked = Vec::new();
         self.in_parallel(&copy_or_report, |send| {
             walk(&mut |entry| {
-                // A local directory must have its mode before a worker writes into it.
-                if entry.content.is_none() && matches!(self.target, Target::Directory(_)) {
-                    return self.report.check_interrupt().and_then(|()| copy_or_report(entry));
+                match entry {
+                    // A directory gets its attributes before its content can create it without them (P9).
+                    Entry { content: None, .. } => {
+                        return self.report.check_interrupt().and_then(|()| copy_or_report(entry));
+                    }
+                    Entry { first_name: Some(_), .. } => linked.push(entry),
+                    _ if entry.rest.as_deref().is_some_and(is_name) => colliding.push(entry),
+                    _ => return send(entry),
                 }
-                if !entry.rest.as_deref().is_some_and(is_name) {
-                    return send(entry);
-                }
-                colliding.push(entry);
                 Ok(())
             })
         })?;
+        self.in_parallel(&copy_or_report, |send| linked.into_iter().try_for_each(send))?;
         colliding.into_iter().try_for_each(|entry| self.report.check_interrupt().and_then(|()| copy_or_report(entry)))
     }
 
@@ -97,7 +104,35 @@ impl Copier<'_> {
         check()
     }
 
-    pub(super) fn copy_entry(self, entry: &Entry, to: &RemotePath) -> Result<(), Failure> {
+    /// Makes `to` a hard link to `first`, if that has the content. Returns false if the file must be copied instead.
+    pub(super) fn link(
+        self,
+        entry: &Entry,
+        content: &FileContent,
+        first: &RemotePath,
+        to: &RemotePath,
+    ) -> Result<bool, Failure> {
+        let linked = match self.target {
+            Target::Directory(it) if it.compare(first, content, &self.report.shutdown)? == Some(true) => {
+                it.link(first, to)
+            }
+            Target::Installation(it) if it.compare(first, entry, content)? == Some(true) => it.link(first, to),
+            Target::Directory(_) | Target::Installation(_) => return Ok(false),
+        };
+        if let Err(failure) = &linked {
+            let name = self.report.console.name(to.as_str());
+            self.report.console.warn(&format!("{name} becomes a separate file: {}", failure.message));
+        }
+        Ok(linked.is_ok())
+    }
+
+    /// `first` is the target of another name of the same file.
+    pub(super) fn copy_or_link(
+        self,
+        entry: &Entry,
+        to: &RemotePath,
+        first: Option<&RemotePath>,
+    ) -> Result<(), Failure> {
         let Some(content) = &entry.content else {
             return match self.target {
                 _ if self.report.is_dry_run => Ok(()),
@@ -114,6 +149,12 @@ impl Copier<'_> {
         let outcome = match is_same {
             Some(true) => Outcome::Present,
             Some(false) => return Err(Failure::of(ErrorCode::Exists, "the target has other content at this path")),
+            None if first
+                .filter(|_| !self.report.is_dry_run)
+                .map_or(Ok(false), |it| self.link(entry, content, it, to))? =>
+            {
+                Outcome::Salvaged
+            }
             None => {
                 match self.target {
                     _ if self.report.is_dry_run => content.open(shutdown)?.verify(),

@@ -115,6 +115,11 @@ impl LocalDirectory {
         local.ancestors().filter_map(|above| withheld.get(above)).fold(0o777, |allowed, bits| allowed & !bits)
     }
 
+    pub(super) fn link(&self, from: &RemotePath, to: &RemotePath) -> Result<(), Failure> {
+        let local = self.locate(to)?;
+        std::fs::hard_link(self.locate(from)?, &local).map_err(|error| Failure::local("cannot link", &local, &error))
+    }
+
     pub(super) fn write(&self, path: &RemotePath, entry: &Entry, mut reader: FileReader) -> Result<(), Failure> {
         let local = self.locate(path)?;
         let fail = |error: io::Error| Failure::local("cannot write", &local, &error);

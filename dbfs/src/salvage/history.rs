@@ -115,7 +115,14 @@ impl Importer<'_> {
         let key = Key::of(&entry.path, entry.rest.as_deref());
         // A file whose path is too long for a key can only be written by path.
         if entry.content.is_none() || !self.versioning.keeps_history(&key.bucket) || key.name.len() > KEY_BYTES_MAX {
-            return self.copier.copy_entry(entry, &entry.path);
+            return self.copier.copy_or_link(entry, &entry.path, entry.first_name.as_ref());
+        }
+        // A link cannot be imported with its id, but is then found as a copy of the current version.
+        if let (Some(first), Some(content)) = (&entry.first_name, &entry.content)
+            && !self.copier.report.is_dry_run
+            && self.target.versions(&key)?.is_empty()
+        {
+            self.copier.link(entry, content, first, &entry.path)?;
         }
         let without_history = KeyHistory::default();
         let history = self.history.0.get(&key).unwrap_or(&without_history);

@@ -17,6 +17,8 @@ use common::ids::{Digest, VersionId};
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
 use proto::error::ErrorCode;
+use proto::metadata::MODIFIED_NANOS;
+use proto::mounts::v1 as mounts;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{
     self as wire, Attributes, ByPath, Change, CompleteMultipart, Description, Digests, GetObjectRequest,
@@ -176,7 +178,32 @@ impl Installation {
     }
 
     pub(super) fn make_directory(&self, path: &RemotePath, entry: &Entry) -> Result<(), Failure> {
-        self.wait(self.client.make_directory(path, self.decline_inheritance(entry.metadata.clone()))).map(drop)
+        let metadata = self.decline_inheritance(entry.metadata.clone());
+        // The salvage has created the bucket without the attributes of its directory.
+        if path.components().count() == 1
+            && self.stat(path)?.is_some_and(|bucket| bucket.metadata.keys().all(|key| key == MODIFIED_NANOS))
+        {
+            return self.wait(self.client.make_directory(path, metadata)).map(drop);
+        }
+        self.wait(self.client.ensure_directory(path, metadata)).map(drop)
+    }
+
+    /// Gives the file `from` the further name `to`, as a mount does.
+    pub(super) fn link(&self, from: &RemotePath, to: &RemotePath) -> Result<(), Failure> {
+        let number_of = |path: &RemotePath| {
+            let request = mounts::LookupRequest { path: path.to_string(), in_place: true, ..Default::default() };
+            let node = self.wait(self.client.mounts().lookup(request))?.node;
+            Ok::<_, Failure>(node.and_then(|node| node.inode).unwrap_or_default().number)
+        };
+        let place = |path: &RemotePath| {
+            let directory = number_of(&path.parent().unwrap_or_else(RemotePath::root))?;
+            Ok::<_, Failure>(Some(mounts::Place { directory, name: path.name().unwrap_or_default().to_owned() }))
+        };
+        let link = mounts::Link { from: place(from)?, number: number_of(from)?, to: place(to)? };
+        let change = mounts::Change { action: Some(mounts::change::Action::Link(link)), ..Default::default() };
+        let request = mounts::ChangeFilesRequest { changes: vec![change], in_place: true, ..Default::default() };
+        let outcomes = self.wait(self.client.mounts().change(self.wait(self.client.upload_key())?, request))?;
+        Ok(outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?)
     }
 
     /// Keeps an entry that had no owner or mode from taking those of its directory.

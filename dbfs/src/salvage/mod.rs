@@ -18,6 +18,7 @@ pub(crate) mod pre_release;
 mod chunks;
 mod content;
 mod file;
+mod former;
 mod fragments;
 mod locks;
 mod patches;
@@ -197,6 +198,7 @@ fn salvage(
             let trashed = trash::recreate(&mut tree, &versioning, installation, copier)?;
             versioning.enable(installation, report)?;
             Importer { history: &history, versioning: &versioning, target: installation, copier }.run(&mut tree)?;
+            former::recreate(&tree, installation)?;
             snapshot_copies::copy(&mut tree, history.versions(), &versioning, installation, copier)?;
             let place = |path: &RemotePath| format!("/{}{path}", installation.user).parse();
             copier.copy(&place, |send| unnamed::walk(&mut tree, sources, &scratch, send))?;

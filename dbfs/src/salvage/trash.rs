@@ -204,7 +204,9 @@ impl Staging<'_> {
         let new_parents = progress.get(NEW_PARENTS).and_then(|count| count.parse().ok()).unwrap_or(0);
         for path in self.parents().take(new_parents).chain([directory.clone()]) {
             if target.stat(&path)?.is_some_and(|found| !found.is_file()) {
-                ignore_refusal(target.wait(target.client.delete(&path, DeleteOptions::default())))?;
+                // The directory must not become an item itself.
+                let options = DeleteOptions { permanent: true, ..DeleteOptions::default() };
+                ignore_refusal(target.wait(target.client.delete(&path, options)))?;
             }
         }
         Ok(true)

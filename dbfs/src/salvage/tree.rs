@@ -35,13 +35,25 @@ pub(super) struct Entry {
     /// The S3 key relative to the file's directory, if the file's name is an alias.
     pub(super) rest: Option<String>,
     pub(super) attributes: Attributes,
+    /// An earlier entry of the same walk that is a hard link to this file.
+    pub(super) first_name: Option<RemotePath>,
 }
 
 impl Entry {
     /// An entry without metadata and attributes.
     pub(super) fn bare(path: RemotePath, content: Option<FileContent>, origin: Origin) -> Self {
         let (metadata, attributes) = Default::default();
-        Self { path, metadata, content, number: 0, modified_millis: None, origin, rest: None, attributes }
+        Self {
+            path,
+            metadata,
+            content,
+            number: 0,
+            modified_millis: None,
+            origin,
+            rest: None,
+            attributes,
+            first_name: None,
+        }
     }
 
     /// Whether this is the empty S3 object `dir/`, which stands for its directory.
@@ -132,7 +144,7 @@ impl<'a> Tree<'a> {
                 _ => self.report.record_lost_entry(&text, Origin::Trash, damaged("its metadata is unreadable"))?,
             }
         }
-        items.retain(Item::has_content);
+        items.retain(|item| item.has_content() && (item.size.is_some() || !self.is_emptied(item)));
         Ok(items)
     }
 
@@ -185,6 +197,7 @@ impl<'a> Tree<'a> {
 
     fn walk(&mut self, top: u64, path: RemotePath, origin: Origin, visit: Visit<'_>) -> Result<(), Failure> {
         let mut pending = vec![(top, path)];
+        let mut first_names = BTreeMap::new();
         while let Some((id, path)) = pending.pop() {
             if id != ROOT {
                 let query = "SELECT metadata FROM directories WHERE directory_id = ?1";
@@ -193,10 +206,14 @@ impl<'a> Tree<'a> {
             }
             let aliases = "SELECT name, rest FROM aliases WHERE directory_id = ?1 ORDER BY rest";
             let mut aliases = BTreeMap::from_iter(self.names.readable_rows::<(String, String)>(aliases, [sql(id)]).0);
+            let mut linked = self.linked_files(id);
             let files = "SELECT version_id, name FROM files WHERE directory_id = ?1 ORDER BY name";
             for (version, path) in self.children(files, id, &path, origin)? {
                 let rest = aliases.remove(path.name().unwrap_or_default());
-                let mut with_key = |entry| visit(Entry { rest: rest.clone(), ..entry });
+                let file = linked.remove(path.name().unwrap_or_default()).filter(|_| rest.is_none());
+                let first_name = file.map(|file| first_names.entry(file).or_insert_with(|| path.clone()).clone());
+                let first_name = first_name.filter(|first| *first != path);
+                let mut with_key = |entry| visit(Entry { rest: rest.clone(), first_name: first_name.clone(), ..entry });
                 self.visit_file(VersionId::new(version), path, origin, &mut with_key)?;
             }
             let directories = "SELECT directory_id, name FROM directories WHERE parent_id = ?1 ORDER BY name";
@@ -208,6 +225,22 @@ impl<'a> Tree<'a> {
             pending.extend(children.into_iter().rev());
         }
         Ok(())
+    }
+
+    /// The names in a directory that have hard links, each with the inode number and the id of its file.
+    fn linked_files(&self, directory: u64) -> BTreeMap<String, (u64, u64)> {
+        let query = "SELECT name, number, file_id FROM file_names n WHERE directory_id = ?1 AND EXISTS (
+                         SELECT 1 FROM file_names WHERE (number, bucket_id, file_id) = (n.number, n.bucket_id, n.file_id)
+                         AND own_number != n.own_number) ORDER BY name";
+        let rows = row::all::<(String, u64, u64)>(self.names.tables(), query, [sql(directory)]).unwrap_or_default();
+        rows.into_iter().map(|(name, number, file)| (name, (number, file))).collect()
+    }
+
+    /// Whether `item` is a directory whose files are items of their own, or are in the history.
+    fn is_emptied(&self, item: &Item) -> bool {
+        let query = "SELECT EXISTS (SELECT 1 FROM trashed_series WHERE trash_id = ?1)
+                     AND NOT EXISTS (SELECT 1 FROM directories WHERE directory_id = ?2 AND files_below > 0)";
+        row::one(self.names.tables(), query, (sql(item.id), sql(item.target))).unwrap_or(false)
     }
 
     fn children(
@@ -344,6 +377,6 @@ impl<'a> Tree<'a> {
     }
 }
 
-fn to_map(metadata: Encoded<MetadataList>) -> BTreeMap<String, String> {
+pub(super) fn to_map(metadata: Encoded<MetadataList>) -> BTreeMap<String, String> {
     metadata.0.entries.into_iter().map(|entry| (entry.key, entry.value)).collect()
 }

@@ -18,6 +18,7 @@ mod pauses;
 mod programs;
 mod records;
 mod refused;
+mod restores;
 mod rolling_upgrade;
 mod saves;
 mod snapshots;
