@@ -41,7 +41,19 @@ impl fmt::Display for Grantee {
     }
 }
 
-/// The rights of one grantee at and below a path. A grant does not follow a renamed directory.
+/// What a grant belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum GrantKind {
+    /// A path. The grant applies to whatever has that path.
+    Path,
+    /// One file or directory. The grant follows its moves.
+    Share,
+    /// A deleted file or directory. The grant allows only listing and restoring it, and then resumes.
+    PausedShare,
+}
+
+/// The rights of one grantee at and below a path.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Grant {
@@ -57,6 +69,12 @@ pub struct Grant {
     /// Whether this is a grant to everyone that has no effect, because the installation or the bucket forbids it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub suspended: bool,
+    /// Whether the grant belongs to the file or directory, and not to its path.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub share: bool,
+    /// Whether this is a share of an entry that was deleted from the path.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
 }
 
 /// A user's rights at a path, and the rules that give them.
@@ -84,11 +102,50 @@ impl Client {
     /// Adds and removes rights of `grantee` at `path` in one step. A right in both `add` and `remove` is added. A grant
     /// left without rights is deleted. Needs the manage right. Returns whether the grant changed.
     ///
+    /// Rights are added to the grant for the path. They are also removed from the grantee's shares at that path.
+    ///
     /// # Errors
     /// `Denied`, `NotFound` for the bucket or the grantee, `Invalid` for `/` or a file, `Full` if the bucket has too
     /// many grants. A grant to everyone is refused where public access is forbidden.
     pub async fn change_grant(
         &self,
+        path: &RemotePath,
+        grantee: &Grantee,
+        add: Rights,
+        remove: Rights,
+    ) -> Result<bool, Error> {
+        self.send_grant_change(wire::GrantKind::Unspecified, path, grantee, add, remove).await
+    }
+
+    /// Like [`Client::change_grant`], for the grant of one `kind` alone.
+    ///
+    /// # Errors
+    /// Also `NotFound` for a new share if nothing is at `path`, `Invalid` for a share of a bucket or with everyone, and
+    /// `E_FEATURE_LEVEL` for a share below feature level 22.
+    pub async fn change_grant_of_kind(
+        &self,
+        kind: GrantKind,
+        path: &RemotePath,
+        grantee: &Grantee,
+        add: Rights,
+        remove: Rights,
+    ) -> Result<bool, Error> {
+        if kind != GrantKind::Path {
+            self.0.require_level(levels::ENTRY_GRANTS, "shares that belong to a file or directory").await?;
+        }
+        let kind = match kind {
+            GrantKind::Path if self.0.has_level(levels::ENTRY_GRANTS).await? => wire::GrantKind::Path,
+            // No other kind exists yet.
+            GrantKind::Path => wire::GrantKind::Unspecified,
+            GrantKind::Share => wire::GrantKind::Entry,
+            GrantKind::PausedShare => wire::GrantKind::PausedEntry,
+        };
+        self.send_grant_change(kind, path, grantee, add, remove).await
+    }
+
+    async fn send_grant_change(
+        &self,
+        kind: wire::GrantKind,
         path: &RemotePath,
         grantee: &Grantee,
         add: Rights,
@@ -107,6 +164,7 @@ impl Client {
             grantee: Some(grantee),
             add: add.bits(),
             remove: remove.bits(),
+            kind: kind.into(),
         };
         Ok(self.change("change grant", request).await?.changed)
     }
@@ -131,8 +189,10 @@ impl Client {
     fn grant_pages(&self, path: &RemotePath, filter: wire::ListGrantsRequest) -> Pages<Grant> {
         let (client, path, wire::ListGrantsRequest { everyone, held, .. }) = (self.clone(), path.to_string(), filter);
         Pages::new(move |page_token| {
-            let (client, request) =
-                (client.clone(), wire::ListGrantsRequest { path: path.clone(), page_token, everyone, held });
+            let (client, request) = (
+                client.clone(),
+                wire::ListGrantsRequest { path: path.clone(), page_token, everyone, held, with_paused: true },
+            );
             async move {
                 if held {
                     client.0.require_level(levels::BROWSING, "lists of held grants").await?;
@@ -171,12 +231,14 @@ fn parse_grants(wire: Vec<wire::Grant>) -> Result<Vec<Grant>, Error> {
 impl TryFrom<wire::Grant> for Grant {
     type Error = Error;
     fn try_from(wire: wire::Grant) -> Result<Self, Error> {
+        let paused = wire.kind() == wire::GrantKind::PausedEntry;
+        let share = paused || wire.kind() == wire::GrantKind::Entry;
         let grantee = match wire.grantee.ok_or_else(|| Error::protocol("a grant without a grantee"))? {
             wire::Grantee { everyone: true, .. } => Grantee::Everyone,
             wire::Grantee { name, group: true, .. } => Grantee::Group(name),
             wire::Grantee { name, .. } => Grantee::User(name),
         };
         let rights = Rights::from_known_bits(wire.rights);
-        Ok(Self { path: parse_path(&wire.path)?, grantee, rights, suspended: wire.suspended })
+        Ok(Self { path: parse_path(&wire.path)?, grantee, rights, suspended: wire.suspended, share, paused })
     }
 }

@@ -11,7 +11,7 @@ mod share;
 mod status;
 
 pub use audit::{AuditFilter, AuditPage, AuditRecord};
-pub use grant::{Explanation, Grant, Grantee};
+pub use grant::{Explanation, Grant, GrantKind, Grantee};
 pub use group::Group;
 pub use key::{AccessKey, CreatedKey, NewKey};
 pub use proto::rights::Rights;

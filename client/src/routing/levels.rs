@@ -29,6 +29,8 @@ pub(crate) const KEPT_SAVES: u32 = 22;
 pub(crate) const FENCED_WRITES: u32 = 22;
 /// Options for existing directories, and deletions that name the directory of which they are a part.
 pub(crate) const FULL_RESTORES: u32 = 22;
+/// Grants that belong to a file or directory.
+pub(crate) const ENTRY_GRANTS: u32 = 22;
 
 impl Router {
     pub(crate) async fn has_level(&self, level: u32) -> Result<bool, Error> {

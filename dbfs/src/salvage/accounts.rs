@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use cli::output::failure::Failure;
-use client::access::{BucketChange, BucketDetails, Grantee, Rights};
+use client::access::{BucketChange, BucketDetails, GrantKind, Grantee, Rights};
 use client::names::{Role, User};
 use common::units::ByteCount;
 use proto::erasure::Code;
@@ -180,7 +180,8 @@ impl<'a> Accounts<'a> {
             }
         }
         self.restrict()?;
-        self.create_groups_and_grants()
+        self.create_groups_and_grants()?;
+        self.create_shares()
     }
 
     /// Sets the restrictions of buckets, except those that the target already has.
@@ -233,6 +234,29 @@ impl<'a> Accounts<'a> {
                 let subject = format!("grant on {path}");
                 self.apply_change(&subject, client.change_grant(&path.parse()?, &grantee(name), rights, Rights::NONE))?;
             }
+        }
+        Ok(())
+    }
+
+    /// A share needs its entry, so the files must already be copied.
+    fn create_shares(&self) -> Result<(), Failure> {
+        let to_user: fn(String) -> Grantee = Grantee::User;
+        for (grantees, grantee) in [("users ON user_id", to_user), ("user_groups ON group_id", Grantee::Group)] {
+            let query = format!(
+                "SELECT rtrim(prefix, '/'), name, rights FROM entry_grants JOIN {grantees} = grantee
+                WHERE is_paused = 0 ORDER BY prefix"
+            );
+            for (path, name, rights) in self.rows::<(String, String, Rights)>("entry_grants", &query)? {
+                let path = path.parse()?;
+                let grantee = grantee(name);
+                let change =
+                    self.target.client.change_grant_of_kind(GrantKind::Share, &path, &grantee, rights, Rights::NONE);
+                self.apply_change(&format!("share of {path}"), change)?;
+            }
+        }
+        let paused = "SELECT 1 FROM entry_grants WHERE is_paused = 1 ORDER BY grant_id";
+        if !self.rows::<bool>("entry_grants", paused)?.is_empty() {
+            self.report.console.warn("the shares of deleted files and directories are not carried over");
         }
         Ok(())
     }

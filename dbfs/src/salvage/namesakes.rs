@@ -46,9 +46,13 @@ pub(super) fn of_groups(names: &Names, target: &Installation) -> Result<Vec<Stri
     let query = "SELECT g.name, u.name FROM group_members JOIN user_groups g USING (group_id)
         JOIN users u USING (user_id) ORDER BY user_id";
     let members = BTreeSet::from_iter(names.readable_rows::<(String, String)>(query, ()).0);
-    let query =
-        "SELECT name, rtrim(prefix, '/'), rights FROM grants JOIN user_groups ON group_id = grantee ORDER BY prefix";
-    let grants: Vec<(String, String, Rights)> = names.readable_rows(query, ()).0;
+    let mut grants: Vec<(String, String, Rights)> = Vec::new();
+    for table in ["grants", "entry_grants"] {
+        let query = format!(
+            "SELECT name, rtrim(prefix, '/'), rights FROM {table} JOIN user_groups ON group_id = grantee ORDER BY prefix"
+        );
+        grants.extend(names.readable_rows::<(String, String, Rights)>(&query, ()).0);
+    }
     let mut different = BTreeSet::new();
     for group in target.wait(target.client.list_groups(None).all())? {
         if group.members.into_iter().any(|member| !members.contains(&(group.name.clone(), member))) {

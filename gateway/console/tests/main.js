@@ -14,5 +14,6 @@ import "./versions.js";
 import "./snapshots.js";
 import "./links.js";
 import "./access.js";
+import "./shares.js";
 import "./team.js";
 import "./pages.js";

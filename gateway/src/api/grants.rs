@@ -1,6 +1,6 @@
 //! The rights of users, groups and everyone at paths.
 
-use client::access::{self, Grantee};
+use client::access::{self, GrantKind, Grantee};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -30,17 +30,33 @@ pub(super) struct Grant {
     /// Present if the grant has no effect, because the installation or the bucket forbids public access.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     suspended: bool,
+    /// Present if the grant belongs to the file or directory, and not to its path.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    share: bool,
+    /// Present if the shared entry is deleted. Restoring it resumes the share.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    paused: bool,
 }
 
 impl From<access::Grant> for Grant {
     fn from(grant: access::Grant) -> Self {
-        let (everyone, suspended) = (grant.grantee == Grantee::Everyone, grant.suspended);
+        let access::Grant { suspended, share, paused, .. } = grant;
+        let everyone = grant.grantee == Grantee::Everyone;
         let (user, group) = match grant.grantee {
             Grantee::User(name) => (Some(name), None),
             Grantee::Group(name) => (None, Some(name)),
             _ => (None, None),
         };
-        Self { path: grant.path.to_string(), user, group, everyone, rights: Right::split(grant.rights), suspended }
+        Self {
+            path: grant.path.to_string(),
+            user,
+            group,
+            everyone,
+            rights: Right::split(grant.rights),
+            suspended,
+            share,
+            paused,
+        }
     }
 }
 
@@ -83,6 +99,12 @@ pub(super) struct GrantChange {
     group: Option<String>,
     /// True: anyone, also without a login. Only `list` and `read` can be granted.
     everyone: Option<bool>,
+    /// True: changes the share of the existing file or directory, which follows its moves. False: changes the grant for
+    /// the path. Absent: adds rights to the grant for the path, and removes them from shares too.
+    share: Option<bool>,
+    /// With `share`: changes the shares of deleted entries instead. These take no new rights.
+    #[serde(default)]
+    paused: bool,
     #[serde(default)]
     add: Vec<Right>,
     #[serde(default)]
@@ -100,7 +122,16 @@ pub(super) async fn change_grant(caller: Caller, Json(change): Json<GrantChange>
         _ => return Err(Problem::invalid("a grant needs either a user or a group, or everyone")),
     };
     let (path, add, remove) = (parse_path(&change.path)?, Right::join(&change.add), Right::join(&change.remove));
-    Ok(Json(Changed { changed: caller.change_grant(&path, &grantee, add, remove).await? }))
+    let kind = match (change.share, change.paused) {
+        (None, false) => {
+            return Ok(Json(Changed { changed: caller.change_grant(&path, &grantee, add, remove).await? }));
+        }
+        (Some(false), false) => GrantKind::Path,
+        (Some(true), false) => GrantKind::Share,
+        (Some(true), true) => GrantKind::PausedShare,
+        (None | Some(false), true) => return Err(Problem::invalid("`paused` needs `share`")),
+    };
+    Ok(Json(Changed { changed: caller.change_grant_of_kind(kind, &path, &grantee, add, remove).await? }))
 }
 
 #[derive(Deserialize, IntoParams)]

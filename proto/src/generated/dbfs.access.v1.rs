@@ -121,6 +121,9 @@ pub struct Grant {
     /// A grant to everyone that has no effect, because the installation or the bucket forbids public access.
     #[prost(bool, tag = "4")]
     pub suspended: bool,
+    /// Unspecified from an older supernode, which has only grants for paths.
+    #[prost(enumeration = "GrantKind", tag = "5")]
+    pub kind: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeGrantRequest {
@@ -134,6 +137,9 @@ pub struct ChangeGrantRequest {
     pub add: u32,
     #[prost(uint32, tag = "4")]
     pub remove: u32,
+    /// Needs feature level 22. An older supernode ignores this field, so check the level first.
+    #[prost(enumeration = "GrantKind", tag = "5")]
+    pub kind: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGrantsRequest {
@@ -149,6 +155,9 @@ pub struct ListGrantsRequest {
     /// Lists only the grants to the caller and to their groups, in the buckets of other users. Needs feature level 17.
     #[prost(bool, tag = "4")]
     pub held: bool,
+    /// Also lists the grants of deleted entries.
+    #[prost(bool, tag = "5")]
+    pub with_paused: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListGrantsReply {
@@ -569,6 +578,42 @@ pub struct LoadUploadProgressReply {
     /// The `first_part` of the next page; absent on the last page.
     #[prost(uint32, optional, tag = "4")]
     pub next_part: ::core::option::Option<u32>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum GrantKind {
+    /// In a change: adds rights to the grant for the path, and removes them from every grant there.
+    Unspecified = 0,
+    /// Applies to whatever has the path.
+    Path = 1,
+    /// Belongs to the file or directory that has the path, and follows its moves. Not for a bucket, or for everyone.
+    Entry = 2,
+    /// Belongs to a deleted entry. It allows only listing and restoring that entry, which resumes it. Takes no new rights.
+    PausedEntry = 3,
+}
+impl GrantKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "GRANT_KIND_UNSPECIFIED",
+            Self::Path => "GRANT_KIND_PATH",
+            Self::Entry => "GRANT_KIND_ENTRY",
+            Self::PausedEntry => "GRANT_KIND_PAUSED_ENTRY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "GRANT_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "GRANT_KIND_PATH" => Some(Self::Path),
+            "GRANT_KIND_ENTRY" => Some(Self::Entry),
+            "GRANT_KIND_PAUSED_ENTRY" => Some(Self::PausedEntry),
+            _ => None,
+        }
+    }
 }
 crate::control::unary_service! {
     "dbfs.access.v1.Access", access_client::AccessClient, access_server::{Access, AccessServer};

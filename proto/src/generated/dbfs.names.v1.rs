@@ -462,7 +462,7 @@ pub struct EntryDetails {
     /// end them without being able to list them: one who has the delete right at the path, and not the manage right.
     #[prost(bool, tag = "6")]
     pub hidden_links: bool,
-    /// The same for grants to anyone but the caller.
+    /// The same for grants for a path, to anyone but the caller.
     #[prost(bool, tag = "7")]
     pub hidden_grants: bool,
 }

@@ -1170,6 +1170,9 @@ pub struct ChangeGrant {
     /// Since feature level 16.
     #[prost(bool, tag = "6")]
     pub to_everyone: bool,
+    /// Since feature level 22.
+    #[prost(enumeration = "super::super::access::v1::GrantKind", tag = "7")]
+    pub kind: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateKey {

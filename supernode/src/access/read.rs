@@ -7,6 +7,8 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 
 use crate::core::permission::Caller;
+use crate::core::tense::Tense;
+use crate::model::access::entry_grant::{self, EntryGrant, Position};
 use crate::model::access::grant::{self, Grant};
 use crate::model::access::rules::{self, LISTING_GRANTS_MAX};
 use crate::model::access::share::{self, Share};
@@ -23,7 +25,7 @@ pub(crate) fn list(
     limit: usize,
 ) -> Result<Vec<Grant>, ApplyError> {
     if !path.is_root() {
-        let has_any = rules::has_any_below(tables, caller, path, Rights::ALL)?;
+        let has_any = rules::has_any_below(tables, caller.in_tense(Tense::Ever), path, Rights::ALL)?;
         rules::authorize(tables, caller, path, if has_any { Rights::NONE } else { Rights::MANAGE })?;
     }
     let base = grant::prefix_of(path);
@@ -68,6 +70,57 @@ fn held(
     let scope = grant::prefix_of(&rules::key_scope(tables, caller)?.0);
     held.retain(|grant| grant.prefix.starts_with(&scope) && grant.position() > after);
     Ok(held)
+}
+
+/// The parameters of a listing of entry grants.
+pub(crate) struct EntryListing<'a> {
+    pub(crate) path: &'a RemotePath,
+    pub(crate) after: &'a Position,
+    /// Selects the grants of [`list_held`], and not those of [`list`].
+    pub(crate) is_held: bool,
+    pub(crate) with_paused: bool,
+    pub(crate) limit: usize,
+}
+
+/// The first entry grants of the listing, in order of their positions. Only a caller who manages a path itself sees the
+/// grants that others held on its deleted entries (P9).
+pub(crate) fn list_of_entries(
+    tables: &Connection,
+    caller: Caller,
+    asked: &EntryListing<'_>,
+) -> Result<Vec<EntryGrant>, ApplyError> {
+    let &EntryListing { path, after, is_held, with_paused, limit } = asked;
+    let base = grant::prefix_of(path);
+    let holder = caller.in_tense(if with_paused { Tense::Ever } else { Tense::Present });
+    let held = entry_grant::held_below(tables, holder, &base, Rights::ALL, LISTING_GRANTS_MAX + 1)?;
+    rules::check_listing_size(path, held.len())?;
+    let scope = grant::prefix_of(&rules::key_scope(tables, caller)?.0);
+    let mut found = Vec::new();
+    for grant in held.into_iter().filter(|grant| grant.prefix.starts_with(&scope) && grant.position() > *after) {
+        if grant.is_alive(tables)? && !(is_held && bucket::owner(tables, grant.bucket)? == caller.id) {
+            found.push(grant);
+        }
+    }
+    let tenses = [Tense::Present].into_iter().chain(with_paused.then_some(Tense::Timeless));
+    for tense in tenses.filter(|_| !is_held) {
+        let mut managed: Vec<EntryGrant> = Vec::new();
+        for subtree in rules::visible(tables, caller.in_tense(tense), path, Rights::MANAGE)?.subtrees() {
+            let after = managed.last().map_or_else(|| after.clone(), EntryGrant::position);
+            let prefix = format!("{base}{subtree}");
+            managed.extend(entry_grant::below(
+                tables,
+                &prefix,
+                &after,
+                tense == Tense::Timeless,
+                limit - managed.len(),
+            )?);
+        }
+        found.extend(managed);
+    }
+    found.sort_by_cached_key(EntryGrant::position);
+    found.dedup_by_key(|grant| grant.id);
+    found.truncate(limit);
+    Ok(found)
 }
 
 /// The grants to everyone at `path` and its ancestors. A caller without a right of their own at or below `path` sees

@@ -127,6 +127,9 @@ pub(super) fn configure_bucket(request: &ConfigureBucketRequest) -> Need {
 }
 
 pub(super) fn change_grant(request: &access::ChangeGrantRequest) -> Need {
+    if request.kind != 0 {
+        return Need::new(levels::ENTRY_GRANTS, "shares that belong to a file or directory");
+    }
     if request.grantee.as_ref().is_some_and(|grantee| grantee.everyone) { PUBLIC_READ } else { SHARING }
 }
 

@@ -13,7 +13,8 @@ use super::core::cursor::{Cursor, CursorKey};
 use super::core::scope::Scope;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::model::access::rules;
+use crate::core::tense::{Series, Tense};
+use crate::model::access::{entry_grant, rules};
 use crate::model::changes::feed::{self, Feed, PAGE_BYTES_MAX};
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_path;
@@ -66,8 +67,16 @@ impl Reader {
         let position = self.cursor.map_or(Some(feed.head), |cursor| key.open(cursor));
         let mut position = position.filter(|it| (feed.floor..=feed.head).contains(it)).ok_or_else(|| self.expired())?;
         let mut progress = Progress::Behind;
+        let hidden = entry_grant::last_hidden_change(tables, caller, self.path.bucket().unwrap_or_default())?;
         for recorded in feed::read_after(tables, &feed, position, ROWS_PER_STEP)? {
-            if let Some(change) = scope.reduce(recorded.change) {
+            let mut shown = scope.reduce(recorded.change);
+            if let Some(change) = shown.take_if(|_| recorded.sequence <= hidden) {
+                let then = caller.in_tense(Tense::At(Series::Changes.at(recorded.sequence)));
+                let visible = rules::visible(tables, then, &self.path, Rights::LIST)?;
+                let has_rights = visible.subtrees().next().is_some();
+                shown = Scope { path: &self.path, visible }.reduce(change).filter(|_| has_rights);
+            }
+            if let Some(change) = shown {
                 if self.events.len() == self.events_max || self.event_bytes >= PAGE_BYTES_MAX {
                     progress = Progress::Full;
                     break;

@@ -27,6 +27,7 @@ pub(crate) mod quota;
 pub(crate) mod refusal;
 pub(crate) mod room;
 pub(crate) mod save_names;
+pub(crate) mod tense;
 pub(crate) mod update;
 pub(crate) mod user_name;
 pub(crate) mod visible;

@@ -14,6 +14,7 @@ use proto::rights::Rights;
 
 use crate::core::key_id::AccessKeyId;
 use crate::core::refusal::Refusal;
+use crate::core::tense::Tense;
 
 /// The id of anonymous callers. No user, group or grantee has it.
 pub(crate) const ANONYMOUS: UserId = UserId::new(i64::MAX.cast_unsigned() - 2);
@@ -31,11 +32,13 @@ pub(crate) struct Caller {
     /// Whether grants to everyone count. Only requests that read current files set it, so that these grants never
     /// reach the trash, the history, share links or the list of buckets.
     pub(crate) public: bool,
+    /// Which entry grants count.
+    pub(crate) tense: Tense,
 }
 
 impl Caller {
     pub(crate) const fn anonymous() -> Self {
-        Self { id: ANONYMOUS, admin: false, key: None, public: false }
+        Self { id: ANONYMOUS, admin: false, key: None, public: false, tense: Tense::Present }
     }
 
     pub(crate) fn is_anonymous(self) -> bool {
@@ -44,6 +47,10 @@ impl Caller {
 
     pub(crate) const fn with_public(self, public: bool) -> Self {
         Self { public, ..self }
+    }
+
+    pub(crate) const fn in_tense(self, tense: Tense) -> Self {
+        Self { tense, ..self }
     }
 
     /// Whether the caller controls the objects of `owner` without a grant, and is not limited by a key.
@@ -154,7 +161,7 @@ mod tests {
     const ADMIN: UserId = UserId::new(3);
 
     fn caller(id: UserId) -> Caller {
-        Caller { id, admin: id == ADMIN, key: None, public: false }
+        Caller { id, admin: id == ADMIN, key: None, public: false, tense: Tense::Present }
     }
 
     fn reading(path: &RemotePath, owner: Option<UserId>) -> Action<'_> {

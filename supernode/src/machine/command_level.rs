@@ -255,6 +255,7 @@ fn attributes_need_safeguards(attributes: &Attributes) -> bool {
 
 fn level_of_access(change: &Change) -> FeatureLevel {
     match change {
+        Change::Grant(grant) if grant.kind != 0 => levels::ENTRY_GRANTS,
         Change::Grant(grant) if grant.to_everyone => levels::PUBLIC_READ,
         Change::CreateKey(key) => level_of_key(key),
         Change::RestoreStore(_) | Change::PurgeStore(_) | Change::KeepSurvivors(_) | Change::RelinkUser(_) => {

@@ -5,6 +5,7 @@
 
 use common::lifecycle::Session;
 use consensus::level_of_tables;
+use proto::access::v1::GrantKind;
 use proto::audit::v1::{Record, Source};
 use proto::buckets::v1::change_snapshot_request::Action as SnapshotAction;
 use proto::buckets::v1::{BucketConfig, ChangeSnapshotRequest, SnapshotLock};
@@ -203,12 +204,12 @@ fn describe_change(change: &Change) -> Record {
         Change::Grant(it) => {
             let kind = if it.to_group { "group" } else { "user" };
             let target = if it.to_everyone { "everyone".to_owned() } else { format!("{kind}:{}", it.grantee) };
+            let share = if matches!(it.kind(), GrantKind::Entry | GrantKind::PausedEntry) { " share" } else { "" };
+            let record = |action, detail: String| event(action, &it.path, &target, &(detail + share));
             match (it.add, it.remove & !it.add) {
-                (0, removed) => event("grant.remove", &it.path, &target, &rights(removed)),
-                (added, 0) => event("grant.add", &it.path, &target, &rights(added)),
-                (added, removed) => {
-                    event("grant.add", &it.path, &target, &format!("{} remove={}", rights(added), rights(removed)))
-                }
+                (0, removed) => record("grant.remove", rights(removed)),
+                (added, 0) => record("grant.add", rights(added)),
+                (added, removed) => record("grant.add", format!("{} remove={}", rights(added), rights(removed))),
             }
         }
         Change::CreateKey(it) => {

@@ -105,7 +105,10 @@ impl TestGroup {
         let (to_group, to_everyone) = (grantee.starts_with('@'), grantee == "*");
         let (path, grantee) = (path.to_owned(), grantee.trim_start_matches(['@', '*']).to_owned());
         let (add, remove) = (rights.bits(), Rights::ALL.bits());
-        self.change(user, Change::Grant(log::ChangeGrant { path, grantee, to_group, add, remove, to_everyone }))
+        self.change(
+            user,
+            Change::Grant(log::ChangeGrant { path, grantee, to_group, add, remove, to_everyone, kind: 0 }),
+        )
     }
 
     pub(crate) fn set_member(&mut self, group: &str, user: &str, is_member: bool) -> String {

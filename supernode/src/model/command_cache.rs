@@ -42,6 +42,7 @@ pub(super) struct Buckets {
     pub(super) restrictions: BTreeMap<BucketId, Option<(Option<u64>, String)>>,
     pub(super) policies: BTreeMap<BucketId, ClusterPolicy>,
     pub(super) has_snapshots: BTreeMap<BucketId, bool>,
+    pub(super) has_entry_grants: BTreeMap<BucketId, bool>,
 }
 
 service::row! {

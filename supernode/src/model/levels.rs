@@ -153,6 +153,8 @@ pub(crate) const TRIAL_TIMELINES: FeatureLevel = PURGE_RULES;
 pub(crate) const FENCED_WRITES: FeatureLevel = PURGE_RULES;
 /// A restore brings back the attributes of parents, the files of a directory, and hard links (P9, P13).
 pub(crate) const FULL_RESTORES: FeatureLevel = PURGE_RULES;
+/// A grant can belong to a file or directory instead of its path (P9).
+pub(crate) const ENTRY_GRANTS: FeatureLevel = PURGE_RULES;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = PURGE_RULES;

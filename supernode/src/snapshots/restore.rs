@@ -19,6 +19,7 @@ use service::row::{self, Encoded, TableRow, sql, unreadable};
 use super::compare::{Comparison, Pair, Visitor, entry_at};
 use crate::core::node::Content;
 use crate::core::refusal::Refusal;
+use crate::core::tense::Series;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::counter;
@@ -36,6 +37,7 @@ use crate::model::versions::version::{self, Version};
 use crate::model::versions::{extents, loss};
 use crate::model::write::author::{Address, Author};
 use crate::model::write::editor::{Editor, Exemption};
+use crate::model::write::entry_grants::Restored;
 use crate::model::write::writer::{Timing, Writer};
 
 /// The names and extents that one step handles.
@@ -166,6 +168,13 @@ pub(super) fn step(
                 .map(|(view, path)| entry_at(at.tables, bucket, view, path));
             // Under a new name, an aliased file gets a new key.
             let new = new?.map(|named| Named { rest: named.rest.filter(|_| top == restore.path), ..named });
+            let original = format!("/{}/{}", bucket.name, restore.path);
+            let resumption = editor.plan_resumption(Restored {
+                from: original.trim_end_matches('/'),
+                to: &progress.to,
+                moment: Series::Snapshots.at(source.id),
+                snapshot: Some(comparison.new),
+            })?;
             let is_in_place = top == restore.path;
             let editor =
                 editor.restoring(if is_in_place { Past::Snapshot(comparison.new) } else { Past::Elsewhere })?;
@@ -174,6 +183,7 @@ pub(super) fn step(
                 Step { editor: &editor, comparison: &comparison, top, copy_id, left: ROWS_PER_STEP, progress };
             restore.position =
                 comparison.walk(&mut step, &Pair { old: old?, new }, &restore.position.unwrap_or_default())?;
+            editor.resume_grants(resumption)?;
             (progress.finished, progress.waits_for) = (restore.position.is_none(), String::new());
         }
     }

@@ -10,8 +10,10 @@ use service::row::unreadable;
 use crate::core::node::Content;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::core::tense::{Series, Tense};
 use crate::files::read::list::listable;
 use crate::model::access::grant::prefix_of;
+use crate::model::access::past::PastRights;
 use crate::model::access::rules;
 use crate::model::buckets::bucket;
 use crate::model::error::ApplyError;
@@ -68,7 +70,8 @@ pub(crate) fn list(
     asked: &Listing<'_>,
     now: ClusterTime,
 ) -> Result<Page, ApplyError> {
-    let (bucket, visible) = listable(connection, caller, asked.path)?;
+    let past = PastRights::of(connection, caller)?;
+    let (bucket, visible) = listable(connection, caller.in_tense(Tense::Ever), asked.path)?;
     let buckets = match bucket {
         Some(bucket) => Some(vec![bucket]),
         None => rules::buckets_in(connection, &visible)?,
@@ -84,17 +87,21 @@ pub(crate) fn list(
         if !is_restorable(connection, &item, now)? {
             continue;
         }
-        let (content, part) =
-            if prefix_of(&item.original_path()?).strip_prefix(&base).is_some_and(|below| visible.covers(below)) {
-                (item.content()?, None)
-            } else if asked.parts
-                && visible.covers("")
-                && let Some(part) = trash_part::find(connection, &item, asked.path)?
-            {
-                (part.content, Some(asked.path.to_string()))
-            } else {
-                continue;
-            };
+        let then = Tense::At(Series::Trash.at(item.id));
+        let original = item.original_path()?;
+        let (content, part) = if prefix_of(&original).strip_prefix(&base).is_some_and(|below| visible.covers(below))
+            && past.allows(connection, &original, then, Rights::LIST)?
+        {
+            (item.content()?, None)
+        } else if asked.parts
+            && visible.covers("")
+            && let Some(part) = trash_part::find(connection, &item, asked.path)?
+            && past.allows(connection, asked.path, then, Rights::LIST)?
+        {
+            (part.content, Some(asked.path.to_string()))
+        } else {
+            continue;
+        };
         let listed = describe(connection, item, content, part, now)?;
         page.items.push(ListedItem { merges: asked.parts && would_merge(connection, &listed, content)?, ..listed });
     }
@@ -139,6 +146,7 @@ pub(crate) fn children(
     (after, limit): (&str, usize),
     now: ClusterTime,
 ) -> Result<Vec<ListedItem>, ApplyError> {
+    let caller = caller.in_tense(Tense::At(Series::Trash.at(trash_id)));
     let bucket = rules::authorize(connection, caller, path, Rights::LIST)?.bucket;
     let item = restorable(connection, trash_id, now)?.filter(|item| item.bucket == bucket.id);
     let item = item.ok_or_else(|| Refusal::no_trash(trash_id))?;

@@ -11,7 +11,7 @@ use crate::support::{Client, Installation, ROOT_PASSWORD, Supernode, opened, sma
 
 fn to_everyone(add: Rights, remove: Rights) -> access::ChangeGrantRequest {
     let grantee = Some(access::Grantee { everyone: true, ..Default::default() });
-    access::ChangeGrantRequest { path: "/root/pub".into(), grantee, add: add.bits(), remove: remove.bits() }
+    access::ChangeGrantRequest { path: "/root/pub".into(), grantee, add: add.bits(), remove: remove.bits(), kind: 0 }
 }
 
 async fn anonymous(installation: &Installation, address: &str) -> Client {

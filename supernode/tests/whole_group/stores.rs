@@ -72,7 +72,8 @@ impl World {
 
     async fn grant_ada(&self, rights: Rights) {
         let grantee = Some(access::Grantee { name: "ada".to_owned(), ..Default::default() });
-        let grant = access::ChangeGrantRequest { path: "/db".to_owned(), grantee, add: rights.bits(), remove: 0 };
+        let grant =
+            access::ChangeGrantRequest { path: "/db".to_owned(), grantee, add: rights.bits(), remove: 0, kind: 0 };
         AccessClient::new(self.channel.clone()).change_grant(self.root.request(grant)).await.unwrap();
     }
 }

@@ -19,6 +19,7 @@ mod role;
 mod routes;
 mod schema;
 mod security;
+mod shares;
 mod shutdown;
 mod snapshots;
 mod team;

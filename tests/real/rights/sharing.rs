@@ -239,7 +239,7 @@ impl Sharing {
 
 pub(super) fn grant(name: &str, group: bool, rights: Rights) -> access::ChangeGrantRequest {
     let grantee = Some(access::Grantee { name: name.to_owned(), group, everyone: false });
-    access::ChangeGrantRequest { path: "/owner".to_owned(), grantee, add: rights.bits(), remove: 0 }
+    access::ChangeGrantRequest { path: "/owner".to_owned(), grantee, add: rights.bits(), remove: 0, kind: 0 }
 }
 
 fn add_member() -> access::ChangeMembersRequest {

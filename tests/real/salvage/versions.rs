@@ -1,6 +1,7 @@
 //! Salvage into an installation keeps versions, locks and versioning.
 
 use client::Client;
+use client::access::{GrantKind, Grantee, Rights};
 use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
 use common::ids::VersionId;
@@ -157,6 +158,18 @@ fn write_histories(source: &Store) {
     source.change("docs", "", Action::SetLifecycle(wire::LifecycleRules { rules: vec![rule] }));
     source.admin.ok("grant add /docs --everyone --rights read");
 
+    source.admin.ok("bucket create shared");
+    source.admin.ok("group create staff");
+    for name in ["kept", "gone"] {
+        source.put("shared", &format!("{name}/file"), "one");
+        let path = format!("/shared/{name}").parse().unwrap();
+        let staff = Grantee::Group("staff".into());
+        let share = source.client.change_grant_of_kind(GrantKind::Share, &path, &staff, Rights::READ, Rights::NONE);
+        source.runtime.block_on(share).unwrap();
+    }
+    source.admin.ok("delete -r --yes /shared/gone");
+    source.put("shared", "gone/file", "private");
+
     source.admin.ok("bucket create paused");
     source.set_versioning("paused", VersioningState::Enabled);
     source.put("paused", "file", "one");
@@ -206,6 +219,8 @@ fn versions_locks_and_versioning_are_carried_over_despite_a_crash() {
     let (settings, rules) = target.settings("docs");
     assert_eq!((settings.history_limits.unwrap_or_default(), rules), Default::default());
     assert_eq!(target.admin.rows("grant list /docs").len(), 0);
+    let share = serde_json::json!({"path": "/shared/kept", "group": "staff", "rights": ["read"], "share": true});
+    assert_eq!(target.admin.rows("grant list /shared"), [share]);
 }
 
 #[test]

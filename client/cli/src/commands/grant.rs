@@ -44,8 +44,9 @@ Rights (no right implies another):
   delete    delete files and directories, and empty the trash
   manage    add and remove grants
 
-A grant applies at and below its path, and stays at that path if the directory is moved or deleted. The bucket's \
-owner and administrators have all rights.
+A grant applies at and below its path, and stays at that path if the directory is moved or deleted. A share from the \
+console belongs to its file or directory instead; `list` marks it, and `remove` ends it too. The bucket's owner and \
+administrators have all rights.
 
 --everyone makes a path public: anyone who can reach a gateway has the rights without a login, through S3 and at \
 /public/BUCKET/PATH. It accepts only read and list.")]
@@ -64,7 +65,7 @@ enum Verb {
         #[arg(long)]
         rights: Rights,
     },
-    /// Removes rights that were granted at exactly this path
+    /// Removes rights that were granted or shared at exactly this path
     Remove {
         #[command(flatten)]
         grant: GrantArgs,
@@ -129,7 +130,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Add { grant, .. } | Verb::Remove { grant, .. } => Remote::parse_writable(&grant.path)?,
         Verb::List { path } | Verb::Explain { path, .. } => path.parse()?,
     };
-    if args.changes_something() {
+    // A move may have given a share a path that is too long for a new grant.
+    if matches!(args.verb, Verb::Add { .. }) || (args.changes_something() && path.is_root()) {
         check_path(&path).map_err(|reason| Failure::of(ErrorCode::Path, reason).at(path.as_str()))?;
     }
     if let Verb::Add { grant, rights } = &args.verb {
@@ -319,8 +321,18 @@ async fn check_public_allowed(client: &Client, path: &RemotePath) -> Result<(), 
 
 async fn list(console: &Console, client: &Client, path: &RemotePath) -> Result<(), Failure> {
     let row = |grant: &Grant| {
-        let state = if grant.suspended { SUSPENDED } else { "" }.to_owned();
-        vec![console.name_out(grant.path.as_str()), grant.grantee.to_string(), grant.rights.to_string(), state]
+        let state = match grant {
+            Grant { suspended: true, .. } => SUSPENDED,
+            Grant { paused: true, .. } => "(share, paused: its entry is deleted)",
+            Grant { share: true, .. } => "(share)",
+            _ => "",
+        };
+        vec![
+            console.name_out(grant.path.as_str()),
+            grant.grantee.to_string(),
+            grant.rights.to_string(),
+            state.to_owned(),
+        ]
     };
     let mut header = ["PATH", "GRANTEE", "RIGHTS"].as_slice();
     let mut pages = client.list_grants(path);
@@ -363,7 +375,8 @@ fn deciding_rule(explanation: &Explanation, path: &RemotePath, right: Rights) ->
     let is_named =
         |grant: &&Grant| grant.rights.contains(right) && (rule.is_none() || grant.grantee == Grantee::Everyone);
     let grants = explanation.grants.iter().filter(is_named).map(|grant| {
-        let text = format!("grant to {} on {}", grant.grantee, grant.path);
+        let text =
+            format!("{} {} on {}", if grant.share { "share with" } else { "grant to" }, grant.grantee, grant.path);
         if grant.suspended { format!("{text} {SUSPENDED}") } else { text }
     });
     rule.iter().cloned().chain(grants).collect::<Vec<_>>().join("; ")

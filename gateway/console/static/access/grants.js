@@ -17,14 +17,14 @@ import { rightBadges, rightsField } from "./rights.js";
 /** @import { Explanation, Grant } from "../api/documents.js" */
 
 /** @param {Grant} grant */
-const holder = ({ user, group, everyone }) => (everyone ? "everyone" : user ? `user ${user}` : `group ${group}`);
+export const holder = ({ user, group, everyone }) => (everyone ? "everyone" : user ? `user ${user}` : `group ${group}`);
 
 /** @param {Grant} grant */
-const title = (grant) => `the grant to ${holder(grant)} on ${grant.path}`;
+const title = (grant) => `the ${grant.share ? "share with" : "grant to"} ${holder(grant)} on ${grant.path}`;
 
 /** @param {Grant} grant @param {string[]} wanted */
-const setRights = ({ path, user, group, everyone, rights }, wanted) =>
-  send("PATCH", "grants", { path, user, group, everyone, ...difference(rights, wanted) });
+export const setRights = ({ path, user, group, everyone, share = false, paused, rights }, wanted) =>
+  send("PATCH", "grants", { path, user, group, everyone, share, paused, ...difference(rights, wanted) });
 
 /** @param {Grant} grant */
 const stateBadge = ({ suspended }) => (suspended ? badge("Suspended") : badge("Public", "warn"));
@@ -39,13 +39,12 @@ export function grantsPage({ user, signal }) {
       Path: pathLabel(grant.path, "directory"),
       "Granted to": h("div", "row wrap tight", capitalize(holder(grant)), grant.everyone && stateBadge(grant)),
       Rights: rightBadges(grant.rights),
+      "Belongs to": grant.paused ? badge("A deleted item", "warn") : grant.share ? "The item" : "The path",
     }),
     actions(grant) {
       /** @type {import("../ui/buttons.js").MenuItem[]} */
-      const items = [
-        [`Edit ${title(grant)}`, "edit", () => edit(grant)],
-        [`Remove ${title(grant)}`, "trash", () => remove(grant)],
-      ];
+      const items = [[`Remove ${title(grant)}`, "trash", () => remove(grant)]];
+      if (!grant.paused) items.unshift([`Edit ${title(grant)}`, "edit", () => edit(grant)]);
       if (grant.everyone && !grant.suspended && grant.rights.includes("read"))
         items.unshift([`Public URL of ${grant.path}`, "globe", () => showPublicUrl({ ...grant, kind: "directory" })]);
       return items;
@@ -60,7 +59,10 @@ export function grantsPage({ user, signal }) {
       thenReload(() => create(user)),
     ),
   );
-  return [heading("Grants", "The rights of users, groups and everyone at a path.", actions), element];
+  return [
+    heading("Grants", "A grant applies to whatever has its path. A share stays with its file or folder.", actions),
+    element,
+  ];
 }
 
 /** @param {string} user */

@@ -248,7 +248,9 @@ export interface components {
             everyone?: boolean;
             group?: string;
             path: string;
+            paused?: boolean;
             rights: components["schemas"]["Right"][];
+            share?: boolean;
             suspended?: boolean;
             user?: string;
         };
@@ -257,7 +259,9 @@ export interface components {
             everyone?: boolean | null;
             group?: string | null;
             path: string;
+            paused?: boolean;
             remove?: components["schemas"]["Right"][];
+            share?: boolean | null;
             user?: string | null;
         };
         Group: {
@@ -501,7 +505,9 @@ export interface components {
                 everyone?: boolean;
                 group?: string;
                 path: string;
+                paused?: boolean;
                 rights: components["schemas"]["Right"][];
+                share?: boolean;
                 suspended?: boolean;
                 user?: string;
             }[];

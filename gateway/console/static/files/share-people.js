@@ -1,8 +1,9 @@
 // The part of the share dialog that shows and changes the access of users, groups and everyone.
 
-import { difference } from "../access/changes.js";
+import { setRights } from "../access/grants.js";
 import { PRESETS, presetOf } from "../access/rights.js";
 import { get, send } from "../api/http.js";
+import { bucketOf } from "../api/paths.js";
 import { iconButton } from "../ui/buttons.js";
 import { fill, h, uniqueId } from "../ui/dom.js";
 import { badge } from "../ui/feedback.js";
@@ -24,6 +25,9 @@ export function accessRow(symbol, name, detail, ...controls) {
   return h("li", "row", h("span", "file-icon", icon(symbol)), text, ...controls);
 }
 
+/** A bucket cannot move, and its grants end with it. @param {string} path */
+const isBucket = (path) => path === `/${bucketOf(path)}`;
+
 /** @param {Sharing} sharing */
 export async function peopleSection(sharing) {
   const { path, isFile, bucket, rights, covering, onChange } = sharing;
@@ -35,7 +39,7 @@ export async function peopleSection(sharing) {
     /** @type {[Promise<Grant[]>, Promise<Grant[]>]} */
     const lists = [covering("grants"), covering("grants", { path, everyone: true })];
     const [named, open] = await Promise.all(lists);
-    const grants = [...named.filter(({ everyone }) => !everyone), ...open];
+    const grants = [...named.filter(({ everyone, paused }) => !everyone && !paused), ...open];
     const focused = list.contains(document.activeElement) && document.activeElement?.ariaLabel;
     const owner = bucket && accessRow("user", bucket.owner, `Owns the bucket ${bucket.name}`, "Owner");
     fill(list, owner, ...grants.map((grant) => grantRow(grant, path, mayManage && change)));
@@ -44,21 +48,22 @@ export async function peopleSection(sharing) {
   }
 
   /** @param {Grant} grant @param {string[]} wanted */
-  async function change({ user, group, everyone, rights: held }, wanted) {
+  async function change(grant, wanted) {
     failure.hidden = true;
     /** @param {unknown} error */
     function fail(error) {
       fill(failure, describe(error));
       failure.hidden = false;
     }
-    await send("PATCH", "grants", { path, user, group, everyone, ...difference(held, wanted) }).then(onChange, fail);
+    await setRights(grant, wanted).then(onChange, fail);
     await refresh().catch(fail);
   }
 
   publicUrl.append(publicUrlField(path, isFile));
   await refresh();
+  const scope = isBucket(path) ? "" : "A share follows this item when it moves, and pauses while it is deleted. ";
   const note = mayManage
-    ? `Access stays with this path: it does not follow a move or a new name. Administrators always have access.`
+    ? `${scope}Administrators always have access.`
     : "You see only your own access. Sharing with people needs the right to manage.";
   const add = mayManage && addForm(sharing, refresh);
   const title = h("h3", {}, "People and groups");
@@ -69,7 +74,12 @@ export async function peopleSection(sharing) {
 function grantRow(grant, path, change) {
   const { user, group, everyone, suspended, rights } = grant;
   const [name, preset, isInherited] = [user ?? group ?? "Everyone", presetOf(rights), grant.path !== path];
-  const facts = [group && "Group", preset === "Custom" && rights.join(", "), isInherited && `From ${grant.path}`];
+  const facts = [
+    group && "Group",
+    preset === "Custom" && rights.join(", "),
+    isInherited && `From ${grant.path}`,
+    !grant.share && !isBucket(grant.path) && "Stays at the path",
+  ];
   /** @type {Child[]} */
   const controls = [everyone && (suspended ? badge("Suspended") : badge("Public", "warn")), preset];
   if (change && !isInherited) {
@@ -92,7 +102,11 @@ function addForm({ path, isFile, user, bucket, onChange }, refresh) {
   if (!isFile && bucket?.public !== false) kind.append(h("option", { value: "everyone" }, "Everyone"));
   const known = h("datalist", { id: uniqueId() });
   const [name, preset] = [input({ required: true, list: known.id }), select(PRESET_OPTIONS)];
-  const warning = h("p", "notice warn", "Anyone can then list and download these files, without a login.");
+  const warning = h(
+    "p",
+    "notice warn",
+    "Anyone can then list and download these files, without a login. That also applies to a later folder at this path.",
+  );
   async function adapt() {
     const chosen = kind.value;
     name.disabled = preset.disabled = chosen === "everyone";
@@ -109,7 +123,8 @@ function addForm({ path, isFile, user, bucket, onChange }, refresh) {
   const controls = [field("Share with", kind), field("Name", name), field("Access", preset)];
   return form([h("div", "controls", ...controls, h("button", "button primary", "Add")), warning], known, async () => {
     const grantee = { [kind.value]: name.disabled || name.value.trim().toLowerCase() };
-    await send("PATCH", "grants", { path, ...grantee, add: PRESETS[preset.value] });
+    const share = kind.value !== "everyone" && !isBucket(path);
+    await send("PATCH", "grants", { path, ...grantee, share, add: PRESETS[preset.value] });
     name.value = "";
     onChange();
     await refresh();

@@ -1,17 +1,18 @@
 // The files and folders that other users have shared with the user or with their groups.
 
 import { presetOf } from "../access/rights.js";
-import { get, hasStatus } from "../api/http.js";
+import { get, hasStatus, send } from "../api/http.js";
+import { Pages } from "../api/pages.js";
 import { folderUrl, nameOf, parentOf } from "../api/paths.js";
 import { iconButton } from "../ui/buttons.js";
 import { fill, h } from "../ui/dom.js";
-import { badge, emptyState } from "../ui/feedback.js";
+import { badge, emptyState, toast } from "../ui/feedback.js";
 import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
 import { choose } from "../uploads/sources.js";
 import { pathLabel } from "./kinds.js";
 
-/** @import { Entry, Grant } from "../api/documents.js" */
+/** @import { Entry, Grant, TrashItem } from "../api/documents.js" */
 
 /** @param {import("../router.js").Context} context */
 export function sharedWithMePage({ queue, signal }) {
@@ -25,8 +26,9 @@ export function sharedWithMePage({ queue, signal }) {
   }
 
   /** @param {Grant} grant */
-  function nameCell({ path, rights }) {
+  function nameCell({ path, rights, paused }) {
     const name = nameOf(path);
+    if (paused) return h("div", "row", pathLabel(name, "directory"), badge("Deleted", "warn"));
     // The folder page also opens a file.
     const link = h("a", { href: folderUrl(path) }, pathLabel(name, "directory"));
     const cell = h("div", "row", link);
@@ -54,6 +56,23 @@ export function sharedWithMePage({ queue, signal }) {
       "Shared with": grant.group ? `Group ${grant.group}` : "You",
       Access: presetOf(grant.rights).replace("Custom", `Custom: ${grant.rights.join(", ")}`),
     }),
+    actions({ path, rights, paused }) {
+      const mayRestore = paused && rights.includes("list") && rights.includes("write");
+      const action = () => restore(path).then(() => entries.delete(path) || true);
+      return mayRestore ? [[`Restore ${nameOf(path)}`, "restore", action]] : [];
+    },
   });
   return [heading("Shared with me", "What others have shared with you or your groups."), element];
+}
+
+/** Brings back a deleted entry. The lists show only what belonged to the share. @param {string} path */
+async function restore(path) {
+  /** @type {Pages<TrashItem>} */
+  const trash = new Pages("trash", { path }, new AbortController().signal);
+  const find = () => trash.items.find((item) => item.path === path);
+  while (!trash.isComplete && !find()) await trash.load();
+  const item = find();
+  if (item) await send("POST", "trash/restore", { id: item.id, part: item.inside && path });
+  else await send("POST", "versions/restore", { path });
+  toast(`Restored ${path}.`);
 }

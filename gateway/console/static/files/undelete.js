@@ -46,10 +46,11 @@ export async function prepareUndelete({ path, kind, details }, bucket, version) 
     // Supernodes that are not yet upgraded restore the folder without its files.
     if (isRestored && (!first || (await get("stat", { path: first.path }).catch(() => false)))) return;
     if (versioning === "off" ? details?.files : !files.isComplete) throw new Error("It is no longer in the trash.");
-    if (!isRestored) await send("POST", "directories", { path });
     /** @type {string[]} */
     const failures = [];
     for (const file of files.items) await restoreFile(file.path).catch((error) => failures.push(describe(error)));
+    // This comes last, because a new folder would keep the restored files from resuming the old one's shares.
+    if (!isRestored) await send("POST", "directories", { path });
     if (failures.length > 0) throw new Error(`Files not restored: ${failures.length}. ${failures[0]}`);
   };
 }

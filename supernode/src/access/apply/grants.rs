@@ -1,15 +1,19 @@
 //! Adds and removes the rights of one grantee at one path.
 
+use common::error::Kind;
 use common::path::RemotePath;
+use proto::access::v1::GrantKind;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{GRANT_PATH_BYTES_MAX, GRANTS_PER_BUCKET_MAX, Rights};
 
+use super::entry_grants::Change;
 use super::groups;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::core::tense::Tense;
 use crate::model::access::grant::{self, Grant};
-use crate::model::access::{rules, user};
+use crate::model::access::{entry_grant, rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::kv_store;
@@ -17,23 +21,63 @@ use crate::model::error::ApplyError;
 use crate::model::fields;
 use crate::model::names::tree::{self, PathLookup};
 
-/// Returns whether the grant has changed.
+/// Returns whether a grant has changed.
 pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::ChangeGrant) -> Result<bool, ApplyError> {
-    let path = parse_grant_path(&command.path)?;
+    let kind = GrantKind::try_from(command.kind).map_err(|error| Refusal::invalid(ErrorCode::Invalid, error))?;
+    let path = match fields::parse_path(&command.path) {
+        // A move may have made the path of an entry grant too long for a new grant.
+        Ok(path) if !entry_grant::at(at.tables, &grant::prefix_of(&path))?.is_empty() && command.add == 0 => path,
+        _ => parse_grant_path(&command.path)?,
+    };
     let (affected, added) = (parse_rights(command.add | command.remove)?, Rights::from_known_bits(command.add));
-    let permit = rules::authorize(at.tables, caller, &path, Rights::MANAGE)?;
+    let bucket = &rules::authorize(at.tables, caller, &path, Rights::MANAGE)?.bucket;
     let grantee = match command.to_group {
         true => groups::id_of(at, &command.grantee)?,
         false => user::require_by_name(at.tables, &command.grantee)?.id,
     };
-    let (prefix, bucket) = (grant::prefix_of(&path), permit.bucket);
+    let manages_path = manages_path(at, caller, &path)?;
+    let change = Change { bucket, path: &path, grantee, kind, affected, added, manages_path };
+    let of_entries = change.find(at)?;
+    let is_changed = match kind {
+        GrantKind::Unspecified | GrantKind::Path => change_for_path(at, &change)?,
+        GrantKind::Entry if of_entries.is_empty() && !added.is_empty() => {
+            let new = change.prepare(at)?;
+            check_count(at, bucket, 1)?;
+            new.create(at.tables).map(|()| true)?
+        }
+        GrantKind::PausedEntry if !added.is_empty() => {
+            return Err(Refusal::invalid(ErrorCode::Rights, "the share of a deleted entry takes no new rights").into());
+        }
+        GrantKind::Entry | GrantKind::PausedEntry => false,
+    };
+    Ok(change.update(at, &of_entries)? || is_changed)
+}
+
+fn change_for_path(at: ApplyContext<'_>, change: &Change<'_>) -> Result<bool, ApplyError> {
+    let &Change { bucket, path, grantee, affected, added, .. } = change;
+    let prefix = grant::prefix_of(path);
     let before = grant::find(at.tables, &prefix, grantee)?.map_or(Rights::NONE, |grant| grant.rights);
     let rights = before.without(affected).union(added);
+    if !change.manages_path && !before.contains(added) {
+        return Err(only_through_share(path).into());
+    }
     if before.is_empty() && !rights.is_empty() {
-        check_new(at, &bucket, &path, grant::may_name_file(at.tables)?)?;
+        check_new(at, bucket, path, grant::may_name_file(at.tables)?)?;
     }
     grant::set(at.tables, &Grant { prefix, grantee, bucket: bucket.id, rights })?;
     Ok(rights != before)
+}
+
+/// Whether `caller` manages `path` whatever entry has it.
+pub(super) fn manages_path(at: ApplyContext<'_>, caller: Caller, path: &RemotePath) -> rusqlite::Result<bool> {
+    Ok(rules::rights(at.tables, caller.in_tense(Tense::Timeless), path)?.contains(Rights::MANAGE))
+}
+
+/// A grant for a path would outlive the entry grant from which the caller has the right to add it (P9).
+pub(super) fn only_through_share(path: &RemotePath) -> Refusal {
+    let message = format!("you manage {path} only through a share, so you cannot add a grant that stays at that path");
+    let refusal = Refusal::new(Kind::Denied, ErrorCode::Denied, message).mark_denied(path.as_str());
+    refusal.hint("share it with people in the console, or ask the bucket's owner")
 }
 
 /// Checks that `bucket` may get another grant, at `path`.
@@ -54,7 +98,12 @@ pub(super) fn check_new(
 
 /// Checks that `bucket` may get `more` grants.
 pub(super) fn check_count(at: ApplyContext<'_>, bucket: &Bucket, more: usize) -> Result<(), ApplyError> {
-    if bucket::details(at.tables, bucket.id)?.unwrap_or_default().grants + more as u64 <= GRANTS_PER_BUCKET_MAX {
+    let grants = bucket::details(at.tables, bucket.id)?.unwrap_or_default().grants + more as u64;
+    if grants <= GRANTS_PER_BUCKET_MAX {
+        return Ok(());
+    }
+    // No client can see these rows, so deleting them before a refusal changes nothing.
+    if grants - entry_grant::remove_ended(at.tables, bucket, at.now)? <= GRANTS_PER_BUCKET_MAX {
         return Ok(());
     }
     let has = if more == 1 { "already has" } else { "would have more than" };

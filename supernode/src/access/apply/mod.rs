@@ -2,6 +2,7 @@
 
 pub(crate) mod access_keys;
 pub(crate) mod create_user;
+mod entry_grants;
 pub(crate) mod grants;
 pub(crate) mod groups;
 pub(crate) mod logout;

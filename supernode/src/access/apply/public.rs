@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 
 use common::error::Kind;
 use common::ids::UserId;
+use proto::access::v1::GrantKind;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::objects::v1::{PublicAccessBlock, SetPolicy};
 use proto::rights::Rights;
 
-use super::grants::{check_count, check_new, parse_grant_path, parse_rights};
+use super::grants::{check_count, check_new, manages_path, only_through_share, parse_grant_path, parse_rights};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::grant::{self, Grant};
@@ -32,10 +33,16 @@ pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::Change
     let path = parse_grant_path(&command.path)?;
     let (affected, added) = (parse_rights(command.add | command.remove)?, Rights::from_known_bits(command.add));
     check_rights(added)?;
+    if matches!(command.kind(), GrantKind::Entry | GrantKind::PausedEntry) {
+        return Err(Refusal::invalid(ErrorCode::Invalid, "a grant to everyone always belongs to a path").into());
+    }
     let bucket = rules::authorize(at.tables, caller, &path, Rights::MANAGE)?.bucket;
     let (block, prefix, removed) = (block_of(at, &bucket)?, grant::prefix_of(&path), affected.without(added));
     let held = |grantee| grant::find(at.tables, &prefix, grantee).map(|it| it.map_or(Rights::NONE, |it| it.rights));
     let (before, of_acl) = (held(EVERYONE)?, held(EVERYONE_BY_ACL)?);
+    if !before.contains(added) && !manages_path(at, caller, &path)? {
+        return Err(only_through_share(&path).into());
+    }
     if block.block_policy && !before.contains(added) {
         return Err(blocked(&bucket, "BlockPublicPolicy"));
     }

@@ -2,6 +2,8 @@
 
 mod accounts;
 pub(crate) mod chosen_keys;
+mod entry_grants;
+mod entry_past;
 mod expiry;
 mod public;
 mod share_lifetime;

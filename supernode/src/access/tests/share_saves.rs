@@ -1,6 +1,7 @@
 //! Tests that a share link survives a save of its file, and never serves an unrelated file (P9, P13).
 
 use common::time::ClusterTime;
+use proto::access::v1::GrantKind;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::objects::alias;
@@ -26,6 +27,14 @@ fn prepare(mut group: TestGroup, versioned: bool) -> TestGroup {
     run(&mut group, "put doc; put doc; put other; grant");
     assert_eq!(create(&mut group, "bob", link(1, FILE)), "ok");
     assert_eq!(create(&mut group, "ada", log::CreateShare { upload: true, ..link(2, "/ada/d") }), "ok");
+    group
+}
+
+/// Like [`prepare`], but bob's link depends on an entry grant.
+fn prepare_entry_grant(versioned: bool) -> TestGroup {
+    let mut group = prepare(TestGroup::new(), versioned);
+    assert_eq!(group.share("ada", FILE, "bob", Rights::READ), "ok");
+    assert_eq!(group.change_grant("ada", FILE, "bob", GrantKind::Path, Rights::NONE), "ok");
     group
 }
 
@@ -79,26 +88,27 @@ fn is_listed(group: &TestGroup) -> bool {
         .is_empty()
 }
 
+const SAVES: [&str; 14] = [
+    "put ~WRD0.tmp; mv doc ~WRL1.tmp; mv ~WRD0.tmp doc; rm ~WRL1.tmp",
+    "put A1B2; mv doc C3D4; mv A1B2 doc; rm C3D4",
+    "mv doc doc~; touch doc; put doc; rm doc~",
+    "mv doc doc~; wait 59; upload doc",
+    "mv doc doc~; rm doc~; put doc",
+    "mv doc doc~; mv doc~ doc",
+    "mv doc doc~; put doc; rm doc; mv doc~ doc",
+    "mv doc backups/doc; touch doc; put doc; rm backups/doc",
+    "put new; mv doc swap; mv new doc; mv swap new; rm new",
+    "put doc.sb-1/doc; mv doc doc.sb-1/old; mv doc.sb-1/doc doc",
+    "put ps1.tmp; put ._ps1.tmp; rm doc; mv ps1.tmp doc",
+    "copy-key doc doc~; delete-key doc; put doc; delete-key doc~",
+    "put new; copy-key doc old; delete-key doc; copy-key new doc; delete-key new; delete-key old",
+    "put doc.part; delete-key doc; copy-key doc.part doc; delete-key doc.part",
+];
+
 #[test]
 fn link_and_grant_survive_every_way_to_save() {
-    let saves = [
-        "put ~WRD0.tmp; mv doc ~WRL1.tmp; mv ~WRD0.tmp doc; rm ~WRL1.tmp",
-        "put A1B2; mv doc C3D4; mv A1B2 doc; rm C3D4",
-        "mv doc doc~; touch doc; put doc; rm doc~",
-        "mv doc doc~; wait 59; upload doc",
-        "mv doc doc~; rm doc~; put doc",
-        "mv doc doc~; mv doc~ doc",
-        "mv doc doc~; put doc; rm doc; mv doc~ doc",
-        "mv doc backups/doc; touch doc; put doc; rm backups/doc",
-        "put new; mv doc swap; mv new doc; mv swap new; rm new",
-        "put doc.sb-1/doc; mv doc doc.sb-1/old; mv doc.sb-1/doc doc",
-        "put ps1.tmp; put ._ps1.tmp; rm doc; mv ps1.tmp doc",
-        "copy-key doc doc~; delete-key doc; put doc; delete-key doc~",
-        "put new; copy-key doc old; delete-key doc; copy-key new doc; delete-key new; delete-key old",
-        "put doc.part; delete-key doc; copy-key doc.part doc; delete-key doc.part",
-    ];
     for versioned in [false, true] {
-        for save in saves {
+        for save in SAVES {
             let mut group = prepare(TestGroup::new(), versioned);
             let expiry = |group: &TestGroup| share::by_login(&group.tables, id(1)).unwrap().unwrap().key.expires;
             let before = (expiry(&group), group.count("share_components"));
@@ -112,35 +122,36 @@ fn link_and_grant_survive_every_way_to_save() {
     }
 }
 
+/// The link must not work after any step of the second column.
+const UNRELATED: [(&str, &str); 22] = [
+    ("put other", "rm doc; put doc"),
+    ("put other", "rm doc; mv other doc"),
+    ("put other", "rm doc; put doc.part; mv doc.part doc"),
+    ("put stale.tmp", "rm doc; put doc; mv stale.tmp doc"),
+    ("touch empty.tmp", "rm doc; touch doc"),
+    ("put other", "mv doc doc-2025; put doc; put doc; wait 60; rm doc-2025"),
+    ("put other", "mv doc kept; put doc; root: rm kept"),
+    ("put other", "mv doc kept; root: put doc; rm kept"),
+    ("put other", "mv doc kept; rm kept; put doc"),
+    ("put other", "mv doc kept; mv kept doc; put doc"),
+    ("put other", "mv doc kept; put doc; mv kept archived; put kept; rm kept"),
+    ("put other", "mv doc kept; put doc; mv doc doc~; put doc; rm doc~; rm kept"),
+    ("put other", "mv doc doc~; mv doc~ kept; put doc"),
+    ("put other", "mv doc doc~; wait 60; put doc"),
+    ("put other", "mv doc doc~; root: put doc; put doc"),
+    ("put other", "mv doc doc~; recipient: upload doc"),
+    ("put other", "mv doc doc~; put doc/below; delete-key doc/below; put doc"),
+    ("put other", "mv doc doc~; move-folder; put doc"),
+    ("put other", "mv doc doc~; bob: revoke; put doc"),
+    ("put other", "mv doc doc~; ungrant; grant; put doc"),
+    ("copy-key doc kept", "delete-key doc; put doc"),
+    ("copy-key doc doc.bak; wait 60", "delete-key doc; put doc"),
+];
+
 #[test]
 fn link_never_serves_an_unrelated_file() {
-    // The link must not work after any step of the second column.
-    let cases = [
-        ("put other", "rm doc; put doc"),
-        ("put other", "rm doc; mv other doc"),
-        ("put other", "rm doc; put doc.part; mv doc.part doc"),
-        ("put stale.tmp", "rm doc; put doc; mv stale.tmp doc"),
-        ("touch empty.tmp", "rm doc; touch doc"),
-        ("put other", "mv doc doc-2025; put doc; put doc; wait 60; rm doc-2025"),
-        ("put other", "mv doc kept; put doc; root: rm kept"),
-        ("put other", "mv doc kept; root: put doc; rm kept"),
-        ("put other", "mv doc kept; rm kept; put doc"),
-        ("put other", "mv doc kept; mv kept doc; put doc"),
-        ("put other", "mv doc kept; put doc; mv kept archived; put kept; rm kept"),
-        ("put other", "mv doc kept; put doc; mv doc doc~; put doc; rm doc~; rm kept"),
-        ("put other", "mv doc doc~; mv doc~ kept; put doc"),
-        ("put other", "mv doc doc~; wait 60; put doc"),
-        ("put other", "mv doc doc~; root: put doc; put doc"),
-        ("put other", "mv doc doc~; recipient: upload doc"),
-        ("put other", "mv doc doc~; put doc/below; delete-key doc/below; put doc"),
-        ("put other", "mv doc doc~; move-folder; put doc"),
-        ("put other", "mv doc doc~; bob: revoke; put doc"),
-        ("put other", "mv doc doc~; ungrant; grant; put doc"),
-        ("copy-key doc kept", "delete-key doc; put doc"),
-        ("copy-key doc doc.bak; wait 60", "delete-key doc; put doc"),
-    ];
     for versioned in [false, true] {
-        for (before, steps) in cases {
+        for (before, steps) in UNRELATED {
             let mut group = prepare(TestGroup::new(), versioned);
             run(&mut group, before);
             for step in steps.split("; ") {
@@ -191,4 +202,58 @@ fn link_follows_its_file_to_an_alias_and_back() {
         group.put("ada", &aliased);
         assert!(rules::rights(&group.tables, group.as_caller("bob"), &aliased.parse().unwrap()).unwrap().is_empty());
     }
+}
+
+#[test]
+fn entry_grant_and_its_holders_link_survive_every_way_to_save() {
+    for versioned in [false, true] {
+        for save in SAVES {
+            let mut group = prepare_entry_grant(versioned);
+            for _ in 0..2 {
+                run(&mut group, save);
+                assert_eq!(group.shares_of("bob"), [FILE], "{save}, versioned: {versioned}");
+                assert!(can_read(&group, FILE), "{save}, versioned: {versioned}");
+            }
+            assert_eq!(group.count("entry_saves"), 0, "{save}");
+        }
+    }
+}
+
+#[test]
+fn entry_grant_never_covers_an_unrelated_file() {
+    // These end only a link: the grant follows its file back, or the step names the link.
+    let only_for_links = ["mv kept doc", "revoke", "grant", "put doc/below"];
+    for versioned in [false, true] {
+        for (before, steps) in UNRELATED.iter().filter(|(_, steps)| !only_for_links.iter().any(|it| steps.contains(it)))
+        {
+            let mut group = prepare_entry_grant(versioned);
+            run(&mut group, before);
+            for step in steps.split("; ") {
+                run(&mut group, step);
+                assert!(!group.has("bob", FILE, Rights::READ), "{step} of {steps}, versioned: {versioned}");
+            }
+        }
+    }
+}
+
+#[test]
+fn entry_grant_stays_with_a_file_that_is_kept_under_another_name() {
+    for steps in [
+        "mv doc kept; put doc",
+        "copy-key doc kept; delete-key doc; put doc",
+        "mv doc kept; mv kept kept~; put kept; rm kept~; put doc",
+    ] {
+        let mut group = prepare_entry_grant(false);
+        run(&mut group, steps);
+        assert_eq!(group.shares_of("bob"), ["/ada/d/kept"], "{steps}");
+    }
+}
+
+#[test]
+fn entry_grant_follows_its_file_to_an_alias_and_back() {
+    let mut group = prepare_entry_grant(false);
+    run(&mut group, "copy-key other doc/below; copy-key other doc");
+    assert_eq!(group.shares_of("bob"), [format!("/ada/d/{}", alias("doc", 0))]);
+    run(&mut group, "delete-key doc/below");
+    assert_eq!(group.shares_of("bob"), [FILE]);
 }

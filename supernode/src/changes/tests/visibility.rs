@@ -69,3 +69,19 @@ fn watching_needs_the_right_to_list_at_every_poll() {
     assert_eq!(group.grant("ada", "/ada/p/in", "bob", Rights::WRITE), "ok");
     assert_eq!(watcher.poll(&group).unwrap_err(), "E_NOT_FOUND");
 }
+
+#[test]
+fn entry_grant_shows_no_change_of_another_entry_at_its_path() {
+    let mut group = TestGroup::new();
+    Watcher::of_owner(&mut group, "ada");
+    group.put("ada", "/ada/other/f");
+    assert_eq!(group.share("ada", "/ada/other", "bob", Rights::LIST), "ok");
+    let mut bob = Watcher::at(&group, "bob", "/ada").unwrap();
+    group.put("ada", "/ada/hr/secret");
+    assert_eq!(group.delete("ada", "/ada/hr", true), "ok");
+    group.put("ada", "/ada/other/g");
+    assert_eq!(group.make_directory("ada", "/ada/hr"), "ok");
+    assert_eq!(group.share("ada", "/ada/hr", "bob", Rights::LIST), "ok");
+    group.put("ada", "/ada/hr/open");
+    assert_eq!(bob.lines(&group), ["Created /ada/other/g", "Created /ada/hr/open"]);
+}

@@ -8,7 +8,7 @@ use rusqlite::Connection;
 use service::row::{self, sql, unreadable};
 
 use crate::core::permission::Caller;
-use crate::model::access::{grant, public, rules, share};
+use crate::model::access::{entry_grant, grant, public, rules, share};
 use crate::model::names::entry::Entry;
 use crate::model::names::tree::{self, PathLookup};
 
@@ -26,7 +26,7 @@ pub(crate) fn add_details(
         let manages = rights.contains(Rights::MANAGE);
         let mut details = EntryDetails {
             rights: rights.bits(),
-            granted: manages && is_granted(tables, &prefix)?,
+            granted: manages && (is_granted(tables, &prefix)? || entry_grant::is_shared(tables, &prefix)?),
             linked: is_linked(tables, caller, manages, &prefix, now)?,
             ..EntryDetails::default()
         };

@@ -11,6 +11,8 @@ use rusqlite::Connection;
 
 use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::{ALPHA, TestGroup};
+use crate::model::access::entry_grant;
+use crate::model::access::entry_period::Period;
 use crate::model::access::{access_key, grant, key, key_details, key_use, revocation, share, share_target, user};
 use crate::model::audit::audit_log;
 use crate::model::backups::{backup, recovery};
@@ -29,6 +31,7 @@ use crate::model::totals::installation;
 use crate::model::trash::{deadline, purge, reschedule, spare, trash_item};
 use crate::model::uploads::{lost, moves, session};
 use crate::model::versions::{content, edited, extents, multipart, version};
+use crate::model::write::entry_saves::Save;
 use crate::model::{counter, requests};
 use crate::objects::tests::objects::change;
 use crate::replication::tests::World;
@@ -197,10 +200,16 @@ fn fill_gateway_tables(bench: &mut TestGroup, open: UploadId) {
     crate::buckets::tests::restrictions::restrict(bench, Some(1000), &[]);
     let link = log::CreateShare { max_downloads: Some(1), ..crate::access::tests::shares::link(1, "/ada") };
     bench.change("ada", log::change_access::Change::CreateShare(link));
+    bench.make_directory("ada", "/ada/shared");
+    assert_eq!(bench.share("ada", "/ada/shared", "bob", Rights::READ), "ok");
+    bench.tables.execute("INSERT INTO entry_saves VALUES (1, '/ada/e/', 1, 1, 0, zeroblob(32), 0)", []).unwrap();
 }
 
 fn read_gateway_tables(tables: &Connection) -> rusqlite::Result<()> {
     share_target::below(tables, "/", ("", 0), ClusterTime::default(), 100)?;
+    entry_grant::at(tables, "/ada/shared/")?;
+    service::row::all::<Period>(tables, "SELECT * FROM entry_periods", [])?;
+    service::row::all::<Save>(tables, "SELECT * FROM entry_saves", [])?;
     for one in user::all(tables, 100)? {
         share::of_user(tables, one.id)?;
         progress::used_bytes(tables, one.id)?;

@@ -12,6 +12,7 @@ use rusqlite::Connection;
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::model::access::past;
 use crate::model::access::rules::{self, Permit};
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::error::ApplyError;
@@ -64,10 +65,14 @@ pub(crate) fn select_version(
         return Ok(current.map(|id| permit.bucket.view.version(tables, id)).transpose()?.map(SelectedVersion::Current));
     }
     let selected = history::select(tables, permit.bucket.id, slot, wanted)?;
-    if !permit.is_public {
+    if !permit.is_public && matches!(selected, None | Some(SelectedVersion::Current(_))) {
         return Ok(selected);
     }
-    let (path, stored_at) = (key_path(&permit.bucket.name, &slot.key)?, slot.path());
+    let path = key_path(&permit.bucket.name, &slot.key)?;
+    if !permit.is_public {
+        return Ok(past::filter_version(tables, caller.with_public(false), &path, Rights::READ, selected)?);
+    }
+    let stored_at = slot.path();
     if stored_at != path.as_str() && !rules::rights(tables, caller, &parse_path(&stored_at)?)?.contains(Rights::READ) {
         return Ok(None);
     }

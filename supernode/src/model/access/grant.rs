@@ -1,4 +1,4 @@
-//! Rows of grants. A grant belongs to a path and not to a directory, so it does not follow a rename.
+//! Rows of the grants for paths, which do not follow a rename. `entry_grant.rs` has those that do.
 //!
 //! Limits are written `LIMIT +?`, because SQLite prepares a statement again whenever a bare `LIMIT ?` is bound.
 
@@ -11,6 +11,7 @@ use service::row::{self, TableRow, sql};
 
 use crate::core::visible::prefixes;
 use crate::model::access::group;
+use crate::model::added::AddedAt;
 use crate::model::levels;
 
 /// If a path has at least this many grants, it is cheaper to look up each of the user's groups than to check each
@@ -123,11 +124,16 @@ pub(crate) fn set(tables: &Connection, grant: &Grant) -> rusqlite::Result<()> {
     if grant.rights.is_empty() { Ok(()) } else { grant.insert(tables) }
 }
 
+/// Also removes entry grants.
 pub(crate) fn remove_grantee(tables: &Connection, grantee: UserId) -> rusqlite::Result<()> {
+    AddedAt(levels::ENTRY_GRANTS).execute(tables, "DELETE FROM entry_grants WHERE grantee = ?1", [sql(grantee)])?;
     row::execute(tables, "DELETE FROM grants WHERE grantee = ?1", [sql(grantee)])
 }
 
+/// Also removes entry grants.
 pub(crate) fn remove_below(tables: &Connection, prefix: &str) -> rusqlite::Result<()> {
+    let of_entries = "DELETE FROM entry_grants WHERE prefix >= ?1 AND prefix < ?2";
+    AddedAt(levels::ENTRY_GRANTS).execute(tables, of_entries, (prefix, end_of(prefix)))?;
     row::execute(tables, "DELETE FROM grants WHERE prefix >= ?1 AND prefix < ?2", (prefix, end_of(prefix)))
 }
 

@@ -2,12 +2,15 @@
 
 pub(crate) mod access_key;
 pub(crate) mod by_key;
+pub(crate) mod entry_grant;
+pub(crate) mod entry_period;
 pub(crate) mod expiry;
 pub(crate) mod grant;
 pub(crate) mod group;
 pub(crate) mod key;
 pub(crate) mod key_details;
 pub(crate) mod key_use;
+pub(crate) mod past;
 pub(crate) mod public;
 pub(crate) mod review_shares;
 pub(crate) mod revocation;

@@ -13,7 +13,7 @@ use service::row::unreadable;
 use crate::core::permission::{Action, Caller, Rules, check};
 use crate::core::refusal::Refusal;
 use crate::core::visible::Visible;
-use crate::model::access::{access_key, grant, public};
+use crate::model::access::{access_key, entry_grant, grant, public};
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::error::ApplyError;
 use crate::model::levels;
@@ -108,6 +108,10 @@ pub(crate) fn rules(
                 grants.extend(grant::applicable_to(tables, caller.id, &of_key)?);
             }
             granted = grants.iter().map(|grant| grant.rights).fold(granted, Rights::union);
+            if let Some(bucket) = &bucket {
+                let of_entries = entry_grant::applicable_to(tables, caller, bucket, path)?;
+                granted = of_entries.iter().map(|grant| grant.rights).fold(granted, Rights::union);
+            }
         }
         if let Some(bucket) = bucket.as_ref().filter(|_| caller.public && !granted.contains(Rights::PUBLIC)) {
             of_everyone = public_rights(tables, bucket, path)?;
@@ -216,6 +220,8 @@ fn subtrees(
         found.extend(
             grant::held_below(tables, caller.id, &prefix, wanted, limit)?.into_iter().map(|grant| grant.prefix),
         );
+        let of_entries = entry_grant::held_below(tables, caller, &prefix, wanted, limit)?;
+        found.extend(of_entries.into_iter().map(|grant| grant.prefix));
     }
     if caller.public && level_of_tables(tables)? >= levels::PUBLIC_READ {
         found.extend(public_subtrees(tables, path, wanted, limit)?);

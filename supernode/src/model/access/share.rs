@@ -19,8 +19,8 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::access_key::{self, AccessKey};
 use crate::model::access::expiry::{self, Moment};
-use crate::model::access::rules;
 use crate::model::access::user::{self, User};
+use crate::model::access::{entry_grant, rules};
 use crate::model::added::AddedAt;
 use crate::model::audit::audit_log;
 use crate::model::audit::audit_record::event;
@@ -76,7 +76,9 @@ impl Share {
             true => (creator.unrestricted_caller(), Rights::READ),
             false => (creator.caller(tables, self.key.id.login())?, self.key.rights),
         };
-        Ok(creator.enabled && rules::rights(tables, caller, &self.key.scope()?)?.contains(needs))
+        let has_rights = rules::rights(tables, caller, &self.key.scope()?)?.contains(needs)
+            || (self.is_paused() && entry_grant::may_return_for(tables, creator.id, &self.position().0)?);
+        Ok(creator.enabled && has_rights)
     }
 
     /// See `share_pause.rs`.

@@ -12,8 +12,8 @@ use service::row::{self, TableRow, sql, unreadable};
 
 use crate::core::key_id::AccessKeyId;
 use crate::core::node::NameIn;
-use crate::model::access::grant;
 use crate::model::access::share::{self, Share};
+use crate::model::access::{entry_grant, grant};
 use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::levels;
@@ -152,9 +152,10 @@ pub(crate) fn watch_name(
     row::execute(tables, statement, (sql(to.directory), to.name, sql(id)))
 }
 
-/// Moves the links of the file at `place` to its `new_name`, when it gains or loses an alias. At the old path, a link
-/// would expose the directory that takes the name (P9).
+/// Moves the links and entry grants of the file at `place` to its `new_name`, when it gains or loses an alias. At the
+/// old path, they would expose the directory that takes the name (P9).
 pub(crate) fn follow_alias(tables: &Connection, place: NameIn<'_>, new_name: &str) -> rusqlite::Result<()> {
+    entry_grant::follow_alias(tables, place, new_name)?;
     for FileLink { share, .. } in of_file(tables, place)? {
         let path = share.key.scope()?.parent().and_then(|parent| parent.join(new_name).ok());
         if let Some(path) = path.filter(|_| !share.is_paused()) {

@@ -81,7 +81,7 @@ impl User {
     /// A [`Caller`] with all of this user's rights. Never use this to authorize a request, because the request's access
     /// key may have fewer rights.
     pub(crate) const fn unrestricted_caller(&self) -> Caller {
-        Caller { id: self.id, admin: self.admin, key: None, public: false }
+        Caller { id: self.id, admin: self.admin, ..Caller::anonymous() }
     }
 }
 

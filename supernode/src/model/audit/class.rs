@@ -40,6 +40,8 @@ impl Class {
             | "trash.purge" => DATA,
             _ if level_of_tables(tables)? < levels::AUDIT_RULES => ADMINISTRATION,
             "copy" | "expire" | "object.tags" | "object.lock" | "multipart.create" | "multipart.abort" => DATA,
+            // Side effects of moves, deletions and saves.
+            "grant.move" | "grant.pause" | "grant.resume" => DATA,
             // An administrator may just have given up the role or the account. A machine needs an invitation.
             "user.role" | "user.remove" | "machine.join" => ADMINISTRATION,
             _ if is_by_administrator(tables, record)? => ADMINISTRATION,

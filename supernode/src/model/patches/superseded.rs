@@ -18,14 +18,23 @@ use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::versions::version::{self, Version};
 
-/// Finds the superseded version `id` for a reader of `path`. With `may_have_moved`, it may have been at any path of
-/// the bucket.
+/// The superseded versions that a reader may get.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// Those of the current file at the path.
+    File,
+    /// Those of any file that had the path.
+    Path,
+    Bucket,
+}
+
+/// Finds the superseded version `id` for a reader of `path`.
 pub(crate) fn find(
     tables: &Connection,
     permit: &Permit,
     path: &RemotePath,
     id: VersionId,
-    may_have_moved: bool,
+    reach: Reach,
 ) -> rusqlite::Result<Option<Version>> {
     let Some(found) = member::by_id(tables, id)?.filter(|found| found.is_released) else { return Ok(None) };
     let chain = chain::referenced(tables, found.chain)?;
@@ -39,7 +48,7 @@ pub(crate) fn find(
     let successor = successor.filter(|it| it.chain == found.chain && it.sequence >= found.sequence);
     let is_prefix = successor.is_some_and(|it| it.lineage == found.lineage);
     let was_at_path = !permit.is_public && chain.path == path.as_str() && found.sequence >= chain.path_since;
-    if !(may_have_moved || is_prefix || was_at_path) {
+    if !(reach == Reach::Bucket || is_prefix || (was_at_path && (reach == Reach::Path || successor.is_some()))) {
         return Ok(None);
     }
     let successor = successor.map(|it| version::referenced(tables, it.version)).transpose()?;

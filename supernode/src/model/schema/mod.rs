@@ -355,6 +355,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(include_str!("change_times.sql"))?;
             connection.execute_batch(include_str!("key_ages.sql"))?;
             connection.execute_batch(include_str!("past_imports.sql"))?;
+            connection.execute_batch(include_str!("entry_grants.sql"))?;
             connection.execute_batch(include_str!("purge_rules.sql"))?;
             connection.execute_batch(include_str!("restores.sql"))?;
             connection.execute_batch(include_str!("saves.sql"))

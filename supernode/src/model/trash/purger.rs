@@ -13,6 +13,7 @@ use rusqlite::Connection;
 use crate::core::node::Content;
 use crate::core::permission::Caller;
 use crate::core::quota::{self, Quota, Usage};
+use crate::core::tense::Tense;
 use crate::model::access::rules;
 use crate::model::access::user::User;
 use crate::model::buckets::bucket::{self, Bucket};
@@ -47,6 +48,8 @@ impl Scope {
         if caller.controls(bucket.owner) {
             return Ok(Self::Bucket);
         }
+        // The trash of a shared path may hold other entries of that name.
+        let caller = caller.in_tense(Tense::Timeless);
         let (mut scope, mut next) = (Self::Nothing, Some(path.clone()));
         while let Some(path) = next.filter(|path| !path.is_root())
             && rules::rights(tables, caller, &path)?.contains(Rights::DELETE)

@@ -10,6 +10,8 @@ use service::row::NUMBER_MAX;
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::core::tense::{Series, Tense};
+use crate::model::access::past::PastRights;
 use crate::model::access::rules::{self, Permit};
 use crate::model::buckets::bucket;
 use crate::model::error::ApplyError;
@@ -18,7 +20,8 @@ use crate::model::names::entry::{self, Entry};
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::{history, inode, real_key};
-use crate::model::patches::{base, member, superseded};
+use crate::model::patches::superseded::{self, Reach};
+use crate::model::patches::{base, member};
 use crate::model::trash::trash_item;
 use crate::model::versions::locate::{ContentLocation, Located, Reading};
 use crate::model::versions::loss;
@@ -62,7 +65,10 @@ pub(crate) fn find_readable(
 ) -> Result<Version, ApplyError> {
     match (find_version(connection, caller, permit, path, wanted), wanted) {
         (Err(ApplyError::Refused(why)), Some(id)) => {
-            Ok(superseded::find(connection, permit, path, VersionId::new(id.min(NUMBER_MAX)), false)?.ok_or(why)?)
+            let then = Tense::At(Series::Versions.at(id));
+            let is_covered = PastRights::of(connection, caller)?.allows(connection, path, then, Rights::READ)?;
+            let reach = if is_covered { Reach::Path } else { Reach::File };
+            Ok(superseded::find(connection, permit, path, VersionId::new(id.min(NUMBER_MAX)), reach)?.ok_or(why)?)
         }
         (found, _) => found,
     }
@@ -114,7 +120,7 @@ pub(crate) fn resolve_moved(
     }
     let row = match version::by_id(connection, id)? {
         Some(row) => Some(row).filter(|row| row.bucket == permit.bucket.id),
-        None => superseded::find(connection, &permit, path, id, true)?,
+        None => superseded::find(connection, &permit, path, id, Reach::Bucket)?,
     };
     locate(connection, caller, &permit, path, &row.ok_or_else(|| Refusal::no_path(path))?, None, reading)
 }
@@ -181,6 +187,10 @@ fn is_in_history(
 ) -> rusqlite::Result<bool> {
     let found = history::by_version(connection, wanted)?;
     let Some(row) = found.filter(|row| row.bucket == permit.bucket.id) else { return Ok(false) };
+    let then = Tense::At(Series::History.at(row.sequence));
+    if !PastRights::of(connection, caller)?.allows(connection, path, then, Rights::READ)? {
+        return Ok(false);
+    }
     Ok(path_of_key(&permit.bucket.name, &row.key).as_ref() == Ok(path)
         || Slot::of_path(connection, path, target.clone())?.is_some_and(|slot| slot.key == row.key)
         || (matches!(target, PathLookup::Nothing { .. })
@@ -205,7 +215,8 @@ fn was_at_path(
         // Check the original path too: the directory may have moved here from a path that the caller cannot read.
         // An item that was purged and awaits its release has no path.
         Some(item) if !item.path.is_empty() && item.directory == directory && path.name() == Some(&item.name) => {
-            Ok(rules::rights(connection, caller, &item.original_path()?)?.contains(Rights::READ))
+            let then = caller.in_tense(Tense::At(Series::Trash.at(item.id)));
+            Ok(rules::rights(connection, then, &item.original_path()?)?.contains(Rights::READ))
         }
         Some(_) | None => Ok(false),
     }

@@ -107,6 +107,7 @@ impl Editor<'_> {
         if let SelectedVersion::Current(row) | SelectedVersion::Earlier(_, row) = selected {
             self.check_unlocked(slot, row)?;
         }
+        self.check_revealed(slot, selected)?;
         self.end_leases()?;
         self.for_deletion(deletion).remove(slot, selected)?;
         if matches!(selected, SelectedVersion::Current(_)) {
@@ -129,11 +130,12 @@ impl Editor<'_> {
         self.unlink_in_series(id, path, start)
     }
 
-    /// Deletes a directory that holds at most its marker. It goes to the trash only if it was just emptied.
+    /// Deletes a directory that holds at most its marker. Only a shared or just emptied one goes to the trash.
     pub(crate) fn delete_emptied_directory(&self, id: DirectoryId, path: &RemotePath) -> Result<(), ApplyError> {
         self.check_empty(id, path)?;
         match self.start_of_series(id, true)? {
             Some(start) => self.unlink_in_series(id, path, Some(start)),
+            None if self.is_shared(path)? => self.unlink_in_series(id, path, None),
             None => self.without_trash().unlink_in_series(id, path, None),
         }
     }
@@ -206,7 +208,7 @@ impl Editor<'_> {
         Ok(())
     }
 
-    /// With the `start` of a series, even an empty directory goes to the trash.
+    /// With the `start` of a series, or with an entry grant, even an empty directory goes to the trash.
     fn unlink_directory(
         &self,
         id: DirectoryId,
@@ -231,7 +233,7 @@ impl Editor<'_> {
         let parent = tree::parent_of(tables, id)?;
         self.touch(parent)?;
         self.record_deleted_tree(detail, id, path)?;
-        if start.is_none() && tree::is_empty(tables, id)? {
+        if start.is_none() && tree::is_empty(tables, id)? && !self.is_shared(path)? {
             self.remove_directory(id, path)?;
         } else {
             let origin = Origin { bucket: self.bucket.id, directory: parent, name, path: path.as_str() };
@@ -239,6 +241,7 @@ impl Editor<'_> {
             series::finish(tables, id, start)?;
             self.remember(path, Departure::Deleted(id, tree::metadata(tables, id)?))?;
         }
+        self.pause_grants(path.as_str())?;
         if self.has_stable_keys()? {
             self.restore_name(parent, name)?;
         }
@@ -293,7 +296,8 @@ impl Editor<'_> {
         self.record_deletion(slot, version)?;
         self.discard_current(slot, version)?;
         // A delete marker keeps an earlier version from silently taking the place of this one.
-        self.mark_deleted(slot)
+        self.mark_deleted(slot)?;
+        self.pause_grants(&slot.current_path())
     }
 
     fn for_deletion(&self, deletion: Deletion) -> Cow<'_, Self> {

@@ -46,6 +46,8 @@ pub(crate) mod patch;
 mod room;
 
 pub(crate) mod delete;
+pub(crate) mod entry_grants;
+pub(crate) mod entry_saves;
 pub(crate) mod link;
 mod make_directory;
 mod record;

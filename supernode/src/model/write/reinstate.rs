@@ -107,7 +107,9 @@ impl Editor<'_> {
         }
         let (parent, name) = View::LIVE.place_of(tables, id)?.ok_or_else(|| unreadable("a directory has no row"))?;
         self.record_directory(ChangeKind::Deleted, id)?;
-        self.remove_directory(id, &self.directory_path(id)?.parse().map_err(unreadable)?)?;
+        let path = self.directory_path(id)?;
+        self.remove_directory(id, &path.parse().map_err(unreadable)?)?;
+        self.pause_grants(&path)?;
         self.touch(parent)?;
         self.restore_name(parent, &name)
     }

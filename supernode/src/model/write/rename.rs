@@ -60,6 +60,7 @@ impl Move<'_> {
             return Ok(to.to_string());
         }
         let moved = check_source(&self.source.bucket, from, to, &found)?;
+        self.source.check_grants_may_move(from, to)?;
         let editor =
             self.source.admit(Leases::Move { from: from.as_str(), to: to.as_str() }, &[])?.with_disposal(disposal);
         let path = match moved {
@@ -117,6 +118,7 @@ impl Move<'_> {
         let old_parent = tree::parent_of(at.tables, id)?;
         let parent = editor.make_parents(&destination)?;
         tree::move_directory(at.tables, id, parent, &destination.name)?;
+        editor.move_grants(from.as_str(), to.as_str())?;
         arrival::record_directory(at.tables, id, editor.wall_millis)?;
         inode::touch_moved(at, id, editor.wall_millis)?;
         editor.remember(from, Departure::Moved(id, tree::metadata(at.tables, id)?))?;
@@ -174,6 +176,8 @@ impl Move<'_> {
         editor.record_move(source, destination, moved)?;
         editor.note_move(source, Aside { place, path: &destination.path() })?;
         editor.note_arrival(place, moved, destination.current.is_some())?;
+        editor.move_file_grants(&source.current_path(), &destination.path())?;
+        editor.continue_saves(destination, moved)?;
         name.insert_at(at.tables, place)?;
         if may_have_links {
             file_name::touch(at, place)?;

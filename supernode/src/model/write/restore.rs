@@ -7,6 +7,7 @@ use proto::objects::key_of_copy;
 
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
+use crate::core::tense::Series;
 use crate::model::access::by_key;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
@@ -22,6 +23,7 @@ use crate::model::trash::{purge, trashed_keys};
 use crate::model::versions::{edited, version};
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Editor;
+use crate::model::write::entry_grants::Restored;
 
 /// A trash item, or a part of a deleted directory.
 pub(crate) struct Trashed<'a> {
@@ -41,7 +43,12 @@ impl Editor<'_> {
     /// Restores `trashed` to `target` in the same bucket, and creates missing parents. Returns the new path.
     pub(super) fn restore_entry(&self, trashed: &Trashed<'_>, target: &Authorized<'_>) -> Result<String, ApplyError> {
         let past = if target.path.as_str() == trashed.path { Past::Trash(trashed.item.id) } else { Past::Elsewhere };
-        self.restoring(past)?.move_back(trashed, target)
+        let moment = Series::Trash.at(trashed.item.id);
+        let resumption =
+            self.plan_resumption(Restored { from: trashed.path, to: target.path.as_str(), moment, snapshot: None })?;
+        let path = self.restoring(past)?.move_back(trashed, target)?;
+        self.resume_grants(resumption)?;
+        Ok(path)
     }
 
     fn move_back(&self, trashed: &Trashed<'_>, target: &Authorized<'_>) -> Result<String, ApplyError> {

@@ -18,6 +18,7 @@ use service::row::{self, TableRow, sql};
 
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
+use crate::core::tense;
 use crate::model::access::by_key;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::parse_path;
@@ -32,6 +33,7 @@ use crate::model::versions::loss;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Editor;
+use crate::model::write::entry_grants::Restored;
 use crate::model::write::new_version::NewVersion;
 use crate::model::write::restore::Trashed;
 
@@ -211,7 +213,12 @@ impl Step<'_> {
             return Ok(Visit::Skipped);
         };
         if !is_in_place {
-            return self.copy(key, &version::referenced(tables, deleted.version)?);
+            let [from, to] = [key, &self.target_key(key)].map(|key| format!("/{}/{key}", bucket.name));
+            let moment = tense::Series::History.at(deleted.sequence);
+            let resumption = self.editor.plan_resumption(Restored { from: &from, to: &to, moment, snapshot: None })?;
+            let visit = self.copy(key, &version::referenced(tables, deleted.version)?)?;
+            self.editor.resume_grants(resumption)?;
+            return Ok(visit);
         }
         let slot = Slot::of_key(tables, bucket, key)?;
         if slot.current.is_some() {

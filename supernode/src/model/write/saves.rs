@@ -12,7 +12,8 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use common::ids::{DirectoryId, VersionId};
+use common::ids::{Digest, DirectoryId, UserId, VersionId};
+use common::time::ClusterTime;
 use service::row::{self, sql};
 
 use crate::core::node::NameIn;
@@ -24,7 +25,7 @@ use crate::model::names::slot::Slot;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::editor::Editor;
 
-const SAVE_MAX: Duration = Duration::from_secs(60);
+pub(super) const SAVE_MAX: Duration = Duration::from_secs(60);
 /// How many files of a directory the deletion of a shared file looks at (P10).
 const SIBLINGS_MAX: u32 = 5000;
 /// A copy must be among this many of the newest files in its directory.
@@ -67,6 +68,7 @@ impl Editor<'_> {
     /// Call this before the file at `slot` is deleted.
     pub(super) fn note_deletion(&self, slot: &Slot, moves: Moves) -> rusqlite::Result<()> {
         let tables = self.at.tables;
+        self.prepare_file_grants(slot, moves)?;
         let Some(deleted) = slot.current.filter(|_| self.rights_of.is_some()) else { return Ok(()) };
         let links = share_target::of_file(tables, slot.current_place())?;
         if links.is_empty() {
@@ -80,17 +82,16 @@ impl Editor<'_> {
             let path = format!("{}/{name}", slot.directory_path);
             return self.note_move(slot, Aside { place: NameIn { directory: slot.above, name }, path: &path });
         }
-        let draft = siblings.iter().find(|(name, _)| save_names::is_draft(&slot.name, name));
-        let draft = draft.map(|(_, id)| version::referenced(tables, *id)).transpose()?;
-        // Many unrelated files begin empty.
-        let draft = draft.filter(|row| row.size_bytes > 0).map(|row| row.digest);
+        let draft = self.find_draft(&siblings, &slot.name)?;
         for FileLink { share, is_aside } in links {
             match share_pause::of_share(tables, &share)? {
                 None if draft.is_some() => self.pause(&share, Pause { draft, ..self.new_pause(&share) })?,
                 None => {}
                 // A client that delays its uploads deletes the backup before the new file arrives.
                 Some(pause) if is_aside && pause.is_backup => {}
-                Some(pause) if is_aside && pause.is_replaced && self.continues(pause)? => self.resume(&share, pause)?,
+                Some(pause) if is_aside && pause.is_replaced && self.continues(pause.user, pause.deadline)? => {
+                    self.resume(&share, pause)?
+                }
                 Some(pause) => pause.abandon(tables)?,
             }
         }
@@ -102,7 +103,7 @@ impl Editor<'_> {
         let tables = self.at.tables;
         for FileLink { share, is_aside } in share_target::of_file(tables, place)? {
             let Some(pause) = share_pause::of_share(tables, &share)?.filter(|_| !is_aside) else { continue };
-            if !self.continues(pause)? || replaces != pause.is_replaced {
+            if !self.continues(pause.user, pause.deadline)? || replaces != pause.is_replaced {
                 pause.abandon(tables)?;
                 continue;
             }
@@ -118,11 +119,12 @@ impl Editor<'_> {
         Ok(())
     }
 
-    /// Whether this write can be the next step of the save. The recipient of an upload link writes as its creator.
-    fn continues(&self, pause: Pause) -> rusqlite::Result<bool> {
+    /// Whether this write can be the next step of a save by `user`. The recipient of an upload link writes as its
+    /// creator.
+    pub(super) fn continues(&self, user: UserId, deadline: ClusterTime) -> rusqlite::Result<bool> {
         let key = self.rights_of.and_then(|caller| caller.key);
         let upload_link = key.map_or(Ok(None), |key| share::by_login(self.at.tables, key.login()))?;
-        Ok(self.user == pause.user && self.at.now < pause.deadline && upload_link.is_none())
+        Ok(self.user == user && self.at.now < deadline && upload_link.is_none())
     }
 
     fn new_pause(&self, share: &Share) -> Pause {
@@ -153,15 +155,27 @@ impl Editor<'_> {
     }
 
     /// The files of `directory`, newest first. In a large directory, only those whose names sort last, as `~` does.
-    fn newest_files(&self, directory: DirectoryId) -> rusqlite::Result<Vec<(String, VersionId)>> {
+    pub(super) fn newest_files(&self, directory: DirectoryId) -> rusqlite::Result<Vec<(String, VersionId)>> {
         let query = "SELECT name, version_id FROM files WHERE directory_id = ?1 ORDER BY name DESC LIMIT +?2";
         let mut files: Vec<(String, VersionId)> = row::all(self.at.tables, query, (sql(directory), SIBLINGS_MAX))?;
         files.sort_by_key(|(_, id)| Reverse(*id));
         Ok(files)
     }
 
+    /// The content that one of `files` has ready for the file `name`.
+    pub(super) fn find_draft(&self, files: &[(String, VersionId)], name: &str) -> rusqlite::Result<Option<Digest>> {
+        let draft = files.iter().find(|(sibling, _)| save_names::is_draft(name, sibling));
+        let draft = draft.map(|(_, id)| version::referenced(self.at.tables, *id)).transpose()?;
+        // Many unrelated files begin empty.
+        Ok(draft.filter(|row| row.size_bytes > 0).map(|row| row.digest))
+    }
+
     /// The name of a copy of `original` that the user has just made.
-    fn find_copy<'a>(&self, files: &'a [(String, VersionId)], original: &Version) -> rusqlite::Result<Option<&'a str>> {
+    pub(super) fn find_copy<'a>(
+        &self,
+        files: &'a [(String, VersionId)],
+        original: &Version,
+    ) -> rusqlite::Result<Option<&'a str>> {
         for (name, id) in files.iter().take(COPIES_MAX).filter(|(_, id)| *id > original.id) {
             let row = version::referenced(self.at.tables, *id)?;
             let age = Duration::from_millis(self.wall_millis.saturating_sub(row.modified_wall_millis));

@@ -19,6 +19,7 @@ use proto::rights::Rights;
 use service::row::{TableRow, unreadable};
 
 use crate::core::node::NameIn;
+use crate::core::tense::Series;
 use crate::model::access::{rules, share_target, user};
 use crate::model::mounts::lease;
 use crate::model::names::former::Past;
@@ -31,6 +32,7 @@ use crate::model::trash::{open_items, spare, trashed_keys};
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{edited, extents, release};
 use crate::model::write::editor::Editor;
+use crate::model::write::entry_grants::Restored;
 use crate::model::{counter, levels};
 
 /// How long the trash keeps a version that a program still has open.
@@ -100,6 +102,7 @@ impl Editor<'_> {
         slot.link(self.at.tables, directory, id)?;
         self.record_write(slot, id)?;
         self.note_arrival(NameIn { directory, name: &slot.name }, id, slot.current.is_some())?;
+        self.continue_saves(slot, id)?;
         known.map_or(Ok(()), |known| known.continue_alone(self.at, NameIn { directory, name: &slot.name }))
     }
 
@@ -108,15 +111,19 @@ impl Editor<'_> {
         slot.current.map(|_| self.touch(slot.above)).transpose()?;
         self.remember_link(slot)?;
         let is_discarded = slot.current.is_some() && slot.current == self.disposal.discarded;
-        if is_discarded || !self.keeps_history() {
+        let marker = if is_discarded || !self.keeps_history() {
             slot.current.map(|id| self.record_deletion(slot, id)).transpose()?;
             self.displace_current(slot)?;
-            return self.mark_deleted(slot).map(|()| None);
-        }
-        self.displace_current(slot)?;
-        let marker = self.add_marker(slot)?;
-        self.record_marker(slot, marker)?;
-        Ok(Some(marker))
+            self.mark_deleted(slot)?;
+            None
+        } else {
+            self.displace_current(slot)?;
+            let marker = self.add_marker(slot)?;
+            self.record_marker(slot, marker)?;
+            Some(marker)
+        };
+        slot.current.map(|_| self.pause_grants(&slot.current_path())).transpose()?;
+        Ok(marker)
     }
 
     /// Adds a delete marker if the key of `slot` has a history. Call this after the current version was moved away or
@@ -173,6 +180,8 @@ impl Editor<'_> {
             }
         };
         if was_latest && let Some(next) = history::newest(tables, self.bucket.id, &slot.key)?.filter(|it| !it.marker) {
+            let resumption =
+                self.plan_resumption(Restored::in_place(&slot.path(), Series::History.at(next.sequence)))?;
             history::remove(tables, &next)?;
             edited::revive(tables, next.version)?;
             let replaced = if let SelectedVersion::Current(row) = selected { Some(row) } else { None };
@@ -188,6 +197,9 @@ impl Editor<'_> {
                 let file = version::referenced(tables, next.version)?.metadata.0.linked_file;
                 editor.relink(NameIn { directory, name: &slot.name }, file)?;
             }
+            self.resume_grants(resumption)?;
+        } else if matches!(selected, SelectedVersion::Current(_)) {
+            self.pause_grants(&slot.current_path())?;
         }
         Ok(())
     }
@@ -208,7 +220,8 @@ impl Editor<'_> {
     }
 
     /// Removes the directories above a deleted file that are now empty, because S3 has no directories. Keeps those that
-    /// the caller may not delete. Keeps explicit directories too, except one whose marker the caller has deleted.
+    /// the caller may not delete, and those with an entry grant. Keeps explicit directories too, except one whose
+    /// marker the caller has deleted.
     pub(super) fn prune(&self, slot: &Slot) -> rusqlite::Result<()> {
         let caller = self.rights_of;
         let tables = self.at.tables;
@@ -218,6 +231,7 @@ impl Editor<'_> {
         while slot.current.is_some()
             && directory != self.bucket.directory
             && tree::is_empty(tables, directory)?
+            && !self.is_shared(&path)?
             && ((is_named && directory == slot.above) || !tree::is_explicit(tables, directory)?)
             && caller.map_or(Ok(Rights::ALL), |caller| rules::rights(tables, caller, &path))?.contains(Rights::DELETE)
         {

@@ -138,10 +138,10 @@ fn changes_of_a_mount_stay_within_their_statements_and_pages() {
     for (name, action, statements_max, pages_max) in [
         ("mkdir", Action::MakeDirectory(mkdir), 38, 14),
         ("rmdir", remove("d", true), 60, 18),
-        ("create", create("f", CHOSEN), 50, 14),
+        ("create", create("f", CHOSEN), 51, 14),
         ("lock", Action::SetLock(lock(LockMode::Exclusive)), 30, 8),
         ("unlock", Action::SetLock(lock(LockMode::None)), 13, 8),
-        ("rename", Action::Rename(rename), 44, 12),
+        ("rename", Action::Rename(rename), 45, 12),
         ("link", Action::Link(link), 62, 20),
         ("unlink", remove("existing", false), 55, 17),
     ] {
@@ -159,14 +159,14 @@ fn uploads_stay_within_their_statements_and_pages() {
     let small = meter.group.put_command("ada", &format!("{DIRECTORY}/small"), &[7; 1000]);
     let command =
         log::Command { body: Some(Command::PutFile(small)), source: Some(Default::default()), ..Default::default() };
-    meter.measure(|group| assert_eq!(group.apply(command).refusal, None)).assert_at_most("put", 50, 13);
+    meter.measure(|group| assert_eq!(group.apply(command).refusal, None)).assert_at_most("put", 51, 13);
     let upload = meter.group.open_command("ada", &format!("{DIRECTORY}/large"));
     let open = meter.measure(|group| {
         open_upload::precheck(ApplyContext::new(&group.tables, group.time(), u64::MAX), &upload).unwrap().unwrap();
     });
     open.assert_at_most("open", 18, 0);
     let opening = meter.group.open_in_memory(upload);
-    meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 56, 12);
+    meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 57, 12);
     let mut batch = meter.group.publish_command(UploadId::new(0), 100);
     batch.items.clear();
     for index in 0..16 {

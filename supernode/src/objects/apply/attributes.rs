@@ -95,7 +95,7 @@ fn store_edit(
     target.require_visible()?;
     let editor = target.admit_entry()?.with_cause(cause);
     let slot = Slot::of_key(at.tables, &target.bucket, &change.key)?;
-    let found = request.select(target, &slot)?;
+    let found = request.select(target, &slot, Rights::WRITE)?;
     let imported_id = found.as_ref().map(|it| it.imported_id(at.tables, &slot)).transpose()?.unwrap_or_default();
     let row = found.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(&target.path))?;
     let mut metadata = row.metadata.0.clone();

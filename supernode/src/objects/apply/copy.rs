@@ -1,21 +1,25 @@
 //! Copies a file within its bucket, by key or by path.
 
+use common::ids::VersionId;
 use proto::error::ErrorCode;
 use proto::objects::v1::{Attributes, CopyFile, CopyObject, Outcome};
 use proto::rights::Rights;
+use service::row::NUMBER_MAX;
 
 use super::request::{Request, outcome_of};
 use crate::core::metadata::Metadata;
 use crate::core::refusal::Refusal;
-use crate::model::access::{by_key, rules};
+use crate::core::tense::{Moment, Tense};
+use crate::model::access::{by_key, past, rules};
 use crate::model::error::ApplyError;
 use crate::model::fields::{metadata_limits, parse_path};
 use crate::model::names::history::SelectedVersion;
 use crate::model::names::slot::Slot;
 use crate::model::versions::loss;
 use crate::model::versions::resolve::find_readable;
-use crate::model::write::author::Address;
+use crate::model::write::author::{Address, Authorized};
 use crate::model::write::copy::{find_replaced, target_key};
+use crate::model::write::entry_grants::{Restored, Resumption};
 
 pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
@@ -39,13 +43,20 @@ pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome,
     }
     let description = copy.description.clone().unwrap_or_default();
     let entries = Metadata::from_pairs(description.metadata, metadata_limits(at)?)?.into_log();
-    Ok(outcome_of(&admitted.store_copy(&source, entries, description.attributes.unwrap_or_default())?))
+    let restored = restored_moment(request, copy.source_key == change.key, Some(source.id.get()))?;
+    let resumption = plan_resumption(&target, restored)?;
+    let row = admitted.store_copy(&source, entries, description.attributes.unwrap_or_default())?;
+    target.resume_grants(resumption)?;
+    Ok(outcome_of(&row))
 }
 
 pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, ApplyError> {
-    let Request { at, caller, .. } = request;
     let from = parse_path(&copy.from)?;
     let to = parse_path(&copy.to)?;
+    let restored = restored_moment(request, from == to, copy.from_version)?;
+    let request =
+        Request { caller: request.caller.in_tense(restored.map_or(Tense::Present, Tense::Restoring)), ..request };
+    let Request { at, caller, .. } = request;
     // Both paths are checked before the reply reveals anything about either (P9).
     let of_source = rules::authorize(at.tables, caller.with_public(true), &from, Rights::READ)?;
     let target = request.author().authorize(Address::Path(&to), Rights::WRITE)?;
@@ -74,6 +85,19 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     let tags = if of_source.is_public { Vec::new() } else { tags };
     let attributes = Attributes { headers, tags, ..Default::default() };
     let path = admitted.path_other_than(&to)?.unwrap_or_default();
+    let resumption = plan_resumption(&target, restored)?;
     let row = admitted.store_copy(&source, source.metadata.0.entries.clone(), attributes)?;
+    target.resume_grants(resumption)?;
     Ok(Outcome { path, ..outcome_of(&row) })
+}
+
+/// A copy of an earlier `version` to its own path restores it. Returns when that version was replaced or deleted.
+fn restored_moment(request: Request<'_>, is_in_place: bool, version: Option<u64>) -> rusqlite::Result<Option<Moment>> {
+    let Some(id) = version.filter(|_| is_in_place) else { return Ok(None) };
+    past::moment_of(request.at.tables, VersionId::new(id.min(NUMBER_MAX)))
+}
+
+fn plan_resumption(target: &Authorized<'_>, restored: Option<Moment>) -> rusqlite::Result<Resumption> {
+    let Some(moment) = restored else { return Ok(Resumption::default()) };
+    target.plan_resumption(Restored::in_place(target.path.as_str(), moment))
 }

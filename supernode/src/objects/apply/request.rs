@@ -7,7 +7,7 @@ use proto::rights::Rights;
 
 use crate::core::permission::Caller;
 use crate::core::publication::Condition;
-use crate::model::access::by_key;
+use crate::model::access::{by_key, past};
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::names::history::{self, SelectedVersion};
@@ -40,11 +40,17 @@ impl<'a> Request<'a> {
         Author { at: self.at, caller: self.caller, timing }
     }
 
-    /// The version of `slot` that the change names, or else the latest one.
-    pub(super) fn select(self, target: &Authorized<'_>, slot: &Slot) -> rusqlite::Result<Option<SelectedVersion>> {
+    /// The version of `slot` that the change names, or else the latest one, if the caller has `needs` for it.
+    pub(super) fn select(
+        self,
+        target: &Authorized<'_>,
+        slot: &Slot,
+        needs: Rights,
+    ) -> rusqlite::Result<Option<SelectedVersion>> {
         let Self { at, change, .. } = self;
         let wanted = version_id::resolve(at.tables, &target.bucket, slot, change.version, &change.version_id)?;
-        history::select(at.tables, target.bucket.id, slot, wanted)
+        let selected = history::select(at.tables, target.bucket.id, slot, wanted)?;
+        past::filter_version(at.tables, self.caller, &target.path, needs, selected)
     }
 
     /// Whether the change overrides a retention in governance mode.

@@ -113,6 +113,11 @@ impl KeyPager {
         false
     }
 
+    /// Like [`KeyPager::visit`], for a key that has no visible item.
+    pub(crate) fn skip(&mut self, key: &str) {
+        self.from = key.starts_with(&self.prefix).then(|| successor(key));
+    }
+
     /// Counts one more item of `key`. Returns false, and completes the page, if there is no room for it.
     pub(crate) fn admit(&mut self, key: &str, id: Option<u64>) -> bool {
         if self.items_left == 0 || self.key_bytes > KEY_BYTES_PER_PAGE_MAX {

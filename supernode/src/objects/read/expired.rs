@@ -9,6 +9,7 @@ use service::row::NUMBER_MAX;
 use super::Object;
 use super::list::{self, Scope};
 use crate::core::attributes::{DAY_MILLIS, check_unlocked};
+use crate::model::access::past::PastRights;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::names::history;
 use crate::model::names::slot::Slot;
@@ -54,7 +55,8 @@ impl Scan {
         let (mut key, id) = self.position.clone();
         let scope = if self.policy.expires_current_versions() { Scope::All } else { Scope::KeysWithHistory };
         let mut pager = KeyPager::new(KeyRanges::All, "", "", ITEMS_PER_PAGE, &key, id.is_some());
-        let objects = list::page(tables, &bucket, scope, &mut pager, id.map(|id| (key.as_str(), id)))?;
+        let objects =
+            list::page(tables, &bucket, scope, PastRights::UNLIMITED, &mut pager, id.map(|id| (key.as_str(), id)))?;
         // If a user has deleted the version at `position`, this page may repeat versions. Reset the count, which is
         // safe because a lower count can only expire fewer versions.
         if history::find(tables, self.bucket, &key, id.unwrap_or(NUMBER_MAX))?.is_none() {

@@ -4,7 +4,7 @@ use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::objects::v1::{ListMultipartUploadsRequest, ListObjectsRequest};
-use proto::objects::{NULL_VERSION, PAGE_ITEMS_MAX, key_of_path};
+use proto::objects::{NULL_VERSION, PAGE_ITEMS_MAX, key_of_path, path_of_key};
 use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
@@ -12,10 +12,13 @@ use service::row::NUMBER_MAX;
 use super::Object;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::core::tense::{Series, Tense};
+use crate::model::access::past::PastRights;
 use crate::model::access::{by_key, rules};
 use crate::model::buckets::bucket::Bucket;
 use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::error::ApplyError;
+use crate::model::names::history::Record;
 use crate::model::names::keys::Keys;
 use crate::model::names::slot::Slot;
 use crate::model::names::{history, imported, real_key, tree, version_id};
@@ -39,15 +42,17 @@ pub(crate) fn objects(
 ) -> Result<(Vec<Object>, KeyPager), ApplyError> {
     let ListObjectsRequest { delimiter, after_key, limit, .. } = request;
     let caller = caller.with_public(caller.public && !request.versions);
+    let past = if request.versions { PastRights::of(tables, caller)? } else { PastRights::UNLIMITED };
+    let admitted = if past.is_limited() { caller.in_tense(Tense::Ever) } else { caller };
     let ((bucket, ranges), prefix) = match request.path.is_empty() {
-        true => (visible_keys(tables, caller, &request.bucket, Rights::LIST)?, request.prefix.as_str()),
-        false => (keys_at_path(tables, caller, &request.path)?, ""),
+        true => (visible_keys(tables, admitted, &request.bucket, Rights::LIST)?, request.prefix.as_str()),
+        false => (keys_at_path(tables, admitted, &request.path)?, ""),
     };
     check_read(tables, caller, &listed_path(request)?, Extent::Tree)?;
     let resume = if request.versions { resumed_version(tables, &bucket, request)? } else { None };
     let mut pager = KeyPager::new(ranges, prefix, delimiter, PAGE_ITEMS_MAX.min(*limit), after_key, resume.is_some());
     let scope = if request.versions && bucket.view.is_live() { Scope::All } else { Scope::Current };
-    Ok((page(tables, &bucket, scope, &mut pager, resume.map(|id| (after_key.as_str(), id)))?, pager))
+    Ok((page(tables, &bucket, scope, past, &mut pager, resume.map(|id| (after_key.as_str(), id)))?, pager))
 }
 
 /// The number of the version at which the previous page ended. That version may have been deleted since.
@@ -107,6 +112,7 @@ pub(crate) fn page(
     tables: &Connection,
     bucket: &Bucket,
     scope: Scope,
+    past: PastRights,
     pager: &mut KeyPager,
     resume: Option<(&str, u64)>,
 ) -> rusqlite::Result<Vec<Object>> {
@@ -119,10 +125,18 @@ pub(crate) fn page(
         }
         let file = keys.seek(&from)?;
         let Some(key) = file.map(|file| &file.key).into_iter().chain(&earlier).min().cloned() else { break };
+        let shown = ShownVersions { tables, bucket, past, key: &key };
+        let mut file = file.filter(|file| file.key == key);
+        if past.is_limited() {
+            file = if shown.includes(Tense::Present)? { file } else { None };
+            if file.is_none() && shown.before(NUMBER_MAX)?.is_none() {
+                pager.skip(&key);
+                continue;
+            }
+        }
         if !pager.visit(&key) {
             continue;
         }
-        let file = file.filter(|file| file.key == key);
         let current = file.map(|file| file.version);
         let after = resume.filter(|(last, _)| *last == key).map(|(_, id)| id);
         let Remaining { with_current, mut sequence, id_max } = Remaining::find(tables, bucket, &key, current, after)?;
@@ -133,7 +147,7 @@ pub(crate) fn page(
             objects.push(Object::current(tables, bucket, key.clone(), path, file.version)?);
         }
         while earlier.as_ref() == Some(&key)
-            && let Some(row) = history::before(tables, bucket.id, &key, sequence)?
+            && let Some(row) = shown.before(sequence)?
         {
             let is_newest = current.is_none() && sequence == NUMBER_MAX;
             sequence = row.sequence;
@@ -147,6 +161,35 @@ pub(crate) fn page(
         }
     }
     Ok(objects)
+}
+
+/// The versions of a key that the caller may list.
+struct ShownVersions<'a> {
+    tables: &'a Connection,
+    bucket: &'a Bucket,
+    past: PastRights,
+    key: &'a str,
+}
+
+impl ShownVersions<'_> {
+    fn includes(&self, tense: Tense) -> rusqlite::Result<bool> {
+        if !self.past.is_limited() {
+            return Ok(true);
+        }
+        let Ok(path) = path_of_key(&self.bucket.name, self.key) else { return Ok(false) };
+        self.past.allows(self.tables, &path, tense, Rights::LIST)
+    }
+
+    /// Like [`history::before`].
+    fn before(&self, mut sequence: u64) -> rusqlite::Result<Option<Record>> {
+        while let Some(row) = history::before(self.tables, self.bucket.id, self.key, sequence)? {
+            if self.includes(Tense::At(Series::History.at(row.sequence)))? {
+                return Ok(Some(row));
+            }
+            sequence = row.sequence;
+        }
+        Ok(None)
+    }
 }
 
 /// The versions of a key that earlier pages have not listed.

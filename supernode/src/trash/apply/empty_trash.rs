@@ -4,6 +4,8 @@
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
+use crate::core::tense::{Series, Tense};
+use crate::model::access::past::PastRights;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_path;
@@ -19,13 +21,15 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::EmptyTrash) -> Result<l
     let author = Author::load(at, command.caller, Timing::default())?;
     let path = parse_path(&command.path)?;
     let editor = author.authorize(Address::Path(&path), Rights::DELETE)?.admit(Leases::Exempt, &[])?;
+    let past = PastRights::of(at.tables, author.caller)?;
     let mut count = 0;
     for id in command.trash_ids.iter().take(ITEMS_PER_COMMAND_MAX) {
         // Skip items that have been restored or have expired in the meantime.
         let Some(item) = deadline::restorable(at.tables, *id, at.now)? else {
             continue;
         };
-        if item.bucket != editor.bucket.id {
+        let then = Tense::At(Series::Trash.at(item.id));
+        if item.bucket != editor.bucket.id || !past.allows(at.tables, &path, then, Rights::DELETE)? {
             continue;
         }
         if item.was_within(&path)? {

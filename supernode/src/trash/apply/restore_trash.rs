@@ -8,11 +8,12 @@ use proto::rights::Rights;
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::core::tense::{Series, Tense};
 use crate::model::access::rules;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::kv_store;
 use crate::model::error::ApplyError;
-use crate::model::fields::parse_path;
+use crate::model::fields::{exists, parse_path};
 use crate::model::trash::{deadline, trash_item, trash_part};
 use crate::model::write::author::{Address, Author};
 use crate::model::write::restore::Trashed;
@@ -20,7 +21,9 @@ use crate::model::write::writer::Timing;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result<log::Restored, ApplyError> {
     let author = Author::load(at, command.caller, Timing { wall_millis: command.wall_millis, ..Timing::default() })?;
-    let item = visible_item(at, author.caller, command)?;
+    let moment = Series::Trash.at(command.trash_id);
+    let then = author.caller.in_tense(Tense::At(moment));
+    let item = visible_item(at, then, command)?;
     let from = if command.part.is_empty() { &item.path } else { &command.part };
     let part = match command.part.is_empty() {
         true => None,
@@ -30,10 +33,19 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         }
     };
     let to = parse_path(if command.to.is_empty() { from } else { &command.to })?;
-    let target = author.authorize(Address::Path(&to), Rights::WRITE)?;
+    let tense = if to.as_str() == from { Tense::Restoring(moment) } else { Tense::Present };
+    if to.as_str() == from
+        && !rules::rights(at.tables, then.in_tense(tense), &to)?.contains(Rights::WRITE)
+        && rules::rights(at.tables, then, &to)?.contains(Rights::WRITE)
+    {
+        // The caller's entry grant is paused, and another entry has taken its path.
+        return Err(exists(from).hint("restore it under another path").into());
+    }
+    let target =
+        Author { caller: author.caller.in_tense(tense), ..author }.authorize(Address::Path(&to), Rights::WRITE)?;
     if to.as_str() != from {
         // Restoring to another path needs the same rights as a move.
-        rules::authorize(at.tables, author.caller, &parse_path(from)?, Rights::READ.union(Rights::DELETE))?;
+        rules::authorize(at.tables, then, &parse_path(from)?, Rights::READ.union(Rights::DELETE))?;
     }
     if target.bucket.id != item.bucket {
         kv_store::require_file_bucket(at.tables, &target.bucket)?;

@@ -324,7 +324,7 @@ pub(super) async fn read_upload_status(
     user: UserId,
     id: UploadId,
 ) -> Result<wire::UploadStatus, RpcError> {
-    let owner = Caller { id: user, admin: false, key: None, public: false };
+    let owner = Caller { id: user, ..Caller::anonymous() };
     Ok(status::upload(context.read_local(move |tables| read::get(tables, owner, id)).await?))
 }
 

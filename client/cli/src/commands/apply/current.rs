@@ -10,6 +10,7 @@ use common::path::RemotePath;
 
 use super::desired::DesiredState;
 use crate::commands::grant::is_file_grant;
+use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::transfer::destination;
 
@@ -21,8 +22,10 @@ pub(super) struct CurrentState {
     pub(super) buckets: BTreeMap<String, BucketDetails>,
     /// The members of each group. Empty unless [`DesiredState::uses_shared_access`] is true.
     pub(super) groups: BTreeMap<String, BTreeSet<String>>,
-    /// All existing grants in the buckets for which the input file lists a grant.
+    /// All existing grants for paths in the buckets for which the input file lists a grant.
     pub(super) grants: BTreeMap<(RemotePath, Grantee), Rights>,
+    /// The shares in these buckets, which the input file cannot change.
+    pub(super) shares: BTreeMap<(RemotePath, Grantee), Rights>,
     /// The grant paths that lie below a file, or name one for everyone. Only grants that would add rights are checked.
     pub(super) files: BTreeSet<RemotePath>,
     /// The access keys of the users for whom the input file lists a key, by id in lower case.
@@ -68,7 +71,8 @@ impl CurrentState {
             if listed.insert(bucket.to_owned()) {
                 // A bucket's public ACL may be listed separately from another grant to everyone.
                 for grant in client.list_grants(&RemotePath::root().join(bucket)?).all().await? {
-                    let rights = current.grants.entry((grant.path, grant.grantee)).or_default();
+                    let kind = if grant.share { &mut current.shares } else { &mut current.grants };
+                    let rights = kind.entry((grant.path, grant.grantee)).or_default();
                     *rights = rights.union(grant.rights);
                 }
             }
@@ -81,5 +85,24 @@ impl CurrentState {
             }
         }
         Ok(current)
+    }
+
+    /// Warns about each share that gives more than the input file lists for its path and grantee.
+    pub(super) fn warn_about_shares(
+        &self,
+        console: &Console,
+        desired: &DesiredState,
+        file: &str,
+    ) -> Result<(), Failure> {
+        for grant in &desired.grants {
+            let key = grant.key(file)?;
+            let more = self.shares.get(&key).copied().unwrap_or_default().without(grant.rights);
+            let (path, grantee) = key;
+            if !more.is_empty() {
+                let text = format!("{grantee} keeps {more} on {path} through a share; `dbfs grant remove` ends it");
+                console.warn(&console.name(&text));
+            }
+        }
+        Ok(())
     }
 }

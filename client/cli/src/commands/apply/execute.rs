@@ -1,6 +1,6 @@
 //! Applies one step of the plan of `dbfs apply`. If a step fails halfway, the next run plans the rest.
 
-use client::access::{KeyCredentials, Rights};
+use client::access::{GrantKind, KeyCredentials, Rights};
 use client::buckets::ConfigureMode;
 use client::names::{NewUser, Role};
 use client::{Client, Error};
@@ -47,7 +47,15 @@ pub(super) async fn execute(
         }
         Kind::Grant(grantee) => {
             if let [Change::Rights { from, to }] = *step.changes.as_slice() {
-                client.change_grant(&name.parse()?, grantee, to.without(from), Rights::ALL.without(to)).await?;
+                client
+                    .change_grant_of_kind(
+                        GrantKind::Path,
+                        &name.parse()?,
+                        grantee,
+                        to.without(from),
+                        Rights::ALL.without(to),
+                    )
+                    .await?;
             }
         }
         Kind::Key { user, key } => {

@@ -81,9 +81,10 @@ An example file with every key:
       name: nightly backup
       path: /projects                # initially /
       rights: [list, read]           # initially all except manage; [] revokes the key
-Objects and settings that the file does not mention are left unchanged. password_file and secret_file are \
-relative to the directory of the YAML file, and only their first line is used. A key that differs, also in its secret, \
-is revoked and created again. A user with password_file must not have the name of a user of single sign-on.")]
+Objects and settings that the file does not mention are left unchanged, and so are shares from the console. \
+password_file and secret_file are relative to the directory of the YAML file, and only their first line is used. A key \
+that differs, also in its secret, is revoked and created again. A user with password_file must not have the name of \
+a user of single sign-on.")]
 pub struct Args {
     /// The file (YAML), or - for stdin
     #[arg(short, long, value_name = "FILE")]
@@ -120,6 +121,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     check_buckets(client, &desired, &label, &steps).await?;
     let changes = desired.buckets.iter().map(|bucket| (bucket.name.value.as_str(), bucket.config())).collect();
     super::erasure::warnings_for(client, changes).await.iter().for_each(|warning| console.warn(warning));
+    current.warn_about_shares(console, &desired, &label)?;
     let mut passwords = passwords::read(console, &desired, &label, &steps, directory)?;
     if args.dry_run {
         return steps.iter().try_for_each(|step| print(context, step, true));

@@ -282,6 +282,7 @@ mod tests {
             buckets: [("docs".to_owned(), docs.into())].into(),
             groups: [("team".to_owned(), ["ada".to_owned()].into())].into(),
             grants: [(("/docs".parse().unwrap(), Grantee::Group("team".to_owned())), Rights::READ)].into(),
+            shares: BTreeMap::new(),
             files: ["/docs/file".parse().unwrap()].into(),
             clusters: 2,
         };

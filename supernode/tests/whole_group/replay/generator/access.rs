@@ -93,6 +93,7 @@ fn share(draw: &Draw) -> Change {
                 to_everyone: grantee.is_empty(),
                 add: if draw.chance(10) { 0 } else { rights },
                 remove: 31,
+                kind: draw.one_of([0, 0, 0, 1, 2, 2, 2, 3]),
             })
         }
     }
