@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt};
 use proto::error::ErrorCode;
 use serde_json::json;
 
-use crate::commands::{snapshot, trash};
+use crate::commands::{sharing_warnings, snapshot, trash};
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
@@ -42,7 +42,8 @@ Examples:
 
 A path that exists is never treated as a pattern. In scripts, use --no-glob, so that a missing path is not \
 treated as one either. `dbfs trash` lists and restores deleted files, unless the bucket's trash is off. In a \
-bucket with versioning they stay in the history instead: see `dbfs versions`. The command warns if neither keeps them.")]
+bucket with versioning they stay in the history instead: see `dbfs versions`. The command warns if neither keeps them, \
+and names the grants that stay at a deleted path.")]
 pub struct Args {
     /// Remote files, directories or patterns in quotes
     #[arg(required = true, value_name = "PATH")]
@@ -90,6 +91,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let plan = plan(context, &client, &SpoolStorage::from_context(context), &args, &remotes).await?;
     let console = &context.console;
     let is_permanent = args.permanent || warn_if_not_kept(console, &client, &plan).await?;
+    // The audit log would record each lookup of a hidden path as denied.
+    let visible = || plan.resolved.entries().map(|entry| entry.map(|entry| entry.path));
+    sharing_warnings::print_for_deletions(console, &client, visible).await?;
     if args.dry_run {
         plan.paths().try_for_each(|path| console.print_planned(path?.as_str()))?;
         return plan.trashed.iter().try_for_each(|remote| console.print_planned(remote.path.as_str()));

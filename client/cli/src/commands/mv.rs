@@ -12,7 +12,7 @@ use proto::error::ErrorCode;
 use serde_json::json;
 
 use crate::commands::public::PublicPaths;
-use crate::commands::{mv_between_buckets, mv_warnings};
+use crate::commands::{mv_between_buckets, sharing_warnings};
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
@@ -46,7 +46,8 @@ the source, even if a directory exists there. All moves are checked before the f
 Within a bucket, each source moves in one atomic step. Between buckets, each file is copied and then deleted, and a \
 directory is merged into an existing one. If such a move is interrupted, run the same command again.
 
-Share links to a source end, and its grants stay at the old path. The command warns about both.
+Share links to a source end, and its grants stay at the old path. The command warns about both. Shares from the \
+console follow a move within the bucket.
 
 If the new name marks a backup, such as NAME~ or NAME.bak, links pass to a replacement stored within a minute.")]
 pub struct Args {
@@ -120,7 +121,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let moves = Moves { client, resolved, meaning, to: to.path.clone() };
         let leaving = || moves.filter_by_bucket(false);
         let copies = mv_between_buckets::plan(&moves.client, &place, leaving, &to.path, args.replace).await?;
-        mv_warnings::print(&context.console, &moves.client, || moves.all()).await?;
+        sharing_warnings::print_for_moves(&context.console, &moves.client, || moves.all()).await?;
         public.wait(context).await;
         public.note_targets(&context.console, moves.all().flatten().map(|(_, target)| target));
         let forecast = if args.replace { moves.forecast_renames().await? } else { Forecast::default() };
