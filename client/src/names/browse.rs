@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 
 use common::path::RemotePath;
 use common::units::ByteCount;
-use proto::metadata::mtime_millis;
 use proto::names::v1 as wire;
 use proto::rights::Rights;
 
@@ -60,10 +59,12 @@ pub struct SearchOptions {
 
 impl SearchOptions {
     /// The client applies the times itself, because an older supernode would ignore them and return every file.
+    /// A malformed entry passes, so that its error is reported.
     fn matches_time(self, entry: &wire::Entry) -> bool {
-        let millis = mtime_millis(|key| entry.metadata.get(key).map(String::as_str), entry.modified_wall_millis);
-        self.mtime_after_millis.is_none_or(|after| millis >= after)
-            && self.mtime_before_millis.is_none_or(|before| millis < before)
+        let Self { mtime_after_millis: after, mtime_before_millis: before, .. } = self;
+        let is_within =
+            |millis: i64| after.is_none_or(|after| millis >= after) && before.is_none_or(|before| millis < before);
+        after.or(before).is_none() || Entry::try_from(entry.clone()).ok().is_none_or(|it| is_within(it.mtime_millis()))
     }
 }
 

@@ -18,6 +18,9 @@ const FILES: [(&str, &str); 5] = [
     ("late", "2250-01-01 00:00:00"),
 ];
 
+const SET_TO_1900: &str = r#"<propertyupdate xmlns="DAV:" xmlns:Z="urn:schemas-microsoft-com:"><set><prop>
+    <Z:Win32LastModifiedTime>Mon, 01 Jan 1900 00:00:00 GMT</Z:Win32LastModifiedTime></prop></set></propertyupdate>"#;
+
 /// Stores [`FILES`] in the directory `d` in another order, and then `plain` without a time.
 fn store_files(site: &Site<Tenant>, bucket: &str) -> S3 {
     let s3 = S3::new(&site.installation.installation().s3_url(0), bucket, &site.key);
@@ -119,8 +122,20 @@ fn webdav_shows_and_sets_times_before_1970() {
         assert_eq!(dates[1..3], ["Tue, 01 Jan 2250 00:00:00 GMT", "Sun, 20 Jul 1969 20:17:40 GMT"]);
         assert_eq!(listing.matches("1969-07-20T20:17:40Z").count(), usize::from(body.is_empty()));
     }
-    let update = r#"<propertyupdate xmlns="DAV:" xmlns:Z="urn:schemas-microsoft-com:"><set><prop>
-        <Z:Win32LastModifiedTime>Mon, 01 Jan 1900 00:00:00 GMT</Z:Win32LastModifiedTime></prop></set></propertyupdate>"#;
-    site.web.send("PROPPATCH", "/dav/mtime-dav/d/plain", update).expect(207);
+    site.web.send("PROPPATCH", "/dav/mtime-dav/d/plain", SET_TO_1900).expect(207);
     assert_eq!(elements(&find("d/plain", selected), "D:getlastmodified"), ["Mon, 01 Jan 1900 00:00:00 GMT"]);
+}
+
+#[test]
+fn directories_are_sorted_and_found_by_the_time_that_is_shown() {
+    let site = Site::shared("mtime-folders");
+    for name in ["changed", "empty", "preserved"] {
+        site.run(&format!("mkdir /mtime-folders/{name}")).ok();
+    }
+    for name in ["changed", "preserved"] {
+        site.web.send("PROPPATCH", &format!("/dav/mtime-folders/{name}"), SET_TO_1900).expect(207);
+    }
+    site.web.send("PUT", "/dav/mtime-folders/changed/file", "x").expect(201);
+    assert_eq!(listed(&site, "list?path=/mtime-folders&sort=mtime"), "preserved empty changed");
+    assert_eq!(site.run("search -d /mtime-folders --modified-before 1d").ok().out, "/mtime-folders/preserved/\n");
 }

@@ -221,6 +221,9 @@ fn mtime(connection: &Connection, start: &Start, name: &str, content: Content) -
         Content::Directory(id) => {
             let is_covered = start.visible.covers(&format!("{name}/"));
             let found = entry::directory(connection, start.view, String::new(), id, is_covered)?;
+            if let Some(nanos) = found.as_ref().and_then(|entry| entry.directory_modified_nanos) {
+                return Ok(nanos.div_euclid(1_000_000).abs_diff(i64::MIN));
+            }
             found.map(|entry| (entry.metadata, entry.modified_wall_millis)).unwrap_or_default()
         }
     };
