@@ -121,6 +121,8 @@ struct Item {
     size: u64,
     /// False for directories and their markers.
     is_counted: bool,
+    /// Nothing was found at the target.
+    is_new: bool,
     /// Empty for a file.
     metadata: BTreeMap<String, String>,
 }
@@ -202,6 +204,7 @@ impl Job {
         let there = if may_exist { self.caller.find(&to).await? } else { None };
         let conflict = |code, kind| Err(Problem::new(StatusCode::CONFLICT, code, format!("{to} is a {kind}")));
         let depth = to.components().count();
+        let is_new = there.is_none();
         let step = match there {
             Some(there) if is_file && !there.is_file() => return conflict(ErrorCode::IsADirectory, "directory"),
             Some(there) if !is_file && there.is_file() => return conflict(ErrorCode::NotADirectory, "file"),
@@ -220,7 +223,7 @@ impl Job {
         };
         let (version, size, is_counted) = (source.version(), source.size().get(), is_file && !source.is_marker());
         let metadata = if is_file { BTreeMap::new() } else { source.metadata };
-        Ok(Item { from: source.path, step, version, size, is_counted, metadata })
+        Ok(Item { from: source.path, step, version, size, is_counted, is_new, metadata })
     }
 
     fn target_of(&self, source: &RemotePath) -> Result<RemotePath, Problem> {
@@ -262,7 +265,7 @@ impl Job {
     /// Copying their content has changed the times of the new directories. The copy is complete even if this fails.
     async fn store_directory_times(&self) {
         let mut running = FuturesUnordered::new();
-        for item in self.items.iter().filter(|item| item.step == Step::MakeDirectory) {
+        for item in self.items.iter().filter(|item| item.step == Step::MakeDirectory && item.is_new) {
             let nanos = item.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse().ok());
             let Some((nanos, to)) = nanos.zip(self.target_of(&item.from).ok()) else { continue };
             running.push(async move { self.caller.set_directory_time(&to, nanos).await.ok() });

@@ -4,7 +4,7 @@ use mount::{AttributeChange, Time};
 use proto::metadata::MODIFIED_NANOS;
 
 use super::delegations::occupy_new;
-use super::driver::{Driver, REPLACE};
+use super::driver::{Driver, REPLACE, block_on};
 use super::{Mode, SIZES, User, random_bytes};
 use crate::gateway::web::Web;
 use crate::interfaces::s3::elements;
@@ -60,6 +60,14 @@ fn copies_keep_the_times_of_directories() {
     for path in ["command", "command/e", "webdav", "webdav/e"] {
         assert_eq!([mount.stat(path).unwrap().modified, modified_nanos(&user, path)], [OLD_NANOS; 2], "{path}");
     }
+
+    user.upload("command/new", b"new");
+    let listed = user.tenant.run(["list", "--sort", "time", user.path("").as_str()]).ok().out;
+    assert!(listed.lines().next().unwrap().contains("command"), "{listed}");
+    user.tenant.run(["cp", "-r", &source, &by_command]).ok();
+    let mode = [(proto::metadata::MODE.to_owned(), "700".to_owned())];
+    block_on(user.client.update_directory(&user.path("command"), mode.into())).unwrap();
+    assert!(modified_nanos(&user, "command") > OLD_NANOS, "an existing directory is dated back");
 }
 
 #[test]

@@ -79,6 +79,9 @@ struct Record {
     /// Whether the copy replaces a file.
     #[prost(bool, tag = "6")]
     replaces: bool,
+    /// Whether a directory is copied into an existing one.
+    #[prost(bool, tag = "7")]
+    merges: bool,
 }
 
 impl Record {
@@ -203,9 +206,12 @@ impl CopyPlan {
     /// Gives the new directories the times of their sources. Call this after all content has been copied.
     pub(crate) async fn store_directory_times(&self, context: &Context, client: &Client) -> Result<(), Failure> {
         let mut times = DirectoryTimes::new(context);
-        for item in self.transfers() {
-            let Item { source, to, .. } = item?;
-            times.add_time(&to, attributes::stored_nanos(&source.metadata).filter(|_| !source.is_file()))?;
+        for record in self.transfers.reader() {
+            let record = record?;
+            let Item { source, to, .. } = record.item()?;
+            if !source.is_file() && !record.merges {
+                times.add_time(&to, attributes::stored_nanos(&source.metadata))?;
+            }
         }
         times.store(context, client).await;
         Ok(())
@@ -335,6 +341,6 @@ async fn compare(
             Err(failure.hint("use --replace to replace it").at(to.as_str()))
         }
         (true, true) => Ok(Record { replaces: existing == OverwritePolicy::Replace, ..record }),
-        (false, false) => Ok(record),
+        (false, false) => Ok(Record { merges: true, ..record }),
     }
 }

@@ -10,6 +10,7 @@ use common::ids::{DirectoryId, VersionId};
 use proto::error::ErrorCode;
 use proto::metadata::mtime_millis;
 use proto::names::v1::ListOrder;
+use proto::names_log::v1::Metadata;
 use rusqlite::Connection;
 use service::row::{FromRow, sql};
 
@@ -166,10 +167,10 @@ fn scan(
                     break;
                 }
                 let number = match order.by {
-                    ListOrder::Mtime if is_file => {
-                        mtime(connection, start, &name, Content::Version(VersionId::new(number)))?
+                    ListOrder::Mtime if is_file => file_mtime(connection, start, VersionId::new(number))?,
+                    ListOrder::Mtime | ListOrder::Modified if !is_file => {
+                        directory_time(connection, start, &name, DirectoryId::new(number), order.by)?
                     }
-                    ListOrder::Mtime => mtime(connection, start, &name, Content::Directory(DirectoryId::new(number)))?,
                     _ => number,
                 };
                 // The order must not reveal the size of a directory that is only partly visible (P9).
@@ -192,46 +193,52 @@ fn scan_snapshot(connection: &Connection, start: &Start, prefix: &str, order: Or
                 Ok(Some((name, named.content)))
             })?;
         for (name, content) in found.into_iter().take_while(|(name, _)| name.starts_with(prefix)) {
-            let (size, modified) = match content {
-                _ if matches!(order.by, ListOrder::Unspecified | ListOrder::Name) => (0, 0),
-                _ if order.by == ListOrder::Mtime => (0, mtime(connection, start, &name, content)?),
-                Content::Version(id) => {
-                    version::referenced(connection, id).map(|it| (it.size_bytes, it.modified_wall_millis))?
+            let number = match (content, order.by) {
+                (_, ListOrder::Unspecified | ListOrder::Name) => 0,
+                (Content::Version(id), ListOrder::Size) => version::referenced(connection, id)?.size_bytes,
+                (Content::Version(id), ListOrder::Modified) => {
+                    version::referenced(connection, id)?.modified_wall_millis
                 }
-                Content::Directory(id) => {
-                    view.directory(connection, id).map(|it| (it.bytes_below, it.created_wall_millis))?
+                (Content::Version(id), ListOrder::Mtime) => file_mtime(connection, start, id)?,
+                (Content::Directory(id), ListOrder::Size) => view.directory(connection, id)?.bytes_below,
+                (Content::Directory(id), ListOrder::Modified | ListOrder::Mtime) => {
+                    directory_time(connection, start, &name, id, order.by)?
                 }
             };
-            places.push(order.place(
-                content.version().is_some(),
-                if order.by == ListOrder::Size { size } else { modified },
-                name,
-            ));
+            places.push(order.place(content.version().is_some(), number, name));
         }
     }
     Ok(places)
 }
 
-/// The modification time that the caller sees for the entry `name`, as a number in the same order.
-fn mtime(connection: &Connection, start: &Start, name: &str, content: Content) -> rusqlite::Result<u64> {
-    let (metadata, stored_wall_millis) = match content {
-        Content::Version(id) => {
-            start.view.version(connection, id).map(|row| (row.metadata.0.entries, row.modified_wall_millis))?
-        }
-        Content::Directory(id) => {
-            let is_covered = start.visible.covers(&format!("{name}/"));
-            let found = entry::directory(connection, start.view, String::new(), id, is_covered)?;
-            if let Some(nanos) = found.as_ref().and_then(|entry| entry.directory_modified_nanos) {
-                return Ok(nanos.div_euclid(1_000_000).abs_diff(i64::MIN));
-            }
-            found.map(|entry| (entry.metadata, entry.modified_wall_millis)).unwrap_or_default()
-        }
-    };
-    let value_of = |key: &str| metadata.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str());
-    Ok(mtime_millis(value_of, stored_wall_millis).abs_diff(i64::MIN))
+fn file_mtime(connection: &Connection, start: &Start, id: VersionId) -> rusqlite::Result<u64> {
+    start.view.version(connection, id).map(|row| mtime(&row.metadata.0.entries, row.modified_wall_millis))
 }
 
-/// Selects the names in a directory from a given one on, with the numbers to sort by, or with the ids for [`mtime`].
+/// The time that the caller sees for the directory `name`, as a number in the same order.
+fn directory_time(
+    connection: &Connection,
+    start: &Start,
+    name: &str,
+    id: DirectoryId,
+    by: ListOrder,
+) -> rusqlite::Result<u64> {
+    let is_covered = start.visible.covers(&format!("{name}/"));
+    let Some(entry) = entry::directory(connection, start.view, String::new(), id, is_covered)? else { return Ok(0) };
+    Ok(match entry.directory_modified_nanos {
+        _ if by == ListOrder::Modified => entry.modified_wall_millis,
+        Some(nanos) => nanos.div_euclid(1_000_000).abs_diff(i64::MIN),
+        None => mtime(&entry.metadata, entry.modified_wall_millis),
+    })
+}
+
+/// The modification time of an entry, as a number in the same order.
+fn mtime(metadata: &[Metadata], stored_wall_millis: u64) -> u64 {
+    let value_of = |key: &str| metadata.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str());
+    mtime_millis(value_of, stored_wall_millis).abs_diff(i64::MIN)
+}
+
+/// Selects the names in a directory from a given one on, with the numbers to sort by, or with the ids to look them up.
 const fn query(is_file: bool, by: ListOrder) -> &'static str {
     match (is_file, by) {
         (false, ListOrder::Unspecified | ListOrder::Name) => {
@@ -240,10 +247,7 @@ const fn query(is_file: bool, by: ListOrder) -> &'static str {
         (false, ListOrder::Size) => {
             "SELECT name, bytes_below FROM directories WHERE parent_id = ?1 AND name >= ?2 ORDER BY name"
         }
-        (false, ListOrder::Modified) => {
-            "SELECT name, created_wall_millis FROM directories WHERE parent_id = ?1 AND name >= ?2 ORDER BY name"
-        }
-        (false, ListOrder::Mtime) => {
+        (false, ListOrder::Modified | ListOrder::Mtime) => {
             "SELECT name, directory_id FROM directories WHERE parent_id = ?1 AND name >= ?2 ORDER BY name"
         }
         (true, ListOrder::Mtime) => {

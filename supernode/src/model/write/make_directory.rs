@@ -53,6 +53,8 @@ impl Editor<'_> {
         let at = self.at;
         kv_store::require_file_bucket(at.tables, &self.bucket)?;
         let found = target.lookup()?;
+        // A time among the kept entries is only the last one that was set.
+        let sets_time = inode::time_in(&written).is_some();
         if let PathLookup::Directory(id) = found
             && existing != ExistingDirectory::Replace
         {
@@ -83,7 +85,8 @@ impl Editor<'_> {
             }
         };
         if !metadata.entries.is_empty() {
-            inode::touch_metadata(at, directory, self.wall_millis, inode::time_in(&metadata.entries))?;
+            let modified_nanos = inode::time_in(&metadata.entries).filter(|_| sets_time);
+            inode::touch_metadata(at, directory, self.wall_millis, modified_nanos)?;
             tree::set_metadata(at.tables, directory, metadata)?;
         }
         if level_of_tables(at.tables)? >= levels::STABLE_KEYS {
