@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use common::error::Kind;
 use common::glob::has_wildcard;
 use common::path::RemotePath;
 use prost::Message;
@@ -221,6 +222,8 @@ async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
     }
     let console = &context.console;
     let mut parts = BatchResult::new(context, if args.dry_run { "restorable" } else { "restored" });
+    // The restored items whose paths are prefixes of the current item's path.
+    let mut prefixes: Vec<RemotePath> = Vec::new();
     for (at, item) in chosen.reader().enumerate() {
         let item = item?;
         let (id, name) = (item.id, item.name.as_str());
@@ -234,10 +237,18 @@ async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
             continue;
         }
         let target = to.as_ref().map(|to| item.target(Some(to))).transpose()?;
-        let restored = match item.is_part {
-            true => connection.client.restore_part(id, &item.path.parse()?, target.as_ref()).await,
+        let path: RemotePath = item.path.parse()?;
+        let mut restored = match item.is_part {
+            true => connection.client.restore_part(id, &path, target.as_ref()).await,
             false => connection.client.restore(id, target.as_ref()).await,
         };
+        prefixes.retain(|prefix| item.path.starts_with(prefix.as_str()));
+        let is_gone = restored.as_ref().is_err_and(|error| error.kind() == Kind::NotFound);
+        if is_gone && prefixes.iter().any(|directory| directory.contains(&path)) {
+            // The item was deleted with a directory, and has returned with it.
+            restored = connection.client.stat(&path).await;
+        }
+        prefixes.extend(restored.is_ok().then_some(path));
         parts.add(name, restored, |entry| {
             let text = || format!("{}  restored", console.name_out(entry.path.as_str()));
             console.item(&WithExtra { extra: json!({ "id": id }), object: &entry }, text)

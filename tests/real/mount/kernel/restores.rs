@@ -79,6 +79,7 @@ fn restores_bring_back_parents_files_and_links() {
     check(&format!("rm -r m/home; {restore}"));
     check(&format!("rm -r queued/home; sync queued; {restore}"));
     check(&format!("rm -r m/home; {restore}/sub/deep/g; {restore}"));
+    check("dbfs trash empty --yes /admin; rm -r m/home/sub; dbfs trash restore '/admin/home/**'");
     check("rm -r m/home; dbfs snapshot restore /admin@good/home --yes");
     check("dbfs bucket set admin --versioning on");
     check(&format!("rm -r m/home; {restore}"));
