@@ -120,7 +120,7 @@ impl Client {
     /// Like [`Client::change_grant`], for the grant of one `kind` alone.
     ///
     /// # Errors
-    /// Also `NotFound` for a new share if nothing is at `path`, `Invalid` for a share of a bucket or with everyone, and
+    /// Also `NotFound` for a new share if nothing is at `path`, `Invalid` for a share of a bucket, and
     /// `E_FEATURE_LEVEL` for a share below feature level 22.
     pub async fn change_grant_of_kind(
         &self,

@@ -216,9 +216,14 @@ impl<'a> Accounts<'a> {
             self.apply_change(&format!("group {group}"), client.change_members(&group, &[user], &[]))?;
         }
         // A grant to everyone may have been suspended, so restoring it could publish private files.
-        let query = "SELECT DISTINCT rtrim(prefix, '/') FROM grants WHERE grantee NOT IN
-            (SELECT user_id FROM users UNION SELECT group_id FROM user_groups) ORDER BY prefix";
-        for path in self.names.readable_rows::<String>(query, ()).0 {
+        let public_paths = |table: &str| {
+            let query = format!(
+                "SELECT DISTINCT rtrim(prefix, '/') FROM {table} WHERE grantee NOT IN
+                (SELECT user_id FROM users UNION SELECT group_id FROM user_groups) ORDER BY prefix"
+            );
+            self.names.readable_rows::<String>(&query, ()).0
+        };
+        for path in ["grants", "entry_grants"].into_iter().flat_map(public_paths) {
             let remedy = "`dbfs grant add --everyone` makes it public again";
             self.report.console.warn(&format!("public access to {path} is not carried over; {remedy}"));
         }

@@ -52,3 +52,17 @@ scenario("a share stays with its folder, and a deletion names the grants that re
   await holder.getByRole("link", { name: "hr", exact: true }).waitFor();
   assert.equal(`${await stored(holder, `${folder}/hr/pay.txt`)}`, "old");
 });
+
+scenario("a folder that is shared with everyone does not publish its successor", async (page, folder) => {
+  await store(page, `${folder}/site/index.txt`, "Hello");
+  await visit(page, `files${folder}`);
+  await chooseFromMenu(page, "Actions for site", "Share");
+  await page.getByLabel("Share with").selectOption("everyone");
+  await button(page, "Add").click();
+  await button(page, "Remove Everyone").waitFor();
+  const read = async () => (await page.request.get(`/public${folder}/site/index.txt`)).status();
+  assert.equal(await read(), 200);
+  await api(page, "DELETE", `files${folder}/site?recursive=true`);
+  await store(page, `${folder}/site/index.txt`, "Private");
+  assert.equal(await read(), 404);
+});

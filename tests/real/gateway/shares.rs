@@ -57,6 +57,24 @@ fn share_follows_its_directory_and_never_passes_to_the_next_one() {
 }
 
 #[test]
+fn public_share_follows_its_directory_and_can_be_removed() {
+    let ann = Site::shared("publisher-of-share");
+    let key = ann.run("key create --json --rights manage").ok().json();
+    ann.web.send("PUT", "/api/v1/files/publisher-of-share/site/index", "hello").expect(201);
+    let change = json!({"path": "/publisher-of-share/site", "everyone": true, "share": true, "add": ["read"]});
+    ann.anonymous(0).with_key(&key).send("PATCH", "/api/v1/grants", change.to_string()).expect(200);
+    ann.run("mv /publisher-of-share/site /publisher-of-share/www").ok();
+    ann.anonymous(0).get("/public/publisher-of-share/www/index").expect(200);
+    let listed = ann.web.get("/api/v1/grants?everyone=true&path=/publisher-of-share").expect(200).json();
+    assert_eq!(
+        listed["items"],
+        json!([{"path": "/publisher-of-share/www", "everyone": true, "rights": ["read"], "share": true}])
+    );
+    ann.run("grant remove /publisher-of-share/www --everyone").ok();
+    ann.anonymous(0).get("/public/publisher-of-share/www/index").expect(404);
+}
+
+#[test]
 fn holder_restores_from_the_history() {
     let [ann, bob] = users("pastowner", "pastholder");
     ann.run("bucket set pastowner --versioning on").ok();

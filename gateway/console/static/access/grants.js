@@ -37,7 +37,12 @@ export function grantsPage({ user, signal }) {
     empty: emptyState("shield", "No grants", "Without a grant, only its owner and administrators can use a bucket."),
     cells: (/** @type {Grant} */ grant) => ({
       Path: pathLabel(grant.path, "directory"),
-      "Granted to": h("div", "row wrap tight", capitalize(holder(grant)), grant.everyone && stateBadge(grant)),
+      "Granted to": h(
+        "div",
+        "row wrap tight",
+        capitalize(holder(grant)),
+        grant.everyone && !grant.paused && stateBadge(grant),
+      ),
       Rights: rightBadges(grant.rights),
       "Belongs to": grant.paused ? badge("A deleted item", "warn") : grant.share ? "The item" : "The path",
     }),
@@ -45,7 +50,7 @@ export function grantsPage({ user, signal }) {
       /** @type {import("../ui/buttons.js").MenuItem[]} */
       const items = [[`Remove ${title(grant)}`, "trash", () => remove(grant)]];
       if (!grant.paused) items.unshift([`Edit ${title(grant)}`, "edit", () => edit(grant)]);
-      if (grant.everyone && !grant.suspended && grant.rights.includes("read"))
+      if (grant.everyone && !grant.suspended && !grant.paused && grant.rights.includes("read"))
         items.unshift([`Public URL of ${grant.path}`, "globe", () => showPublicUrl({ ...grant, kind: "directory" })]);
       return items;
     },

@@ -102,11 +102,7 @@ function addForm({ path, isFile, user, bucket, onChange }, refresh) {
   if (!isFile && bucket?.public !== false) kind.append(h("option", { value: "everyone" }, "Everyone"));
   const known = h("datalist", { id: uniqueId() });
   const [name, preset] = [input({ required: true, list: known.id }), select(PRESET_OPTIONS)];
-  const warning = h(
-    "p",
-    "notice warn",
-    "Anyone can then list and download these files, without a login. That also applies to a later folder at this path.",
-  );
+  const warning = h("p", "notice warn", "Anyone can then list and download these files, without a login.");
   async function adapt() {
     const chosen = kind.value;
     name.disabled = preset.disabled = chosen === "everyone";
@@ -123,8 +119,7 @@ function addForm({ path, isFile, user, bucket, onChange }, refresh) {
   const controls = [field("Share with", kind), field("Name", name), field("Access", preset)];
   return form([h("div", "controls", ...controls, h("button", "button primary", "Add")), warning], known, async () => {
     const grantee = { [kind.value]: name.disabled || name.value.trim().toLowerCase() };
-    const share = kind.value !== "everyone" && !isBucket(path);
-    await send("PATCH", "grants", { path, ...grantee, share, add: PRESETS[preset.value] });
+    await send("PATCH", "grants", { path, ...grantee, share: !isBucket(path), add: PRESETS[preset.value] });
     name.value = "";
     onChange();
     await refresh();

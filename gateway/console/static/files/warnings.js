@@ -57,7 +57,7 @@ async function sharingWarning(verb, entries) {
     maySave && SAVE_EXCEPTION,
     left && verb === "move" && `${left} will stay at the old path and no longer apply to these files.`,
     left && verb === "delete" && `${left} will remain, and apply to whatever next has that path${describe(staying)}.`,
-    isShared && (verb === "move" ? "Shares with people follow a move within the bucket." : "Shares with people pause."),
+    isShared && (verb === "move" ? "Shares follow a move within the bucket." : "Shares pause until a restore."),
     (links === null || grants === null) && "The check for share links and grants failed.",
   ].filter(Boolean);
   return sentences.length > 0 && h("p", "notice warn", sentences.join(" "));

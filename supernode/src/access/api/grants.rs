@@ -59,6 +59,9 @@ pub(crate) async fn list(call: Call, request: wire::ListGrantsRequest) -> Result
             found.truncate(PAGE_GRANTS);
         }
         let next_page_token = found.get(PAGE_GRANTS - 1).map(Listed::page_token).unwrap_or_default();
+        if request.everyone {
+            found = split_public(tables, found.into_iter().map(|listed| listed.grant))?;
+        }
         Ok(wire::ListGrantsReply { grants: to_wire(tables, &found, session.public)?, next_page_token })
     };
     call.scan(query).await
@@ -80,9 +83,8 @@ impl From<Grant> for Listed {
 
 impl From<EntryGrant> for Listed {
     fn from(of_entry: EntryGrant) -> Self {
-        let EntryGrant { id, prefix, grantee, bucket, rights, is_paused, .. } = of_entry;
-        let kind = if is_paused { wire::GrantKind::PausedEntry } else { wire::GrantKind::Entry };
-        Self { grant: Grant { prefix, grantee, bucket, rights }, kind, id }
+        let kind = if of_entry.is_paused { wire::GrantKind::PausedEntry } else { wire::GrantKind::Entry };
+        Self { id: of_entry.id, grant: of_entry.into(), kind }
     }
 }
 
@@ -92,6 +94,18 @@ impl Listed {
         let id = if self.id == 0 { String::new() } else { format!(":{}", self.id) };
         page::token(&format!("{}{id} {}", self.grant.grantee.get(), self.grant.prefix))
     }
+}
+
+/// Takes apart the grants to everyone that [`public`] presents as one.
+fn split_public(tables: &Connection, merged: impl IntoIterator<Item = Grant>) -> rusqlite::Result<Vec<Listed>> {
+    let mut listed = Vec::new();
+    for Grant { prefix, grantee, .. } in merged {
+        listed.extend(grant::find(tables, &prefix, grantee)?.map(Listed::from));
+        if grantee == public::EVERYONE {
+            listed.extend(public::entry_grants_at(tables, &prefix)?.into_iter().map(Listed::from));
+        }
+    }
+    Ok(listed)
 }
 
 fn parse_position(position: &str) -> Result<Position, Refusal> {
@@ -119,8 +133,8 @@ pub(crate) async fn explain(call: Call, request: wire::ExplainRequest) -> Result
         let in_scope = !rules.key_allows.is_empty();
         let mut grants = Vec::new();
         if in_scope {
-            grants
-                .extend(grant::applicable_to(tables, user.id, &path)?.into_iter().chain(of_everyone).map(Listed::from));
+            grants.extend(grant::applicable_to(tables, user.id, &path)?.into_iter().map(Listed::from));
+            grants.extend(split_public(tables, of_everyone)?);
         }
         if let Some(bucket) = bucket.filter(|_| in_scope) {
             grants.extend(entry_grant::applicable_to(tables, subject, &bucket, &path)?.into_iter().map(Listed::from));

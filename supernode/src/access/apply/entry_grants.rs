@@ -8,7 +8,7 @@ use proto::rights::Rights;
 
 use crate::core::refusal::Refusal;
 use crate::model::access::entry_grant::{self, EntryGrant};
-use crate::model::access::grant;
+use crate::model::access::{grant, public};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::buckets::kv_store;
@@ -29,6 +29,10 @@ pub(super) struct Change<'a> {
 }
 
 impl Change<'_> {
+    pub(super) const fn concerns_path(&self) -> bool {
+        matches!(self.kind, GrantKind::Unspecified | GrantKind::Path)
+    }
+
     /// The existing entry grants that the change concerns.
     pub(super) fn find(&self, at: ApplyContext<'_>) -> rusqlite::Result<Vec<EntryGrant>> {
         let mut found = entry_grant::at(at.tables, &grant::prefix_of(self.path))?;
@@ -71,6 +75,9 @@ impl Change<'_> {
                 return Err(refusal.hint("grant the rights on its path; they end with the bucket").into());
             }
             PathLookup::Directory(id) => id.get(),
+            PathLookup::File { .. } if public::is_everyone(self.grantee) => {
+                return Err(Refusal::invalid(ErrorCode::Path, format!("{} is not a directory", self.path)).into());
+            }
             PathLookup::File { version, .. } => version.get(),
             PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => return Err(Refusal::no_path(self.path).into()),
         };

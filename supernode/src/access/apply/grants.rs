@@ -23,12 +23,7 @@ use crate::model::names::tree::{self, PathLookup};
 
 /// Returns whether a grant has changed.
 pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::ChangeGrant) -> Result<bool, ApplyError> {
-    let kind = GrantKind::try_from(command.kind).map_err(|error| Refusal::invalid(ErrorCode::Invalid, error))?;
-    let path = match fields::parse_path(&command.path) {
-        // A move may have made the path of an entry grant too long for a new grant.
-        Ok(path) if !entry_grant::at(at.tables, &grant::prefix_of(&path))?.is_empty() && command.add == 0 => path,
-        _ => parse_grant_path(&command.path)?,
-    };
+    let (path, kind) = parse_subject(at, command)?;
     let (affected, added) = (parse_rights(command.add | command.remove)?, Rights::from_known_bits(command.add));
     let bucket = &rules::authorize(at.tables, caller, &path, Rights::MANAGE)?.bucket;
     let grantee = match command.to_group {
@@ -37,20 +32,38 @@ pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::Change
     };
     let manages_path = manages_path(at, caller, &path)?;
     let change = Change { bucket, path: &path, grantee, kind, affected, added, manages_path };
-    let of_entries = change.find(at)?;
-    let is_changed = match kind {
-        GrantKind::Unspecified | GrantKind::Path => change_for_path(at, &change)?,
-        GrantKind::Entry if of_entries.is_empty() && !added.is_empty() => {
-            let new = change.prepare(at)?;
-            check_count(at, bucket, 1)?;
-            new.create(at.tables).map(|()| true)?
-        }
-        GrantKind::PausedEntry if !added.is_empty() => {
-            return Err(Refusal::invalid(ErrorCode::Rights, "the share of a deleted entry takes no new rights").into());
-        }
-        GrantKind::Entry | GrantKind::PausedEntry => false,
+    let is_changed = change.concerns_path() && change_for_path(at, &change)?;
+    Ok(change_for_entries(at, &change)? || is_changed)
+}
+
+pub(super) fn parse_subject(
+    at: ApplyContext<'_>,
+    command: &log::ChangeGrant,
+) -> Result<(RemotePath, GrantKind), ApplyError> {
+    let kind = GrantKind::try_from(command.kind).map_err(|error| Refusal::invalid(ErrorCode::Invalid, error))?;
+    let path = match fields::parse_path(&command.path) {
+        // A move may have made the path of an entry grant too long for a new grant.
+        Ok(path) if command.add == 0 && !entry_grant::at(at.tables, &grant::prefix_of(&path))?.is_empty() => path,
+        _ => parse_grant_path(&command.path)?,
     };
-    Ok(change.update(at, &of_entries)? || is_changed)
+    Ok((path, kind))
+}
+
+/// Never refuses a change that also concerns the grant for the path.
+pub(super) fn change_for_entries(at: ApplyContext<'_>, change: &Change<'_>) -> Result<bool, ApplyError> {
+    let found = change.find(at)?;
+    match change.kind {
+        GrantKind::Entry if found.is_empty() && !change.added.is_empty() => {
+            let new = change.prepare(at)?;
+            check_count(at, change.bucket, 1)?;
+            new.create(at.tables)?;
+            Ok(true)
+        }
+        GrantKind::PausedEntry if !change.added.is_empty() => {
+            Err(Refusal::invalid(ErrorCode::Rights, "the share of a deleted entry takes no new rights").into())
+        }
+        _ => Ok(change.update(at, &found)?),
+    }
 }
 
 fn change_for_path(at: ApplyContext<'_>, change: &Change<'_>) -> Result<bool, ApplyError> {
@@ -77,7 +90,7 @@ pub(super) fn manages_path(at: ApplyContext<'_>, caller: Caller, path: &RemotePa
 pub(super) fn only_through_share(path: &RemotePath) -> Refusal {
     let message = format!("you manage {path} only through a share, so you cannot add a grant that stays at that path");
     let refusal = Refusal::new(Kind::Denied, ErrorCode::Denied, message).mark_denied(path.as_str());
-    refusal.hint("share it with people in the console, or ask the bucket's owner")
+    refusal.hint("share it in the console, or ask the bucket's owner")
 }
 
 /// Checks that `bucket` may get another grant, at `path`.

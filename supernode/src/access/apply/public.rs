@@ -1,6 +1,7 @@
 //! Changes the grants to everyone: one by one, through a bucket policy, or through the ACL `public-read`.
 //!
 //! Invariant: the stored text of a policy describes all of its bucket's grants to everyone, except for that of the ACL.
+//! Entry grants move, so a bucket that has one for everyone has no stored text.
 //!
 //! The state machine does not know `supernode.public_read`. `api/public.rs` checks it before a command is proposed.
 
@@ -8,13 +9,16 @@ use std::collections::BTreeMap;
 
 use common::error::Kind;
 use common::ids::UserId;
-use proto::access::v1::GrantKind;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::objects::v1::{PublicAccessBlock, SetPolicy};
 use proto::rights::Rights;
 
-use super::grants::{check_count, check_new, manages_path, only_through_share, parse_grant_path, parse_rights};
+use super::entry_grants::Change;
+use super::grants::{
+    change_for_entries, check_count, check_new, manages_path, only_through_share, parse_grant_path, parse_rights,
+    parse_subject,
+};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::grant::{self, Grant};
@@ -28,37 +32,53 @@ use crate::model::error::ApplyError;
 
 const POLICY_BYTES_MAX: usize = 20 << 10;
 
-/// Removes rights whatever their origin. Returns whether a grant has changed.
+/// Returns whether a grant has changed.
 pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::ChangeGrant) -> Result<bool, ApplyError> {
-    let path = parse_grant_path(&command.path)?;
+    let (path, kind) = parse_subject(at, command)?;
     let (affected, added) = (parse_rights(command.add | command.remove)?, Rights::from_known_bits(command.add));
     check_rights(added)?;
-    if matches!(command.kind(), GrantKind::Entry | GrantKind::PausedEntry) {
-        return Err(Refusal::invalid(ErrorCode::Invalid, "a grant to everyone always belongs to a path").into());
+    let bucket = &rules::authorize(at.tables, caller, &path, Rights::MANAGE)?.bucket;
+    let manages_path = manages_path(at, caller, &path)?;
+    let change = Change { bucket, path: &path, grantee: EVERYONE, kind, affected, added, manages_path };
+    if change.concerns_path() {
+        let is_changed = change_for_path(at, &change)?;
+        return Ok(change_for_entries(at, &change)? || is_changed);
     }
-    let bucket = rules::authorize(at.tables, caller, &path, Rights::MANAGE)?.bucket;
-    let (block, prefix, removed) = (block_of(at, &bucket)?, grant::prefix_of(&path), affected.without(added));
+    if !added.is_empty() && block_of(at, bucket)?.block_policy {
+        return Err(blocked(bucket, "BlockPublicPolicy"));
+    }
+    let is_changed = change_for_entries(at, &change)?;
+    if is_changed {
+        set_policy_text(at, bucket, "")?;
+    }
+    Ok(is_changed)
+}
+
+/// Removes rights whether they come from a grant, a policy or the ACL.
+fn change_for_path(at: ApplyContext<'_>, change: &Change<'_>) -> Result<bool, ApplyError> {
+    let &Change { bucket, path, affected, added, .. } = change;
+    let (block, prefix, removed) = (block_of(at, bucket)?, grant::prefix_of(path), affected.without(added));
     let held = |grantee| grant::find(at.tables, &prefix, grantee).map(|it| it.map_or(Rights::NONE, |it| it.rights));
     let (before, of_acl) = (held(EVERYONE)?, held(EVERYONE_BY_ACL)?);
-    if !before.contains(added) && !manages_path(at, caller, &path)? {
-        return Err(only_through_share(&path).into());
+    if !before.contains(added) && !change.manages_path {
+        return Err(only_through_share(path).into());
     }
     if block.block_policy && !before.contains(added) {
-        return Err(blocked(&bucket, "BlockPublicPolicy"));
+        return Err(blocked(bucket, "BlockPublicPolicy"));
     }
     // An ACL has both rights or none. The right that it keeps becomes an ordinary grant, unless it was suspended.
     let ends_acl = !of_acl.intersection(removed).is_empty();
     let kept = if ends_acl && !block.ignore_acls { of_acl } else { Rights::NONE };
     let rights = before.union(kept).without(removed).union(added);
     if before.is_empty() && !rights.is_empty() && !ends_acl {
-        check_new(at, &bucket, &path, false)?;
+        check_new(at, bucket, path, false)?;
     }
     if rights != before {
-        set_policy_text(at, &bucket, "")?;
-        set(at, &bucket, &prefix, EVERYONE, rights)?;
+        set_policy_text(at, bucket, "")?;
+        set(at, bucket, &prefix, EVERYONE, rights)?;
     }
     if ends_acl {
-        set(at, &bucket, &prefix, EVERYONE_BY_ACL, Rights::NONE)?;
+        set(at, bucket, &prefix, EVERYONE_BY_ACL, Rights::NONE)?;
     }
     Ok(rights != before || ends_acl)
 }
@@ -84,6 +104,7 @@ pub(crate) fn set_policy(at: ApplyContext<'_>, bucket: &Bucket, policy: &SetPoli
     let old = public::of_policy(at.tables, &bucket.name)?;
     check_count(at, bucket, wanted.len().saturating_sub(old.len()))?;
     set_policy_text(at, bucket, &policy.policy)?;
+    public::remove_entry_grants(at.tables, &bucket.name)?;
     old.iter().try_for_each(|grant| set(at, bucket, &grant.prefix, EVERYONE, Rights::NONE))?;
     Ok(wanted.iter().try_for_each(|(prefix, rights)| set(at, bucket, prefix, EVERYONE, *rights))?)
 }

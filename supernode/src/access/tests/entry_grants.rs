@@ -34,11 +34,11 @@ impl TestGroup {
     ) -> String {
         let change = log::ChangeGrant {
             path: path.into(),
-            grantee: grantee.trim_start_matches('@').into(),
+            grantee: grantee.trim_start_matches(['@', '*']).into(),
             to_group: grantee.starts_with('@'),
             add: rights.bits(),
             remove: Rights::ALL.bits(),
-            to_everyone: false,
+            to_everyone: grantee == "*",
             kind: kind.into(),
         };
         self.change(user, Change::Grant(change))

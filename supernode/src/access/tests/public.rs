@@ -178,3 +178,30 @@ fn listing_shows_strangers_only_the_grants_in_force_at_the_path() {
     group.configure(block(public::FULL_BLOCK));
     assert_eq!([listed(&group, "ada", "/ada/a"), listed(&group, "bob", "/ada/a")], ["/ada /ada /ada/a /ada/a/b", ""]);
 }
+
+#[test]
+fn public_share_stays_with_its_directory_until_a_policy_replaces_it() {
+    let mut group = TestGroup::new();
+    group.put("ada", "/ada/site/index");
+    assert_eq!(code(&mut group, "ada", policy(&[("/ada/other", Rights::READ)])), "ok");
+    assert_eq!(group.share("ada", "/ada/site/index", "*", Rights::READ), "E_PATH");
+    assert_eq!(group.share("ada", "/ada/site", "*", Rights::PUBLIC), "ok");
+    assert_eq!(group.rename("ada", "/ada/site", "/ada/www", false), "ok");
+    assert_eq!([rights(&group, "/ada/www/index"), rights(&group, "/ada/site/index")], [Rights::PUBLIC, Rights::NONE]);
+    let id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    assert_eq!(settings::configuration(&group.tables, id).unwrap().rules.0.policy, "");
+    let paths: Vec<_> = public::of_policy(&group.tables, "ada").unwrap().into_iter().map(|it| it.prefix).collect();
+    assert_eq!(paths, ["/ada/other/", "/ada/www/"]);
+
+    assert_eq!(code(&mut group, "ada", block(public::FULL_BLOCK)), "ok");
+    assert_eq!(rights(&group, "/ada/www/index"), Rights::NONE);
+    assert_eq!(group.share("ada", "/ada/www", "*", Rights::READ), "E_DENIED");
+    assert_eq!(code(&mut group, "ada", block(PublicAccessBlock::default())), "ok");
+
+    assert_eq!(group.delete("ada", "/ada/www", true), "ok");
+    group.put("ada", "/ada/www/private");
+    assert_eq!(rights(&group, "/ada/www/private"), Rights::NONE);
+    assert!(!rules::has_any_below(&group.tables, ANYONE, &"/ada".parse().unwrap(), Rights::LIST).unwrap());
+    assert_eq!(code(&mut group, "ada", policy(&[])), "ok");
+    assert_eq!(group.count("entry_grants"), 0);
+}

@@ -26,7 +26,7 @@ pub(crate) fn add_details(
         let manages = rights.contains(Rights::MANAGE);
         let mut details = EntryDetails {
             rights: rights.bits(),
-            granted: manages && (is_granted(tables, &prefix)? || entry_grant::is_shared(tables, &prefix)?),
+            granted: manages && is_granted(tables, &prefix)?,
             linked: is_linked(tables, caller, manages, &prefix, now)?,
             ..EntryDetails::default()
         };
@@ -51,7 +51,8 @@ pub(crate) fn add_details(
 fn is_granted(tables: &Connection, prefix: &str) -> rusqlite::Result<bool> {
     // The grantees that stand for everyone have the highest ids.
     let query = "SELECT grantee FROM grants WHERE prefix = ?1 ORDER BY grantee LIMIT 1";
-    Ok(row::first(tables, query, [prefix])?.is_some_and(|grantee| !public::is_everyone(grantee)))
+    Ok(row::first(tables, query, [prefix])?.is_some_and(|grantee| !public::is_everyone(grantee))
+        || entry_grant::at(tables, prefix)?.iter().any(|grant| !grant.is_paused && !public::is_everyone(grant.grantee)))
 }
 
 /// Whether an unexpired link that `caller` may revoke leads to `prefix`. `manages`: the caller may revoke any link.

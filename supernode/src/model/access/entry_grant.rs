@@ -15,7 +15,7 @@ use crate::core::node::NameIn;
 use crate::core::permission::Caller;
 use crate::core::tense::{Series, Tense};
 use crate::core::visible::prefixes;
-use crate::model::access::grant::{end_of, prefix_of};
+use crate::model::access::grant::{Grant, end_of, prefix_of};
 use crate::model::access::{entry_period, group};
 use crate::model::added::AddedAt;
 use crate::model::buckets::bucket::Bucket;
@@ -32,7 +32,7 @@ service::row! {
         pub(crate) id: u64 = grant_id,
         /// The entry's path with a trailing slash.
         pub(crate) prefix: String,
-        /// A user or a group.
+        /// A user, a group, or everyone (`public.rs`).
         pub(crate) grantee: UserId,
         pub(crate) bucket: BucketId = bucket_id,
         pub(crate) rights: Rights,
@@ -50,6 +50,12 @@ pub(crate) struct Position {
     pub(crate) prefix: String,
     pub(crate) grantee: UserId,
     pub(crate) id: u64,
+}
+
+impl From<EntryGrant> for Grant {
+    fn from(EntryGrant { prefix, grantee, bucket, rights, .. }: EntryGrant) -> Self {
+        Self { prefix, grantee, bucket, rights }
+    }
 }
 
 impl EntryGrant {
@@ -139,11 +145,6 @@ pub(in crate::model) fn by_id(tables: &Connection, id: u64) -> rusqlite::Result<
 /// The grants at exactly `prefix`, including paused ones.
 pub(crate) fn at(tables: &Connection, prefix: &str) -> rusqlite::Result<Vec<EntryGrant>> {
     TABLES.all(tables, "SELECT * FROM entry_grants WHERE prefix = ?1 ORDER BY grantee, grant_id", [prefix])
-}
-
-/// Whether the entry at `prefix` has a grant.
-pub(crate) fn is_shared(tables: &Connection, prefix: &str) -> rusqlite::Result<bool> {
-    TABLES.one(tables, "SELECT EXISTS (SELECT 1 FROM entry_grants WHERE prefix = ?1 AND is_paused = 0)", [prefix])
 }
 
 /// The grants at or below `prefix` that are paused, or else those that are not. The limit of a bucket bounds them.

@@ -16,7 +16,7 @@ use crate::core::refusal::Refusal;
 use crate::core::tense::{Moment, Series, Tense};
 use crate::core::visible::prefixes;
 use crate::model::access::entry_grant::{self, EntryGrant};
-use crate::model::access::{entry_period, group, rules};
+use crate::model::access::{entry_period, group, public, rules};
 use crate::model::audit::audit_log;
 use crate::model::audit::audit_record::{event, user_name};
 use crate::model::buckets::bucket::Bucket;
@@ -192,6 +192,7 @@ impl Writer<'_> {
     ) -> rusqlite::Result<()> {
         let target = match group::by_id(self.at.tables, grant.grantee)? {
             Some(group) => format!("group:{}", group.name),
+            None if public::is_everyone(grant.grantee) => "everyone".to_owned(),
             None => format!("user:{}", user_name(self.at, grant.grantee.get())?),
         };
         let record = Record {
@@ -227,6 +228,7 @@ impl Editor<'_> {
 
     /// Whether the directory at `path` has a grant of its own.
     pub(super) fn is_shared(&self, path: &RemotePath) -> rusqlite::Result<bool> {
-        Ok(self.has_entry_grants()? && entry_grant::is_shared(self.at.tables, &format!("{path}/"))?)
+        Ok(self.has_entry_grants()?
+            && entry_grant::at(self.at.tables, &format!("{path}/"))?.iter().any(|grant| !grant.is_paused))
     }
 }
