@@ -20,14 +20,10 @@ use crate::model::levels;
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(crate) fn level_of(command: &Command) -> FeatureLevel {
+    if let Some(level) = level_of_latest_fields(command) {
+        return level;
+    }
     match command {
-        _ if limits_purges(command) => levels::PURGE_RULES,
-        Command::Delete(it) if !it.part_of.is_empty() => levels::FULL_RESTORES,
-        Command::MakeDirectory(it) if it.existing != 0 => levels::FULL_RESTORES,
-        Command::ExpireTrash(it) if it.trash_keep_millis.is_some() => levels::KEPT_SAVES,
-        _ if continues_version(command) => levels::KEPT_SAVES,
-        _ if needs_fencing(command) => levels::FENCED_WRITES,
-        _ if needs_fold_rules(command) => levels::FOLD_RULES,
         Command::ExpireTrash(it) if it.purge.is_some() => levels::SPACE_RULES,
         Command::Publish(it) if it.items.iter().any(|item| item.kept.is_some()) => levels::SPACE_RULES,
         Command::ChangeDelegations(log::ChangeDelegations {
@@ -84,11 +80,7 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         | Command::TrimChanges(_)
         | Command::ChangeDelegations(_) => levels::SAFEGUARDS,
         Command::SaveProgress(_) => levels::UPLOAD_PROGRESS,
-        Command::PlanCopies(it) if !it.verdicts.is_empty() || it.conditions.iter().any(|seen| seen.dead) => {
-            levels::VERIFIED_COPIES
-        }
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => levels::REPLICATION,
-        Command::AppendAudit(it) if it.batch.is_some() => levels::AUDIT_RULES,
         Command::AppendAudit(_) | Command::TrimAudit(_) => levels::AUDIT_LOG,
         _ if uploads(command).any(|upload| upload.source.is_some()) => levels::AUDIT_LOG,
         Command::RestoreTrash(command) if !command.part.is_empty() => levels::TRASH_PARTS,
@@ -124,6 +116,24 @@ pub(crate) fn level_of(command: &Command) -> FeatureLevel {
         | Command::SettleRetired(_)
         | Command::RotateSigningKey(_) => FeatureLevel::FIRST,
     }
+}
+
+/// `None` unless `command` uses a field that the latest level has added.
+fn level_of_latest_fields(command: &Command) -> Option<FeatureLevel> {
+    Some(match command {
+        _ if limits_purges(command) => levels::PURGE_RULES,
+        Command::Delete(it) if !it.part_of.is_empty() => levels::FULL_RESTORES,
+        Command::MakeDirectory(it) if it.existing != 0 => levels::FULL_RESTORES,
+        Command::ExpireTrash(it) if it.trash_keep_millis.is_some() => levels::KEPT_SAVES,
+        _ if continues_version(command) => levels::KEPT_SAVES,
+        _ if needs_fencing(command) => levels::FENCED_WRITES,
+        _ if needs_fold_rules(command) => levels::FOLD_RULES,
+        Command::PlanCopies(it) if !it.verdicts.is_empty() || it.conditions.iter().any(|seen| seen.dead) => {
+            levels::VERIFIED_COPIES
+        }
+        Command::AppendAudit(it) if it.batch.is_some() => levels::AUDIT_RULES,
+        _ => return None,
+    })
 }
 
 fn level_of_machines(command: &log::ChangeMachines) -> FeatureLevel {

@@ -242,7 +242,7 @@ impl<'c> Walk<'c> {
                 (Some(file), Some((directory, _))) => file.path < *directory,
             };
             let found = if file_first {
-                frame.files.pop_front().map(ChildEntry::File)
+                frame.files.pop_front().map(Box::new).map(ChildEntry::File)
             } else {
                 frame.directories.pop_front().map(|(key, id)| ChildEntry::Directory(key, id))
             };
@@ -256,7 +256,10 @@ impl<'c> Walk<'c> {
 
     /// The step to return for `found`, if any. Enters directories.
     fn visit(&mut self, base: &str, found: ChildEntry) -> Option<Step> {
-        let (ChildEntry::File(Entry { path: name, .. }) | ChildEntry::Directory(name, _)) = &found;
+        let name = match &found {
+            ChildEntry::File(file) => &file.path,
+            ChildEntry::Directory(name, _) => name,
+        };
         let path = format!("{base}{name}");
         let inside = path.starts_with(&self.prefix);
         if !inside && path > self.prefix {
@@ -273,7 +276,10 @@ impl<'c> Walk<'c> {
             return Some(Step::Unnameable(path.get(..shown).unwrap_or_default().to_owned()));
         }
         match found {
-            ChildEntry::File(file) => inside.then(|| Step::File(Box::new(Entry { path, ..file }))),
+            ChildEntry::File(mut file) => {
+                file.path = path;
+                inside.then_some(Step::File(file))
+            }
             ChildEntry::Directory(_, id) => {
                 let shown = self.directories && inside;
                 let step = shown.then(|| Step::Directory(path.trim_end_matches('/').to_owned(), id));
@@ -362,7 +368,7 @@ fn files(
 }
 
 enum ChildEntry {
-    File(Entry),
+    File(Box<Entry>),
     Directory(String, DirectoryId),
 }
 
