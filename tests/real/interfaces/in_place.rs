@@ -50,6 +50,25 @@ impl Bucket {
         }
     }
 
+    /// A restored name may only have joined a file with the same content. Later steps check that the names act as one.
+    pub(super) fn record_restored_links(&mut self) {
+        for key in std::mem::take(&mut self.model.restored) {
+            let Some(file) = self.model.current(&key).filter(|_| !self.model.is_marker(&key)) else { continue };
+            let found = self.mount.stat(&self.model.path(&key)).unwrap();
+            if found.links == 1 {
+                continue;
+            }
+            let mut names = Vec::new();
+            for (name, other) in self.model.files().filter(|(name, _)| !self.model.is_marker(name)) {
+                if self.mount.stat(&self.model.path(name)).unwrap().number == found.number {
+                    assert_eq!((&other.writes, other.metadata), (&file.writes, file.metadata), "{key} and {name}");
+                    names.push(name.clone());
+                }
+            }
+            self.model.links.extend(names.into_iter().map(|name| (name, found.number)));
+        }
+    }
+
     /// A fold changes nothing but the digest.
     fn fold(&self) {
         let path = |key: &str| self.path(&self.model.path(key));

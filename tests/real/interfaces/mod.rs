@@ -116,6 +116,7 @@ fn run(name: &str, variant: Variant) {
         }
         // The mount then forgets which versions it wrote, and so keeps them in the trash or the history.
         bucket.mount.drop_caches();
+        bucket.record_restored_links();
         bucket.check(|key, versions| before.get(key) != Some(versions));
         if is_holder_step || step.is_multiple_of(STEPS_PER_MOUNT_LISTING) {
             bucket.check_mount_listing();

@@ -54,6 +54,8 @@ pub(super) struct Model {
     pub(super) keys: BTreeMap<String, Versions>,
     /// The current files with the same number are hard links of each other.
     pub(super) links: BTreeMap<String, u64>,
+    /// The keys that the last step has restored. Each may have joined the hard links that it had.
+    pub(super) restored: BTreeSet<String>,
     /// Each directory, and whether a user has created it explicitly.
     pub(super) directories: BTreeMap<String, bool>,
     /// The key and the file of each version that went to the trash by itself.
@@ -204,6 +206,7 @@ impl Model {
                 self.write(key, None);
             }
             self.write(key, new);
+            self.restored.insert(key.clone());
         }
         let is_within = |path: &str| format!("{path}/").starts_with(prefix);
         self.directories.retain(|path, _| !is_within(path));

@@ -332,6 +332,7 @@ impl Bucket {
             self.library(self.client.restore_version(&path, VersionId::new(version)))
         };
         self.record(&key, file.copy(), is_accepted);
+        self.model.restored.insert(key);
     }
 
     fn delete_version(&mut self, interface: Interface) {
@@ -363,5 +364,6 @@ impl Bucket {
             _ => self.library(self.client.restore(id, None)),
         });
         self.model.write(&key, Some(file));
+        self.model.restored.insert(key);
     }
 }
