@@ -85,7 +85,7 @@ fn no_statement_scans_an_unbounded_table() {
         ("operator", &[">", ">="]),
         ("reach", &["path = ?1 AND is_deep", "path > ?1 || '/' AND path < ?1 || '0'"]),
         ("commit", &["last_commit"]),
-        ("times", &times),
+        ("times", times.as_slice()),
     ];
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let all = statements(&sources, &variants);

@@ -13,6 +13,12 @@ use crate::uploads::apply::publish;
 
 const DIRECTORIES: u64 = 6;
 
+/// The context in which [`TestGroup::run`] applies a command.
+fn context(group: &TestGroup) -> ApplyContext<'_> {
+    let proposed_nanos = Some(proto::mounts::nanos(group.now));
+    ApplyContext { proposed_nanos, ..ApplyContext::new(&group.tables, group.time(), u64::MAX) }
+}
+
 /// Few names in few directories, so that the changes of a batch meet.
 fn random_action(random: &Random, top: u64) -> Action {
     let place = || {
@@ -42,7 +48,7 @@ fn compare_random_batches(prepare: fn(&mut TestGroup), before_batch: fn(&mut Tes
             before_batch(group, batch);
         }
         let command = cached.command_in_place(SHARED, (0..60).map(|_| random_action(&random, top)).collect());
-        let expected = change_files::apply(ApplyContext::new(&plain.tables, plain.time(), u64::MAX), &command).unwrap();
+        let expected = change_files::apply(context(&plain), &command).unwrap();
         assert_eq!(cached.run(Command::ChangeFiles(command)).unwrap(), Reply::FilesChanged(expected));
         assert_eq!(cached.dump(), plain.dump(), "batch {batch}");
     }
@@ -83,7 +89,7 @@ fn publication_that_a_recall_undoes_leaves_no_totals_or_directories() {
         let command = log::Publish { items, ..group.publish_command(uploads[0], 100) };
         (group, command)
     });
-    let expected = publish::apply(ApplyContext::new(&plain.tables, plain.time(), u64::MAX), &command).unwrap();
+    let expected = publish::apply(context(&plain), &command).unwrap();
     assert_eq!(Vec::from_iter(expected.outcomes.iter().map(|it| it.published)), [true, false, false, true]);
     assert_eq!(cached.run(Command::Publish(command)).unwrap(), Reply::Outcomes(expected));
     assert_eq!(cached.dump(), plain.dump());

@@ -21,7 +21,9 @@ impl TestGroup {
         self.now += 10;
         step(self);
         for path in paths {
-            assert_eq!(self.changed_for(HOLDER.1, path), nanos(self.now), "{path}");
+            // Each further change of a directory in one millisecond adds a nanosecond.
+            let changed = self.changed_for(HOLDER.1, path);
+            assert!((nanos(self.now)..nanos(self.now + 1)).contains(&changed), "{path}: {changed}");
         }
     }
 }

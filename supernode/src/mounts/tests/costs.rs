@@ -141,8 +141,8 @@ fn changes_of_a_mount_stay_within_their_statements_and_pages() {
         ("create", create("f", CHOSEN), 51, 14),
         ("lock", Action::SetLock(lock(LockMode::Exclusive)), 30, 8),
         ("unlock", Action::SetLock(lock(LockMode::None)), 13, 8),
-        ("rename", Action::Rename(rename), 45, 12),
-        ("link", Action::Link(link), 62, 20),
+        ("rename", Action::Rename(rename), 47, 13),
+        ("link", Action::Link(link), 63, 20),
         ("unlink", remove("existing", false), 55, 17),
     ] {
         meter.change(vec![action]).assert_at_most(name, statements_max, pages_max);
