@@ -8,6 +8,7 @@ import os
 import random
 import shutil
 import stat
+import struct
 import subprocess
 import sys
 from collections.abc import Callable
@@ -129,18 +130,27 @@ def expect_linked(route: str, root: str) -> None:
     expect(route, HARD_LINK, os.stat(f"{root}/{HARD_LINK}").st_ino, os.stat(f"{root}/d/f").st_ino)
 
 
+def without_running(access: Access) -> Access:
+    """New content may clear the bits that would run it as another user, and an upload carries the executable bit."""
+    acl = access.acl
+    if acl is not None:
+        entries = struct.iter_unpack("<HHI", acl[4:])
+        acl = b"".join(struct.pack("<HHI", tag, rights & ~os.X_OK, number) for tag, rights, number in entries)
+    return replace(access, mode=access.mode & ~SET_IDS & ~0o111, acl=acl)
+
+
 def expect_kept(route: str, root: str, old: Tree, source: Tree, names: list[str]) -> None:
     """`names` have kept their access, and all files have the content of `source`."""
     found = read_tree(root)
     for name in FILES:
         expect(route, name, found[name].content, source[name].content)
     for name in names:
-        # Like `write`, new content may clear the bits that would run it as another user.
-        ignored = SET_IDS if name in FILES else 0
-        kept = replace(found[name].access, mode=found[name].access.mode & ~ignored)
-        expect(route, name, kept, replace(old[name].access, mode=old[name].access.mode & ~ignored))
         if name in DIRECTORIES:
-            expect(route, name, found[name].note, old[name].note)
+            expect(route, name, (found[name].access, found[name].note), (old[name].access, old[name].note))
+        elif root.startswith(f"{MOUNT}/"):
+            expect(route, name, without_running(found[name].access), without_running(old[name].access))
+        else:
+            expect(route, name, found[name].access, replace(old[name].access, mode=old[name].access.mode & ~SET_IDS))
 
 
 def expect_no_wider(route: str, root: str, source_root: str, umask: int) -> None:
