@@ -188,18 +188,20 @@ impl Installation {
         self.wait(self.client.ensure_directory(path, metadata)).map(drop)
     }
 
+    /// 0 if nothing is at `path`.
+    pub(super) fn inode_number(&self, path: &RemotePath) -> Result<u64, Failure> {
+        let request = mounts::LookupRequest { path: path.to_string(), in_place: true, ..Default::default() };
+        let node = self.wait(self.client.mounts().lookup(request))?.node;
+        Ok(node.and_then(|node| node.inode).unwrap_or_default().number)
+    }
+
     /// Gives the file `from` the further name `to`, as a mount does.
     pub(super) fn link(&self, from: &RemotePath, to: &RemotePath) -> Result<(), Failure> {
-        let number_of = |path: &RemotePath| {
-            let request = mounts::LookupRequest { path: path.to_string(), in_place: true, ..Default::default() };
-            let node = self.wait(self.client.mounts().lookup(request))?.node;
-            Ok::<_, Failure>(node.and_then(|node| node.inode).unwrap_or_default().number)
-        };
         let place = |path: &RemotePath| {
-            let directory = number_of(&path.parent().unwrap_or_else(RemotePath::root))?;
+            let directory = self.inode_number(&path.parent().unwrap_or_else(RemotePath::root))?;
             Ok::<_, Failure>(Some(mounts::Place { directory, name: path.name().unwrap_or_default().to_owned() }))
         };
-        let link = mounts::Link { from: place(from)?, number: number_of(from)?, to: place(to)? };
+        let link = mounts::Link { from: place(from)?, number: self.inode_number(from)?, to: place(to)? };
         let change = mounts::Change { action: Some(mounts::change::Action::Link(link)), ..Default::default() };
         let request = mounts::ChangeFilesRequest { changes: vec![change], in_place: true, ..Default::default() };
         let outcomes = self.wait(self.client.mounts().change(self.wait(self.client.upload_key())?, request))?;

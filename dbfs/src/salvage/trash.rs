@@ -177,7 +177,7 @@ impl Staging<'_> {
             copier.copy(&place, |visit| tree.walk_item(item, visit))?;
             if let Some(uploaded) = target.stat(staged)?.filter(|_| !copier.report.is_dry_run) {
                 let new_parents = self.parents().take_while(|parent| matches!(target.stat(parent), Ok(None))).count();
-                progress.insert(UPLOADED.to_owned(), identify(&uploaded));
+                progress.insert(UPLOADED.to_owned(), identify(target, &uploaded)?);
                 progress.insert(NEW_PARENTS.to_owned(), new_parents.to_string());
                 target.wait(target.client.make_directory(directory, progress.clone()))?;
             }
@@ -193,7 +193,10 @@ impl Staging<'_> {
         }
         common::fail::point("salvage.moved");
         for path in [&item.path, staged] {
-            let Some(found) = target.stat(path)?.filter(|found| identify(found) == *uploaded) else { continue };
+            let Some(found) = target.stat(path)? else { continue };
+            if identify(target, &found)? != *uploaded {
+                continue;
+            }
             if let Some(version) = found.version().filter(|_| keeps_history) {
                 target.change(&key_at(path), Some(version.get()), Action::Delete(Unit {}))?;
             } else {
@@ -217,9 +220,12 @@ impl Staging<'_> {
     }
 }
 
-/// Identifies an entry even after a move. Returns the version of a file, or the creation time of a directory.
-fn identify(entry: &Entry) -> String {
-    entry.version().map_or_else(|| format!("created {}", entry.modified.as_millis()), |id| format!("version {id}"))
+/// Identifies an entry even after a move. Returns the version of a file, or the inode number of a directory.
+fn identify(target: &Installation, entry: &Entry) -> Result<String, Failure> {
+    Ok(match entry.version() {
+        Some(id) => format!("version {id}"),
+        None => format!("inode {}", target.inode_number(&entry.path)?),
+    })
 }
 
 /// Ignores errors that say that a path is missing, taken or not empty.
