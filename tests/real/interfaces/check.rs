@@ -98,7 +98,8 @@ impl Bucket {
             let names: Vec<_> =
                 files.iter().filter(|(_, it)| it.number == file.number).map(|(key, _)| key.as_str()).collect();
             assert_eq!(names, self.model.names_of(key), "the names with one inode number");
-            assert_eq!(file.links as usize, names.len(), "{key}");
+            let is_snapshot = self.name.contains('@');
+            assert_eq!(file.links as usize, if is_snapshot { 1 } else { names.len() }, "{key}");
         }
     }
 

@@ -45,7 +45,8 @@ impl Bucket {
     fn record_snapshot(&mut self, name: String) {
         self.model.had_snapshots = true;
         let keys = self.model.files().map(|(key, file)| (key.clone(), vec![Some(file.clone())])).collect();
-        self.snapshots.insert(name, Model { keys, directories: self.model.directories.clone(), ..Model::default() });
+        let Model { links, directories, .. } = self.model.clone();
+        self.snapshots.insert(name, Model { keys, links, directories, ..Model::default() });
     }
 
     /// The snapshot `name` as a bucket.
