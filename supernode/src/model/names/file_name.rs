@@ -71,7 +71,7 @@ pub(in crate::model) fn of_linked_file(
 ) -> rusqlite::Result<Vec<FileName>> {
     let query = "SELECT * FROM file_names INDEXED BY linked_names
                  WHERE file_id = ?1 AND file_id >= 4611686018427387904 AND bucket_id = ?2
-                 ORDER BY number DESC, directory_id, name LIMIT ?3";
+                 ORDER BY number DESC, directory_id DESC, name DESC LIMIT ?3";
     row::all(tables, query, (sql(file), sql(bucket), 2 * LINKS_MAX))
 }
 

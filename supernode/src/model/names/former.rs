@@ -128,8 +128,8 @@ pub(in crate::model) fn record_expiry(
     name: &str,
     id: DirectoryId,
 ) -> rusqlite::Result<()> {
-    let query =
-        "SELECT * FROM former_entries WHERE directory_id = ?1 ORDER BY trash_id DESC, sequence DESC, key LIMIT ?2";
+    let query = "SELECT * FROM former_entries WHERE directory_id = ?1
+                 ORDER BY trash_id DESC, sequence DESC, key DESC LIMIT ?2";
     for above in TABLES.all::<Former>(tables, query, (sql(parent), PATHS_MAX))? {
         let key = format!("{}/{name}", above.key);
         let row = Former { key, directory: Some(id), metadata: Encoded(tree::metadata(tables, id)?), ..above };

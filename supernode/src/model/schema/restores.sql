@@ -14,7 +14,8 @@ CREATE TABLE former_entries (
     PRIMARY KEY (bucket_id, key, trash_id, sequence)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX former_by_check ON former_entries (check_millis);
-CREATE INDEX former_by_directory ON former_entries (directory_id) WHERE directory_id IS NOT NULL;
+CREATE INDEX former_by_directory ON former_entries (directory_id, trash_id, sequence, key)
+    WHERE directory_id IS NOT NULL;
 
 INSERT INTO former_entries
     SELECT t.bucket_id, substr(path, length(b.name) + 3), trash_id,
@@ -66,4 +67,5 @@ END;
 -- The names of files that have had hard links. See `model/names/linked.rs`.
 UPDATE file_names SET file_id = file_id | 4611686018427387904 WHERE (number, bucket_id, file_id) IN
     (SELECT number, bucket_id, file_id FROM file_names GROUP BY 1, 2, 3 HAVING count(*) > 1);
-CREATE INDEX linked_names ON file_names (file_id) WHERE file_id >= 4611686018427387904;
+CREATE INDEX linked_names ON file_names (file_id, bucket_id, number, directory_id, name)
+    WHERE file_id >= 4611686018427387904;
