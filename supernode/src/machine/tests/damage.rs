@@ -362,9 +362,9 @@ fn damaged_rows_fail_their_readers() {
     // reply.
     let by_key =
         |table: &str, column: &str| (table, column) == ("requests", "idempotency_key") || column == "command_digest";
-    // Only gateways can decode the progress of uploads.
-    for (table, column) in blobs.iter().filter(|(table, column)| !by_key(table, column) && !table.contains("progress"))
-    {
+    // Only gateways can decode the progress of uploads, and the digests of imports are only compared in SQL.
+    let is_opaque = |table: &str| table.contains("progress") || table == "past_imports";
+    for (table, column) in blobs.iter().filter(|(table, column)| !by_key(table, column) && !is_opaque(table)) {
         assert_damage_fails_read(&bench, table, column, "x'ff'");
     }
     for (table, column) in columns(&bench.tables, "INTEGER") {

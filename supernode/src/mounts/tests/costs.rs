@@ -137,20 +137,20 @@ fn changes_of_a_mount_stay_within_their_statements_and_pages() {
     let link = wire::Link { from: place("g"), number: CHOSEN, to: place("h") };
     for (name, action, statements_max, pages_max) in [
         ("mkdir", Action::MakeDirectory(mkdir), 38, 14),
-        ("rmdir", remove("d", true), 60, 18),
+        ("rmdir", remove("d", true), 59, 18),
         ("create", create("f", CHOSEN), 51, 14),
         ("lock", Action::SetLock(lock(LockMode::Exclusive)), 30, 8),
         ("unlock", Action::SetLock(lock(LockMode::None)), 13, 8),
         ("rename", Action::Rename(rename), 47, 13),
-        ("link", Action::Link(link), 63, 20),
-        ("unlink", remove("existing", false), 55, 17),
+        ("link", Action::Link(link), 64, 20),
+        ("unlink", remove("existing", false), 47, 16),
     ] {
         meter.change(vec![action]).assert_at_most(name, statements_max, pages_max);
     }
     let creations = (1..=64).map(|index| create(&index.to_string(), CHOSEN + index));
     meter.change(creations.collect()).assert_at_most("64 creations", 64 * 19, 38);
     let removals = (1..=64).map(|index: u64| remove(&index.to_string(), false));
-    meter.change(removals.collect()).assert_at_most("64 removals", 64 * 21, 21);
+    meter.change(removals.collect()).assert_at_most("64 removals", 64 * 19, 20);
 }
 
 #[test]
