@@ -187,12 +187,12 @@ impl Client {
     }
 
     fn grant_pages(&self, path: &RemotePath, filter: wire::ListGrantsRequest) -> Pages<Grant> {
-        let (client, path, wire::ListGrantsRequest { everyone, held, .. }) = (self.clone(), path.to_string(), filter);
+        let client = self.clone();
+        let path = path.to_string();
+        let wire::ListGrantsRequest { everyone, held, .. } = filter;
         Pages::new(move |page_token| {
-            let (client, request) = (
-                client.clone(),
-                wire::ListGrantsRequest { path: path.clone(), page_token, everyone, held, with_paused: true },
-            );
+            let client = client.clone();
+            let request = wire::ListGrantsRequest { path: path.clone(), page_token, everyone, held, with_paused: true };
             async move {
                 if held {
                     client.0.require_level(levels::BROWSING, "lists of held grants").await?;

@@ -118,7 +118,8 @@ impl Importer<'_> {
             return self.copier.copy_or_link(entry, &entry.path, entry.first_name.as_ref());
         }
         // A link cannot be imported with its id, but is then found as a copy of the current version.
-        if let (Some(first), Some(content)) = (&entry.first_name, &entry.content)
+        if let Some(first) = &entry.first_name
+            && let Some(content) = &entry.content
             && !self.copier.report.is_dry_run
             && self.target.versions(&key)?.is_empty()
         {

@@ -75,7 +75,8 @@ pub(crate) async fn list_below(
     request: wire::ListSharesBelowRequest,
 ) -> Result<wire::ListSharesBelowReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    let (path, now) = (convert::parse_path(&request.path)?, call.context.moment());
+    let path = convert::parse_path(&request.path)?;
+    let now = call.context.moment();
     let position = page::position(&request.page_token)?;
     let query = move |tables: &Connection| {
         let after = position.as_deref().map_or(Ok(("", 0)), parse_position)?;
@@ -103,7 +104,8 @@ pub(crate) async fn revoke(call: Call, request: wire::RevokeShareRequest) -> Res
 /// A wrong secret causes no commit. Such attempts are not limited, because the secret cannot be guessed.
 pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<wire::OpenShareReply, RpcError> {
     call.require_gateway()?;
-    let (context, now) = (&call.context, call.context.moment());
+    let context = &call.context;
+    let now = context.moment();
     if request.count_download {
         context.require_leader()?;
     }

@@ -57,7 +57,9 @@ pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::Change
 /// Removes rights whether they come from a grant, a policy or the ACL.
 fn change_for_path(at: ApplyContext<'_>, change: &Change<'_>) -> Result<bool, ApplyError> {
     let &Change { bucket, path, affected, added, .. } = change;
-    let (block, prefix, removed) = (block_of(at, bucket)?, grant::prefix_of(path), affected.without(added));
+    let block = block_of(at, bucket)?;
+    let prefix = grant::prefix_of(path);
+    let removed = affected.without(added);
     let held = |grantee| grant::find(at.tables, &prefix, grantee).map(|it| it.map_or(Rights::NONE, |it| it.rights));
     let (before, of_acl) = (held(EVERYONE)?, held(EVERYONE_BY_ACL)?);
     if !before.contains(added) && !change.manages_path {

@@ -67,11 +67,24 @@ enum Visit {
 impl Editor<'_> {
     /// Restores `trashed` to `target` in the same bucket, or continues to do so.
     pub(crate) fn restore(&self, trashed: &Trashed<'_>, target: &Authorized<'_>) -> Result<log::Restored, ApplyError> {
+        if let Content::Directory(id) = trashed.content()?
+            && let Some(series) = series::of_item(self.at.tables, trashed.item.id)?
+        {
+            return self.restore_with_series(trashed, target, id, series);
+        }
+        Ok(log::Restored { path: self.restore_entry(trashed, target)?, unfinished: false })
+    }
+
+    /// `id` is the directory of `trashed`.
+    fn restore_with_series(
+        &self,
+        trashed: &Trashed<'_>,
+        target: &Authorized<'_>,
+        id: DirectoryId,
+        series: Series,
+    ) -> Result<log::Restored, ApplyError> {
         let tables = self.at.tables;
         let item = trashed.item;
-        let (Content::Directory(id), Some(series)) = (trashed.content()?, series::of_item(tables, item.id)?) else {
-            return Ok(log::Restored { path: self.restore_entry(trashed, target)?, unfinished: false });
-        };
         let from = parse_path(trashed.path)?;
         let prefix = key_of_path(&from) + "/";
         let query = "SELECT * FROM directory_restores WHERE trash_id = ?1 AND directory_id = ?2";
@@ -189,9 +202,10 @@ impl Step<'_> {
     fn restore_item(&self, item: &trash_item::Item) -> Result<Visit, ApplyError> {
         let at = self.editor.at;
         let below = item.path.strip_prefix(self.from.as_str()).filter(|below| below.starts_with('/'));
-        let (Some(below), true) = (below, deadline::is_restorable(at.tables, item, at.now)?) else {
+        let Some(below) = below else { return Ok(Visit::Skipped) };
+        if !deadline::is_restorable(at.tables, item, at.now)? {
             return Ok(Visit::Skipped);
-        };
+        }
         let target =
             self.target.authorize_other(parse_path(&format!("{}{below}", self.target.path))?, Rights::WRITE)?;
         self.editor.restore_entry(&Trashed { item, part: None, path: &item.path }, &target)?;
@@ -213,7 +227,8 @@ impl Step<'_> {
             return Ok(Visit::Skipped);
         };
         if !is_in_place {
-            let [from, to] = [key, &self.target_key(key)].map(|key| format!("/{}/{key}", bucket.name));
+            let from = format!("/{}/{key}", bucket.name);
+            let to = format!("/{}/{}", bucket.name, self.target_key(key));
             let moment = tense::Series::History.at(deleted.sequence);
             let resumption = self.editor.plan_resumption(Restored { from: &from, to: &to, moment, snapshot: None })?;
             let visit = self.copy(key, &version::referenced(tables, deleted.version)?)?;
