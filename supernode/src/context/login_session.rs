@@ -23,7 +23,7 @@ use crate::core::delegation::demand::Conflicts;
 use crate::core::key_id::{AccessKeyId, password_login};
 use crate::core::permission::{ANONYMOUS, ANONYMOUS_NAME, Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::model::access::expiry::Moment;
+use crate::model::access::expiry::DualTime;
 use crate::model::access::user::{self, TokenHolder, User};
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::names::entry::Entry;
@@ -288,7 +288,7 @@ fn unauthenticated(message: &str) -> RpcError {
 pub(crate) struct KeyTerms {
     pub(crate) id: AccessKeyId,
     /// `None` if the key does not expire.
-    pub(crate) deadline: Option<Moment>,
+    pub(crate) deadline: Option<DualTime>,
 }
 
 /// Creates a login token for `user`, limited by the access key `key` if there is one. Errors: `Retry` until the first

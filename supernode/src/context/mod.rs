@@ -67,7 +67,7 @@ use crate::core::placement::Policy;
 use crate::core::pressure::Pressure;
 use crate::core::room::{Redundancy, Room};
 use crate::metrics::Metrics;
-use crate::model::access::expiry::Moment;
+use crate::model::access::expiry::DualTime;
 use crate::model::access::key;
 use crate::model::buckets::tolerance::ToleranceSearch;
 use crate::model::clusters::cluster::Cluster;
@@ -187,8 +187,8 @@ impl Context {
     }
 
     /// The current time by both clocks.
-    pub(crate) fn moment(&self) -> Moment {
-        Moment { cluster: self.now(), wall_millis: self.clock.wall().as_millis() }
+    pub(crate) fn moment(&self) -> DualTime {
+        DualTime { cluster: self.now(), wall_millis: self.clock.wall().as_millis() }
     }
 
     /// Loads the signing keys from the local tables into the keyring.

@@ -19,8 +19,8 @@ pub(crate) enum Series {
 impl Series {
     pub(crate) const ALL: [Self; 5] = [Self::Trash, Self::History, Self::Snapshots, Self::Changes, Self::Versions];
 
-    pub(crate) const fn at(self, number: u64) -> Moment {
-        Moment { series: self, number }
+    pub(crate) const fn at(self, number: u64) -> SeriesPosition {
+        SeriesPosition { series: self, number }
     }
 
     /// The stored form.
@@ -29,8 +29,9 @@ impl Series {
     }
 }
 
+/// A moment of the past, given as the number of an event in a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Moment {
+pub(crate) struct SeriesPosition {
     pub(crate) series: Series,
     pub(crate) number: u64,
 }
@@ -45,7 +46,7 @@ pub(crate) enum Tense {
     /// All. This only admits a listing of the past, which must then check each of its items.
     Ever,
     /// Those whose entry was at its path at this moment.
-    At(Moment),
+    At(SeriesPosition),
     /// Those of `Present`, and those of `At` whose path is unused.
-    Restoring(Moment),
+    Restoring(SeriesPosition),
 }

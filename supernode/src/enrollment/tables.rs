@@ -11,7 +11,7 @@ use service::row::{self, Encoded, FromRow, TableRow};
 
 use super::core::admission::numbered_name;
 use crate::core::refusal::Refusal;
-use crate::model::access::expiry::Moment;
+use crate::model::access::expiry::DualTime;
 use crate::model::error::ApplyError;
 use crate::model::schema;
 
@@ -50,8 +50,8 @@ impl Invitation {
 
     /// 0 once it has expired by either clock.
     pub(super) fn millis_left(&self, now: ClusterTime, wall_millis: u64) -> u64 {
-        let deadline = Moment { cluster: self.expires, wall_millis: self.expires_wall_millis };
-        Moment { cluster: now, wall_millis }.millis_until(deadline)
+        let deadline = DualTime { cluster: self.expires, wall_millis: self.expires_wall_millis };
+        DualTime { cluster: now, wall_millis }.millis_until(deadline)
     }
 }
 

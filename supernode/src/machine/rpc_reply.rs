@@ -19,7 +19,7 @@ use crate::access::api::{keys, shares};
 use crate::context::convert;
 use crate::core::fingerprint::encode_in_order;
 use crate::files::api::make_directory::visible_entry;
-use crate::model::access::expiry::Moment;
+use crate::model::access::expiry::DualTime;
 use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::config;
@@ -88,7 +88,7 @@ fn of_access(
     changed: log::AccessChanged,
     known: Option<Bytes>,
 ) -> Built {
-    let now = Moment::of_command(at, command.wall_millis)?;
+    let now = DualTime::of_command(at, command.wall_millis)?;
     let of_share = |id| Ok(Some(encode(&shares::describe(at.tables, id, now)?)));
     match &command.change {
         Some(

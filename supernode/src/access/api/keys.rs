@@ -16,7 +16,7 @@ use crate::context::login_session::{self, KeyTerms, LoginSession};
 use crate::core::key_id::AccessKeyId;
 use crate::core::refusal::Refusal;
 use crate::model::access::access_key::{self, AccessKey};
-use crate::model::access::expiry::{self, Moment};
+use crate::model::access::expiry::{self, DualTime};
 use crate::model::access::key::SEED_BYTES;
 use crate::model::access::key_details::{self, KeyDetails, SecretText};
 use crate::model::access::key_use;
@@ -71,7 +71,7 @@ pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Resul
 pub(crate) fn describe_created(
     tables: &Connection,
     created: log::AccessChanged,
-    now: Moment,
+    now: DualTime,
 ) -> Result<wire::CreateKeyReply, ApplyError> {
     let key = created_key(tables, created)?;
     let user = user::by_id(tables, key.user)?.ok_or_else(Refusal::no_access_key)?;
@@ -135,7 +135,7 @@ pub(crate) struct ValidKey {
     user: User,
     key: AccessKey,
     details: KeyDetails,
-    deadline: Option<Moment>,
+    deadline: Option<DualTime>,
 }
 
 /// Finds the access key `id`, and attributes the call to it for the audit log. `None` counts as a failed login.
@@ -190,7 +190,7 @@ pub(super) fn to_wire(
     tables: &Connection,
     key: &AccessKey,
     user: &User,
-    now: Moment,
+    now: DualTime,
 ) -> rusqlite::Result<wire::AccessKey> {
     let details = key_details::of_key(tables, key.id)?;
     Ok(wire::AccessKey {

@@ -20,7 +20,7 @@ use crate::context::names_group::unexpected_reply;
 use crate::core::key_id::AccessKeyId;
 use crate::core::page;
 use crate::core::refusal::Refusal;
-use crate::model::access::expiry::Moment;
+use crate::model::access::expiry::DualTime;
 use crate::model::access::key::SEED_BYTES;
 use crate::model::access::share::{self, Share};
 use crate::model::access::user::User;
@@ -163,7 +163,7 @@ async fn read_share(call: &Call, id: u64) -> Result<wire::Share, RpcError> {
     }
 }
 
-pub(crate) fn describe(tables: &Connection, id: u64, now: Moment) -> Result<wire::Share, ApplyError> {
+pub(crate) fn describe(tables: &Connection, id: u64, now: DualTime) -> Result<wire::Share, ApplyError> {
     let share = share::by_login(tables, id)?.ok_or_else(Refusal::no_share)?;
     Ok(to_wire(&share, &share.creator(tables)?, now))
 }
@@ -173,7 +173,7 @@ fn parse_share_id(id: &str) -> u64 {
     AccessKeyId::parse(id).map_or(0, AccessKeyId::login)
 }
 
-fn to_wire(Share { key, row, password_hash, deadline }: &Share, user: &User, now: Moment) -> wire::Share {
+fn to_wire(Share { key, row, password_hash, deadline }: &Share, user: &User, now: DualTime) -> wire::Share {
     wire::Share {
         id: key.id.to_string(),
         user: user.name.clone(),

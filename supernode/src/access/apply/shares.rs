@@ -16,7 +16,7 @@ use super::access_keys;
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::model::access::expiry::{self, Moment};
+use crate::model::access::expiry::{self, DualTime};
 use crate::model::access::share::{self, ShareRow};
 use crate::model::access::{access_key, rules, share_target};
 use crate::model::apply_context::ApplyContext;
@@ -130,7 +130,7 @@ fn lifetime_millis_max(at: ApplyContext<'_>, caller: Caller, wall_millis: u64) -
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, "a share link cannot create other links").into());
     }
     let Some(key) = access_key::by_id(at.tables, id)? else { return Ok(u64::MAX) };
-    Ok(expiry::millis_left(at.tables, &key, Moment::of_command(at, wall_millis)?)?.unwrap_or(u64::MAX))
+    Ok(expiry::millis_left(at.tables, &key, DualTime::of_command(at, wall_millis)?)?.unwrap_or(u64::MAX))
 }
 
 /// Returns the access keys of the expired links that should be deleted now. Expired links are deleted only when the
@@ -151,6 +151,6 @@ fn keys_to_purge(at: ApplyContext<'_>, user: UserId) -> Result<Vec<AccessKeyId>,
 /// Counts a download through a link. The proposer has already verified the link's secret.
 pub(crate) fn count_download(at: ApplyContext<'_>, id: u64, wall_millis: u64) -> Result<(), ApplyError> {
     let share = share::by_login(at.tables, id)?.ok_or_else(Refusal::no_share)?;
-    share.check_usable(at.tables, &share.creator(at.tables)?, Moment::of_command(at, wall_millis)?)?;
+    share.check_usable(at.tables, &share.creator(at.tables)?, DualTime::of_command(at, wall_millis)?)?;
     Ok(row::execute(at.tables, "UPDATE shares SET downloads = downloads + 1 WHERE key_id = ?1", [sql(id)])?)
 }

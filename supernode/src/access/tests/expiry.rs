@@ -9,7 +9,7 @@ use super::chosen_keys::chosen;
 use super::shares::{id, link};
 use crate::machine::fixture::TestGroup;
 use crate::model::access::access_key;
-use crate::model::access::expiry::{self, Moment};
+use crate::model::access::expiry::{self, DualTime};
 use crate::model::levels;
 
 const CREATED: u64 = 1_000_000;
@@ -38,7 +38,7 @@ fn with_credentials(mut group: TestGroup) -> TestGroup {
 
 fn left(group: &TestGroup, number: u64, wall_millis: u64) -> u64 {
     let key = access_key::of_login(&group.tables, id(number)).unwrap().unwrap();
-    let now = Moment { cluster: ClusterTime::from_millis(group.now), wall_millis };
+    let now = DualTime { cluster: ClusterTime::from_millis(group.now), wall_millis };
     expiry::millis_left(&group.tables, &key, now).unwrap().unwrap()
 }
 

@@ -9,7 +9,7 @@ use proto::objects::key_of_path;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, TableRow, sql, unreadable};
 
-use crate::core::tense::{Moment, Series};
+use crate::core::tense::{Series, SeriesPosition};
 use crate::model::changes::feed;
 use crate::model::counter;
 
@@ -94,7 +94,11 @@ pub(in crate::model) fn latest(tables: &Connection, grant: Subject<'_>, series: 
 }
 
 /// Whether the entry was at the grant's prefix at `moment`.
-pub(in crate::model) fn covers(tables: &Connection, grant: Subject<'_>, moment: Moment) -> rusqlite::Result<bool> {
+pub(in crate::model) fn covers(
+    tables: &Connection,
+    grant: Subject<'_>,
+    moment: SeriesPosition,
+) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM entry_periods
         WHERE grant_id = ?1 AND series = ?2 AND prefix = ?3 AND after < ?4 AND until >= ?4)";
     row::one(tables, query, (sql(grant.id), moment.series.code(), grant.prefix, sql(moment.number.min(NUMBER_MAX))))

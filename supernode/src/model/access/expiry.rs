@@ -22,12 +22,12 @@ const DATED_PER_COMMAND_MAX: u32 = 1000;
 
 /// A time by both clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct DualTime {
     pub(crate) cluster: ClusterTime,
     pub(crate) wall_millis: u64,
 }
 
-impl Moment {
+impl DualTime {
     /// The time of a command whose proposer has read `wall_millis`. Below [`levels::WALL_EXPIRY`], only its cluster
     /// time counts.
     pub(crate) fn of_command(at: ApplyContext<'_>, wall_millis: u64) -> rusqlite::Result<Self> {
@@ -42,21 +42,21 @@ impl Moment {
 }
 
 /// `None` if `key` does not expire.
-pub(crate) fn deadline(tables: &Connection, key: &AccessKey) -> rusqlite::Result<Option<Moment>> {
+pub(crate) fn deadline(tables: &Connection, key: &AccessKey) -> rusqlite::Result<Option<DualTime>> {
     let Some(cluster) = key.expires else { return Ok(None) };
     let lifetime = cluster.as_millis().saturating_sub(created(tables, key.id)?.as_millis());
-    Ok(Some(Moment { cluster, wall_millis: key.created_wall_millis.saturating_add(lifetime) }))
+    Ok(Some(DualTime { cluster, wall_millis: key.created_wall_millis.saturating_add(lifetime) }))
 }
 
 /// `None` if `key` does not expire, and 0 once it has expired by either clock.
-pub(crate) fn millis_left(tables: &Connection, key: &AccessKey, now: Moment) -> rusqlite::Result<Option<u64>> {
+pub(crate) fn millis_left(tables: &Connection, key: &AccessKey, now: DualTime) -> rusqlite::Result<Option<u64>> {
     Ok(deadline(tables, key)?.map(|deadline| now.millis_until(deadline)))
 }
 
 /// Whether the key `id` exists and has not expired, for a command with the time `wall_millis`.
 pub(crate) fn is_usable(at: ApplyContext<'_>, id: AccessKeyId, wall_millis: u64) -> rusqlite::Result<bool> {
     let Some(key) = access_key::by_id(at.tables, id)? else { return Ok(false) };
-    Ok(millis_left(at.tables, &key, Moment::of_command(at, wall_millis)?)? != Some(0))
+    Ok(millis_left(at.tables, &key, DualTime::of_command(at, wall_millis)?)? != Some(0))
 }
 
 /// An undated key counts as created with the group, which never shortens its lifetime.

@@ -7,7 +7,7 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 
 use crate::core::permission::Caller;
-use crate::core::tense::{Moment, Series, Tense};
+use crate::core::tense::{Series, SeriesPosition, Tense};
 use crate::model::access::{entry_grant, rules};
 use crate::model::names::history::{self, SelectedVersion};
 use crate::model::versions::version;
@@ -64,7 +64,7 @@ pub(crate) fn filter_version(
 }
 
 /// When the version `id` entered the history or the trash. `None` if it is in neither.
-pub(crate) fn moment_of(tables: &Connection, id: VersionId) -> rusqlite::Result<Option<Moment>> {
+pub(crate) fn moment_of(tables: &Connection, id: VersionId) -> rusqlite::Result<Option<SeriesPosition>> {
     if let Some(record) = history::by_version(tables, id)? {
         return Ok(Some(Series::History.at(record.sequence)));
     }

@@ -18,7 +18,7 @@ use crate::core::key_id::AccessKeyId;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::access_key::{self, AccessKey};
-use crate::model::access::expiry::{self, Moment};
+use crate::model::access::expiry::{self, DualTime};
 use crate::model::access::user::{self, User};
 use crate::model::access::{entry_grant, rules};
 use crate::model::added::AddedAt;
@@ -47,13 +47,13 @@ pub(crate) struct Share {
     pub(crate) row: ShareRow,
     /// A PHC string; `None` for a link without a password.
     pub(crate) password_hash: Option<String>,
-    pub(crate) deadline: Option<Moment>,
+    pub(crate) deadline: Option<DualTime>,
 }
 
 impl Share {
     /// Checks that the link has not expired or reached its download limit, and that `creator` is enabled and still has
     /// the link's rights.
-    pub(crate) fn check_usable(&self, tables: &Connection, creator: &User, now: Moment) -> Result<(), ApplyError> {
+    pub(crate) fn check_usable(&self, tables: &Connection, creator: &User, now: DualTime) -> Result<(), ApplyError> {
         let ended = |message| Err(Refusal::new(Kind::NotFound, ErrorCode::ShareEnded, message).into());
         if self.is_paused() {
             return Err(Refusal::no_share().into());

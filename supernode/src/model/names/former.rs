@@ -26,21 +26,22 @@ const PATHS_MAX: u32 = 4;
 
 /// A point in the order of deletions: the latest id of a trash item, and the latest sequence number of the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Moment {
+pub(crate) struct DeletionPoint {
     pub(crate) trash_id: u64,
     pub(crate) sequence: u64,
 }
 
-impl Moment {
+impl DeletionPoint {
     pub(crate) fn now(tables: &Connection) -> rusqlite::Result<Self> {
         Ok(Self { trash_id: counter::TRASH.get(tables)?, sequence: counter::HISTORY.get(tables)? })
     }
 }
 
-/// The point just before a deletion. Removing an empty directory does not advance the [`Moment`], so it has a time too.
+/// The point just before a deletion. Removing an empty directory does not advance the [`DeletionPoint`], so it has a
+/// time too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Start {
-    pub(crate) moment: Moment,
+    pub(crate) moment: DeletionPoint,
     pub(crate) time: ClusterTime,
 }
 
@@ -62,7 +63,7 @@ service::row! {
         bucket: BucketId = bucket_id,
         /// The path below the bucket.
         key: String,
-        /// The [`Moment`] at which the entry left.
+        /// The [`DeletionPoint`] at which the entry left.
         trash_id: u64,
         sequence: u64,
         left: ClusterTime = left_millis,
@@ -113,7 +114,7 @@ pub(in crate::model) fn record(
             (None, Some(digest), MetadataList { linked_file: file, ..MetadataList::default() })
         }
     };
-    let Moment { trash_id, sequence } = Moment::now(tables)?;
+    let DeletionPoint { trash_id, sequence } = DeletionPoint::now(tables)?;
     let check = now + CHECK_PERIOD;
     let metadata = Encoded(metadata);
     Former { bucket, key, trash_id, sequence, left: now, check, horizon: None, directory, is_moved, digest, metadata }
@@ -141,8 +142,8 @@ pub(in crate::model) fn record_expiry(
 }
 
 impl Former {
-    const fn moment(&self) -> Moment {
-        Moment { trash_id: self.trash_id, sequence: self.sequence }
+    const fn moment(&self) -> DeletionPoint {
+        DeletionPoint { trash_id: self.trash_id, sequence: self.sequence }
     }
 
     /// If nothing was deleted since the last row of the path, that row describes the parent of all deleted files.
@@ -222,15 +223,15 @@ pub(crate) fn originals(
     past: Past,
 ) -> rusqlite::Result<Vec<Option<Original>>> {
     let (view, since) = match past {
-        Past::Trash(trash_id) => (View::LIVE, Some(Moment { trash_id, sequence: 0 })),
-        Past::History(sequence) => (View::LIVE, Some(Moment { trash_id: 0, sequence })),
+        Past::Trash(trash_id) => (View::LIVE, Some(DeletionPoint { trash_id, sequence: 0 })),
+        Past::History(sequence) => (View::LIVE, Some(DeletionPoint { trash_id: 0, sequence })),
         Past::Snapshot(view) => (view, None),
         Past::Elsewhere => return Ok(Vec::new()),
     };
     let mut found = Vec::new();
     let mut above = Some(bucket.directory);
     // When an ancestor left its path. Rows from after that describe the children of another directory.
-    let mut end = Moment { trash_id: NUMBER_MAX, sequence: NUMBER_MAX };
+    let mut end = DeletionPoint { trash_id: NUMBER_MAX, sequence: NUMBER_MAX };
     let mut key = String::new();
     for name in names {
         key = if key.is_empty() { (*name).to_owned() } else { format!("{key}/{name}") };
@@ -252,7 +253,12 @@ pub(crate) fn originals(
     Ok(found)
 }
 
-fn first_since(tables: &Connection, bucket: BucketId, key: &str, since: Moment) -> rusqlite::Result<Option<Former>> {
+fn first_since(
+    tables: &Connection,
+    bucket: BucketId,
+    key: &str,
+    since: DeletionPoint,
+) -> rusqlite::Result<Option<Former>> {
     let query = "SELECT * FROM former_entries WHERE bucket_id = ?1 AND key = ?2 AND trash_id >= ?3 AND sequence >= ?4
                  AND digest IS NULL ORDER BY trash_id, sequence LIMIT 1";
     row::first(tables, query, (sql(bucket), key, sql(since.trash_id), sql(since.sequence)))

@@ -15,7 +15,7 @@ use service::row::{self, TableRow, sql};
 
 use crate::model::added::AddedAt;
 use crate::model::levels;
-use crate::model::names::former::{Moment, Start};
+use crate::model::names::former::{DeletionPoint, Start};
 
 const TABLES: AddedAt = AddedAt(levels::FULL_RESTORES);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -68,7 +68,7 @@ impl Deleter {
             TABLES.first(tables, query, (sql(self.directory), sql(self.user), self.channel_code()))?;
         let pause_max = if matches!(self.channel, Channel::Announced) { ANNOUNCED_PAUSE_MAX } else { PAUSE_MAX };
         let found = found.map(|it| {
-            (Start { moment: Moment { trash_id: it.trash_id, sequence: it.sequence }, time: it.began }, it.last)
+            (Start { moment: DeletionPoint { trash_id: it.trash_id, sequence: it.sequence }, time: it.began }, it.last)
         });
         Ok(found.filter(|(_, last)| time <= *last + pause_max + PRECISION))
     }
@@ -97,10 +97,10 @@ impl Deleter {
                 let statement = "DELETE FROM deletion_series WHERE directory_id = ?1 AND last_millis + ?2 < ?3";
                 let kept_millis = (24 * ANNOUNCED_PAUSE_MAX).as_secs() * 1000;
                 row::execute(tables, statement, (sql(self.directory), sql(kept_millis), sql(now)))?;
-                start.unwrap_or(Start { moment: Moment::now(tables)?, time: now })
+                start.unwrap_or(Start { moment: DeletionPoint::now(tables)?, time: now })
             }
         };
-        let Moment { trash_id, sequence } = start.moment;
+        let DeletionPoint { trash_id, sequence } = start.moment;
         let statement = "DELETE FROM deletion_series WHERE directory_id = ?1 AND user_id = ?2 AND channel = ?3";
         let channel = self.channel_code();
         row::execute(tables, statement, (sql(self.directory), sql(self.user), channel))?;
@@ -123,7 +123,10 @@ service::row! {
 
 impl Series {
     pub(crate) const fn start(self) -> Start {
-        Start { moment: Moment { trash_id: self.after_trash_id, sequence: self.after_sequence }, time: self.began }
+        Start {
+            moment: DeletionPoint { trash_id: self.after_trash_id, sequence: self.after_sequence },
+            time: self.began,
+        }
     }
 }
 
@@ -131,7 +134,7 @@ impl Series {
 pub(in crate::model) fn finish(tables: &Connection, id: DirectoryId, start: Option<Start>) -> rusqlite::Result<()> {
     TABLES.execute(tables, "DELETE FROM deletion_series WHERE directory_id = ?1", [sql(id)])?;
     let Some(Start { moment, time }) = start else { return Ok(()) };
-    let now = Moment::now(tables)?;
+    let now = DeletionPoint::now(tables)?;
     Series {
         trash_id: now.trash_id,
         after_trash_id: moment.trash_id,

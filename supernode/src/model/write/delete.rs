@@ -20,7 +20,7 @@ use crate::core::refusal::Refusal;
 use crate::model::delegations;
 use crate::model::error::ApplyError;
 use crate::model::levels;
-use crate::model::names::former::{self, Departure, Moment, Start};
+use crate::model::names::former::{self, DeletionPoint, Departure, Start};
 use crate::model::names::history::SelectedVersion;
 use crate::model::names::slot::{self, Slot};
 use crate::model::names::{below, subtree_totals, tree};
@@ -143,7 +143,7 @@ impl Editor<'_> {
     /// Deletes the directory `id` with its own series from `start`, as a part of the series in its parent.
     fn unlink_in_series(&self, id: DirectoryId, path: &RemotePath, start: Option<Start>) -> Result<(), ApplyError> {
         let parent = tree::parent_of(self.at.tables, id)?;
-        let began = start.unwrap_or(Start { moment: Moment::now(self.at.tables)?, time: self.at.now });
+        let began = start.unwrap_or(Start { moment: DeletionPoint::now(self.at.tables)?, time: self.at.now });
         self.unlink_directory(id, path, Deletion::Restorable, start.filter(|_| !self.trash.keep.is_zero()))?;
         Ok(self.extend_series(self.deleter(parent), Some(began))?)
     }

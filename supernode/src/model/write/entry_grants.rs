@@ -13,7 +13,7 @@ use service::row::unreadable;
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::core::tense::{Moment, Series, Tense};
+use crate::core::tense::{Series, SeriesPosition, Tense};
 use crate::core::visible::prefixes;
 use crate::model::access::entry_grant::{self, EntryGrant};
 use crate::model::access::{entry_period, group, public, rules};
@@ -35,13 +35,13 @@ pub(crate) struct Restored<'a> {
     pub(crate) from: &'a str,
     pub(crate) to: &'a str,
     /// When it left that path, or when the snapshot was taken.
-    pub(crate) moment: Moment,
+    pub(crate) moment: SeriesPosition,
     pub(crate) snapshot: Option<View>,
 }
 
 impl<'a> Restored<'a> {
     /// Content of the trash or the history that returns to its own `path`.
-    pub(crate) const fn in_place(path: &'a str, moment: Moment) -> Self {
+    pub(crate) const fn in_place(path: &'a str, moment: SeriesPosition) -> Self {
         Self { from: path, to: path, moment, snapshot: None }
     }
 }

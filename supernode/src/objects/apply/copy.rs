@@ -9,7 +9,7 @@ use service::row::NUMBER_MAX;
 use super::request::{Request, outcome_of};
 use crate::core::metadata::Metadata;
 use crate::core::refusal::Refusal;
-use crate::core::tense::{Moment, Tense};
+use crate::core::tense::{SeriesPosition, Tense};
 use crate::model::access::{by_key, past, rules};
 use crate::model::error::ApplyError;
 use crate::model::fields::{metadata_limits, parse_path};
@@ -92,12 +92,16 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
 }
 
 /// A copy of an earlier `version` to its own path restores it. Returns when that version was replaced or deleted.
-fn restored_moment(request: Request<'_>, is_in_place: bool, version: Option<u64>) -> rusqlite::Result<Option<Moment>> {
+fn restored_moment(
+    request: Request<'_>,
+    is_in_place: bool,
+    version: Option<u64>,
+) -> rusqlite::Result<Option<SeriesPosition>> {
     let Some(id) = version.filter(|_| is_in_place) else { return Ok(None) };
     past::moment_of(request.at.tables, VersionId::new(id.min(NUMBER_MAX)))
 }
 
-fn plan_resumption(target: &Authorized<'_>, restored: Option<Moment>) -> rusqlite::Result<Resumption> {
+fn plan_resumption(target: &Authorized<'_>, restored: Option<SeriesPosition>) -> rusqlite::Result<Resumption> {
     let Some(moment) = restored else { return Ok(Resumption::default()) };
     target.plan_resumption(Restored::in_place(target.path.as_str(), moment))
 }
