@@ -586,7 +586,7 @@ pub enum GrantKind {
     Unspecified = 0,
     /// Applies to whatever has the path.
     Path = 1,
-    /// Belongs to the file or directory that has the path, and follows its moves. Not for a bucket, or for everyone.
+    /// Belongs to the file or directory that has the path, and follows its moves. Not for a bucket.
     Entry = 2,
     /// Belongs to a deleted entry. It allows only listing and restoring that entry, which resumes it. Takes no new rights.
     PausedEntry = 3,
