@@ -105,13 +105,19 @@ pub fn format_seconds(nanos: i64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// The modification time to show for an entry, in milliseconds since 1970: the time that its writer has recorded, or
-/// else `stored_wall_millis`. `value_of` looks up a key of the entry's metadata.
-pub fn mtime_millis<'a>(value_of: impl Fn(&str) -> Option<&'a str>, stored_wall_millis: u64) -> i64 {
-    let nanos = value_of(MODIFIED_NANOS)
+/// The modification time that an entry's writer has recorded, in nanoseconds since 1970. `value_of` looks up a key of
+/// the entry's metadata.
+pub fn recorded_mtime_nanos<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<i64> {
+    value_of(MODIFIED_NANOS)
         .and_then(|text| text.parse::<i64>().ok())
         .or_else(|| parse_seconds(value_of(S3_MODIFIED)?))
-        .or_else(|| [S3CMD_ATTRIBUTES, MC_ATTRIBUTES].into_iter().find_map(|key| time_in_list(value_of(key)?)));
+        .or_else(|| [S3CMD_ATTRIBUTES, MC_ATTRIBUTES].into_iter().find_map(|key| time_in_list(value_of(key)?)))
+}
+
+/// The modification time to show for an entry, in milliseconds since 1970: [`recorded_mtime_nanos`], or else
+/// `stored_wall_millis`.
+pub fn mtime_millis<'a>(value_of: impl Fn(&str) -> Option<&'a str>, stored_wall_millis: u64) -> i64 {
+    let nanos = recorded_mtime_nanos(value_of);
     nanos.map_or_else(|| i64::try_from(stored_wall_millis).unwrap_or(i64::MAX), |nanos| nanos.div_euclid(1_000_000))
 }
 

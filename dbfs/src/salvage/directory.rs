@@ -19,7 +19,7 @@ use common::shutdown::Shutdown;
 use common::units::BLOCK_BYTES;
 use parking_lot::Mutex;
 use proto::access_rule::local::{new_directory_mode, new_file_mode, usual_file_mode, withheld_below};
-use proto::metadata::{MODIFIED_NANOS, S3_MODIFIED, parse_seconds};
+use proto::metadata::recorded_mtime_nanos;
 
 use super::file::{FileContent, FileReader};
 use super::tree::Entry;
@@ -152,8 +152,7 @@ fn create_private_parents(local: &Path) -> io::Result<()> {
 }
 
 fn stored_nanos(entry: &Entry) -> Option<i64> {
-    let of_s3 = || parse_seconds(entry.metadata.get(S3_MODIFIED)?);
-    entry.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse().ok()).or_else(of_s3)
+    recorded_mtime_nanos(|key| entry.metadata.get(key).map(String::as_str))
 }
 
 /// Resolves symbolic links and `..` in an absolute path that need not exist.
