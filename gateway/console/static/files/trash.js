@@ -1,6 +1,6 @@
 // Lists, restores and permanently deletes the items in the trash.
 
-import { hasStatus, queryString, send } from "../api/http.js";
+import { hasCode, hasStatus, queryString, send } from "../api/http.js";
 import { button } from "../ui/buttons.js";
 import { ask } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
@@ -57,7 +57,7 @@ async function restore({ id, path }) {
     await send("POST", "trash/restore", { id });
     toast(`Restored ${path}.`);
   } catch (error) {
-    if (!hasStatus(error, 409)) throw error;
+    if (!hasStatus(error, 409) || hasCode(error, "E_INCOMPLETE")) throw error;
     const to = input({ value: path.replace(/(\.[^./]*)?$/, " (restored)$1"), required: true });
     const submit = () => send("POST", "trash/restore", { id, to: to.value });
     await ask({ title: "The original path is in use", action: "Restore", fields: [field("Restore as", to)], submit });

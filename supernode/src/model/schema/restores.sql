@@ -42,7 +42,8 @@ CREATE TABLE trashed_series (
     after_trash_id INTEGER NOT NULL,
     after_sequence INTEGER NOT NULL,
     last_sequence  INTEGER NOT NULL,
-    began_millis   INTEGER NOT NULL
+    began_millis   INTEGER NOT NULL,
+    is_incomplete  INTEGER NOT NULL
 ) STRICT;
 
 -- Unfinished restores of such directories. See `model/write/restore_content.rs`.

@@ -13,9 +13,16 @@ use common::time::ClusterTime;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
+use crate::core::node::Content;
 use crate::model::added::AddedAt;
 use crate::model::levels;
 use crate::model::names::former::{DeletionPoint, Start};
+use crate::model::names::history::{self, Record, SelectedVersion};
+use crate::model::names::slot::Slot;
+use crate::model::names::subtree_totals;
+use crate::model::schema::TRASH;
+use crate::model::trash::spare;
+use crate::model::trash::trash_item::Item;
 
 const TABLES: AddedAt = AddedAt(levels::FULL_RESTORES);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -118,6 +125,8 @@ service::row! {
         pub(crate) after_sequence: u64,
         pub(crate) last_sequence: u64,
         began: ClusterTime = began_millis,
+        /// Whether a file of the series can no longer be restored, although no person has deleted it permanently.
+        pub(crate) is_incomplete: bool,
     }
 }
 
@@ -141,10 +150,67 @@ pub(in crate::model) fn finish(tables: &Connection, id: DirectoryId, start: Opti
         after_sequence: moment.sequence,
         last_sequence: now.sequence,
         began: time,
+        is_incomplete: false,
     }
     .insert(tables)
 }
 
 pub(crate) fn of_item(tables: &Connection, trash_id: u64) -> rusqlite::Result<Option<Series>> {
     TABLES.first(tables, "SELECT * FROM trashed_series WHERE trash_id = ?1", [sql(trash_id)])
+}
+
+/// Whether the directory that `item` was deleted from lacks files without it. Leftovers of programs and items that were
+/// deleted permanently do not count.
+pub(crate) fn needs(tables: &Connection, item: &Item) -> rusqlite::Result<bool> {
+    if item.is_deleted_permanently() {
+        return Ok(false);
+    }
+    match item.content()? {
+        Content::Version(_) => Ok(!spare::is_leftover(tables, item)?),
+        Content::Directory(id) => Ok(subtree_totals::of(tables, id)?.files > 0 || is_incomplete(tables, item.id)?),
+    }
+}
+
+pub(crate) fn is_incomplete(tables: &Connection, trash_id: u64) -> rusqlite::Result<bool> {
+    Ok(of_item(tables, trash_id)?.is_some_and(|series| series.is_incomplete))
+}
+
+pub(crate) fn mark_incomplete(tables: &Connection, trash_id: u64) -> rusqlite::Result<()> {
+    TABLES.execute(tables, "UPDATE trashed_series SET is_incomplete = 1 WHERE trash_id = ?1", [sql(trash_id)])
+}
+
+/// Call this before `item` expires or is purged. Marks only the series of its own directory, which passes the mark on
+/// when it is released or restored.
+pub(super) fn record_release(tables: &Connection, item: &Item) -> rusqlite::Result<()> {
+    // A directory in the trash is named after its item.
+    let query = "SELECT s.* FROM directories d CROSS JOIN trashed_series s ON s.trash_id = CAST(d.name AS INTEGER)
+                 WHERE d.directory_id = ?1 AND d.parent_id = ?2 AND s.after_trash_id < ?3 AND s.trash_id > ?3";
+    match TABLES.first::<Series>(tables, query, (sql(item.directory), sql(TRASH), sql(item.id)))? {
+        Some(series) if !series.is_incomplete && needs(tables, item)? => mark_incomplete(tables, series.trash_id),
+        _ => Ok(()),
+    }
+}
+
+/// Call this when a rule has removed the version `record` from the history of `slot`.
+pub(crate) fn record_expired_version(tables: &Connection, slot: &Slot, record: &Record) -> rusqlite::Result<()> {
+    if !TABLES.exist(tables)? || slot.current.is_some() {
+        return Ok(());
+    }
+    let successor = history::successor(tables, record.bucket, slot, record.sequence)?;
+    if !matches!(successor, Some(SelectedVersion::Marker(_))) {
+        return Ok(());
+    }
+    let query = "SELECT s.* FROM former_entries f
+                 CROSS JOIN trash t ON t.trash_id = f.trash_id AND t.kind = 2 AND t.target = f.directory_id
+                 CROSS JOIN trashed_series s ON s.trash_id = f.trash_id
+                 WHERE f.bucket_id = ?1 AND f.key = ?2 AND f.sequence >= ?3 ORDER BY f.trash_id LIMIT 1";
+    let mut key = record.key.as_str();
+    while let Some((above, _)) = key.rsplit_once('/') {
+        let found: Option<Series> = row::first(tables, query, (sql(record.bucket), above, sql(record.sequence)))?;
+        if let Some(series) = found.filter(|series| series.after_sequence < record.sequence) {
+            mark_incomplete(tables, series.trash_id)?;
+        }
+        key = above;
+    }
+    Ok(())
 }

@@ -12,6 +12,7 @@ use service::row::{self, sql};
 use crate::core::node::Content;
 use crate::model::apply_context::ApplyContext;
 use crate::model::names::{former, tree};
+use crate::model::trash::series;
 use crate::model::trash::trash_item::{self, Item, Origin, TrashRetention};
 use crate::model::versions::{release, version};
 
@@ -29,6 +30,7 @@ impl Work {
 
     /// Releases an expired item, or as much of it as the budget allows.
     pub(super) fn release_item(&mut self, at: ApplyContext<'_>, item: &Item) -> rusqlite::Result<()> {
+        series::record_release(at.tables, item)?;
         match item.content()? {
             Content::Version(id) => {
                 self.release(at, id)?;

@@ -5,6 +5,7 @@
 //!
 //! Invariants: no entry is replaced. One command does bounded work (P10). While work remains, an empty directory stands
 //! in for the restored one in the trash, so that the same command continues, with its caller's rights at that time.
+//! If files are missing, the restore never finishes: it restores the others, and each further command is refused.
 
 use common::error::Kind;
 use common::ids::DirectoryId;
@@ -61,6 +62,8 @@ service::row! {
 enum Visit {
     Restored,
     Skipped,
+    /// A file of the series cannot be restored.
+    Missing,
     Finished,
 }
 
@@ -116,6 +119,9 @@ impl Editor<'_> {
                 progress.stand_in = self.add_stand_in(trashed, series, id)?;
             }
             progress.insert(tables)?;
+            if step.series.is_incomplete {
+                series::mark_incomplete(tables, item.id)?;
+            }
         } else if !is_purged && !is_first {
             tree::remove(tables, id)?;
             trashed.part.as_ref().map_or_else(|| trash_item::remove(tables, item.id), |_| Ok(()))?;
@@ -150,6 +156,12 @@ fn restored_elsewhere(from: &RemotePath, target: &str) -> ApplyError {
     refusal.hint("restore it to that path again").into()
 }
 
+fn restored_without_files(target: &str) -> ApplyError {
+    let message = format!("{target} is restored, but without files that have expired, were purged or are lost");
+    let refusal = Refusal::new(Kind::Conflict, ErrorCode::Incomplete, message);
+    refusal.hint("look for the missing files in the trash and in snapshots").into()
+}
+
 struct Step<'a> {
     editor: &'a Editor<'a>,
     target: &'a Authorized<'a>,
@@ -163,10 +175,13 @@ struct Step<'a> {
 impl Step<'_> {
     /// Returns whether the restore is finished. A refusal after a write ends the step, and the next one reports it.
     fn run(&mut self, mut has_written: bool) -> Result<bool, ApplyError> {
-        for _ in 0..ROWS_PER_STEP {
+        for visited in 0..ROWS_PER_STEP {
             let position = self.progress.clone();
             match split_refusal(self.visit_next())? {
-                Ok(Visit::Finished) => return Ok(true),
+                Ok(Visit::Finished) if !self.series.is_incomplete => return Ok(true),
+                Ok(Visit::Finished) if has_written || visited > 0 => break,
+                Ok(Visit::Finished) => return Err(restored_without_files(&self.progress.target)),
+                Ok(Visit::Missing) => self.series.is_incomplete = true,
                 Ok(visit) => has_written |= visit == Visit::Restored,
                 Err(refusal) if is_occupied(&refusal) => {}
                 Err(refusal) if !has_written => return Err(refusal.into()),
@@ -199,13 +214,14 @@ impl Step<'_> {
         self.restore_former(&key)
     }
 
-    fn restore_item(&self, item: &trash_item::Item) -> Result<Visit, ApplyError> {
+    fn restore_item(&mut self, item: &trash_item::Item) -> Result<Visit, ApplyError> {
         let at = self.editor.at;
         let below = item.path.strip_prefix(self.from.as_str()).filter(|below| below.starts_with('/'));
         let Some(below) = below else { return Ok(Visit::Skipped) };
         if !deadline::is_restorable(at.tables, item, at.now)? {
-            return Ok(Visit::Skipped);
+            return Ok(if series::needs(at.tables, item)? { Visit::Missing } else { Visit::Skipped });
         }
+        self.series.is_incomplete |= series::is_incomplete(at.tables, item.id)?;
         let target =
             self.target.authorize_other(parse_path(&format!("{}{below}", self.target.path))?, Rights::WRITE)?;
         self.editor.restore_entry(&Trashed { item, part: None, path: &item.path }, &target)?;
@@ -276,8 +292,11 @@ impl Step<'_> {
         let tables = self.editor.at.tables;
         let bucket = &self.editor.bucket;
         let key = self.target_key(key);
-        if Slot::of_key(tables, bucket, &key)?.current.is_some() || loss::of_version(tables, source.id)?.is_some() {
+        if Slot::of_key(tables, bucket, &key)?.current.is_some() {
             return Ok(Visit::Skipped);
+        }
+        if loss::of_version(tables, source.id)?.is_some() {
+            return Ok(Visit::Missing);
         }
         let target = self.target.authorize_other(by_key::key_path(&bucket.name, &key)?, Rights::WRITE)?;
         let new = NewVersion { size_bytes: source.size_bytes, ..NewVersion::default() };

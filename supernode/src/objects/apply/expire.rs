@@ -13,6 +13,7 @@ use crate::model::mounts::lease::Leases;
 use crate::model::names::history::{self, SelectedVersion};
 use crate::model::names::slot::Slot;
 use crate::model::safeguard::{self, Target, grace};
+use crate::model::trash::series;
 use crate::model::versions::multipart;
 use crate::model::write::delete::Deletion;
 use crate::model::write::writer::{Timing, Writer};
@@ -80,6 +81,9 @@ fn expire(writer: &Writer<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> Re
             &selected,
             Deletion::Restorable,
         )?;
+        if let SelectedVersion::Earlier(record, _) = &selected {
+            series::record_expired_version(tables, slot, record)?;
+        }
     }
     Ok(is_due)
 }

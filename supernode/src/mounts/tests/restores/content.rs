@@ -1,6 +1,7 @@
 //! One restore undoes the deletion of a directory, however it was deleted.
 
 use super::*;
+use crate::model::buckets::{bucket, settings};
 
 const CASES: [(bool, Deletion); 3] = [(true, Deletion::Command), (true, Deletion::Mount), (false, Deletion::Mount)];
 
@@ -81,4 +82,44 @@ fn quota_pauses_a_restore_to_another_path() {
     set_quota(&group, None);
     group.restore_all("/ada/home", "", "/ada/other");
     assert!(FILES.iter().all(|path| group.node(&path.replace("home", "other")).is_some()));
+}
+
+/// Restores `home`, which has lost `sub/f`.
+fn check_incomplete_restore(group: &mut TestGroup) {
+    let item = group.item("/ada/home").unwrap();
+    let refusal = (0..20).map(|_| restore(group, item, "", "")).find(|code| code != "ok");
+    assert_eq!(refusal.as_deref(), Some("E_INCOMPLETE"));
+    assert_eq!(restore(group, item, "", ""), "E_INCOMPLETE");
+    assert_eq!(FILES.map(|path| group.node(path).is_some()), [true, false, true]);
+    group.check_accounts();
+}
+
+#[test]
+fn restore_reports_a_file_that_has_left_the_trash() {
+    for is_released in [false, true] {
+        let mut group = TestGroup::with_home(false);
+        group.remove_link("/ada/home/sub/f");
+        let query = "SELECT due_millis FROM trash WHERE path = '/ada/home/sub/f'";
+        let due: u64 = row::one(&group.tables, query, []).unwrap();
+        group.now += 2000;
+        group.delete_home(Deletion::Mount, &["/ada/home/a", "/ada/home/z"]);
+        group.now = due;
+        if is_released {
+            assert_eq!(group.expire(100).0, 1);
+        }
+        check_incomplete_restore(&mut group);
+    }
+}
+
+#[test]
+fn restore_reports_a_version_that_a_rule_has_removed() {
+    let mut group = TestGroup::with_home(true);
+    let version = group.put("ada", "/ada/home/sub/f").get();
+    group.delete_home(Deletion::Command, &FILES);
+    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let revision = settings::configuration(&group.tables, bucket).unwrap().revision;
+    let versions = vec![log::ExpiredVersion { key: "home/sub/f".into(), version, latest: false }];
+    let expiry = log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() };
+    group.run(Command::ExpireObjects(expiry)).unwrap();
+    check_incomplete_restore(&mut group);
 }

@@ -30,7 +30,7 @@ enum Deletion {
 pub(super) fn fill_tables(group: &TestGroup) {
     let rows = "INSERT INTO former_entries VALUES (1, 'gone', 1, 1, 1, 1 << 60, 1, NULL, 0, zeroblob(32), x'');
                 INSERT INTO deletion_series VALUES (1 << 40, 1, 0, 1, 1, 1, 1);
-                INSERT INTO trashed_series VALUES (1 << 40, 1, 1, 1, 1);
+                INSERT INTO trashed_series VALUES (1 << 40, 1, 1, 1, 1, 0);
                 INSERT INTO directory_restores VALUES (1 << 40, 1, '/ada/gone', 1, NULL, '')";
     group.tables.execute_batch(rows).unwrap();
 }
