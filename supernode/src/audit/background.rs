@@ -15,7 +15,7 @@ use server::background::Step;
 
 use crate::context::Context;
 use crate::context::memory::audit_queue::Batch;
-use crate::model::audit::audit_log;
+use crate::model::audit::eviction;
 
 /// The time limit for retries. It is short, because the loop's next step looks up the leader again anyway.
 const PATIENCE: Patience = Patience::of(Duration::from_secs(3));
@@ -53,7 +53,7 @@ async fn forward(context: &Context, leader: String, request: &AppendRequest) -> 
 
 pub(crate) async fn trim(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let bytes_max = context.config.limits.audit_bytes_max.get();
-    if !context.read_local(move |tables| Ok(audit_log::needs_trim(tables, bytes_max)?)).await? {
+    if !context.read_local(move |tables| Ok(eviction::needs_trim(tables, bytes_max)?)).await? {
         return Ok(Step::Idle);
     }
     context.propose_in(epoch, Command::TrimAudit(log::TrimAudit { bytes_max })).await?;

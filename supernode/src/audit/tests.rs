@@ -6,8 +6,8 @@ use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
 
 use crate::machine::fixture::TestGroup;
-use crate::model::audit::audit_log;
-use crate::model::counter;
+use crate::model::audit::{audit_log, eviction};
+use crate::model::{counter, levels};
 
 fn lines(group: &TestGroup, after: u64) -> Vec<String> {
     let line = |it: Record| format!("{} {} {}{}", it.user, it.action, it.path, if it.denied { " denied" } else { "" });
@@ -48,9 +48,9 @@ fn a_flood_is_trimmed_without_evicting_permission_changes() {
         group.make_directory("bob", &format!("/ada/{number}"));
         group.make_directory("bob", &format!("/bob/{number}"));
     }
-    assert!(audit_log::needs_trim(&group.tables, 8000).unwrap());
+    assert!(eviction::needs_trim(&group.tables, 8000).unwrap());
     group.run(Command::TrimAudit(log::TrimAudit { bytes_max: 8000 })).unwrap();
-    assert!(!audit_log::needs_trim(&group.tables, 8000).unwrap());
+    assert!(!eviction::needs_trim(&group.tables, 8000).unwrap());
     let stored: u64 = service::row::one(&group.tables, "SELECT sum(20 + length(record)) FROM audit", []).unwrap();
     assert_eq!(audit_log::size_bytes(&group.tables).unwrap(), stored);
     let kept = |line: &str| lines(&group, 0).iter().any(|found| found == line);
@@ -63,7 +63,7 @@ fn append(group: &mut TestGroup, record: Record, batch: Option<BatchId>) {
 }
 
 fn trim_to_limit(group: &mut TestGroup) {
-    while audit_log::needs_trim(&group.tables, 8000).unwrap() {
+    while eviction::needs_trim(&group.tables, 8000).unwrap() {
         group.run(Command::TrimAudit(log::TrimAudit { bytes_max: 8000 })).unwrap();
     }
     assert!(audit_log::size_bytes(&group.tables).unwrap() <= 8000);
@@ -103,6 +103,86 @@ fn changes_of_data_evict_no_changes_of_permissions() {
     trim_to_limit(&mut group);
     let kept = lines(&group, 0);
     assert!(["root grant.add /ada/first", "ada grant.add /ada/second"].iter().all(|it| kept.contains(&(*it).into())));
+}
+
+fn append_many(group: &mut TestGroup, user: &str, action: &str, count: usize) {
+    let record =
+        |number| Record { user: user.into(), action: action.into(), path: format!("/{number}"), ..Record::default() };
+    let records = (0..count).map(record).collect();
+    group.run(Command::AppendAudit(log::AppendAudit { records, batch: None })).unwrap();
+}
+
+fn has_line(group: &TestGroup, line: &str) -> bool {
+    lines(group, 0).iter().any(|found| found == line)
+}
+
+#[test]
+fn flood_evicts_only_the_oldest_records_of_its_own_user() {
+    for action in ["copy", "grant.add", "download"] {
+        let mut group = TestGroup::new();
+        append_many(&mut group, "ada", action, 3);
+        for _flood in 0..2 {
+            append_many(&mut group, "bob", action, 2500);
+            trim_to_limit(&mut group);
+            assert!(has_line(&group, &format!("ada {action} /0")));
+            assert!(has_line(&group, &format!("bob {action} /2499")));
+            assert!(!has_line(&group, &format!("bob {action} /0")));
+        }
+    }
+}
+
+#[test]
+fn two_floods_share_their_class_and_the_index_matches_the_log() {
+    let mut group = TestGroup::new();
+    for user in ["ada", "bob"] {
+        append_many(&mut group, user, "copy", 1500);
+        trim_to_limit(&mut group);
+    }
+    let kept = |prefix: &str| lines(&group, 0).iter().filter(|line| line.starts_with(prefix)).count();
+    assert!(kept("ada copy") > 20 && kept("ada copy").abs_diff(kept("bob copy")) <= 4);
+    let total = |query: &str| service::row::one::<u64>(&group.tables, query, []).unwrap();
+    assert_eq!(audit_log::size_bytes(&group.tables).unwrap(), total("SELECT sum(20 + length(record)) FROM audit"));
+    let stored = total("SELECT sum(20 + length(record)) FROM audit WHERE position >> 55 = 6");
+    for table in ["audit_classes", "audit_users", "audit_index"] {
+        assert_eq!(total(&format!("SELECT sum(bytes) FROM {table} WHERE class = 6")), stored, "{table}");
+    }
+}
+
+#[test]
+fn denied_logins_with_invented_names_count_as_one_user() {
+    let mut group = TestGroup::new();
+    group.make_directory("bob", "/ada/denied");
+    for number in 0..200 {
+        let user = format!("guess{number}");
+        append(&mut group, Record { user, action: "login".into(), denied: true, ..Record::default() }, None);
+    }
+    trim_to_limit(&mut group);
+    assert!(has_line(&group, "bob mkdir /ada/denied denied"));
+}
+
+#[test]
+fn earlier_level_evicts_the_oldest_records_and_its_log_is_indexed_after_the_upgrade() {
+    let mut group = TestGroup::at_level(levels::SETTINGS);
+    append_many(&mut group, "ada", "delete", 1);
+    append_many(&mut group, "bob", "delete", 200);
+    trim_to_limit(&mut group);
+    assert!(!has_line(&group, "ada delete /0"));
+    append_many(&mut group, "ada", "delete", 1);
+    group.migrate(levels::AUDIT_RULES);
+    append_many(&mut group, "bob", "delete", 200);
+    trim_to_limit(&mut group);
+    assert!(has_line(&group, "ada delete /0"));
+}
+
+#[test]
+fn damaged_index_fails_the_trim() {
+    for table in ["audit_classes", "audit_users", "audit_index"] {
+        let mut group = TestGroup::new();
+        append_many(&mut group, "bob", "copy", 200);
+        trim_to_limit(&mut group);
+        group.tables.execute(&format!("UPDATE {table} SET bytes = -1"), []).unwrap();
+        assert!(eviction::trim(&group.tables, 4000).is_err(), "{table}");
+    }
 }
 
 #[test]

@@ -38,7 +38,7 @@ use crate::machine::command_level::level_of;
 use crate::machine::describe;
 use crate::model::access::{expiry, review_shares};
 use crate::model::apply_context::{ApplyContext, reply};
-use crate::model::audit::audit_log;
+use crate::model::audit::eviction;
 use crate::model::changes::trim;
 use crate::model::delegations::commands::{OnConflict, watch};
 use crate::model::delegations::terms;
@@ -194,7 +194,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::StoreReply(done) => Reply::Done(done),
         Command::AppendAudit(command) => Reply::Done(audit::apply::append(at, command)?),
         Command::TrimAudit(command) => {
-            audit_log::trim(at.tables, command.bytes_max)?;
+            eviction::trim(at.tables, command.bytes_max)?;
             Reply::Done(log::Done {})
         }
         Command::DateKeys(command) => {

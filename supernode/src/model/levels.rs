@@ -135,7 +135,7 @@ pub(crate) const WALL_EXPIRY: FeatureLevel = PURGE_RULES;
 pub(crate) const MACHINE_KEYS: FeatureLevel = PURGE_RULES;
 /// Only a state that its successor has marked as intermediate is discarded or thinned (P6).
 pub(crate) const KEPT_SAVES: FeatureLevel = PURGE_RULES;
-/// Administrators' audit records have a class of their own, and a batch of records is stored only once.
+/// Administrators' audit records have their own class, floods evict their own records, and a batch is stored only once.
 pub(crate) const AUDIT_RULES: FeatureLevel = PURGE_RULES;
 /// A cluster's copy is released only after the others were read, and the copies in a dead cluster are supplemented.
 pub(crate) const VERIFIED_COPIES: FeatureLevel = PURGE_RULES;

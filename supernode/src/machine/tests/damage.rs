@@ -392,8 +392,10 @@ fn damaged_rows_fail_their_readers() {
             ("spare_trash", "cost_bytes"),
         ]
         .contains(&(&table, &column));
+        // Only trimming fills and reads these tables. `audit/tests.rs` damages them.
+        let is_audit_index = table.starts_with("audit_");
         // Times before 1970 are valid.
-        if !unread && !column.ends_with("_nanos") && !NAMES_OF_ROWS.contains(&column.as_str()) {
+        if !unread && !is_audit_index && !column.ends_with("_nanos") && !NAMES_OF_ROWS.contains(&column.as_str()) {
             assert_damage_fails_read(&bench, &table, &column, "-1");
         }
     }

@@ -1,6 +1,6 @@
 //! Rows of the audit log.
 //!
-//! A row's key is the record's class (`class.rs`) followed by its sequence number, so the table needs no index.
+//! A row's key is the record's class (`class.rs`) followed by its sequence number, so a write updates no index.
 //!
 //! The audit log is replicated because it must survive a failover: local log files are lost with their machine.
 
@@ -16,23 +16,26 @@ use crate::model::access::key_details;
 use crate::model::counter;
 
 const SEQUENCE_BITS: u32 = 55;
-const SEQUENCE_MAX: u64 = (1 << SEQUENCE_BITS) - 1;
+pub(super) const SEQUENCE_MAX: u64 = (1 << SEQUENCE_BITS) - 1;
 /// The space that a row takes in addition to its record.
-const ROW_BYTES: u64 = 20;
+pub(super) const ROW_BYTES: u64 = 20;
 /// The longest text in the record of a denial, in bytes. The texts come from unchecked input.
 const DENIAL_TEXT_BYTES_MAX: usize = 1024;
-/// Maximum number of rows per class that one command deletes.
-const TRIM_ROWS_MAX: u32 = 1000;
 /// A batch whose number is further below the last one comes from a new process.
 const BATCH_LAG_MAX: u64 = 1 << 16;
 
 impl Class {
-    fn position(self, sequence: u64) -> u64 {
+    pub(super) fn position(self, sequence: u64) -> u64 {
         self.number << SEQUENCE_BITS | sequence.min(SEQUENCE_MAX)
     }
 
     /// The positions and sizes of the first `limit` rows after `sequence`.
-    fn rows_after(self, tables: &Connection, sequence: u64, limit: u32) -> rusqlite::Result<Vec<(u64, u64)>> {
+    pub(super) fn rows_after(
+        self,
+        tables: &Connection,
+        sequence: u64,
+        limit: u32,
+    ) -> rusqlite::Result<Vec<(u64, u64)>> {
         let query = "SELECT position, length(record) FROM audit WHERE position > ?1 AND position <= ?2
             ORDER BY position LIMIT ?3";
         row::all(tables, query, (sql(self.position(sequence)), sql(self.position(SEQUENCE_MAX)), limit))
@@ -92,27 +95,6 @@ pub(crate) fn after(
 
 pub(crate) fn size_bytes(tables: &Connection) -> rusqlite::Result<u64> {
     CLASSES.iter().map(|class| class.bytes.get(tables)).sum()
-}
-
-/// Whether a class exceeds its share of `bytes_max`.
-pub(crate) fn needs_trim(tables: &Connection, bytes_max: u64) -> rusqlite::Result<bool> {
-    Ok(CLASSES.iter().map(|class| class.excess(tables, bytes_max)).sum::<rusqlite::Result<u64>>()? > 0)
-}
-
-/// Deletes a bounded number of the oldest records of each class that exceeds its share of `bytes_max`.
-pub(crate) fn trim(tables: &Connection, bytes_max: u64) -> rusqlite::Result<()> {
-    for class in CLASSES {
-        let (excess, mut freed) = (class.excess(tables, bytes_max)?, 0);
-        for (position, bytes) in class.rows_after(tables, 0, TRIM_ROWS_MAX)? {
-            if freed >= excess {
-                break;
-            }
-            row::execute(tables, "DELETE FROM audit WHERE position = ?1", [sql(position)])?;
-            freed += ROW_BYTES + bytes;
-        }
-        class.bytes.add(tables, -amount(freed)?)?;
-    }
-    Ok(())
 }
 
 /// Stores the audit `Source` of the request that opened an upload. The record of the upload's publication needs it.

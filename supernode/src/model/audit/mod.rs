@@ -3,3 +3,4 @@
 pub(crate) mod audit_log;
 pub(crate) mod audit_record;
 pub(crate) mod class;
+pub(crate) mod eviction;

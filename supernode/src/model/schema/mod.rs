@@ -352,6 +352,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             include_str!("patch_blobs.sql")
         )),
         levels::PURGE_RULES => {
+            connection.execute_batch(include_str!("audit_users.sql"))?;
             connection.execute_batch(include_str!("change_times.sql"))?;
             connection.execute_batch(include_str!("key_ages.sql"))?;
             connection.execute_batch(include_str!("past_imports.sql"))?;
