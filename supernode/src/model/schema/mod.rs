@@ -10,6 +10,7 @@ use rusqlite::Connection;
 use service::row::{self, sql, unreadable};
 
 use crate::model::levels;
+use crate::model::names::past_imports;
 use crate::model::trash::trashed_keys;
 
 /// The schema version of the first feature level, stored in the database (P12). Later changes are identified by feature
@@ -356,6 +357,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(include_str!("change_times.sql"))?;
             connection.execute_batch(include_str!("key_ages.sql"))?;
             connection.execute_batch(include_str!("past_imports.sql"))?;
+            past_imports::migrate(connection)?;
             connection.execute_batch(include_str!("entry_grants.sql"))?;
             connection.execute_batch(include_str!("purge_rules.sql"))?;
             connection.execute_batch(include_str!("restores.sql"))?;

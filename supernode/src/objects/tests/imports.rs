@@ -11,6 +11,9 @@ use proto::rights::Rights;
 use super::objects::{change, copy, versioned};
 use crate::core::attributes::DAY_MILLIS;
 use crate::machine::fixture::TestGroup;
+use crate::model::buckets::bucket;
+use crate::model::levels;
+use crate::model::names::past_imports;
 use crate::objects::read::{Object, list};
 
 pub(crate) fn origin(id: &str, modified_wall_millis: u64, position: Position) -> Origin {
@@ -246,4 +249,22 @@ fn lifecycle_counts_from_the_midnight_after_the_successor() {
         group.apply_limits();
         assert_eq!(group.version_ids(), left);
     }
+}
+
+#[test]
+fn upgrade_remembers_earlier_imports_even_if_moved_or_deleted() {
+    let mut group = TestGroup::at_level(levels::SETTINGS);
+    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group.import_all("abCd", NewerThan(0));
+    group.delete_id("b");
+    assert_eq!(group.rename("ada", "/ada/k", "/ada/moved", false), "ok");
+    group.migrate(levels::PAST_IMPORTS);
+
+    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let was_imported =
+        |key: &str, id: &str| past_imports::contains(&group.tables, bucket, key, &origin(id, 5, NewerThan(0))).unwrap();
+    for id in ["a", "b", "C", "d"] {
+        assert!(was_imported("k", id), "{id}");
+    }
+    assert!(!was_imported("k", "e") && !was_imported("moved", "a"));
 }
