@@ -53,8 +53,13 @@ impl<'a> Accounts<'a> {
         buckets.retain(|(name, ..)| !self.is_store(name));
         buckets.iter().try_for_each(|(name, owner, _)| self.check_owner(name, owner, &users))?;
         let mut different = namesakes::of_users(&users, self.target)?;
+        // A run creates all users before it copies a file.
+        let is_repeated = different.is_empty() && users.iter().all(|user| self.user(&user.name).is_some());
         different.extend(namesakes::of_groups(self.names, self.target)?);
         namesakes::require_merged(different, merged)?;
+        if !is_repeated {
+            namesakes::require_merged_buckets(self.names, &self.buckets, merged)?;
+        }
         for UserRow { name, password_hash, admin, enabled } in &users {
             let subject = format!("user {name}");
             if self.user(name).is_some() {

@@ -91,7 +91,7 @@ pub(crate) struct Args {
     /// .history/VERSION/BUCKET/PATH. If TARGET is an installation, both are always copied
     #[arg(long)]
     trash: bool,
-    /// Treat a user, or a group as group:NAME, as the one that has this name in the target installation
+    /// Treat a USER, group:NAME or /BUCKET as the one that has this name in the target installation
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     merge: Vec<String>,
     /// The file with the master keys of encrypted directories. Default: master.key in the directory of `dbfs up`

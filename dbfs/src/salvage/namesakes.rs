@@ -1,4 +1,4 @@
-//! Finds the users and groups of the source whose names belong to someone else in the target.
+//! Finds the users, groups and buckets of the source whose names mean something else in the target.
 //!
 //! Invariant (P9): a name alone never merges two accounts. Those that an earlier run has created are recognized by
 //! their content, so that a salvage can be repeated.
@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use cli::output::failure::Failure;
-use client::access::{Grantee, Rights};
+use client::access::{BucketDetails, Grantee, Rights};
 use client::names::SsoIdentities;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
@@ -82,5 +82,30 @@ pub(super) fn require_merged(mut namesakes: Vec<String>, merged: &[String]) -> R
     Err(Failure::of(ErrorCode::UserExists, message).hint(format!(
         "if they are the same, add --merge {list}, and otherwise remove them from the target, or \
          salvage to a local directory"
+    )))
+}
+
+/// Fails if a grant or a share of the source would open a bucket in which the target has files of its own, unless
+/// `merged` has `/BUCKET`. Call it only if no earlier run can have filled the target's `buckets`.
+pub(super) fn require_merged_buckets(
+    names: &Names,
+    buckets: &[BucketDetails],
+    merged: &[String],
+) -> Result<(), Failure> {
+    let granted_in = |table: &str| {
+        let query = format!("SELECT DISTINCT name FROM {table} JOIN buckets USING (bucket_id) ORDER BY name");
+        names.readable_rows::<String>(&query, ()).0
+    };
+    let granted = BTreeSet::from_iter(["grants", "entry_grants"].into_iter().flat_map(granted_in));
+    let exposed = buckets.iter().filter(|it| it.used.get() > 0 && granted.contains(&it.bucket.name));
+    let paths = exposed.map(|it| format!("/{}", it.bucket.name)).filter(|path| !merged.contains(path));
+    let list = Vec::from_iter(paths).join(",");
+    if list.is_empty() {
+        return Ok(());
+    }
+    let message = format!("the source's grants would also apply to the files that the target has in {list}");
+    Err(Failure::of(ErrorCode::BucketExists, message).hint(format!(
+        "if that is acceptable, add --merge {list}, and otherwise move those files to another bucket and empty \
+         the trash"
     )))
 }

@@ -99,6 +99,7 @@ fn groups_grants_and_restrictions_are_carried_over() {
     assert_eq!(salvage(&target, &source, &["--no-tiers"]).code, 6, "the bucket has another owner");
     target.run(["bucket", "delete", "--yes", "ann"]).ok();
     check_namesakes(&target, &source);
+    check_own_files(&target, &source);
     for _ in 0..2 {
         // The fixture's S3 server no longer exists, so its moved file is reported as not salvaged.
         let ran = salvage(&target, &source, &["--no-tiers"]);
@@ -135,4 +136,17 @@ fn check_namesakes(target: &Installation, source: &StoppedInstallation) {
         refuses("group:readers");
         admin.ok("group delete --yes readers");
     }
+}
+
+/// The source's grants open no file that the target already has.
+fn check_own_files(target: &Installation, source: &StoppedInstallation) {
+    let admin = Actor::admin(target);
+    std::fs::write(target.scratch().join("own"), "private").unwrap();
+    admin.ok("upload own /admin/own");
+    let ran = salvage(target, source, &["--no-tiers"]);
+    assert!(ran.code == 6 && ran.err.contains("--merge /admin,"), "{ran:?}");
+    assert_eq!(admin.column("name", "user list"), ["admin"]);
+    assert_eq!(salvage(target, source, &["--no-tiers", "-n", "--merge", "/admin"]).code, 9);
+    admin.ok("delete --permanent --yes /admin/own");
+    until("the bucket to be empty", || salvage(target, source, &["--no-tiers", "-n"]).code == 9);
 }
