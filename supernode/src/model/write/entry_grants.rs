@@ -65,11 +65,12 @@ impl Writer<'_> {
     }
 
     /// Whether the writer may bring a grant to `path`. Someone who may only write there could otherwise read what
-    /// others later store under that name.
+    /// others later store under that name. An S3 key that is no valid path, such as `dir/`, takes no grant.
     pub(super) fn may_bring_grants_to(&self, path: &str) -> rusqlite::Result<bool> {
         let Some(caller) = self.rights_of else { return Ok(true) };
+        let Ok(path) = path.parse::<RemotePath>() else { return Ok(false) };
         let user = Caller { key: None, ..caller }.in_tense(Tense::Present);
-        Ok(rules::rights(self.at.tables, user, &path.parse().map_err(unreadable)?)?.contains(Rights::READ))
+        Ok(rules::rights(self.at.tables, user, &path)?.contains(Rights::READ))
     }
 
     /// Checks that the grants at or below `from` may follow a move to `to`.

@@ -1,5 +1,7 @@
 //! One restore undoes the deletion of a directory, however it was deleted.
 
+use proto::rights::Rights;
+
 use super::*;
 use crate::model::buckets::{bucket, settings};
 
@@ -65,6 +67,16 @@ fn part_of_a_versioned_directory_returns_with_its_files_and_replaces_nothing() {
     group.restore_all("/ada/home", "", "");
     assert!(files.iter().all(|path| group.node(path).is_some()));
     assert_eq!(group.entry("/ada/home/a").digest, digest(b"new"));
+}
+
+#[test]
+fn shared_directory_with_a_marker_returns_to_another_path() {
+    let mut group = TestGroup::with_home(true);
+    group.put_key("ada", "home/sub/", b"").unwrap();
+    assert_eq!(group.share("ada", "/ada/home", "bob", Rights::READ), "ok");
+    group.delete_home(Deletion::Command, &FILES);
+    group.restore_all("/ada/home", "", "/ada/other");
+    assert!(FILES.iter().all(|path| group.node(&path.replace("home", "other")).is_some()));
 }
 
 #[test]
