@@ -267,6 +267,18 @@ fn only_a_manager_can_bypass_governance_or_release_a_hold() {
 }
 
 #[test]
+fn manager_without_write_releases_the_hold_of_an_earlier_version() {
+    let mut group = versioned();
+    group.configure(Action::SetObjectLock(wire::ObjectLock { default_retention: None }));
+    assert_eq!(group.grant("ada", "/ada", "bob", Rights::READ.union(Rights::MANAGE)), "ok");
+    let id = Some(group.put_small("ada", "/ada/f", b"old").get());
+    group.put_small("ada", "/ada/f", b"new");
+    group.change_object("ada", change("f", id, Action::SetLegalHold(true))).unwrap();
+    group.change_object("bob", change("f", id, Action::SetLegalHold(false))).unwrap();
+    group.change_object("ada", change("f", id, Action::Delete(Unit {}))).unwrap();
+}
+
+#[test]
 fn history_limit_keeps_exactly_the_newest_versions_across_pages() {
     let mut group = versioned();
     let mut kept = Vec::new();
