@@ -97,9 +97,11 @@ impl World {
         let machine =
             Machine::start(&self.site, host, if only_reads { Mode::Shared } else { self.mode }, move |kernel| {
                 Box::pin(async move {
-                    let process = Process { kernel, verdict, host };
-                    let readers = workloads.iter().flat_map(|it| it.readers(&process));
-                    let writers = workloads.iter().filter(|_| !only_reads).flat_map(|it| it.writers(&process));
+                    let in_session = |id| Process { kernel: kernel.in_session(id), verdict: verdict.clone(), host };
+                    let processes: Vec<_> = (0..workloads.len() as u32).map(in_session).collect();
+                    let sessions = || workloads.iter().zip(&processes);
+                    let readers = sessions().flat_map(|(it, process)| it.readers(process));
+                    let writers = sessions().filter(|_| !only_reads).flat_map(|(it, process)| it.writers(process));
                     futures::future::join_all(readers.chain(writers).map(|it| it.map(Result::unwrap))).await;
                 })
             });

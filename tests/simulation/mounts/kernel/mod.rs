@@ -7,9 +7,10 @@ mod files;
 mod names;
 
 use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 
-use mount::{Errno, Filesystem};
+use mount::{Errno, Filesystem, SessionId};
 
 use self::caches::Caches;
 pub use self::files::{APPEND, Creation, Descriptor, LockStyle, READ, REPLACE, UPDATE};
@@ -17,21 +18,28 @@ use super::machine::Mode;
 
 pub type Result<T, E = Errno> = std::result::Result<T, E>;
 
+/// Its clones share all state.
+#[derive(Clone)]
 pub struct Kernel {
     pub mode: Mode,
     pub filesystem: Filesystem,
     caches: Caches,
     /// The system calls in progress. Their nodes must not be forgotten.
-    calls: Cell<u32>,
-    failed_syncs: Cell<u64>,
-    last_owner: Cell<u64>,
+    calls: Rc<Cell<u32>>,
+    failed_syncs: Rc<Cell<u64>>,
+    last_owner: Rc<Cell<u64>>,
 }
 
 impl Kernel {
     pub fn new(filesystem: Filesystem, mode: Mode) -> Self {
         let caches = Caches::default();
         filesystem.set_kernel(Arc::new(caches.clone()));
-        Self { mode, filesystem, caches, calls: Cell::new(0), failed_syncs: Cell::new(0), last_owner: Cell::new(0) }
+        Self { mode, filesystem, caches, calls: Rc::default(), failed_syncs: Rc::default(), last_owner: Rc::default() }
+    }
+
+    /// The same kernel, for the programs of another session. A lost lock stops only the session of its holder.
+    pub fn in_session(&self, id: u32) -> Self {
+        Self { filesystem: self.filesystem.clone().in_session(SessionId::new(id)), ..self.clone() }
     }
 
     /// Sends a request to the mount, with the time limit of a real one.
