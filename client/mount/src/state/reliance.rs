@@ -14,16 +14,18 @@ pub(crate) const LOST_EPOCH: u64 = u64::MAX;
 pub(crate) const TENURES_PER_WRITE_MAX: usize = 16;
 
 /// The session of a process, as in `getsid`. The default is an unknown session, which may be any.
+///
+/// All sessions whose leader is outside the mount's PID namespace have the id 0, and so count as one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct SessionId(u32);
+pub struct SessionId(Option<u32>);
 
 impl SessionId {
     pub const fn new(id: u32) -> Self {
-        Self(id)
+        Self(Some(id))
     }
 
-    pub(crate) const fn may_be(self, other: Self) -> bool {
-        self.0 == other.0 || self.0 == 0 || other.0 == 0
+    pub(crate) fn may_be(self, other: Self) -> bool {
+        self.0.zip(other.0).is_none_or(|(one, other)| one == other)
     }
 }
 
@@ -76,5 +78,17 @@ impl Reliance {
     pub(crate) fn epoch(&self) -> u64 {
         let epochs = self.0.iter().map(|tenure| tenure.epoch()).filter(|epoch| *epoch != 0);
         epochs.reduce(|one, other| if one == other { one } else { LOST_EPOCH }).unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn session_of_a_leader_in_another_namespace_is_not_every_session() {
+        assert!(!SessionId::new(0).may_be(SessionId::new(7)));
+        assert!(SessionId::new(0).may_be(SessionId::new(0)));
+        assert!(SessionId::default().may_be(SessionId::new(7)));
     }
 }
