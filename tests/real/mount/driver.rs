@@ -325,7 +325,7 @@ impl Driver {
                 return self.open_node(id, mode, process);
             }
             let new = NewEntry::new(Kind::File, 0o644, OWNER);
-            let new = self.run(self.filesystem.create_and_open(place.parent, &place.name, new, mode))?;
+            let new = self.run(self.filesystem.create_or_open(place, new, mode))?;
             self.set_name(place, Some(new.entry.id));
             Ok(self.open_file(new.entry.id, new.handle, process))
         })

@@ -93,6 +93,11 @@ fn paused_lock_holder_leaves_the_journal_of_an_overwritten_database_alone() {
 }
 
 #[test]
+fn exclusive_creation_succeeds_once_although_its_mount_is_paused() {
+    run_seeds("mounts:exclusive", [dbfs_tests::seed(1)].into_iter());
+}
+
+#[test]
 fn second_walk_of_linked_files_takes_no_request() {
     run_seeds("mounts:link_costs", DELEGATING_SEEDS.into_iter());
 }

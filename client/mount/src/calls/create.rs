@@ -1,7 +1,8 @@
 //! Creates files, directories, symbolic links and special files.
 //!
 //! In a queue, a new file stays local until it is closed. Its writes, attribute changes and renames, and often its
-//! removal, then cost no request at all. Below other delegations, a new file waits briefly for its first content.
+//! removal, then cost no request at all. Below other delegations, a new file waits briefly for its first content,
+//! unless it was created with `O_EXCL`.
 
 use std::time::Duration;
 
@@ -21,13 +22,29 @@ use crate::state::policy::Policy;
 use crate::state::queue::ENTRIES_PER_CHANGE;
 use crate::state::unsent::Subject;
 
+/// How the caller opens a new file.
+#[derive(Clone, Copy)]
+struct Opening {
+    mode: OpenMode,
+    /// The call has `O_EXCL`.
+    is_exclusive: bool,
+}
+
+impl Opening {
+    /// Whether the name may be stored after the call has returned. Another machine can take it first if the mount falls
+    /// silent, but an exclusive creation must succeed only once (P2), and appends must meet in one file.
+    fn allows_deferral(self) -> bool {
+        self.mode.overwrites() && !self.is_exclusive
+    }
+}
+
 impl Filesystem {
     /// Creates the entry `name`, which must be unused.
     pub async fn create(&self, parent: NodeId, name: &str, new: NewEntry) -> Result<Entry> {
         self.create_node(parent, name, &new, None).await
     }
 
-    /// Creates a regular file and opens it.
+    /// Creates a regular file and opens it, as with `O_EXCL`.
     pub async fn create_and_open(
         &self,
         parent: NodeId,
@@ -35,8 +52,13 @@ impl Filesystem {
         new: NewEntry,
         mode: OpenMode,
     ) -> Result<CreatedFile> {
-        let entry = self.create_node(parent, name, &new, Some(mode)).await?;
-        let open = OpenFile { id: entry.id, mode: OpenMode { truncates: false, ..mode }, session: self.session };
+        self.create_file(parent, name, &new, Opening { mode, is_exclusive: true }).await
+    }
+
+    async fn create_file(&self, parent: NodeId, name: &str, new: &NewEntry, opening: Opening) -> Result<CreatedFile> {
+        let entry = self.create_node(parent, name, new, Some(opening)).await?;
+        let mode = OpenMode { truncates: false, ..opening.mode };
+        let open = OpenFile { id: entry.id, mode, session: self.session };
         let handle = self.files.add_handle(&mut self.context.state(), open)?;
         Ok(CreatedFile { entry, handle })
     }
@@ -46,8 +68,9 @@ impl Filesystem {
     /// itself opens the file for a call that may be a repetition.
     pub async fn create_or_open(&self, entry: &EntryName, new: NewEntry, mode: OpenMode) -> Result<CreatedFile> {
         let may_be_repetition = self.names.is_contended(entry.parent, &entry.name);
+        let opening = Opening { mode, is_exclusive: false };
         loop {
-            let refusal = match self.create_and_open(entry.parent, &entry.name, new.clone(), mode).await {
+            let refusal = match self.create_file(entry.parent, &entry.name, &new, opening).await {
                 Err(error) if error.errno == Errno::EXIST => self.names.refuse_as_stale(entry.clone(), error),
                 created => return created,
             };
@@ -70,8 +93,7 @@ impl Filesystem {
         }
     }
 
-    /// `opened`: the mode in which the caller opens the new file.
-    async fn create_node(&self, parent: NodeId, name: &str, new: &NewEntry, opened: Option<OpenMode>) -> Result<Entry> {
+    async fn create_node(&self, parent: NodeId, name: &str, new: &NewEntry, opened: Option<Opening>) -> Result<Entry> {
         check_name(name)?;
         if new.link.len() as u64 > LINK_BYTES_MAX {
             return Err(Error::new(Errno::NAMETOOLONG, "the link's target is too long"));
@@ -80,9 +102,8 @@ impl Filesystem {
         self.delegator.note_call(parent, Intent::Create).await;
         self.names.check_cached_path(parent).await?;
         self.check_locks(parent, name).await?;
-        // Appends of several machines must meet in one file, so they cannot risk a conflict.
         let may_wait = |policy: Policy| {
-            policy.queues_changes() || (policy.defers_creation() && opened.is_some_and(OpenMode::overwrites))
+            policy.queues_changes() || (policy.defers_creation() && opened.is_some_and(Opening::allows_deferral))
         };
         let delegation = self.context.state().tree.delegation_of(parent);
         let is_checked = may_wait(self.context.policy(parent));

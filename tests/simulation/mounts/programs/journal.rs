@@ -1,5 +1,5 @@
 //! Each machine changes a database of its own as SQLite does, with a journal beside it. No other client wants the lock,
-//! so the default mode must complete a transaction however long the mount is paused in it .
+//! so the default mode must complete a transaction however long the mount is paused in it.
 
 use super::{Process, Program, Workload, to_record};
 use crate::mounts::kernel::{Creation, LockStyle, REPLACE, Result, UPDATE};

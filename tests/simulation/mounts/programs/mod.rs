@@ -2,6 +2,7 @@
 
 pub mod backlog;
 mod documents;
+mod exclusive;
 mod jobs;
 mod journal;
 mod kept_locks;
@@ -66,6 +67,7 @@ pub fn select(selection: &str) -> Vec<Box<dyn Workload>> {
 /// The workload of this name whose programs choose the moment of a pause.
 pub fn select_pausing(selection: &str) -> Option<Box<dyn Workload>> {
     match selection {
+        ":exclusive" => Some(Box::<exclusive::Exclusive>::default()),
         ":journal" => Some(Box::new(journal::Journal)),
         ":replacement" => Some(Box::new(replacement::Replacement::ByRename)),
         ":overwrite" => Some(Box::new(replacement::Replacement::InPlace)),
