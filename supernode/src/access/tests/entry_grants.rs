@@ -15,6 +15,7 @@ use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
 use crate::model::access::entry_grant::Position;
 use crate::model::access::{rules, share};
 use crate::model::audit::audit_log;
+use crate::model::names::entry;
 use crate::model::{counter, levels};
 
 pub(super) const EDITOR: Rights = Rights::ALL.without(Rights::MANAGE);
@@ -222,6 +223,34 @@ fn one_restore_resumes_the_grants_of_a_directory_that_was_deleted_file_by_file()
             let item = trash(&mut group, HR);
             ok(restore(&mut group, user, item, "", to));
             assert_eq!(group.shares_of("bob"), [top.to_owned(), format!("{top}/pay")], "versioned: {versioned}");
+        }
+    }
+}
+
+#[test]
+fn holder_restores_a_directory_without_the_entries_deleted_before_it_was_shared() {
+    for versioned in [false, true] {
+        for to in [HR, "/ada/team/hr"] {
+            let mut group = TestGroup::new();
+            if versioned {
+                group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+            }
+            for path in [PAY, "/ada/a/hr/secret"] {
+                group.put("ada", path);
+            }
+            ok(group.make_directory("ada", "/ada/a/hr/layoffs"));
+            for path in ["/ada/a/hr/secret", "/ada/a/hr/layoffs"] {
+                trash(&mut group, path);
+            }
+            ok(group.grant("ada", "/ada/team", "bob", EDITOR));
+            ok(group.share("ada", HR, "bob", EDITOR));
+            trash(&mut group, PAY);
+            let item = trash(&mut group, HR);
+            ok(restore(&mut group, "bob", item, "", to));
+            let exists = |name: &str| {
+                entry::stat(&group.tables, group.as_caller("ada"), &format!("{to}/{name}").parse().unwrap()).is_ok()
+            };
+            assert_eq!(["pay", "secret", "layoffs"].map(exists), [true, false, false], "{to}, versioned: {versioned}");
         }
     }
 }

@@ -142,7 +142,7 @@ pub(in crate::model) fn record_expiry(
 }
 
 impl Former {
-    const fn moment(&self) -> DeletionPoint {
+    pub(crate) const fn moment(&self) -> DeletionPoint {
         DeletionPoint { trash_id: self.trash_id, sequence: self.sequence }
     }
 

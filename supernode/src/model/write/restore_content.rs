@@ -6,6 +6,7 @@
 //! Invariants: no entry is replaced. One command does bounded work (P10). While work remains, an empty directory stands
 //! in for the restored one in the trash, so that the same command continues, with its caller's rights at that time.
 //! If files are missing, the restore never finishes: it restores the others, and each further command is refused.
+//! The holder of an entry grant restores only the entries that were deleted while it was in force (P9).
 
 use common::error::Kind;
 use common::ids::DirectoryId;
@@ -19,8 +20,9 @@ use service::row::{self, TableRow, sql};
 
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
-use crate::core::tense;
+use crate::core::tense::{self, SeriesPosition};
 use crate::model::access::by_key;
+use crate::model::access::past::DirectoryPast;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::parse_path;
 use crate::model::names::former::{self, Past};
@@ -90,6 +92,7 @@ impl Editor<'_> {
         let item = trashed.item;
         let from = parse_path(trashed.path)?;
         let prefix = key_of_path(&from) + "/";
+        let past = DirectoryPast::of(tables, target.caller, &self.bucket, &from)?;
         let query = "SELECT * FROM directory_restores WHERE trash_id = ?1 AND directory_id = ?2";
         let earlier: Option<Progress> = row::first(tables, query, (sql(item.id), sql(id)))?;
         let is_first = earlier.is_none();
@@ -105,7 +108,7 @@ impl Editor<'_> {
                 former_key: prefix.clone(),
             },
         };
-        let mut step = Step { editor: self, target, series, from, prefix, progress };
+        let mut step = Step { editor: self, target, series, from, past, prefix, progress };
         let is_finished = step.run(is_first)?;
         let mut progress = step.progress;
         let path = progress.target.clone();
@@ -167,6 +170,7 @@ struct Step<'a> {
     target: &'a Authorized<'a>,
     series: Series,
     from: RemotePath,
+    past: DirectoryPast,
     /// The common prefix of the keys below `from`.
     prefix: String,
     progress: Progress,
@@ -214,10 +218,19 @@ impl Step<'_> {
         self.restore_former(&key)
     }
 
+    /// Whether the caller could also restore on its own an entry that was deleted at `moment`.
+    fn may_restore(&self, moment: SeriesPosition) -> rusqlite::Result<bool> {
+        let to_move = if self.target.path == self.from { Rights::NONE } else { Rights::READ.union(Rights::DELETE) };
+        self.past.allows(self.editor.at.tables, moment, Rights::LIST.union(to_move))
+    }
+
     fn restore_item(&mut self, item: &trash_item::Item) -> Result<Visit, ApplyError> {
         let at = self.editor.at;
         let below = item.path.strip_prefix(self.from.as_str()).filter(|below| below.starts_with('/'));
         let Some(below) = below else { return Ok(Visit::Skipped) };
+        if !self.may_restore(tense::Series::Trash.at(item.id))? {
+            return Ok(Visit::Skipped);
+        }
         if !deadline::is_restorable(at.tables, item, at.now)? {
             return Ok(if series::needs(at.tables, item)? { Visit::Missing } else { Visit::Skipped });
         }
@@ -242,10 +255,13 @@ impl Step<'_> {
         let Some(deleted) = deleted.filter(|it| !it.marker && range.contains(&it.sequence)) else {
             return Ok(Visit::Skipped);
         };
+        let moment = tense::Series::History.at(deleted.sequence);
+        if !self.may_restore(moment)? {
+            return Ok(Visit::Skipped);
+        }
         if !is_in_place {
             let from = format!("/{}/{key}", bucket.name);
             let to = format!("/{}/{}", bucket.name, self.target_key(key));
-            let moment = tense::Series::History.at(deleted.sequence);
             let resumption = self.editor.plan_resumption(Restored { from: &from, to: &to, moment, snapshot: None })?;
             let visit = self.copy(key, &version::referenced(tables, deleted.version)?)?;
             self.editor.resume_grants(resumption)?;
@@ -266,6 +282,13 @@ impl Step<'_> {
         else {
             return Ok(Visit::Skipped);
         };
+        // The row has only the numbers of the deletions before it. One of them must prove that the grant was in force.
+        let left = row.moment();
+        if !self.may_restore(tense::Series::Trash.at(left.trash_id))?
+            && !self.may_restore(tense::Series::History.at(left.sequence))?
+        {
+            return Ok(Visit::Skipped);
+        }
         if let Some(digest) = row.digest {
             let file = row.metadata.0.linked_file;
             let Some(mut other) = editor.find_linked(file, &|other| other.digest == digest, usize::MAX)? else {
