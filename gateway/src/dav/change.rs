@@ -208,6 +208,15 @@ impl Transfer {
         }
     }
 
+    /// Gives the directory that has replaced `old` the attributes of `old`, and removes those of its source.
+    async fn keep_attributes(&self, old: &Entry) -> Result<(), Problem> {
+        let new = self.caller.stat(&old.path).await?;
+        let kept = stored::of_replaced_directory(&old.metadata, &self.source.metadata);
+        let mut edit: dead_properties::Edit = new.metadata.keys().map(|key| (key.clone(), None)).collect();
+        edit.extend(kept.into_iter().map(|(key, value)| (key, Some(value))));
+        dead_properties::store(&self.caller, &new, edit).await
+    }
+
     async fn replace(&self, old: &Entry) -> Result<(), Problem> {
         let (caller, parent) = (&self.caller, old.path.parent().unwrap_or_else(RemotePath::root));
         if !caller.explain_rights(&parent, None).await?.rights.contains(Rights::ALL.without(Rights::MANAGE)) {
@@ -223,9 +232,7 @@ impl Transfer {
             }
             caller.rename(&staged, &old.path, true).await?;
             if !old.is_file() && !self.source.is_file() {
-                caller
-                    .make_directory(&old.path, stored::of_replaced_directory(&old.metadata, &self.source.metadata))
-                    .await?;
+                self.keep_attributes(old).boxed().await?;
             }
             Ok::<_, Problem>(())
         };

@@ -1,6 +1,7 @@
 //! WebDAV, with real clients and with single requests.
 
 use std::io::Write;
+use std::os::unix::fs::DirBuilderExt;
 use std::process::Command;
 
 use dbfs_tests::{Ran, skip};
@@ -73,6 +74,24 @@ fn empty_file_whose_content_was_refused_replaces_nothing() {
     assert_eq!(web.get(&last).text(), "good");
     web.send("PUT", &new, "fits").expect(204);
     transfer(web, "MOVE", &new, &last).expect(204);
+}
+
+#[test]
+fn replaced_directory_keeps_its_mode_or_its_lack_of_one() {
+    let site = Site::shared("dav-modes");
+    let local = site.installation.scratch().join("private");
+    std::fs::DirBuilder::new().mode(0o700).create(&local).unwrap();
+    std::fs::write(local.join("f"), "text").unwrap();
+    site.installation.run(["upload", "--recursive", "--preserve", local.to_str().unwrap(), "/dav-modes/"]).ok();
+    let mode_of =
+        |name: &str| site.run(&format!("stat --json /dav-modes/{name}")).ok().json()["metadata"]["posix.mode"].clone();
+    let private = mode_of("private");
+    assert!(private.is_string());
+    site.web.send("MKCOL", "/dav/dav-modes/plain", "").expect(201);
+    transfer(&site.web, "COPY", "/dav/dav-modes/private", "/dav/dav-modes/plain").expect(204);
+    assert!(mode_of("plain").is_null());
+    transfer(&site.web, "MOVE", "/dav/dav-modes/plain", "/dav/dav-modes/private").expect(204);
+    assert_eq!(mode_of("private"), private);
 }
 
 #[test]
