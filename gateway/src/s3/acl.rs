@@ -144,8 +144,8 @@ pub(super) fn asks_for_private(call: &Call) -> bool {
 /// Refuses a private upload that only the bucket's ACL makes public, because S3 would keep it private (P9).
 pub(super) async fn check_private_upload(call: &Call, bucket: &GetBucketSettingsReply) -> Result<()> {
     let block = bucket.settings.as_ref().and_then(|settings| settings.public_access_block).unwrap_or_default();
-    // The bucket's ACL is one of the grants.
-    if !bucket.public_acl || block.ignore_acls || !asks_for_private(call) || count_public_grants(call).await? > 1 {
+    // The bucket's ACL is one of the grants. If none is in force, the installation forbids public access.
+    if !bucket.public_acl || block.ignore_acls || !asks_for_private(call) || count_public_grants(call).await? != 1 {
         return Ok(());
     }
     Err(Error::request(

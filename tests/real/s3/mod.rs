@@ -95,6 +95,21 @@ fn anonymous_callers_read_only_public_files() {
 }
 
 #[test]
+fn private_upload_is_accepted_under_a_suspended_bucket_acl() {
+    if !has_clients() {
+        return;
+    }
+    let run_case = |installation: &Installation, name: &str| {
+        let path = format!("{DIRECTORY}/test_forbidden_public.py::{name}");
+        println!("{}", Ran::from(pytest(installation, &path, false).output().unwrap()).ok().out);
+    };
+    let mut installation = Installation::start_with_gateways(SMALLEST, 1, SMALL_SEGMENTS);
+    run_case(&installation, "test_while_allowed");
+    installation.restart("supernode-1", &[("DBFS__SUPERNODE__PUBLIC_READ", "false")]);
+    run_case(&installation, "test_while_forbidden");
+}
+
+#[test]
 fn bad_input_stores_nothing() {
     run("test_bad_input.py", WITH_INLINE_FILES, 1, &[]);
 }
