@@ -223,6 +223,10 @@ impl Transfer {
             let detail = format!("replacing {} needs the rights list, read, write and delete at {parent}", old.path);
             return Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Denied, detail));
         }
+        if let Some(version) = self.source.version() {
+            // A staged copy of an incomplete file has no mark.
+            caller.condition_of_copy(&self.source.path, version, &old.path, Condition::Present).await?;
+        }
         let staging = parent.join(&format!(".dbfs-{:016x}", caller.exchange.gateway.seams.random.number()))?;
         let staged = staging.join(old.path.name().unwrap_or_default())?;
         let replacing = async {

@@ -143,7 +143,7 @@ impl From<Problem> for Error {
             (ErrorCode::AccessLimit, _) => Code::TooManyBuckets,
             (ErrorCode::Exists | ErrorCode::Version, _) => Code::PreconditionFailed,
             (ErrorCode::Locked | ErrorCode::Leased | ErrorCode::ExtensionNotAllowed, _) => Code::AccessDenied,
-            (ErrorCode::ContentLost, _) => Code::InvalidObjectState,
+            (ErrorCode::ContentLost | ErrorCode::Incomplete, _) => Code::InvalidObjectState,
             (ErrorCode::Part, _) => Code::InvalidPart,
             (ErrorCode::PartTooSmall, _) => Code::EntityTooSmall,
             (ErrorCode::Path, _) => Code::KeyTooLongError,

@@ -72,6 +72,16 @@ fn empty_file_whose_content_was_refused_replaces_nothing() {
         assert_eq!(transfer(web, method, &new, &last).expect(409).json()["code"], "E_INCOMPLETE");
     }
     assert_eq!(web.get(&last).text(), "good");
+
+    let other = "/dav/dav-refused-other/last";
+    site.installation.installation().run(["bucket", "create", "dav-refused-other", "--owner", "dav-refused"]).ok();
+    web.send("PUT", other, "good").expect(201);
+    for method in ["MOVE", "COPY"] {
+        assert_eq!(transfer(web, method, &new, other).expect(409).json()["code"], "E_INCOMPLETE");
+    }
+    assert_eq!(web.get(other).text(), "good");
+    transfer(web, "COPY", &new, "/dav/dav-refused-other/unused").expect(201);
+
     web.send("PUT", &new, "fits").expect(204);
     transfer(web, "MOVE", &new, &last).expect(204);
 }

@@ -1,5 +1,6 @@
 """Keys, attributes, times and quotas work the same through S3 and the dbfs command (P13)."""
 
+import base64
 import hashlib
 import os
 import threading
@@ -8,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from harness import (
     ENDPOINT,
+    INSTALLATION,
     MIB,
     PART,
     Multipart,
@@ -20,6 +22,7 @@ from harness import (
     read,
     rows,
     run,
+    send,
 )
 
 IRREGULAR = ["d/", "d/a//b", "d/empty/", "d/k", "d/k/x", "d/k~f77d6db3.txt"]
@@ -257,3 +260,17 @@ def test_deleted_objects_never_fill_a_quota(s3):
         s3.delete_object(Bucket="pruned", Key="pack")
     dbfs("bucket", "set", "pruned", "--trash-strict", "on")
     assert error_of(s3.put_object, Bucket="pruned", Key="pack", Body=content(5 * MIB)) == "QuotaExceeded"
+
+
+def test_copy_of_a_file_whose_content_was_refused_replaces_nothing(s3, bucket):
+    dbfs("bucket", "create", "refused", "--quota", "10")
+    login = {"Authorization": "Basic " + base64.b64encode(":".join(admin_key()).encode()).decode()}
+    for name in ["refused", bucket]:
+        s3.put_object(Bucket=name, Key="last", Body=b"good")
+    for body, status in [(b"", 201), (b"more than fits", 507)]:
+        assert send("PUT", f"{INSTALLATION['web']}/dav/refused/new", body, login).status == status
+    for name, options in [("refused", {}), ("refused", {"ChecksumAlgorithm": "SHA256"}), (bucket, {})]:
+        copy = {"Bucket": name, "CopySource": "refused/new", **options}
+        assert error_of(s3.copy_object, **copy, Key="last") == "InvalidObjectState"
+        assert read(s3, name, "last") == b"good"
+    s3.copy_object(Bucket=bucket, Key="unused", CopySource="refused/new")

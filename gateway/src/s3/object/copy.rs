@@ -5,18 +5,21 @@ use std::ops::Range;
 
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
+use client::upload::Condition;
+use common::ids::VersionId;
+use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
 use proto::metadata::{CONTENT_TYPE, for_copy};
-use proto::objects::PARTS_MAX;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{
     Change, Checksum, CopyObject, Description, Digests, GetObjectRequest, ListPartsRequest, Pair, VersioningState,
 };
+use proto::objects::{PARTS_MAX, path_of_key};
 use tokio::sync::Semaphore;
 
-use super::{
-    ObjectInfo, StoredObject, WriteMode, conditions, description, get, metadata_keys, set_header, store_object,
-};
+use super::put::publish;
+use super::{Content, ObjectInfo, StoredObject, WriteMode, conditions, description, get, metadata_keys, set_header};
+use crate::problem::Problem;
 use crate::s3::address::{decode, parse_query};
 use crate::s3::body::{ExpectedDigests, Hashing, Payload, Pieces, checksum};
 use crate::s3::call::{Call, parse_version};
@@ -119,6 +122,15 @@ impl CopySource {
         Ok(checksum::of_parts(&whole, &parts).filter(|_| parts.len() == self.found.attributes.parts as usize))
     }
 
+    /// The condition of a copy that streams. The supernodes check only the source of a copy that shares the content.
+    async fn condition_of_stream(&self, call: &Call) -> Result<Condition> {
+        let entry = &self.found.entry;
+        let from = entry.path.parse::<RemotePath>().map_err(Error::internal)?;
+        let to = path_of_key(&call.address.bucket, &call.address.key).map_err(Problem::from)?;
+        let asked = conditions::for_write(call).await?;
+        Ok(call.caller.condition_of_copy(&from, VersionId::new(entry.version), &to, asked).await?)
+    }
+
     /// Announces the response headers of a copy that may take long.
     pub(in crate::s3) fn announce(&self, call: &Call, encrypted: bool, is_versioned: bool) {
         let stored = StoredObject { digests: Default::default(), version_id: None, encrypted };
@@ -191,9 +203,10 @@ async fn copy_version(
     } else {
         source.announce(call, encrypted, mode.versioning == VersioningState::Enabled);
         let _permit = streams.acquire().await.map_err(Error::internal)?;
+        let condition = Box::pin(source.condition_of_stream(call)).await?;
         let payload = source.read(call, 0..entry.size).await?;
-        let stored = store_object(call, description, mode, payload, ExpectedDigests::compute_only(algorithm));
-        let stored = stored.await?;
+        let content = Content::receive(call, payload, ExpectedDigests::compute_only(algorithm)).await?;
+        let stored = publish(call, description, mode, condition, content).await?;
         let etag = stored.etag();
         (stored, etag, 0, call.caller.exchange.gateway.seams.clock.wall().as_millis())
     };

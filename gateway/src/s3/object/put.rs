@@ -163,7 +163,7 @@ pub(in crate::s3) async fn store_object(
     publish(call, description, mode, condition, Content::receive(call, payload, expected).await?).await
 }
 
-async fn publish(
+pub(super) async fn publish(
     call: &Call,
     Description { metadata, attributes }: Description,
     WriteMode { versioning, is_assumed, recorded_as }: WriteMode,
