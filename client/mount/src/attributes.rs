@@ -10,9 +10,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
-use proto::metadata::{
-    DEVICE, EXECUTABLE, GID, LOST, MODIFIED_NANOS, OF_CONTENT, PREFIX, S3_MODIFIED, SYMLINK, TYPE, UID,
-};
+use proto::metadata::{DEVICE, EXECUTABLE, GID, MODIFIED_NANOS, OF_CONTENT, PREFIX, S3_MODIFIED, SYMLINK, TYPE, UID};
 use proto::mounts::v1::{Pair, SeenMetadata};
 
 const ACCESSED_NANOS: &str = "posix.accessed-nanos";
@@ -136,8 +134,6 @@ impl Properties {
     pub(crate) fn from_stored(shown: impl IntoIterator<Item = (String, String)>, modified: i64, changed: i64) -> Self {
         let mut entries: BTreeMap<String, String> = shown.into_iter().collect();
         let modified = entries.get(MODIFIED_NANOS).and_then(|text| text.parse().ok()).unwrap_or(modified);
-        // rsync then replaces a lost file instead of skipping it (P14).
-        let modified = if entries.contains_key(LOST) { 0 } else { modified };
         entries.retain(|key, _| !key.starts_with(PREFIX) || key == EXECUTABLE);
         Self { entries, seen: None, modified, changed }
     }
@@ -258,7 +254,7 @@ impl AttributeChange {
         }
         if accessed.or(modified).is_some() {
             let accessed = accessed.unwrap_or(old.accessed);
-            let differs = accessed != modified.unwrap_or(old.modified);
+            let differs = accessed != modified.unwrap_or(stored.modified);
             edit.insert(ACCESSED_NANOS.to_owned(), differs.then(|| accessed.to_string()));
         }
         edit
@@ -284,11 +280,6 @@ mod tests {
 
     pub(super) fn stored(entries: &[(&str, &str)]) -> Properties {
         Properties::from_stored(entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())), 7, 8)
-    }
-
-    #[test]
-    fn lost_file_is_dated_1970() {
-        assert_eq!(stored(&[(MODIFIED_NANOS, "5"), (LOST, "missing")]).modified, 0);
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! The stored version on which a file's content is based.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use client::download::Reader;
 use parking_lot::Mutex;
+use proto::metadata::LOST;
 use proto::mounts::CHOSEN_NUMBER_MIN;
 use proto::mounts::v1::{Inode, Patched};
 use proto::names::v1::Entry;
@@ -26,6 +29,8 @@ pub(crate) struct Base {
     pub(crate) is_contended: bool,
     /// See `Inode.is_incomplete`.
     pub(crate) is_incomplete: bool,
+    /// No cluster or tier has all of the content.
+    is_lost: AtomicBool,
     sources: Mutex<Sources>,
     /// Held while the reader is opened, so that concurrent reads share it.
     pub(crate) opening: tokio::sync::Mutex<()>,
@@ -54,7 +59,11 @@ impl Base {
     pub(crate) fn of_entry(entry: &Entry, inode: Inode) -> Self {
         // The copy frees the buffer of the reply.
         let digest = Bytes::copy_from_slice(lasting_digest(entry));
-        Self { has_patches: entry.patch_digest == entry.digest, ..Self::new(entry.version, digest, entry.size, inode) }
+        Self {
+            has_patches: entry.patch_digest == entry.digest,
+            is_lost: entry.metadata.contains_key(LOST).into(),
+            ..Self::new(entry.version, digest, entry.size, inode)
+        }
     }
 
     pub(crate) fn of_patch(version: u64, patched: &Patched) -> Self {
@@ -73,6 +82,16 @@ impl Base {
     pub(crate) const fn is_edit_of(&self, earlier: &Self) -> bool {
         let is_truncating_patch = self.has_patches && self.generation == self.version;
         self.generation == earlier.generation || self.generation >= CHOSEN_NUMBER_MIN || is_truncating_patch
+    }
+
+    pub(crate) fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::Relaxed)
+    }
+
+    /// Takes over whether `stored` is lost, if it has the same content. Returns whether that is a change.
+    pub(crate) fn follow_loss(&self, stored: &Self) -> bool {
+        let is_lost = stored.is_lost();
+        stored.digest == self.digest && self.is_lost.swap(is_lost, Ordering::Relaxed) != is_lost
     }
 
     pub(crate) fn bytes(&self) -> Option<Bytes> {

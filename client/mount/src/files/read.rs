@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::OpenFiles;
 use super::append::Placement;
 use crate::data::content::View;
-use crate::error::{Errno, Result};
+use crate::error::{Errno, Error, Result};
 use crate::state::node::{Location, NodeId};
 
 impl OpenFiles {
@@ -28,10 +28,23 @@ impl OpenFiles {
         }
     }
 
+    /// A lost file shows one byte more than it has. After a short read, the kernel would show its true size, and a
+    /// program would take it for complete.
+    fn check_end_readable(&self, id: NodeId, end: u64) -> Result<()> {
+        let state = &mut *self.context.working_state()?;
+        let file = state.tree.file(id)?;
+        if end > file.content().size && file.is_lost() {
+            return Err(Error::new(Errno::IO, "the content of the file is lost"));
+        }
+        Ok(())
+    }
+
     pub(crate) async fn read_node(&self, id: NodeId, offset: u64, length: u64) -> Result<Bytes> {
+        let end = offset.saturating_add(length);
         let mut may_drain = true;
         loop {
-            let (view, location) = self.view_placed(id, offset..offset.saturating_add(length)).await?;
+            let (view, location) = self.view_placed(id, offset..end).await?;
+            self.check_end_readable(id, end)?;
             let base = Arc::clone(&view.base);
             let error = match self.servers.read_view(view, &location).await {
                 Ok(bytes) => {

@@ -373,6 +373,27 @@ mod tests {
     }
 
     #[test]
+    fn lost_file_shows_another_size_and_time_until_it_is_readable_or_emptied() {
+        let found = |is_lost: bool| {
+            let mut entry = proto::names::v1::Entry { size: 10, modified_wall_millis: 5, ..Default::default() };
+            entry.set_kind(EntryKind::File);
+            entry.metadata.extend(is_lost.then(|| (proto::metadata::LOST.to_owned(), "missing".to_owned())));
+            let inode = wire::Inode { number: 9, ..Default::default() };
+            Some(Found::from(wire::Node { entry: Some(entry), inode: Some(inode), ..Default::default() }))
+        };
+        let mut tree = tree();
+        let id = absorb(&mut tree, "f", found(false)).unwrap();
+        let shown = |tree: &mut Tree| tree.attributes(id, NOW).map(|it| (it.size, it.modified)).unwrap();
+        for (is_lost, expected) in [(true, (11, 0)), (false, (10, 5_000_000)), (true, (11, 0))] {
+            assert_eq!(absorb(&mut tree, "f", found(is_lost)), Some(id));
+            assert_eq!(shown(&mut tree), expected);
+            assert_eq!(tree.node(id).unwrap().properties.modified, 5_000_000, "the time that a write would store");
+        }
+        tree.file(id).unwrap().truncate(0);
+        assert_eq!(shown(&mut tree), (0, 5_000_000));
+    }
+
+    #[test]
     fn exclusive_tree_follows_a_rename_whose_reply_was_lost() {
         let mut tree = tree();
         tree.lease = Some(Policy::WriteBack);

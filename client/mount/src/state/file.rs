@@ -157,6 +157,11 @@ impl File {
         self.state.has_unpublished_changes()
     }
 
+    /// Whether the content depends on a stored version that is lost.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.content.base.is_lost() && self.content.uses_base()
+    }
+
     /// The last change was the truncation of an `open`.
     pub(crate) const fn mark_truncated_by_open(&mut self) {
         self.content.mark_truncated_by_open();
@@ -210,6 +215,7 @@ impl File {
     /// Continues with the stored version `base`, unless local changes depend on the current one.
     pub(crate) fn follow(&mut self, base: Base) {
         self.is_marked_incomplete = base.is_incomplete;
+        self.is_stale_in_kernel |= self.content.base.follow_loss(&base);
         let differs = base.digest != self.content.base.digest;
         if differs && self.content.is_only_truncated() {
             self.content.base = base.into();

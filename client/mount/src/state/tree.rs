@@ -131,6 +131,13 @@ impl Tree {
         self.nodes.iter().filter(|(_, node)| is_unsaved(node)).map(|(id, _)| *id).collect()
     }
 
+    /// The files whose stored version the mount knows without asking the supernodes.
+    pub(crate) fn trusted_files(&self) -> Vec<NodeId> {
+        let is_stored = |node: &Node| matches!(&node.body, Body::File(file) if file.content().base.size > 0);
+        let stored = self.nodes.iter().filter(|(_, node)| node.link != Link::Removed && is_stored(node));
+        stored.map(|(id, _)| *id).filter(|id| self.policy(*id).trusts_cache()).collect()
+    }
+
     pub(crate) fn attributes(&mut self, id: NodeId, now: Instant) -> Result<Attributes> {
         let owner = self.owner;
         let owner_override = self.owner_override;
@@ -150,10 +157,13 @@ impl Tree {
             _ => delegated_ttl.unwrap_or(node.fresh_until.since(now)),
         };
         let stored = node.properties.to_attributes(node.kind, owner, umask);
+        // A lost file must differ from its source, or sync tools skip it and may delete its last good copy (P14).
+        let is_lost = node.file().is_ok_and(|file| file.is_lost());
         Ok(Attributes {
             owner: node.properties.override_owner(stored.owner, owner_override),
             number,
-            size: node.file().map_or(DIRECTORY_BYTES, |file| file.content().size),
+            size: node.file().map_or(DIRECTORY_BYTES, |file| file.content().size) + u64::from(is_lost),
+            modified: if is_lost { 0 } else { stored.modified },
             links: if node.is_deleted { 0 } else { node.name_count() },
             valid_for,
             ..stored

@@ -72,7 +72,8 @@ fn changed_data(content: &Content) -> impl Iterator<Item = Extent> {
 pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
     let content = &job.content;
     let upload = |end| Step { end, patch: None };
-    if content.relies_on_draft() {
+    // The supernodes refuse every patch of a lost version.
+    if content.relies_on_draft() || (content.base.is_lost() && !content.uses_base()) {
         return upload(content.size);
     }
     let data_bytes: u64 = changed_data(content).map(|extent| extent.length).sum();
