@@ -29,6 +29,7 @@ use crate::state::tree::Tree;
 
 const RENEWALS_PER_LEASE: u32 = 6;
 const PRUNE_PERIOD: Duration = Duration::from_secs(1);
+const LOSS_CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 impl Filesystem {
     /// Registers the mount, and in exclusive mode takes the lease. End it with [`Filesystem::close`].
@@ -52,9 +53,9 @@ impl Filesystem {
             let unsaved = list_unsaved(options.recovery_directory.clone()).await;
             let cache = DiskCache::open(options.cache_directory.clone(), options.cache_bytes_max, clock.clone()).await;
             let sent = Moment { monotonic: clock.now(), wall: clock.wall() };
-            let reply =
+            let mut reply =
                 client.mounts().register(register_request(id, &options, wire::Step::Begin, 0, &cache, unsaved)).await?;
-            let root = Found::from(reply.root.unwrap_or_default()).into_node(clock.now());
+            let root = Found::from(reply.root.take().unwrap_or_default()).into_node(clock.now());
             let lease =
                 options.exclusive.then_some(if reply.has_rules { Policy::WriteThrough } else { Policy::WriteBack });
             let mut tree =
@@ -65,22 +66,22 @@ impl Filesystem {
             let context = Arc::new(Context::new(options, clock, random, staging, tree));
             let servers = Arc::new(Servers::new(&context, id, client, cache));
             let lease_period = Duration::from_millis(reply.lease_millis);
-            let registration = Arc::new(Registration::new(&context, &servers, lease_period, sent));
+            let registration = Arc::new(Registration::new(&context, &servers, &reply, sent));
             let filesystem = Self::new(context, servers, registration);
             filesystem.publisher.refresh_space().await;
-            filesystem
-                .context
-                .tasks
-                .spawn_detached(Box::pin(filesystem.clone().run(lease_period / RENEWALS_PER_LEASE)));
+            filesystem.context.tasks.spawn_detached(Box::pin(
+                filesystem.clone().run(lease_period / RENEWALS_PER_LEASE, reply.loss_changes),
+            ));
             Ok(filesystem)
         })
     }
 
-    async fn run(self, renewal_period: Duration) {
+    async fn run(self, renewal_period: Duration, loss_changes: u64) {
         tokio::join!(
             self.renew(renewal_period),
             self.registration.report_closed_removals(),
             self.prune(),
+            self.follow_losses(loss_changes),
             self.recovery.run(),
             self.publisher.run(),
             self.delegator.run()
@@ -95,6 +96,17 @@ impl Filesystem {
                 self.locks.confirm_all();
                 self.publisher.refresh_space().await;
                 drop(self.locks.release_kept());
+            }
+        }
+    }
+
+    /// Checks the cached files whenever a renewal reports another count of losses than `checked`.
+    async fn follow_losses(&self, mut checked: u64) {
+        while self.context.failure().is_none() {
+            self.context.clock.sleep(LOSS_CHECK_PAUSE).await;
+            let reported = self.registration.loss_changes();
+            if std::mem::replace(&mut checked, reported) != reported {
+                Box::pin(self.names.check_losses()).await;
             }
         }
     }

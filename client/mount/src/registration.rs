@@ -1,6 +1,7 @@
 //! [`Registration`]: the mount's entry at the supernodes, with which its lease and its locks end.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use client::disk_cache::{DiskCache, DiskCacheStatistics};
@@ -25,13 +26,25 @@ pub(crate) struct Registration {
     context: Arc<Context>,
     servers: Arc<Servers>,
     validity: Mutex<Validity>,
+    loss_changes: AtomicU64,
 }
 
 impl Registration {
-    /// `sent`: when the mount sent its first request, which was granted for `lease`.
-    pub(crate) fn new(context: &Arc<Context>, servers: &Arc<Servers>, lease: Duration, sent: Moment) -> Self {
-        let validity = Mutex::new(Validity::new(lease, sent));
-        Self { context: Arc::clone(context), servers: Arc::clone(servers), validity }
+    /// `sent`: when the mount sent its first request, which was answered with `reply`.
+    pub(crate) fn new(
+        context: &Arc<Context>,
+        servers: &Arc<Servers>,
+        reply: &wire::RegisterReply,
+        sent: Moment,
+    ) -> Self {
+        let validity = Mutex::new(Validity::new(Duration::from_millis(reply.lease_millis), sent));
+        let loss_changes = AtomicU64::new(reply.loss_changes);
+        Self { context: Arc::clone(context), servers: Arc::clone(servers), validity, loss_changes }
+    }
+
+    /// See `RegisterReply.loss_changes`.
+    pub(crate) fn loss_changes(&self) -> u64 {
+        self.loss_changes.load(Ordering::Relaxed)
     }
 
     /// `None` while other clients may take over the locks.
@@ -66,9 +79,10 @@ impl Registration {
         let request = wire::RegisterRequest { closed_removals, ..request };
         let attempt = || {
             let sent = self.context.moment();
-            client.mounts().register(request.clone()).map_ok(move |_| sent).boxed()
+            client.mounts().register(request.clone()).map_ok(move |reply| (sent, reply.loss_changes)).boxed()
         };
-        let sent = self.servers.call(attempt).await?;
+        let (sent, loss_changes) = self.servers.call(attempt).await?;
+        self.loss_changes.store(loss_changes, Ordering::Relaxed);
         self.validity.lock().record_renewal(sent, self.context.moment());
         Ok(())
     }

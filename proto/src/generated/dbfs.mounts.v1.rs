@@ -535,6 +535,10 @@ pub struct RegisterReply {
     /// The bucket has object lock or restricts its files, so changes may be refused for reasons that a mount cannot see.
     #[prost(bool, tag = "3")]
     pub has_rules: bool,
+    /// Changes whenever any content becomes lost or readable again. A mount then checks the files that it has cached.
+    /// Since feature level 22.
+    #[prost(uint64, tag = "4")]
+    pub loss_changes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MountDescription {

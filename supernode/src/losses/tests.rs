@@ -14,7 +14,7 @@ use proto::objects::v1::{CompleteMultipart, CopyFile, Description, VersioningSta
 
 use super::api::list::list_recorded;
 use crate::machine::fixture::{ALPHA, TestGroup};
-use crate::model::counter::LOCATIONS_IN_DOUBT;
+use crate::model::counter::{LOCATIONS_IN_DOUBT, LOSS_CHANGES};
 use crate::model::levels;
 use crate::model::names::entry;
 use crate::model::versions::{loss, loss_check};
@@ -165,6 +165,17 @@ fn lost_file_of_snapshots_counts_and_is_listed_once_until_it_is_written_off() {
     let totals = Vec::from_iter(list.snapshots.iter().map(|it| (it.files, it.bytes)));
     assert_eq!((totals, list.held_bytes), (vec![(1, 100), (1, 100), (1, 100), (2, 200)], 0));
     group.check_accounts();
+}
+
+#[test]
+fn only_the_beginning_and_the_end_of_a_loss_are_announced_to_mounts() {
+    let mut group = TestGroup::new();
+    let blob = group.put("ada", "/ada/lost").get();
+    let counts = [Cause::Offline, Cause::Missing, Cause::Damaged, Cause::Unspecified].map(|cause| {
+        group.find(blob, cause);
+        LOSS_CHANGES.get(&group.tables).unwrap()
+    });
+    assert_eq!(counts, [0, 1, 1, 2]);
 }
 
 #[test]

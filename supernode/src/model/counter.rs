@@ -69,6 +69,8 @@ pub(crate) const HISTORY: Counter = Counter("history");
 pub(crate) const IMPORTED_HISTORY: Counter = Counter("imported_history");
 pub(crate) const SNAPSHOT: Counter = Counter("snapshot");
 pub(crate) const DELEGATION: Counter = Counter("delegation");
+/// How often a blob has become lost or readable again.
+pub(crate) const LOSS_CHANGES: Counter = Counter("loss_changes");
 
 /// Assigns the id of an upload whose row is inserted by this command, or of a version that needs no upload.
 pub(crate) fn next_upload_id(tables: &Connection) -> rusqlite::Result<UploadId> {

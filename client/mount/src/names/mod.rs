@@ -2,6 +2,7 @@
 //!
 //! `find.rs` looks names up, `pages.rs` loads directories, and `batches.rs` and `prefetch.rs` do both ahead of a
 //! program. `moved.rs` and `stale.rs` make the kernel repeat a call whose cached names are out of date.
+//! `losses.rs` finds the cached files that have become lost.
 
 mod find;
 pub(crate) mod pages;
@@ -9,6 +10,7 @@ pub(crate) mod pages;
 mod batches;
 mod prefetch;
 
+mod losses;
 mod moved;
 mod stale;
 

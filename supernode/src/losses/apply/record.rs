@@ -29,6 +29,9 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RecordLosses) -> Result
         {
             delegations::table::recall_bucket(tables, row.bucket)?;
         }
+        if before.is_some_and(Cause::is_loss) != after.is_some_and(Cause::is_loss) {
+            loss::announce_change(tables)?;
+        }
         match after {
             Some(cause) => {
                 loss::set(tables, id, file.size_bytes, cause)?;

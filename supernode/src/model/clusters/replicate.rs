@@ -129,7 +129,10 @@ pub(crate) fn finish_copy(
     }
     let (version, stored_as) = (task.version, session.id.version());
     location::set(at.tables, Location { version, cluster: session.cluster, stored_as, damaged: false })?;
-    loss::clear(at.tables, version)?;
+    if loss::of_blob(at.tables, version)?.is_some() {
+        loss::clear(at.tables, version)?;
+        loss::announce_change(at.tables)?;
+    }
     backlog::set(at.tables, Task { upload: None, failures: 0, ..task })?;
     Reconciler::new(at.tables, at.now)?.reconcile(version)?;
     Ok(true)

@@ -2,12 +2,14 @@
 //! and the totals.
 
 use common::ids::VersionId;
+use consensus::level_of_tables;
 use proto::loss::v1 as wire;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::added::AddedAt;
+use crate::model::counter::LOSS_CHANGES;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::snapshots::lost;
@@ -97,6 +99,11 @@ pub(crate) fn of_version(tables: &Connection, id: VersionId) -> rusqlite::Result
 /// Errors: `Corrupt`: the content of the version `id`, which is at `path`, is lost.
 pub(crate) fn require_content(tables: &Connection, id: VersionId, path: &str) -> Result<(), ApplyError> {
     if of_version(tables, id)?.is_some() { Err(Refusal::content_lost(path).into()) } else { Ok(()) }
+}
+
+/// Makes all mounts check the files that they have cached.
+pub(crate) fn announce_change(tables: &Connection) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? >= levels::ANNOUNCED_LOSSES { LOSS_CHANGES.add(tables, 1) } else { Ok(()) }
 }
 
 pub(crate) fn clear(tables: &Connection, blob: VersionId) -> rusqlite::Result<()> {

@@ -11,6 +11,7 @@ use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
+use crate::model::counter::LOSS_CHANGES;
 use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::names::entry;
 use crate::mounts::read::nodes;
@@ -42,6 +43,7 @@ pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Re
         let path = convert::parse_path(&path)?;
         reply = call.context.read_local(move |tables| nodes::root(tables, session.caller(tables)?, &path)).await?;
     }
+    reply.loss_changes = call.context.read_local(|tables| Ok(LOSS_CHANGES.get(tables)?)).await?;
     Ok(wire::RegisterReply { lease_millis: call.context.config.timings.mount_lease.as_millis(), ..reply })
 }
 

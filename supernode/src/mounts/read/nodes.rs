@@ -283,5 +283,5 @@ pub(crate) fn root(tables: &Connection, caller: Caller, path: &RemotePath) -> Re
         has_rules = restrictions::has_rules(tables, bucket.id)?;
     }
     let root = node(tables, caller, (view, id, ""), entry, OTHER_MOUNT)?;
-    Ok(wire::RegisterReply { root: Some(root), lease_millis: 0, has_rules })
+    Ok(wire::RegisterReply { root: Some(root), has_rules, ..Default::default() })
 }

@@ -1,6 +1,7 @@
 //! Each kind of loss, applied to every kind of content. The files that are reported as lost must be exactly those that
 //! cannot be read (P14).
 
+mod mounts;
 mod site;
 mod sync_tools;
 
