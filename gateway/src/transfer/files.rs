@@ -80,9 +80,10 @@ async fn put_file(
     }
     let path = location.parse()?;
     let condition = conditions::for_write(&caller, &path, &headers).await?;
-    let receipt =
-        upload::put(&caller, &path, condition, &headers, body).await.map_err(conditions::map_precondition_error)?;
-    Ok(upload::created_response(path.to_string(), &receipt))
+    match upload::put(&caller, &path, condition, &headers, body).await {
+        Ok(receipt) => Ok(upload::created_response(path.to_string(), &receipt)),
+        Err(problem) => Err(conditions::map_upload_error(&caller, &path, problem).await),
+    }
 }
 
 /// Downloads a file.

@@ -108,6 +108,7 @@ fn wrong_replies(installation: &Installation, key: &Value, lost: &str) -> Vec<St
         ("conditional S3 PUT", s3.send("PUT", lost, &any, b"new"), 403),
         ("HEAD of a range", web.with("range", "bytes=0-0").send("HEAD", &rest, ""), 410),
         ("conditional GET", web.with("if-none-match", "*").get(&rest), 410),
+        ("conditional PUT", web.with("if-none-match", "*").send("PUT", &rest, "new"), 410),
     ];
     let wrong = replies.into_iter().filter(|(_, reply, expected)| reply.status != *expected);
     wrong.map(|(name, reply, _)| format!("{name}: {}", reply.status)).collect()
