@@ -21,6 +21,7 @@ use super::installation::Installation;
 use super::names::Names;
 use super::namesakes::{self, UserRow};
 use super::report::{Report, damaged};
+use super::shares::SharedPaths;
 
 pub(super) struct Accounts<'a> {
     names: &'a Names,
@@ -130,7 +131,7 @@ impl<'a> Accounts<'a> {
     }
 
     /// Sets the quotas, and creates the groups and grants.
-    pub(super) fn finish(&self) -> Result<(), Failure> {
+    pub(super) fn finish(&self, shared: &SharedPaths) -> Result<(), Failure> {
         let client = &self.target.client;
         // Pre-release tables, which have the column `files`, use 0 for "no limit".
         let marker = self.names.column_or("users", "files", "NULL");
@@ -186,7 +187,7 @@ impl<'a> Accounts<'a> {
         }
         self.restrict()?;
         self.create_groups_and_grants()?;
-        self.create_shares()
+        self.create_shares(shared)
     }
 
     /// Sets the restrictions of buckets, except those that the target already has.
@@ -249,7 +250,7 @@ impl<'a> Accounts<'a> {
     }
 
     /// A share needs its entry, so the files must already be copied.
-    fn create_shares(&self) -> Result<(), Failure> {
+    fn create_shares(&self, shared: &SharedPaths) -> Result<(), Failure> {
         let to_user: fn(String) -> Grantee = Grantee::User;
         for (grantees, grantee) in [("users ON user_id", to_user), ("user_groups ON group_id", Grantee::Group)] {
             let query = format!(
@@ -257,11 +258,17 @@ impl<'a> Accounts<'a> {
                 WHERE is_paused = 0 ORDER BY prefix"
             );
             for (path, name, rights) in self.rows::<(String, String, Rights)>("entry_grants", &query)? {
+                let subject = format!("share of {path}");
                 let path = path.parse()?;
+                if !shared.may_share(&path) {
+                    let reason = "the target may have other content there, which the share would open";
+                    self.report.record_loss(&subject, Failure::of(ErrorCode::Exists, reason))?;
+                    continue;
+                }
                 let grantee = grantee(name);
                 let change =
                     self.target.client.change_grant_of_kind(GrantKind::Share, &path, &grantee, rights, Rights::NONE);
-                self.apply_change(&format!("share of {path}"), change)?;
+                self.apply_change(&subject, change)?;
             }
         }
         let paused = "SELECT 1 FROM entry_grants WHERE is_paused = 1 ORDER BY grant_id";

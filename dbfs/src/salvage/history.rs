@@ -22,6 +22,7 @@ use super::file::FileContent;
 use super::installation::{Installation, Key};
 use super::placement::{KeyVersions, Stored, Version};
 use super::report::{Origin, Outcome, damaged};
+use super::shares::SharedPaths;
 use super::tree::{Entry, Tree};
 use super::versioning::Versioning;
 
@@ -95,8 +96,13 @@ enum Item {
 }
 
 impl Importer<'_> {
-    pub(super) fn run(&self, tree: &mut Tree<'_>) -> Result<(), Failure> {
-        self.copier.copy_with(&|entry| self.copy_current(entry), |send| tree.walk_buckets(send))?;
+    pub(super) fn run(&self, tree: &mut Tree<'_>, shared: &SharedPaths) -> Result<(), Failure> {
+        let copy = |entry: &Entry| {
+            let copied = self.copy_current(entry);
+            shared.compare(entry, self.target);
+            copied
+        };
+        self.copier.copy_with(&copy, |send| tree.walk_buckets(send))?;
         let mut pending = Vec::from_iter(self.history.0.iter().map(|(key, it)| (key, it, it.rows.iter())));
         while !pending.is_empty() {
             self.copier.in_parallel(&|job: Job<'_>| self.copy_earlier(&job), |send| {

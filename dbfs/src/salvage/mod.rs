@@ -36,6 +36,7 @@ mod accounts;
 mod history;
 mod namesakes;
 mod placement;
+mod shares;
 mod snapshot_copies;
 mod trash;
 mod versioning;
@@ -60,6 +61,7 @@ use directory::LocalDirectory;
 use history::{History, Importer};
 use installation::Installation;
 use report::{Origin, Report};
+use shares::SharedPaths;
 use sources::Sources;
 use tiers::{TierAccess, Tiers};
 use tree::Tree;
@@ -197,13 +199,15 @@ fn salvage(
             // The trash comes first, because each item must briefly occupy its original path.
             let trashed = trash::recreate(&mut tree, &versioning, installation, copier)?;
             versioning.enable(installation, report)?;
-            Importer { history: &history, versioning: &versioning, target: installation, copier }.run(&mut tree)?;
+            let shared = SharedPaths::read(&names);
+            let importer = Importer { history: &history, versioning: &versioning, target: installation, copier };
+            importer.run(&mut tree, &shared)?;
             former::recreate(&tree, installation)?;
             snapshot_copies::copy(&mut tree, history.versions(), &versioning, installation, copier)?;
             let place = |path: &RemotePath| format!("/{}{path}", installation.user).parse();
             copier.copy(&place, |send| unnamed::walk(&mut tree, sources, &scratch, send))?;
             versioning.finish(installation, report)?;
-            accounts.finish()?;
+            accounts.finish(&shared)?;
             trash::report_purged(&trashed, installation, report)
         }
     }

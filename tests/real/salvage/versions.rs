@@ -304,3 +304,37 @@ fn history_of_an_old_release_is_carried_over() {
         assert_eq!(target.texts(history_fixture::BUCKET, "old/deleted"), ["-", "dele"]);
     }
 }
+
+#[test]
+fn share_is_not_bound_to_other_content_of_the_target() {
+    let source = Store::start();
+    source.admin.ok("group create staff");
+    for bucket in ["plain", "versioned"] {
+        source.admin.ok(&format!("bucket create {bucket}"));
+        for key in ["file", "dir/file", "free"] {
+            source.put(bucket, key, "shared");
+        }
+        for name in ["file", "dir", "free"] {
+            let path = format!("/{bucket}/{name}").parse().unwrap();
+            let staff = Grantee::Group("staff".into());
+            let share = source.client.change_grant_of_kind(GrantKind::Share, &path, &staff, Rights::READ, Rights::NONE);
+            source.runtime.block_on(share).unwrap();
+        }
+    }
+    let source = source.stop();
+
+    let target = Store::start();
+    target.admin.ok("bucket create plain");
+    target.admin.ok("bucket create versioned --versioning on");
+    for bucket in ["plain", "versioned"] {
+        target.put(bucket, "file", "private");
+        target.put(bucket, "dir/file", "private");
+    }
+    for _ in 0..2 {
+        let ran = target.salvage(9, &source, "--merge /plain,/versioned");
+        assert_eq!(ran.out.matches("which the share would open").count(), 4, "{}", ran.out);
+        for bucket in ["plain", "versioned"] {
+            assert_eq!(target.admin.column("path", &format!("grant list /{bucket}")), [format!("/{bucket}/free")]);
+        }
+    }
+}
