@@ -174,9 +174,7 @@ impl<'a> Accounts<'a> {
         for (name, Encoded(settings), Encoded(rules)) in
             self.rows::<(String, Encoded<BucketSettings>, Encoded<BucketRules>)>("bucket_settings", query)?
         {
-            if settings.requires_encryption
-                || (BucketRules { lifecycle: Vec::new(), ..rules }) != BucketRules::default()
-            {
+            if (BucketRules { lifecycle: Vec::new(), ..rules }) != BucketRules::default() {
                 self.report.console.warn(&format!("the S3 rules of bucket {name} are not carried over"));
             }
             // The target may have too few nodes for the code.

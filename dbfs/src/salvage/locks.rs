@@ -3,7 +3,6 @@
 //! Invariant (P14): locked content is never left out or put where it expires, and each lock is carried over or
 //! reported.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use cli::output::human;
@@ -50,14 +49,23 @@ pub(super) fn is_locked(tree: &Tree<'_>, item: &Item) -> bool {
     Lock::of(&attributes, item.origin, tree.report.began).is_some()
 }
 
-/// Reports each locked snapshot, and returns the names of their buckets.
-pub(super) fn report_snapshots(tree: &Tree<'_>) -> BTreeSet<String> {
+service::row! {
+    pub(super) struct SnapshotLock in snapshots {
+        pub(super) bucket: String,
+        name: String,
+        until_wall_millis: u64 = locked_until_wall_millis,
+    }
+}
+
+impl fmt::Display for SnapshotLock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let until = human::date(WallTime::from_millis(self.until_wall_millis));
+        write!(f, "lock of snapshot {}@{} until {until}", self.bucket, self.name)
+    }
+}
+
+pub(super) fn of_snapshots(tree: &Tree<'_>) -> Vec<SnapshotLock> {
     let query = "SELECT b.name, s.name, locked_until_wall_millis FROM snapshots s JOIN buckets b USING (bucket_id)
                  WHERE s.name IS NOT NULL AND locked_until_wall_millis > ?1 ORDER BY snapshot_id";
-    let locked = tree.names.readable_rows::<(String, String, u64)>(query, [sql(tree.report.began.as_millis())]).0;
-    for (bucket, name, until) in &locked {
-        let until = human::date(WallTime::from_millis(*until));
-        tree.report.console.warn(&format!("the lock of snapshot {bucket}@{name} until {until} is not carried over"));
-    }
-    locked.into_iter().map(|(bucket, ..)| bucket).collect()
+    tree.names.readable_rows(query, [sql(tree.report.began.as_millis())]).0
 }

@@ -53,6 +53,7 @@ use cli::output::failure::Failure;
 use cli::output::progress::ProgressDisplay;
 use client::profile::is_profile_name;
 use common::path::RemotePath;
+use proto::error::ErrorCode;
 
 use accounts::Accounts;
 use chunks::ChunkIndex;
@@ -155,10 +156,8 @@ fn salvage(
     let scratch = sources::Scratch::new()?;
     let names = names::load(sources, &scratch, report)?;
     for store in names.stores() {
-        report.console.warn(&format!(
-            "key-value store {} is not salvaged; restore it with `dbfs backup restore --kv`",
-            report.console.name(&store)
-        ));
+        let failure = Failure::of(ErrorCode::BucketState, "restore it with `dbfs backup restore --kv`");
+        report.record_loss(&format!("key-value store {store}"), failure)?;
     }
     let index = ChunkIndex::build(sources, Tiers::open(access, &names, report), &scratch, report)?;
     let mut tree = Tree::new(&names, &index, report);
@@ -173,7 +172,9 @@ fn salvage(
             let held = snapshots::files(&tree, BTreeSet::new(), |bucket, name| format!("/{bucket}@{name}"))?;
             copier
                 .copy(&|path| Ok(path.clone()), |send| held.iter().try_for_each(|item| tree.walk_item(item, send)))?;
-            locks::report_snapshots(&tree);
+            for lock in locks::of_snapshots(&tree) {
+                report.console.warn(&format!("a directory cannot keep the {lock}"));
+            }
             let items = tree.trash()?;
             let (locked, history): (Vec<_>, Vec<_>) =
                 tree.history()?.into_iter().partition(|item| locks::is_locked(&tree, item));

@@ -30,7 +30,12 @@ pub(super) fn copy(
     target: &Installation,
     copier: Copier<'_>,
 ) -> Result<(), Failure> {
-    let frozen_buckets = locks::report_snapshots(tree);
+    let mut frozen_buckets = BTreeSet::new();
+    for lock in locks::of_snapshots(tree) {
+        let failure = Failure::of(ErrorCode::BucketState, "lock a new snapshot to protect its files again");
+        copier.report.record_loss(&lock.to_string(), failure)?;
+        frozen_buckets.insert(lock.bucket);
+    }
     let mut directories = BTreeMap::<String, Vec<Item>>::new();
     for mut item in snapshots::files(tree, history, |bucket, name| format!("/{bucket}/{DIRECTORY}/{name}"))? {
         let bucket = item.path.bucket().unwrap_or_default().to_owned();

@@ -1,4 +1,4 @@
-//! Carries the versioning and the object lock of buckets over to a running installation.
+//! Carries the versioning, the object lock and the required encryption of buckets over to a running installation.
 //!
 //! Invariant (P6): a bucket of the target never keeps less than before. Lifecycle rules and history limits remove
 //! versions by their original times, so they are printed and never set.
@@ -108,7 +108,7 @@ impl Versioning {
         rules.any(|rule| expires_files(rule) && key.name.starts_with(&rule.prefix))
     }
 
-    /// Turns on versioning and object lock.
+    /// Turns on versioning, object lock and required encryption.
     pub(super) fn enable(&self, target: &Installation, report: &Report) -> Result<(), Failure> {
         for (name, bucket) in &self.0 {
             let present = bucket.target_settings();
@@ -117,6 +117,9 @@ impl Versioning {
             }
             if bucket.source.object_lock.is_some() && present.object_lock.is_none() {
                 change(target, report, name, Action::SetObjectLock(ObjectLock::default()))?;
+            }
+            if bucket.source.requires_encryption && !present.requires_encryption {
+                require_encryption(target, report, name)?;
             }
         }
         Ok(())
@@ -147,6 +150,19 @@ impl Versioning {
         }
         Ok(())
     }
+}
+
+/// Reports a loss unless all servers of the target encrypt their data.
+fn require_encryption(target: &Installation, report: &Report, bucket: &str) -> Result<(), Failure> {
+    let request = GetBucketSettingsRequest { bucket: bucket.to_owned(), with_rules: false, with_encryption: true };
+    let failure = match target.find(target.client.objects().bucket_settings(request)) {
+        Ok(Some(reply)) if !reply.encrypted => {
+            Failure::of(ErrorCode::BucketState, "not all servers of the target encrypt their data")
+        }
+        Ok(_) => return change(target, report, bucket, Action::SetRequiresEncryption(true)),
+        Err(failure) => failure,
+    };
+    report.record_loss(&format!("required encryption of bucket {bucket}"), failure)
 }
 
 fn change(target: &Installation, report: &Report, bucket: &str, action: Action) -> Result<(), Failure> {

@@ -207,7 +207,9 @@ fn stored_format_opens_for_salvage_recovery_and_restore() {
     let (key, backups, node) = (data.join("master.key"), data.join("backups"), data.join("alpha-1"));
     let salvage = ["salvage", text(&node), "--to", text(&rescued)];
     assert!(installation.run(salvage).err.contains("E_MASTER_KEY"));
-    installation.run(["salvage", text(&data), "--to", text(&rescued)]).ok();
+    let ran = installation.run(["salvage", text(&data), "--to", text(&rescued)]);
+    assert!(ran.code == 9 && ran.out.contains("not salvaged: key-value store table"), "{ran:?}");
+    assert_eq!(ran.out.matches("not salvaged: ").count(), 1, "{ran:?}");
     assert_eq!(
         Vec::from_iter(files(&rescued).values().map(Vec::len)),
         [100, 200_000, 30_000].map(|it| content(it).len())

@@ -87,8 +87,8 @@ async fn lost_store_is_restored_from_its_last_backup_into_another_number_of_shar
 fn check_offline_tools(installation: &mut Installation, directory: &str) {
     installation.kill_all();
     let (data, rescued) = (installation.data(), installation.scratch().join("rescued"));
-    let salvaged = installation.run(["salvage", data.to_str().unwrap(), "--to", rescued.to_str().unwrap()]).ok();
-    assert!(salvaged.err.contains("store source is not salvaged"), "{salvaged:?}");
+    let salvaged = installation.run(["salvage", data.to_str().unwrap(), "--to", rescued.to_str().unwrap()]);
+    assert!(salvaged.code == 9 && salvaged.out.contains("not salvaged: key-value store source"), "{salvaged:?}");
     assert!(rescued.join("admin").exists() && !rescued.join("source").exists());
 
     installation.run(["backup", "restore", directory, "--force", "--yes", "--data", data.to_str().unwrap()]).ok();

@@ -57,7 +57,9 @@ fn locked_versions_keep_their_locks_and_stay_out_of_the_trash() {
 
     let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
     for _ in 0..2 {
-        target.run(["salvage", copy.path("data").to_str().unwrap(), "--to", "/"]).ok();
+        let ran = target.run(["salvage", copy.path("data").to_str().unwrap(), "--to", "/"]);
+        assert!(ran.code == 9 && ran.out.contains("not salvaged: lock of snapshot admin@audit"), "{ran:?}");
+        assert_eq!(ran.out.matches("not salvaged: ").count(), 1, "{ran:?}");
         let found = attributes_in_vault(&target, None).retention.unwrap();
         assert_eq!((found.compliance, found.until_wall_millis), (true, UNTIL_MILLIS));
         assert!(attributes_in_vault(&target, Some(held)).legal_hold);

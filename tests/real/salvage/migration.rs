@@ -104,7 +104,8 @@ fn groups_grants_and_restrictions_are_carried_over() {
         // The fixture's S3 server no longer exists, so its moved file is reported as not salvaged.
         let ran = salvage(&target, &source, &["--no-tiers"]);
         assert!(ran.code == 9 && ran.err.contains("access keys"), "{ran:?}");
-        assert!(ran.out.matches("not salvaged: ").count() == 1 && ran.out.contains(MOVED), "{ran:?}");
+        assert!(ran.out.matches("not salvaged: ").count() == 2 && ran.out.contains(MOVED), "{ran:?}");
+        assert!(ran.out.contains("not salvaged: key-value store table"), "{ran:?}");
     }
     let (mut expected, _) = source.salvage(9);
     expected.retain(|path, _| path.starts_with("admin/"));

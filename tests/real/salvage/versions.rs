@@ -297,9 +297,9 @@ fn history_of_an_old_release_is_carried_over() {
     let source = StoppedInstallation::from_fixture("0.2.0.tar.gz");
     let target = Store::start();
     for _ in 0..2 {
-        // The fixture's S3 server no longer exists, so its moved file is reported as not salvaged.
+        // The fixture's S3 server no longer exists, so its moved file is reported, with a store and a snapshot's lock.
         let ran = target.salvage(9, &source, "--no-tiers");
-        assert_eq!(ran.out.matches("not salvaged: ").count(), 1, "{}", ran.out);
+        assert_eq!(ran.out.matches("not salvaged: ").count(), 3, "{}", ran.out);
         assert_eq!(target.texts(history_fixture::BUCKET, "report"), ["fina", "draf"]);
         assert_eq!(target.texts(history_fixture::BUCKET, "old/deleted"), ["-", "dele"]);
     }
@@ -337,4 +337,17 @@ fn share_is_not_bound_to_other_content_of_the_target() {
             assert_eq!(target.admin.column("path", &format!("grant list /{bucket}")), [format!("/{bucket}/free")]);
         }
     }
+}
+
+#[test]
+fn required_encryption_is_reported_if_the_target_does_not_encrypt() {
+    let source = Store::start();
+    source.admin.ok("bucket create secret");
+    source.change("secret", "", Action::SetRequiresEncryption(true));
+    let source = source.stop();
+
+    let target = Store::start();
+    let ran = target.salvage(9, &source, "");
+    assert!(ran.out.contains("not salvaged: required encryption of bucket secret"), "{}", ran.out);
+    assert!(!target.settings("secret").0.requires_encryption);
 }
