@@ -1,7 +1,8 @@
 //! Copies the files that only snapshots have to a running installation. They become ordinary files, which never expire.
 //!
-//! Invariant (P9): grants to everyone do not apply to a snapshot, and the modes of its directories are not copied. So
-//! these files stay out of public buckets, and their directory has the mode 700.
+//! Invariant (P9): only grants on the whole bucket apply to a snapshot, none to everyone does, and the modes of its
+//! directories are not copied. So these files stay out of public paths and of paths that have their own grants in the
+//! source, and their directory has the mode 700.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +37,7 @@ pub(super) fn copy(
         copier.report.record_loss(&lock.to_string(), failure)?;
         frozen_buckets.insert(lock.bucket);
     }
+    let granted = granted_paths(tree);
     let mut directories = BTreeMap::<String, Vec<Item>>::new();
     for mut item in snapshots::files(tree, history, |bucket, name| format!("/{bucket}/{DIRECTORY}/{name}"))? {
         let bucket = item.path.bucket().unwrap_or_default().to_owned();
@@ -51,9 +53,10 @@ pub(super) fn copy(
                 }
             }
         }
-        if versioning.is_public(&bucket) && target.stat(&item.path)?.is_none() {
-            let failure =
-                Failure::of(ErrorCode::BucketState, "only a snapshot has it, and the target's bucket is public");
+        let is_exposed = versioning.is_public(&item.path) || granted.iter().any(|path| path.contains(&item.path));
+        if is_exposed && target.stat(&item.path)?.is_none() {
+            let reason = "only a snapshot has it, and this path is public or has a grant of its own";
+            let failure = Failure::of(ErrorCode::BucketState, reason);
             copier.report.record_lost_entry(item.path.as_str(), item.origin, failure)?;
         } else {
             directories.entry(directory).or_default().push(item);
@@ -68,4 +71,15 @@ pub(super) fn copy(
         copier.copy(&|path| Ok(path.clone()), |send| items.iter().try_for_each(|item| tree.walk_item(item, send)))?;
     }
     Ok(())
+}
+
+/// The paths of the source's grants and shares at or below the two directories.
+fn granted_paths(tree: &Tree<'_>) -> Vec<RemotePath> {
+    let of_table = |table: &str| {
+        let query = format!("SELECT DISTINCT rtrim(prefix, '/') FROM {table} ORDER BY prefix");
+        tree.names.readable_rows::<String>(&query, ()).0
+    };
+    let texts = ["grants", "entry_grants"].into_iter().flat_map(of_table);
+    let paths = texts.filter_map(|text| text.parse::<RemotePath>().ok());
+    paths.filter(|path| matches!(path.components().nth(1), Some(DIRECTORY | LOCKED_DIRECTORY))).collect()
 }

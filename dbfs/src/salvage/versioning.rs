@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cli::output::failure::Failure;
 use cli::output::human;
+use common::path::RemotePath;
 use common::time::WallTime;
 use common::units::Span;
 use proto::error::ErrorCode;
@@ -85,12 +86,14 @@ impl Versioning {
         self.0.get(bucket).is_some_and(|it| it.versioning() != VersioningState::Off)
     }
 
-    /// Whether everyone has a right at the top of the target's bucket.
-    pub(super) fn is_public(&self, bucket: &str) -> bool {
-        let is_top = |path: &str| path.trim_matches('/') == bucket;
+    /// Whether everyone has a right at `path` in the target.
+    pub(super) fn is_public(&self, path: &RemotePath) -> bool {
+        let covers = |public: &str| {
+            format!("/{}", public.trim_matches('/')).parse::<RemotePath>().is_ok_and(|public| public.contains(path))
+        };
         self.0
-            .get(bucket)
-            .is_some_and(|it| it.target.public_acl || it.target.public_paths.iter().any(|it| is_top(&it.path)))
+            .get(path.bucket().unwrap_or_default())
+            .is_some_and(|it| it.target.public_acl || it.target.public_paths.iter().any(|it| covers(&it.path)))
     }
 
     /// Whether the target would remove a version of `key` if the key had `earlier` ones.

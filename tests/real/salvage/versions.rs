@@ -351,3 +351,27 @@ fn required_encryption_is_reported_if_the_target_does_not_encrypt() {
     assert!(ran.out.contains("not salvaged: required encryption of bucket secret"), "{}", ran.out);
     assert!(!target.settings("secret").0.requires_encryption);
 }
+
+#[test]
+fn file_of_a_snapshot_stays_out_of_a_path_with_its_own_grant() {
+    let source = Store::start();
+    source.admin.ok("group create staff");
+    for bucket in ["granted", "public"] {
+        source.admin.ok(&format!("bucket create {bucket}"));
+        source.put(bucket, "secret", "one");
+        source.admin.ok(&format!("snapshot create {bucket} first"));
+        source.admin.ok(&format!("delete --permanent --yes /{bucket}/secret"));
+    }
+    source.admin.ok("grant add /granted/.dbfs-snapshots --group staff --rights read");
+    let source = source.stop();
+
+    let target = Store::start();
+    target.admin.ok("bucket create public");
+    target.admin.ok("grant add /public/.dbfs-snapshots --everyone --rights read");
+    let ran = target.salvage(9, &source, "");
+    for bucket in ["granted", "public"] {
+        let path = format!("/{bucket}/.dbfs-snapshots/first/secret");
+        assert!(ran.out.contains(&format!("not salvaged: {path}")), "{}", ran.out);
+        target.admin.exits(3, &format!("stat {path}"));
+    }
+}
