@@ -45,6 +45,16 @@ pub fn uses_virtual_host(location: &Location) -> bool {
     location.primary.iter().chain(&location.replica).any(|bucket| bucket.endpoint.contains(TIER_BUCKET_IN_HOST))
 }
 
+/// Whether two locations have the same primary bucket and prefix. Different names of one server are not recognized.
+pub fn is_same_place(first: &Location, second: &Location) -> bool {
+    let bucket_of = |location: &Location| {
+        let bucket = location.primary.as_ref()?;
+        let server = endpoint(&bucket.endpoint.replace(TIER_BUCKET_IN_HOST, "://")).ok()?;
+        Some(format!("{}/{}", server.as_str().trim_end_matches('/'), bucket.name))
+    };
+    first.prefix == second.prefix && bucket_of(first).is_some_and(|bucket| Some(bucket) == bucket_of(second))
+}
+
 /// The URL of `bucket`, without a trailing slash.
 pub(crate) fn bucket_url(bucket: &S3Bucket) -> Result<String, Error> {
     let trimmed = |url: Url| url.as_str().trim_end_matches('/').to_owned();
@@ -129,6 +139,22 @@ mod tests {
         assert!(!is_valid("", |bucket| bucket.name = "a/b".to_owned()));
         assert!(!is_valid("", |bucket| bucket.access_key_id.clear()));
         assert!(!is_valid("", |bucket| bucket.secret_access_key = "a\nb".to_owned()));
+    }
+
+    #[test]
+    fn same_place_is_recognized_in_every_notation() {
+        let at = |server: &str, name: &str, prefix: &str| Location {
+            primary: Some(S3Bucket { endpoint: server.to_owned(), name: name.to_owned(), ..S3Bucket::default() }),
+            prefix: prefix.to_owned(),
+            ..Location::default()
+        };
+        let first = at("http://localhost", "b", "p");
+        for server in ["HTTP://localhost:80/", "http://<bucket>.localhost"] {
+            assert!(is_same_place(&first, &at(server, "b", "p")), "{server}");
+        }
+        assert!(!is_same_place(&first, &at("http://localhost:1", "b", "p")));
+        assert!(!is_same_place(&first, &at("http://localhost", "c", "p")));
+        assert!(!is_same_place(&first, &at("http://localhost", "b", "")));
     }
 
     #[test]

@@ -56,6 +56,7 @@ pub(crate) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Res
             if tier::location::uses_virtual_host(&location) {
                 require_virtual_host_levels(context)?;
             }
+            check_place_is_free(&call, &add.name, &location).await?;
             let (known, rebuilt) = find(&call, &add.name).await?;
             let mut retained = check_access(context, &buckets, request.dry_run || !rebuilt.is_empty()).await?;
             // The original may have added a tier at this location after the backup.
@@ -107,6 +108,16 @@ async fn find(call: &Call, name: &str) -> Result<(Option<Tier>, Vec<GroupTimelin
         Ok((tier, rebuilt))
     };
     call.read(query).await
+}
+
+/// Two tiers in one place would overwrite each other's copy of the key. A tier that is already at `location` may stay,
+/// so that its credentials can be replaced. This is no check of `apply`, because old logs may have such tiers.
+async fn check_place_is_free(call: &Call, name: &str, location: &wire::Location) -> Result<(), RpcError> {
+    let mut tiers = call.read(|tables| Ok(tier_table::all(tables)?)).await?;
+    tiers.retain(|known| tier::location::is_same_place(&known.location.0, location));
+    let Some(other) = tiers.first().filter(|_| tiers.iter().all(|known| known.name != name)) else { return Ok(()) };
+    let message = format!("tier {} already uses this S3 bucket and prefix", other.name);
+    Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, message).hint("choose another --bucket or --prefix"))
 }
 
 /// Whether the location has no chunks, no owner, and no backups of this installation.

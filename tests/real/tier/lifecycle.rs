@@ -134,6 +134,8 @@ fn bad_tiers_and_policies_are_refused_and_secrets_are_not_shown() {
         (&add("second --replica-bucket missing"), 2),
         (&add("second --prefix a/../b"), 2),
         (&add("second -n"), 0),
+        (&add("archive"), 2),
+        (&add("archive --prefix other -n"), 0),
         ("bucket set admin --tier other", 3),
         ("bucket set admin --tier-mode move", 2),
         ("bucket set admin --tier cold --tier-after 1d", 2),
