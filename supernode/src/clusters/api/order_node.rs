@@ -24,15 +24,24 @@ pub(crate) async fn handle(call: Call, request: wire::OrderNodeRequest) -> Resul
     let (target, dry_run) = (format!("cluster:{}", request.cluster), request.dry_run);
     let detail = format!("{:?} node={}", request.verb(), request.node_id).to_lowercase();
     let revoked = revoke::find_keys(&call.context, &request).await?;
-    let reply = match request.cluster == SUPERNODES {
-        true => order_supernode(&call, &request).await?,
-        false => order_chunkserver(&call, request).await?,
-    };
-    revoke::record_keys(&call, revoked).await;
+    if !revoked.is_empty() {
+        // A retry would not find the keys of a retired member, so they are recorded first. A revocation is permanent,
+        // so the dry run must show that the order is acceptable.
+        execute(&call, wire::OrderNodeRequest { dry_run: true, ..request.clone() }).await?;
+        revoke::record_keys(&call, revoked).await?;
+    }
+    let reply = execute(&call, request).await?;
     if !dry_run {
         call.trail.record(Record { target, detail, ..Record::default() });
     }
     Ok(reply)
+}
+
+async fn execute(call: &Call, request: wire::OrderNodeRequest) -> Result<wire::OrderNodeReply, RpcError> {
+    match request.cluster == SUPERNODES {
+        true => order_supernode(call, &request).await,
+        false => order_chunkserver(call, request).await,
+    }
 }
 
 async fn order_chunkserver(call: &Call, request: wire::OrderNodeRequest) -> Result<wire::OrderNodeReply, RpcError> {

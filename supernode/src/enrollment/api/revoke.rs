@@ -33,14 +33,8 @@ pub(crate) async fn find_keys(context: &Context, order: &OrderNodeRequest) -> Re
     Ok(members.find(|member| member.node_id == order.node_id).map(|member| member.public_keys).unwrap_or_default())
 }
 
-/// A failure is only logged: the order has succeeded, and the member's group refuses the keys in any case.
-pub(crate) async fn record_keys(call: &Call, digests: Vec<Bytes>) {
-    if digests.is_empty() {
-        return;
-    }
-    let session = LoginSession::authenticate(call).await.ok();
-    let command = command(&call.context, session, Change::RevokeKeys(log::RevokeServerKeys { digests }));
-    if let Err(error) = call.context.propose(command, None).await {
-        tracing::warn!(%error, "a revoked key can still get certificates until its machine is removed");
-    }
+pub(crate) async fn record_keys(call: &Call, digests: Vec<Bytes>) -> Result<(), RpcError> {
+    let session = LoginSession::authenticate(call).await?;
+    let command = command(&call.context, Some(session), Change::RevokeKeys(log::RevokeServerKeys { digests }));
+    call.context.propose(command, None).await.map(drop)
 }

@@ -87,9 +87,16 @@ async fn revoked_key_gets_no_certificate() {
     let verb = NodeVerb::Decommission.into();
     let order = OrderNodeRequest { cluster: "alpha".into(), node_id: 1, verb, revoke: true, ..Default::default() };
     let execute = async {
-        let number = eventually("the order", async || site.cluster.beat().await.order).await.number;
-        let last_order = Some(OrderOutcome { number, ..Default::default() });
-        site.cluster.send(HeartbeatRequest { last_order, ..site.cluster.report() }).await.unwrap();
+        let mut previous = None;
+        // The key is revoked after the dry run, and before the cluster retires the node.
+        for is_revoked in [false, true] {
+            let next = async || site.cluster.beat().await.order.filter(|order| Some(order.number) != previous);
+            let number = eventually("the order", next).await.number;
+            assert_eq!(site.as_machine(machine.report.clone()).await.unwrap().chains == [""], is_revoked);
+            let last_order = Some(OrderOutcome { number, ..Default::default() });
+            site.cluster.send(HeartbeatRequest { last_order, ..site.cluster.report() }).await.unwrap();
+            previous = Some(number);
+        }
     };
     tokio::join!(site.as_root(order), execute).0.unwrap();
     assert_eq!(site.as_machine(machine.report).await.unwrap().chains, [""]);
