@@ -47,6 +47,8 @@ def attempt(user: User, call: Call, root: str) -> object:
         return errno.errorcode[error.errno or 0]
     finally:
         os.seteuid(0)
+        os.setegid(0)
+        os.setgroups([])
 
 
 def random_acl(draw: random.Random) -> bytes:
