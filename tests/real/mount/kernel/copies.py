@@ -161,7 +161,9 @@ def expect_no_wider(route: str, root: str, source_root: str, umask: int) -> None
     for name, entry in found.items():
         stored = source[name].access
         expect(route, name, entry.content, source[name].content)
-        allowed = stored.mode & ~umask & ~SET_IDS
+        # The user who has downloaded a directory can always list it.
+        listing = stat.S_IRUSR | stat.S_IXUSR if name in DIRECTORIES else 0
+        allowed = (stored.mode & ~umask & ~SET_IDS) | listing
         expect(route, f"surplus mode of {name}", oct(entry.access.mode & ~allowed), oct(0))
         on_the_way = [source[other].access for other in source if other in (".", name) or name.startswith(f"{other}/")]
         for user in USERS:
