@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
-use proto::metadata::{DEVICE, EXECUTABLE, GID, MODIFIED_NANOS, OF_CONTENT, PREFIX, S3_MODIFIED, SYMLINK, TYPE, UID};
+use proto::metadata::{
+    DEVICE, EXECUTABLE, GID, MODIFIED_NANOS, OF_CONTENT, PREFIX, S3_MODIFIED, SYMLINK, TYPE, UID, recorded_mtime_nanos,
+};
 use proto::mounts::v1::{Pair, SeenMetadata};
 
 const ACCESSED_NANOS: &str = "posix.accessed-nanos";
@@ -133,7 +135,7 @@ impl Properties {
     /// `modified` applies if the entries have no time.
     pub(crate) fn from_stored(shown: impl IntoIterator<Item = (String, String)>, modified: i64, changed: i64) -> Self {
         let mut entries: BTreeMap<String, String> = shown.into_iter().collect();
-        let modified = entries.get(MODIFIED_NANOS).and_then(|text| text.parse().ok()).unwrap_or(modified);
+        let modified = recorded_mtime_nanos(|key| entries.get(key).map(String::as_str)).unwrap_or(modified);
         entries.retain(|key, _| !key.starts_with(PREFIX) || key == EXECUTABLE);
         Self { entries, seen: None, modified, changed }
     }
@@ -280,6 +282,11 @@ mod tests {
 
     pub(super) fn stored(entries: &[(&str, &str)]) -> Properties {
         Properties::from_stored(entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())), 7, 8)
+    }
+
+    #[test]
+    fn time_that_an_s3_client_has_recorded_is_the_modification_time() {
+        assert_eq!(stored(&[("s3cmd-attrs", "gid:0/mtime:3/uid:0")]).modified, 3_000_000_000);
     }
 
     #[test]

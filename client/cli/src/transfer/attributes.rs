@@ -13,7 +13,8 @@ use std::path::Path;
 
 use proto::acl::Permissions;
 use proto::metadata::{
-    EXECUTABLE, MODE, MODIFIED_NANOS, PREFIX, SYMLINK, TRUE, TYPE, describes_content, with_executable,
+    EXECUTABLE, MODE, MODIFIED_NANOS, PREFIX, SYMLINK, TRUE, TYPE, describes_content, recorded_mtime_nanos,
+    with_executable,
 };
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT};
 use serde::Serialize;
@@ -118,7 +119,7 @@ pub(crate) fn is_link(metadata: &BTreeMap<String, String>) -> bool {
 
 /// The stored modification time; `None` if it is absent or malformed.
 pub(crate) fn stored_nanos(metadata: &BTreeMap<String, String>) -> Option<i64> {
-    metadata.get(MODIFIED_NANOS)?.parse().ok()
+    recorded_mtime_nanos(|key| metadata.get(key).map(String::as_str))
 }
 
 /// Sets the modification time of the entry at `path`. If the entry is a link, sets the time of the link itself.
