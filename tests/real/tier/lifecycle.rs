@@ -127,6 +127,10 @@ fn bad_tiers_and_policies_are_refused_and_secrets_are_not_shown() {
     let Some(tiered) = TierFixture::start(ONE_NODE, &[]) else { return };
     let (endpoint, file) = (tiered.server.endpoint(), tiered.server.credentials_file());
     let add = |bucket| format!("tier add other --endpoint {endpoint} --bucket {bucket} --credentials-file {file}");
+    let add_beside_first = |flags| {
+        let endpoint = tiered.proxy.endpoint();
+        format!("tier add other --endpoint {endpoint} --bucket archive --credentials-file {file} {flags}")
+    };
     tiered.add_tier("").ok();
     assert_eq!(tiered.add_tier("--prefix elsewhere").code, 6);
     for (line, code) in [
@@ -134,8 +138,8 @@ fn bad_tiers_and_policies_are_refused_and_secrets_are_not_shown() {
         (&add("second --replica-bucket missing"), 2),
         (&add("second --prefix a/../b"), 2),
         (&add("second -n"), 0),
-        (&add("archive"), 2),
-        (&add("archive --prefix other -n"), 0),
+        (&add_beside_first(""), 2),
+        (&add_beside_first("--prefix other -n"), 0),
         ("bucket set admin --tier other", 3),
         ("bucket set admin --tier-mode move", 2),
         ("bucket set admin --tier cold --tier-after 1d", 2),
