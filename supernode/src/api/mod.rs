@@ -335,8 +335,9 @@ calls! {
 
 calls! {
     Mounts for MountsService {
+        // Takes its permit for lookups only after it has waited for pending changes.
         lookup(mount::LookupRequest) -> mount::LookupReply
-            = "Lookup" mounts::api::read::lookup in lookups, needs MOUNTS;
+            = "Lookup" mounts::api::read::lookup in clients, needs MOUNTS;
         read_directory(mount::ReadDirectoryRequest) -> mount::ReadDirectoryReply
             = "ReadDirectory" mounts::api::read::directory in clients, needs read_directory;
         get_space(mount::GetSpaceRequest) -> mount::Space

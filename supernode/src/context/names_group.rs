@@ -17,10 +17,11 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::Write;
 use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
+use server::admission::busy;
 
 use crate::context::downgrade::downgrade;
 use crate::context::memory::refused_writes::RefusedWrites;
-use crate::context::proposal_clock::ProposalClock;
+use crate::context::proposal_clock::{ProposalClock, ProposalDate};
 use crate::context::recalls::Recalls;
 use crate::core::metadata::Limits;
 use crate::core::refusal::Refusal;
@@ -28,6 +29,7 @@ use crate::model::apply_context::decode_refusal;
 use crate::model::clusters::cluster::{self, Cluster};
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::levels;
+use crate::model::names::change_time::OTHER_MOUNT;
 
 /// Retry delay that callers get while the group cannot answer.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
@@ -172,6 +174,45 @@ impl NamesGroup {
         to_rpc_result(self.group.read_lagging(move |tables| split_refusal(query(tables))).await)
     }
 
+    /// Runs the linearizable `read` of the mount `viewer` so that it also sees every change that was dated before this
+    /// call. Only the leader knows those. A caller that is no mount shows no change times, and does not wait.
+    pub(crate) async fn read_for_mount<T>(
+        &self,
+        viewer: u64,
+        read: BoxFuture<'_, Result<T, RpcError>>,
+    ) -> Result<T, RpcError> {
+        if viewer == OTHER_MOUNT {
+            return read.await;
+        }
+        let epoch = self.require_leader()?;
+        self.wait_for_dated_changes(epoch, viewer).await?;
+        let outcome = read.await;
+        self.confirm_epoch(epoch)?;
+        outcome
+    }
+
+    /// Waits until the changes that were dated before this call are applied or have failed, except those of the mount
+    /// `viewer`. The changes of earlier leaders were decided before `epoch` began.
+    pub(crate) async fn wait_for_dated_changes(&self, epoch: Epoch, viewer: u64) -> Result<(), RpcError> {
+        let abandoned = tokio::select! {
+            biased;
+            abandoned = self.proposal_clock.wait_for_pending(viewer) => abandoned,
+            error = self.leadership_lost() => return Err(error),
+        };
+        if let Some(abandoned) = abandoned {
+            // This command changes nothing, but follows the abandoned ones in the log.
+            Box::pin(self.propose_in(epoch, Command::StoreReply(log::Done {}))).await?;
+            self.proposal_clock.record_settled(abandoned);
+        }
+        Ok(())
+    }
+
+    /// Checks after a linearizable read that this supernode still leads in `epoch`. A deposed leader would have read as
+    /// a follower, without the knowledge of its successor.
+    pub(crate) fn confirm_epoch(&self, epoch: Epoch) -> Result<(), RpcError> {
+        if self.require_leader()? == epoch { Ok(()) } else { Err(busy("the leader has changed")) }
+    }
+
     /// The registered cluster with this id, from the local tables.
     /// Errors: `Retry`: the cluster is not registered.
     pub(crate) async fn cluster(&self, id: ClusterId) -> Result<Cluster, RpcError> {
@@ -195,10 +236,11 @@ impl NamesGroup {
         downgrade(&mut body, self.group.level());
         let entries_per_user_max = Some(self.entries_per_user_max);
         let buckets_per_user_max = Some(self.buckets_max()).filter(|max| *max != BUCKETS_PER_USER_MAX);
+        let date = self.date(&body);
+        let proposed_nanos = date.as_ref().map(|date| date.nanos);
         let body = Some(body);
-        let command = log::Command { dedupe, entries_per_user_max, source, body, buckets_per_user_max, ..self.date() };
-        let reply = self.group.propose(command).await.map_err(group_error)?;
-        self.announce_recall(&reply);
+        let command = log::Command { dedupe, entries_per_user_max, source, body, buckets_per_user_max, proposed_nanos };
+        let reply = self.finish_proposal(date, self.group.propose(command).await)?;
         if let Some(bucket) = reply.refusing_bucket {
             self.refused_writes.record(BucketId::new(bucket), self.now());
         }
@@ -211,9 +253,10 @@ impl NamesGroup {
     pub(crate) async fn propose_in(&self, epoch: Epoch, mut body: Command) -> Result<Reply, RpcError> {
         downgrade(&mut body, self.group.level());
         loop {
-            let command = log::Command { body: Some(body.clone()), ..self.date() };
-            let reply = self.group.propose_in(epoch, command).await.map_err(group_error)?;
-            self.announce_recall(&reply);
+            let date = self.date(&body);
+            let proposed_nanos = date.as_ref().map(|date| date.nanos);
+            let command = log::Command { body: Some(body.clone()), proposed_nanos, ..log::Command::default() };
+            let reply = self.finish_proposal(date, self.group.propose_in(epoch, command).await)?;
             match &reply.recall {
                 Some(recall) if reply.refusal.is_some() => self.recalls.wait_for(recall).await,
                 _ => return reply_body(reply),
@@ -221,17 +264,25 @@ impl NamesGroup {
         }
     }
 
-    /// An empty command with the current time.
-    fn date(&self) -> log::Command {
-        let proposed_nanos = (self.group.level() >= levels::CHANGE_TIMES).then(|| self.proposal_clock.next_nanos());
-        log::Command { proposed_nanos, ..log::Command::default() }
+    fn date(&self, body: &Command) -> Option<ProposalDate<'_>> {
+        (self.group.level() >= levels::CHANGE_TIMES).then(|| self.proposal_clock.date(body))
     }
 
-    fn announce_recall(&self, reply: &log::Reply) {
+    /// Releases the reads that wait for the command, and announces the recall that it has begun.
+    fn finish_proposal(
+        &self,
+        date: Option<ProposalDate<'_>>,
+        outcome: Result<log::Reply, consensus::Error>,
+    ) -> Result<log::Reply, RpcError> {
+        if let Some(date) = date {
+            date.finish(outcome.as_ref().err());
+        }
+        let reply = outcome.map_err(group_error)?;
         if let Some(recall) = &reply.recall {
             self.recalls.record_demands(recall);
             self.recalls.changed.notify_one();
         }
+        Ok(reply)
     }
 
     /// Commits the recall that a query needs, and waits a short time for it to end.

@@ -100,10 +100,8 @@ pub(crate) async fn poll(
     let begun = context.clock.now();
     let query = move |tables: &Connection| read_own(tables, session, holder.mount);
     let mut rows = context.read(query).await?;
-    // A deposed leader would have read as a follower, and its successor does not know of this call.
-    if context.require_leader()? != epoch {
-        return Err(busy("the leader has changed"));
-    }
+    // Another leader would not know of this call.
+    context.confirm_epoch(epoch)?;
     drop(permit);
 
     let is_news = |id: &u64, allowed| known.get(id).is_none_or(|kind| *kind > allowed);
@@ -160,6 +158,8 @@ pub(crate) async fn give_back(
         commit_report(context, epoch, row.clone(), report).await?;
     }
     if rows.iter().any(|row| kept.get(&row.id).is_some_and(|kind| *kind < row.kind.0)) {
+        // A change that was dated while the mount still trusted its cache must meet the delegation, and be dated again.
+        context.wait_for_dated_changes(epoch, mount).await?;
         let change = Some(Change::GiveBack(request));
         let command = log::ChangeDelegations { caller: Some(session.to_log_caller()), trust_millis: 0, change };
         context.propose_in(epoch, Command::ChangeDelegations(command)).await?;

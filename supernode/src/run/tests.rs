@@ -1,5 +1,8 @@
-//! Tests the lanes of a running supernode. The test takes their permits in place of slow requests.
+//! Tests the waits of requests in a running supernode. The tests take permits in place of slow requests, and hold
+//! commands back in place of a slow disk.
 
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use common::ids::UserId;
 use common::net::Network;
 use common::random::Random;
@@ -12,10 +15,12 @@ use proto::mounts::v1::mounts_server::Mounts;
 use proto::mounts::{CHOSEN_NUMBER_MIN, ROOT_NUMBER, v1 as mount};
 use proto::names::v1 as wire;
 use proto::names::v1::names_server::Names;
+use proto::names_log::v1 as log;
 use proto::objects::v1::ListObjectsRequest;
 use proto::objects::v1::objects_server::Objects;
 use server::admission::RequestPermit;
 use server::slots::Holder;
+use tokio::sync::oneshot;
 use tonic::{Request, Status};
 
 use super::*;
@@ -118,6 +123,53 @@ impl Supernode {
         }
     }
 
+    /// The command with which the administrator creates the directory `name` in [`SMALL`].
+    fn directory_command(&self, name: &str) -> log::command::Body {
+        let token = BASE64_URL_SAFE_NO_PAD.decode(&self.token).unwrap();
+        let own = self.context.keyring.verify(self.context.now(), &token).unwrap().principal();
+        log::command::Body::MakeDirectory(log::MakeDirectory {
+            caller: Some(log::Caller {
+                user_id: own.user.get(),
+                token_generation: own.generation,
+                login_id: own.login,
+            }),
+            path: format!("/root/{}/{name}", SMALL.name),
+            wall_millis: self.context.clock.wall().as_millis(),
+            ..Default::default()
+        })
+    }
+
+    /// Whether a lookup finds `name` in [`SMALL`].
+    async fn is_found(&self, mount_id: u64, name: &str) -> bool {
+        let place = Some(mount::Place { directory: SMALL.number, name: name.to_owned() });
+        let request = self.request(mount::LookupRequest { place, mount_id, ..Default::default() });
+        let mounts = MountsService(Arc::clone(&self.context));
+        mounts.lookup(request).await.unwrap().into_inner().node.is_some()
+    }
+
+    /// Whether a listing of [`SMALL`] has `name`.
+    async fn is_listed(&self, mount_id: u64, name: &str) -> bool {
+        let request = mount::ReadDirectoryRequest { directory: SMALL.number, mount_id, ..Default::default() };
+        let mounts = MountsService(Arc::clone(&self.context));
+        let nodes = mounts.read_directory(self.request(request)).await.unwrap().into_inner().nodes;
+        nodes.into_iter().filter_map(|node| node.entry).any(|entry| entry.path.ends_with(name))
+    }
+
+    /// Keeps all proposed commands out of the log until the result is dropped.
+    fn hold_commands(&self) -> oneshot::Sender<()> {
+        let (release, released) = oneshot::channel();
+        let (confirm, confirmed) = std::sync::mpsc::sync_channel(1);
+        let group = self.context.group.clone();
+        let hold = async move {
+            confirm.send(()).unwrap();
+            released.blocking_recv().ok()
+        };
+        drop(tokio::task::spawn_blocking(move || group.together(hold).now_or_never()));
+        // Blocks the runtime's only thread, so that the group does not compete for its plug.
+        confirmed.recv().unwrap();
+        release
+    }
+
     /// Returns the number of entries.
     async fn list(&self, listing: Listing, directory: Directory) -> Result<usize, Status> {
         let names = NamesService(Arc::clone(&self.context));
@@ -177,6 +229,45 @@ async fn small_listing_does_not_wait_for_large_ones_of_any_user() {
             drop(running);
             assert_eq!(large.await.unwrap(), LARGE.files, "{listing:?}");
         }
+    }
+    context.group.shutdown().await;
+}
+
+#[tokio::test]
+async fn mount_waits_for_a_change_that_was_dated_before_its_read_even_if_the_proposer_is_gone() {
+    const MOUNT_ID: u64 = 7;
+    let root = tempfile::tempdir().unwrap();
+    let context = Supernode::open(root.path()).await;
+    let _loops = background::start(&context);
+    let supernode = Supernode::log_in(Arc::clone(&context)).await;
+    supernode.create(SMALL).await;
+    for name in ["awaited", "cancelled"] {
+        let held = supernode.hold_commands();
+        let mut proposal = context.propose(supernode.directory_command(name), None).boxed();
+        assert!(futures::poll!(&mut proposal).is_pending());
+        let proposal = (name == "awaited").then_some(proposal);
+
+        let free_permits = context.lookups.free();
+        let mut found = supernode.is_found(MOUNT_ID, name).boxed();
+        let mut listed = supernode.is_listed(MOUNT_ID, name).boxed();
+        let other_reads = async {
+            assert!(!supernode.is_found(0, name).await, "{name}");
+            assert!(!supernode.is_listed(0, name).await, "{name}");
+        };
+        tokio::select! {
+            biased;
+            _ = &mut found => panic!("the lookup has passed the {name} change"),
+            _ = &mut listed => panic!("the listing has passed the {name} change"),
+            () = other_reads => {}
+        }
+        assert_eq!(context.lookups.free(), free_permits, "a waiting lookup has a permit");
+
+        drop(held);
+        if let Some(proposal) = proposal {
+            proposal.await.unwrap();
+        }
+        assert!(found.await, "{name}");
+        assert!(listed.await, "{name}");
     }
     context.group.shutdown().await;
 }

@@ -281,6 +281,8 @@ async fn follower_redirects_a_recalling_read_and_a_new_leader_honors_earlier_pro
     let mut follower = three.client((leader + 1) % 3);
     follower.token.clone_from(&root.token);
     eventually("a read at the follower", async || follower.stat_path("/root").await).await;
+    // Only the leader knows the pending changes that a mount must see.
+    assert_eq!(look_up(&follower, "/root", mount.id).await.unwrap_err().kind, Kind::NotLeader);
     let redirect = follower.stat_path("/root/d").await.unwrap_err();
     assert_eq!((redirect.kind, redirect.leader.as_ref()), (Kind::NotLeader, Some(&three.supernodes[leader].address)));
 

@@ -1,4 +1,4 @@
-//! The requests that only read. Any supernode answers them, with a linearizable query.
+//! The requests that only read, with a linearizable query. Those that show change times to a mount need the leader.
 
 use proto::error::RpcError;
 use proto::mounts::v1 as wire;
@@ -8,6 +8,7 @@ use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::files::api::resolve;
 use crate::model::apply_context::ApplyContext;
+use crate::model::names::change_time::OTHER_MOUNT;
 use crate::model::names::walk::Budget;
 use crate::mounts::read::{list, nodes, space};
 use crate::uploads::apply::mount_upload;
@@ -16,6 +17,17 @@ const PAGE_NODES_MAX: u32 = 1000;
 
 pub(crate) async fn lookup(call: Call, request: wire::LookupRequest) -> Result<wire::LookupReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
+    // A reply with limits has no change time.
+    let viewer = if request.write.is_some() { OTHER_MOUNT } else { request.mount_id };
+    call.context.read_for_mount(viewer, Box::pin(run_lookup(&call, session, request))).await
+}
+
+async fn run_lookup(
+    call: &Call,
+    session: LoginSession,
+    request: wire::LookupRequest,
+) -> Result<wire::LookupReply, RpcError> {
+    let _permit = call.acquire_permit(&call.context.lookups).await?;
     let now = call.context.now();
     if let Some(write) = request.write.clone() {
         let limits = call
@@ -34,7 +46,7 @@ pub(crate) async fn lookup(call: Call, request: wire::LookupRequest) -> Result<w
     }
     let (reply, found) = call.read(move |tables| nodes::lookup(tables, session.caller(tables)?, &request, now)).await?;
     let content = match found {
-        Some(found) => Some(resolve::reply(&call, session, found, true).await?),
+        Some(found) => Some(resolve::reply(call, session, found, true).await?),
         None => None,
     };
     Ok(wire::LookupReply { content, ..reply })
@@ -48,11 +60,12 @@ pub(crate) async fn directory(
     let limits = &call.context.config.limits;
     let (rows_max, clock) = (limits.page_rows_max, call.context.clock.clone());
     let nodes_max = limits.page_entries_max.min(PAGE_NODES_MAX) as usize;
-    call.read_directory(move |tables| {
+    let viewer = request.mount_id;
+    let read = call.read_directory(move |tables| {
         let page = (nodes_max, Budget::from_now(rows_max, &clock));
         nodes::read_directory(tables, session.caller(tables)?, &request, page)
-    })
-    .await
+    });
+    call.context.read_for_mount(viewer, Box::pin(read)).await
 }
 
 pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<wire::Space, RpcError> {
