@@ -17,6 +17,7 @@ use crate::context::Context;
 use crate::data::staging::Staging;
 use crate::error::Result;
 use crate::filesystem::Filesystem;
+use crate::names::losses::LossChecks;
 use crate::options::Options;
 use crate::recovery::list_unsaved;
 use crate::registration::{Registration, register_request};
@@ -29,7 +30,6 @@ use crate::state::tree::Tree;
 
 const RENEWALS_PER_LEASE: u32 = 6;
 const PRUNE_PERIOD: Duration = Duration::from_secs(1);
-const LOSS_CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 impl Filesystem {
     /// Registers the mount, and in exclusive mode takes the lease. End it with [`Filesystem::close`].
@@ -100,14 +100,13 @@ impl Filesystem {
         }
     }
 
-    /// Checks the cached files whenever a renewal reports another count of losses than `checked`.
-    async fn follow_losses(&self, mut checked: u64) {
-        while self.context.failure().is_none() {
-            self.context.clock.sleep(LOSS_CHECK_PAUSE).await;
-            let reported = self.registration.loss_changes();
-            if std::mem::replace(&mut checked, reported) != reported {
-                Box::pin(self.names.check_losses()).await;
-            }
+    async fn follow_losses(&self, loss_changes: u64) {
+        let mut checks = LossChecks::new(loss_changes);
+        let mut renewals = self.registration.watch_loss_changes();
+        while renewals.changed().await.is_ok() {
+            let reported = *renewals.borrow_and_update();
+            let due = checks.take_due(reported, || self.context.state().tree.trusted_files());
+            checks.failed = Box::pin(self.names.check_losses(due)).await;
         }
     }
 

@@ -1,13 +1,13 @@
 //! [`Registration`]: the mount's entry at the supernodes, with which its lease and its locks end.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use client::disk_cache::{DiskCache, DiskCacheStatistics};
 use futures::{FutureExt, TryFutureExt};
 use parking_lot::Mutex;
 use proto::mounts::v1 as wire;
+use tokio::sync::watch;
 
 use crate::context::Context;
 use crate::error::Result;
@@ -26,7 +26,7 @@ pub(crate) struct Registration {
     context: Arc<Context>,
     servers: Arc<Servers>,
     validity: Mutex<Validity>,
-    loss_changes: AtomicU64,
+    loss_changes: watch::Sender<u64>,
 }
 
 impl Registration {
@@ -38,13 +38,13 @@ impl Registration {
         sent: Moment,
     ) -> Self {
         let validity = Mutex::new(Validity::new(Duration::from_millis(reply.lease_millis), sent));
-        let loss_changes = AtomicU64::new(reply.loss_changes);
+        let loss_changes = watch::Sender::new(reply.loss_changes);
         Self { context: Arc::clone(context), servers: Arc::clone(servers), validity, loss_changes }
     }
 
-    /// See `RegisterReply.loss_changes`.
-    pub(crate) fn loss_changes(&self) -> u64 {
-        self.loss_changes.load(Ordering::Relaxed)
+    /// Receives `RegisterReply.loss_changes` after every renewal, even if it is unchanged.
+    pub(crate) fn watch_loss_changes(&self) -> watch::Receiver<u64> {
+        self.loss_changes.subscribe()
     }
 
     /// `None` while other clients may take over the locks.
@@ -82,7 +82,7 @@ impl Registration {
             client.mounts().register(request.clone()).map_ok(move |reply| (sent, reply.loss_changes)).boxed()
         };
         let (sent, loss_changes) = self.servers.call(attempt).await?;
-        self.loss_changes.store(loss_changes, Ordering::Relaxed);
+        self.loss_changes.send_replace(loss_changes);
         self.validity.lock().record_renewal(sent, self.context.moment());
         Ok(())
     }

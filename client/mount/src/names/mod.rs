@@ -10,7 +10,7 @@ pub(crate) mod pages;
 mod batches;
 mod prefetch;
 
-mod losses;
+pub(crate) mod losses;
 mod moved;
 mod stale;
 
