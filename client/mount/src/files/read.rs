@@ -20,7 +20,13 @@ impl OpenFiles {
                 let state = &mut *self.context.working_state()?;
                 if !self.must_place(state, id, range.end, &placement)? {
                     let file = state.tree.file(id)?;
-                    file.growth.is_end_cached |= range.end > file.content().size;
+                    let passes_end = range.end > file.content().size;
+                    // A lost file shows one byte more than it has. After a short read, the kernel would show its true
+                    // size, and a program would take it for complete.
+                    if passes_end && file.is_lost() {
+                        return Err(Error::new(Errno::IO, "the content of the file is lost"));
+                    }
+                    file.growth.is_end_cached |= passes_end;
                     return Ok((file.content().view(range), state.tree.location(id)?));
                 }
             }
@@ -28,23 +34,11 @@ impl OpenFiles {
         }
     }
 
-    /// A lost file shows one byte more than it has. After a short read, the kernel would show its true size, and a
-    /// program would take it for complete.
-    fn check_end_readable(&self, id: NodeId, end: u64) -> Result<()> {
-        let state = &mut *self.context.working_state()?;
-        let file = state.tree.file(id)?;
-        if end > file.content().size && file.is_lost() {
-            return Err(Error::new(Errno::IO, "the content of the file is lost"));
-        }
-        Ok(())
-    }
-
     pub(crate) async fn read_node(&self, id: NodeId, offset: u64, length: u64) -> Result<Bytes> {
         let end = offset.saturating_add(length);
         let mut may_drain = true;
         loop {
             let (view, location) = self.view_placed(id, offset..end).await?;
-            self.check_end_readable(id, end)?;
             let base = Arc::clone(&view.base);
             let error = match self.servers.read_view(view, &location).await {
                 Ok(bytes) => {
