@@ -105,9 +105,12 @@ pub fn format_seconds(nanos: i64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// The modification time that an entry's writer has recorded, in nanoseconds since 1970. `value_of` looks up a key of
-/// the entry's metadata.
-pub fn recorded_mtime_nanos<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<i64> {
+/// The modification time that an entry's writer has recorded, in nanoseconds since 1970.
+pub fn recorded_mtime_nanos(metadata: &BTreeMap<String, String>) -> Option<i64> {
+    find_mtime_nanos(|key| metadata.get(key).map(String::as_str))
+}
+
+fn find_mtime_nanos<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<i64> {
     value_of(MODIFIED_NANOS)
         .and_then(|text| text.parse::<i64>().ok())
         .or_else(|| parse_seconds(value_of(S3_MODIFIED)?))
@@ -115,9 +118,9 @@ pub fn recorded_mtime_nanos<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> O
 }
 
 /// The modification time to show for an entry, in milliseconds since 1970: [`recorded_mtime_nanos`], or else
-/// `stored_wall_millis`.
+/// `stored_wall_millis`. `value_of` looks up a key of the entry's metadata.
 pub fn mtime_millis<'a>(value_of: impl Fn(&str) -> Option<&'a str>, stored_wall_millis: u64) -> i64 {
-    let nanos = recorded_mtime_nanos(value_of);
+    let nanos = find_mtime_nanos(value_of);
     nanos.map_or_else(|| i64::try_from(stored_wall_millis).unwrap_or(i64::MAX), |nanos| nanos.div_euclid(1_000_000))
 }
 

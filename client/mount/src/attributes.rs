@@ -135,7 +135,7 @@ impl Properties {
     /// `modified` applies if the entries have no time.
     pub(crate) fn from_stored(shown: impl IntoIterator<Item = (String, String)>, modified: i64, changed: i64) -> Self {
         let mut entries: BTreeMap<String, String> = shown.into_iter().collect();
-        let modified = recorded_mtime_nanos(|key| entries.get(key).map(String::as_str)).unwrap_or(modified);
+        let modified = recorded_mtime_nanos(&entries).unwrap_or(modified);
         entries.retain(|key, _| !key.starts_with(PREFIX) || key == EXECUTABLE);
         Self { entries, seen: None, modified, changed }
     }

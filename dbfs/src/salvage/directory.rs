@@ -152,7 +152,7 @@ fn create_private_parents(local: &Path) -> io::Result<()> {
 }
 
 fn stored_nanos(entry: &Entry) -> Option<i64> {
-    recorded_mtime_nanos(|key| entry.metadata.get(key).map(String::as_str))
+    recorded_mtime_nanos(&entry.metadata)
 }
 
 /// Resolves symbolic links and `..` in an absolute path that need not exist.

@@ -24,7 +24,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::error::ErrorCode;
-use proto::metadata::MODIFIED_NANOS;
+use proto::metadata::recorded_mtime_nanos;
 use tokio::sync::Semaphore;
 
 use super::tree::{Tree, Walk};
@@ -266,7 +266,7 @@ impl Job {
     async fn store_directory_times(&self) {
         let mut running = FuturesUnordered::new();
         for item in self.items.iter().filter(|item| item.step == Step::MakeDirectory && item.is_new) {
-            let nanos = item.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse().ok());
+            let nanos = recorded_mtime_nanos(&item.metadata);
             let Some((nanos, to)) = nanos.zip(self.target_of(&item.from).ok()) else { continue };
             running.push(async move { self.caller.set_directory_time(&to, nanos).await.ok() });
             if running.len() >= STEPS_AT_ONCE {

@@ -119,7 +119,7 @@ pub(crate) fn is_link(metadata: &BTreeMap<String, String>) -> bool {
 
 /// The stored modification time; `None` if it is absent or malformed.
 pub(crate) fn stored_nanos(metadata: &BTreeMap<String, String>) -> Option<i64> {
-    recorded_mtime_nanos(|key| metadata.get(key).map(String::as_str))
+    recorded_mtime_nanos(metadata)
 }
 
 /// Sets the modification time of the entry at `path`. If the entry is a link, sets the time of the link itself.
