@@ -1,6 +1,6 @@
 //! The supernodes refuse every change that relies on a lost lock, even before its mount notices (P7, P15).
 
-use mount::{Errno, LockKind};
+use mount::{AttributeChange, Errno, LockKind};
 
 use super::driver::{APPEND, Driver, OpenFile, REPLACE, UPDATE, block_on};
 use super::{Mode, SIZES, User, random_bytes};
@@ -67,6 +67,21 @@ fn names_and_other_files_do_not_change_under_a_lost_lock() {
 
     drop(lock);
     mount.write("state", b"without a lock").unwrap();
+}
+
+#[test]
+fn new_files_and_their_attributes_are_refused_under_a_lost_lock() {
+    let user = User::new("fenced-new");
+    ["lock", "ledger"].into_iter().for_each(|name| user.upload(name, b""));
+    let mount = user.mount(Mode::NoDelegations);
+    let _lock = hold_lock(&mount, "lock");
+    let marker = mount.create("marker", REPLACE).unwrap();
+    marker.set_attributes(AttributeChange { mode: Some(0o600), ..AttributeChange::default() }).unwrap();
+    take_over(&user, &mount, "lock");
+    let outcomes = [mount.symlink(b"marker", "current"), mount.create("done", REPLACE).map(drop), marker.close()];
+    assert_eq!(outcomes, [Err(Errno::IO); 3]);
+    assert_eq!(user.paths(), ["ledger", "lock", "marker"]);
+    assert_eq!(user.mount(Mode::NoDelegations).stat("marker").unwrap().mode & 0o777, 0o644);
 }
 
 #[test]

@@ -158,6 +158,7 @@ impl Filesystem {
             state.tree.node(parent)?.properties.of_child(&above, new, default_owner, self.context.next_time());
         let mut node = Node::new(number, new.kind, properties, self.context.now() + self.context.options.cache_ttl);
         node.delegation = state.tree.delegation_of(parent);
+        self.locks.record_reliance(&mut node, self.session);
         match node.file() {
             Ok(file) => file.write(0, &new.link, &self.context.staging),
             Err(_) => node.directory()?.is_complete = state.tree.policy(parent).trusts_cache(),

@@ -119,6 +119,7 @@ impl Filesystem {
             let belongs_to_content = node.has_unpublished_content() && (is_private || sets_only_times(&edit));
             if policy.queues_changes() || node.link == Link::Removed || belongs_to_content || is_new {
                 node.defer(edit, time);
+                self.locks.record_reliance(node, self.session);
                 self.publisher.enqueue(state, id);
                 return Ok(());
             }

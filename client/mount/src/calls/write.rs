@@ -73,8 +73,8 @@ impl Filesystem {
             let time = self.context.next_time();
             let node = state.tree.node(id)?;
             node.properties.touch(time);
+            self.locks.record_reliance(node, self.session);
             let file = node.file()?;
-            self.locks.record_reliance(file, self.session);
             file.record_writer(handle.0);
             file.zero(zeroed);
         }

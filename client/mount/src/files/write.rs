@@ -41,15 +41,15 @@ impl OpenFiles {
         let OpenFile { id, session, .. } = state.handles.file(handle)?;
         let time = self.context.next_time();
         let node = state.tree.node(id)?;
-        let file = node.file()?;
-        let offset = offset.unwrap_or(file.content().size);
+        let offset = offset.unwrap_or(node.file()?.content().size);
         if offset.saturating_add(bytes.len() as u64) > FILE_BYTES_MAX {
             return Err(TOO_LARGE);
         }
         if bytes.is_empty() {
             return Ok(offset);
         }
-        self.locks.record_reliance(file, session);
+        self.locks.record_reliance(node, session);
+        let file = node.file()?;
         file.record_writer(handle.0);
         match is_append {
             true => file.append(bytes, &self.context.staging),
@@ -84,12 +84,12 @@ impl OpenFiles {
         let node = state.tree.node(id)?;
         node.file()?.check_not_fenced()?;
         node.properties.touch(time);
+        self.locks.record_reliance(node, session);
         let file = node.file()?;
         file.refused_write = None;
         if size == file.content().size && !is_incomplete {
             node.pending.insert(MODIFIED_NANOS.to_owned(), Some(time.to_string()));
         } else {
-            self.locks.record_reliance(file, session);
             file.truncate(size);
         }
         Ok(())

@@ -4,18 +4,17 @@ use std::sync::Arc;
 
 use super::{FileLocks, LockTable, Locks};
 use crate::error::Result;
-use crate::state::file::File;
 use crate::state::handles::HandleId;
-use crate::state::node::NodeId;
+use crate::state::node::{Node, NodeId};
 use crate::state::reliance::{Reliance, SessionId, TENURES_PER_WRITE_MAX};
 
 impl Locks {
-    /// Call this before a program in `session` changes the content of `file`.
-    pub(crate) fn record_reliance(&self, file: &mut File, session: SessionId) {
-        if !file.has_unpublished_changes() {
-            file.reliance = Reliance::default();
+    /// Call this before a program in `session` changes the content of `node`, or after it has deferred an edit.
+    pub(crate) fn record_reliance(&self, node: &mut Node, session: SessionId) {
+        node.forget_ended_reliance();
+        if let Ok(file) = node.file() {
+            self.add_tenures(&mut file.reliance, session, file.lock_number);
         }
-        self.add_tenures(&mut file.reliance, session, file.lock_number);
     }
 
     /// The epoch for a change of a name or of attributes by a program in `session`.

@@ -34,6 +34,7 @@ impl Publisher {
         let content = node.file()?.content().clone();
         let mut job = Job::new(node, location, content);
         job.target.if_absent = true;
+        job.target.lock_epoch = node.file()?.lock_epoch();
         let published = self.uploader.upload(&job).await.map_err(|error| match error.errno {
             Errno::ISDIR => error.with_errno(Errno::EXIST),
             _ => error,

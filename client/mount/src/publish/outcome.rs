@@ -62,7 +62,7 @@ impl Publisher {
         }
         let file = node.file()?;
         let has_lost_own_lock = file.lost_lock == Some(job.location.number);
-        let epoch = if file.is_conflict_copy() { 0 } else { file.reliance.epoch() };
+        let epoch = file.lock_epoch();
         let has_lost_journal_lock = is_unguarded && !file.is_conflict_copy() && !job.content.has_only_appends();
         job.has_lost_lock = has_lost_own_lock || has_lost_journal_lock || epoch == LOST_EPOCH;
         job.target.lock_epoch = if job.has_lost_lock { 0 } else { epoch };

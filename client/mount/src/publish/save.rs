@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use proto::mounts::v1 as wire;
 
 use super::Publisher;
 use super::in_use::FileInUse;
@@ -160,19 +161,24 @@ impl Publisher {
     }
 
     async fn send_attributes(&self, id: NodeId) -> Result<()> {
-        let (time, action) = {
+        let change = {
             let mut state = self.context.working_state()?;
             let node = state.tree.node(id)?;
             if !node.needs_saving() || node.has_unpublished_content() {
                 return Ok(());
             }
+            let lock_epoch = node.file()?.lock_epoch();
             let edit = node.take_pending();
-            (node.properties.changed, attribute_action(node, &edit))
+            wire::Change {
+                time_nanos: node.properties.changed,
+                lock_epoch,
+                action: Some(attribute_action(node, &edit)),
+            }
         };
-        match self.servers.change(time, action).await {
+        match self.servers.commit(change).await {
             // Another client has deleted or replaced the file. No data depends on the attributes.
             Err(Error { errno: Errno::NOENT | Errno::STALE, .. }) => Ok(()),
-            changed => changed,
+            changed => changed.map(drop),
         }
     }
 }

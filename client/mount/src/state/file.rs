@@ -355,6 +355,11 @@ impl File {
         self.conflict.is_some()
     }
 
+    /// The epoch that the unpublished changes must carry. No lock guards a conflict copy.
+    pub(crate) fn lock_epoch(&self) -> u64 {
+        if self.is_conflict_copy() { 0 } else { self.reliance.epoch() }
+    }
+
     /// Fails if a lock was lost. The content may then be outdated, and a change would rely on it.
     pub(crate) fn check_not_fenced(&self) -> Result<()> {
         self.lost_lock.map_or(Ok(()), |_| Err(Error::LOST_LOCK))

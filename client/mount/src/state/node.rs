@@ -11,6 +11,7 @@ use proto::mounts::v1 as wire;
 use super::demand::{Demand, Scan};
 use super::file::File;
 use super::policy::DelegationId;
+use super::reliance::Reliance;
 use crate::attributes::{Attributes, Edit, Kind, Properties};
 use crate::error::{Errno, Error, Result};
 
@@ -275,8 +276,18 @@ impl Node {
 
     /// Applies `edit`, and leaves it to the next publication.
     pub(crate) fn defer(&mut self, edit: Edit, now: i64) {
+        self.forget_ended_reliance();
         self.properties.apply_unsent(&edit, now);
         self.pending.extend(edit);
+    }
+
+    /// Call this before a change. It must not rely on the locks of earlier changes that have been stored.
+    pub(crate) fn forget_ended_reliance(&mut self) {
+        if !self.needs_saving()
+            && let Ok(file) = self.file()
+        {
+            file.reliance = Reliance::default();
+        }
     }
 
     /// Takes the pending changes, to send them without content.
