@@ -22,6 +22,13 @@ fn grow(user: &User, path: &str, file: &OpenFile, bytes: &[u8]) {
     });
 }
 
+/// Waits until the mount has stored every growing file that it is going to store.
+fn pass_intervals(user: &User, mount: &Driver) {
+    let clock = mount.create("clock", UPDATE).unwrap();
+    (0..2).for_each(|_| grow(user, "clock", &clock, b"tick"));
+    clock.close().unwrap();
+}
+
 /// The sizes of all versions in the bucket and its trash, ascending.
 fn kept_sizes(user: &User) -> Vec<u64> {
     let versions = block_on(user.client.versions_below(&user.path(""), None).all()).unwrap();
@@ -55,6 +62,23 @@ fn growing_file_is_visible_and_leaves_only_the_replaced_version() {
 }
 
 #[test]
+fn slow_overwrite_that_is_refused_fails_and_leaves_the_old_content_in_the_trash() {
+    User::in_each_mode("growth-refused", |user, mode| {
+        user.set_bucket("--quota 60000");
+        user.upload("last", &random_bytes(45_000, 1));
+        let mount = mount_with_interval(user, mode);
+        let file = mount.open("last", REPLACE).unwrap();
+        grow(user, "last", &file, &[1; 1000]);
+        file.write_at(1000, &[1; 30_000]).unwrap();
+        pass_intervals(user, &mount);
+        let outcomes = [file.write_at(31_000, &vec![1; 70_000]), file.fsync(), file.close()];
+        assert_eq!(outcomes, [Err(Errno::DQUOT); 3]);
+        assert!(mount.unmount_and_read_unsaved() == [("last".to_owned(), vec![1; 31_000])]);
+        assert!(kept_sizes(user).contains(&45_000));
+    });
+}
+
+#[test]
 fn edited_or_only_truncated_file_waits_for_its_close() {
     User::in_each_mode("no-growth", |user, mode| {
         let names = ["edited", "truncated"];
@@ -78,8 +102,7 @@ fn interim_store_does_not_hide_an_overlap_and_close_reports_its_conflict() {
     let foreign = other.open("f", UPDATE).unwrap();
     foreign.write_at(2, b"X").and(foreign.close()).unwrap();
     file.write_at(0, b"ab").unwrap();
-    let clock = one.create("clock", UPDATE).unwrap();
-    (0..2).for_each(|_| grow(&user, "clock", &clock, b"tick"));
+    pass_intervals(&user, &one);
     file.write_at(2, b"c").unwrap();
     until("the conflict", || one.filesystem.statistics().conflicts == 1);
     file.write_at(3, b"d").unwrap();

@@ -1,6 +1,7 @@
 //! Stores open files that only grow, so that other machines can follow them and a killed mount loses little.
 //!
 //! Invariant: an interim version is a prefix of what the program writes. The next version supersedes it.
+//! It never needs the quota of the content that the program is replacing, because the rest may yet be refused.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use tokio::sync::Semaphore;
 
 use super::Publisher;
 use super::save::Occasion;
+use super::space::WANTED_ROOM_BYTES;
 use crate::error::Result;
 use crate::state::State;
 use crate::state::file::StoredVersion;
@@ -63,7 +65,29 @@ impl Publisher {
         if is_streamed && self.servers.keeps_versions(&self.expected_target(id)?).await? {
             return Ok(());
         }
-        self.save(id, Occasion::Interim).await
+        let room_bytes = Box::pin(self.ask_for_interim_room(id)).await?;
+        let has_room = {
+            let tree = &mut self.context.working_state()?.tree;
+            let file = tree.file(id)?;
+            file.growth.room_bytes = room_bytes;
+            file.has_interim_room()
+        };
+        if has_room { self.save(id, Occasion::Interim).await } else { Ok(()) }
+    }
+
+    /// The size that the quotas allow, if the file replaces other content. They count the trash as free.
+    async fn ask_for_interim_room(&self, id: NodeId) -> Result<Option<u64>> {
+        let wanted_bytes = {
+            let tree = &mut self.context.working_state()?.tree;
+            let file = tree.file(id)?;
+            match file.replaced_bytes() {
+                0 => return Ok(None),
+                replaced_bytes => file.content().size + replaced_bytes + WANTED_ROOM_BYTES,
+            }
+        };
+        let target = self.expected_target(id)?;
+        let limits = self.servers.ask_for_limits(target, wanted_bytes).await;
+        Ok(limits.ok().and_then(|limits| limits.quota_bytes))
     }
 
     /// Makes the stored version an ordinary one, if a program has asked for no more than an interim store has stored.

@@ -134,6 +134,7 @@ impl Publisher {
             since: discarded.and_then(|own| own.since).or((!is_creation).then(|| self.context.now())),
             is_interim: job.is_interim,
             has_earlier_bytes: has_grown && (follows_other_writer || progress.is_merged),
+            replaced_bytes: job.stored.replaced_bytes(&job.content),
         };
         // After a failure, the base may be the version of another client.
         file.stored = if progress.rest.is_none() { StoredVersion::Own(own) } else { StoredVersion::Kept };

@@ -121,6 +121,14 @@ impl StoredVersion {
             Self::Absent | Self::Kept => None,
         }
     }
+
+    /// The size of the version that `content` replaces as a whole, or that its interim versions have replaced.
+    pub(crate) fn replaced_bytes(self, content: &Content) -> u64 {
+        if content.is_emptied() {
+            return content.base.size;
+        }
+        self.own().filter(|own| own.is_interim).map_or(0, |own| own.replaced_bytes)
+    }
 }
 
 /// A stored version that this mount has written.
@@ -132,6 +140,8 @@ pub(crate) struct OwnVersion {
     pub(crate) is_interim: bool,
     /// It has grown from the version of another open file, and may be the only copy of those bytes.
     pub(crate) has_earlier_bytes: bool,
+    /// See [`StoredVersion::replaced_bytes`].
+    pub(crate) replaced_bytes: u64,
 }
 
 impl OwnVersion {
@@ -270,9 +280,19 @@ impl File {
             && self.cut_short_by().is_none()
     }
 
+    /// See [`StoredVersion::replaced_bytes`].
+    pub(crate) fn replaced_bytes(&self) -> u64 {
+        self.stored.replaced_bytes(&self.content)
+    }
+
+    /// Whether an interim version would fit without a purge of the replaced content.
+    pub(crate) fn has_interim_room(&self) -> bool {
+        self.growth.room_bytes.is_none_or(|room| self.content.size + self.replaced_bytes() <= room)
+    }
+
     /// Makes an interim submission of a growing file.
     pub(crate) fn submit_interim(&mut self, now: Instant) {
-        if self.is_growing() && self.ready.is_none() && !self.content.relies_on_draft() {
+        if self.is_growing() && self.has_interim_room() && self.ready.is_none() && !self.content.relies_on_draft() {
             self.was_submitted = true;
             self.ready = Some(Submission { content: self.content.freeze(), taken_at: now, is_interim: true });
             self.stream.restart();
@@ -287,8 +307,9 @@ impl File {
     /// Prepares an `fsync`, which asks for the content as it is, unless that would put a fragment in place of the
     /// stored bytes. After a reported refusal, there may be room now.
     pub(crate) fn allow_retry(&mut self) {
+        let replaces_bytes = self.content.is_cut() || self.replaced_bytes() > 0;
         if let Some(refused) = &mut self.refused_write {
-            refused.is_waived = !self.content.is_cut();
+            refused.is_waived = !replaces_bytes;
         }
         // The kernel sends no `fsync` during a `write`.
         self.growth.unfinished_until = None;
@@ -405,7 +426,8 @@ impl File {
 
     /// The refused write, if it has left an entirely new content incomplete.
     pub(crate) fn cut_short_by(&self) -> Option<&RefusedWrite> {
-        self.missing_write().filter(|it| !it.is_waived && self.has_unpublished_changes() && !self.content.uses_base())
+        let refused = self.missing_write().filter(|it| !it.is_waived && self.has_unpublished_changes());
+        refused.filter(|_| !self.content.uses_base() || self.replaced_bytes() > 0)
     }
 
     /// The refused write, unless the file has reached its size since.

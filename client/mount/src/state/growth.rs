@@ -19,6 +19,8 @@ pub(crate) struct Growth {
     /// Whether the timer's interim store is running.
     pub(crate) is_storing: bool,
     last_duration: Duration,
+    /// The size that the quotas allowed before the last interim store. `None` unless the file replaces other content.
+    pub(crate) room_bytes: Option<u64>,
     /// The kernel may have split the last append, and its rest is expected until this time.
     pub(crate) unfinished_until: Option<Instant>,
     /// The kernel may have cached the last page, with zeros after the end of the file.
