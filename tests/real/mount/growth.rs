@@ -79,6 +79,17 @@ fn slow_overwrite_that_is_refused_fails_and_leaves_the_old_content_in_the_trash(
 }
 
 #[test]
+fn write_after_a_refused_one_fails_although_the_file_has_an_interim_version() {
+    let user = User::new("growth-short");
+    user.set_bucket("--quota 60000");
+    let mount = mount_with_interval(&user, Mode::Shared);
+    let file = mount.create("new", REPLACE).unwrap();
+    grow(&user, "new", &file, b"header");
+    pass_intervals(&user, &mount);
+    assert_eq!([file.write_at(6, &vec![1; 70_000]), file.write_at(6, b"footer")], [Err(Errno::DQUOT); 2]);
+}
+
+#[test]
 fn edited_or_only_truncated_file_waits_for_its_close() {
     User::in_each_mode("no-growth", |user, mode| {
         let names = ["edited", "truncated"];

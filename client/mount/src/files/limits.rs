@@ -59,7 +59,7 @@ impl OpenFiles {
             let file = state.tree.file(id)?;
             let before = file.content().size;
             // Programs overlook a short write. The next one must fail too, unless the refused bytes fit by now.
-            let size_min = file.cut_short_by().map_or(before, |refused| refused.size);
+            let size_min = file.blocking_write().map_or(before, |refused| refused.size);
             let size = end_of_change(before).max(size_min);
             if self.admit_locally(state, id, size, size - before)? {
                 return Ok(());

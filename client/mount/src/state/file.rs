@@ -430,6 +430,11 @@ impl File {
         refused.filter(|_| !self.content.uses_base() || self.replaced_bytes() > 0)
     }
 
+    /// The refused write that must fit before the file takes another one.
+    pub(crate) fn blocking_write(&self) -> Option<&RefusedWrite> {
+        self.cut_short_by().or(self.missing_write().filter(|it| !it.is_waived && self.has_interim_version()))
+    }
+
     /// The refused write, unless the file has reached its size since.
     pub(crate) fn missing_write(&self) -> Option<&RefusedWrite> {
         self.refused_write.as_ref().filter(|it| self.content.size < it.size)
