@@ -2,11 +2,13 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::Duration;
 
 use cli::context::Context;
 use cli::output::failure::{Exit, Failure};
+use common::time::Clock;
 use consensus::Error as GroupError;
-use consensus::rebuild::StoppedMember;
+use consensus::rebuild::{Rebuild, StoppedMember};
 use proto::error::ErrorCode;
 
 use crate::config::{self, Config};
@@ -48,6 +50,12 @@ impl Server {
         servers.filter(|server| groups.is_empty() || groups.contains(&server.group)).collect()
     }
 
+    /// For how long mounts may answer from their caches after the server's group has stopped.
+    pub(crate) fn delegation_trust(&self) -> Duration {
+        let is_supernode = self.group == proto::SUPERNODES;
+        if is_supernode { self.config.supernode.timings.delegation_trust.get() } else { Duration::ZERO }
+    }
+
     /// Locks the server's data directory.
     pub(crate) async fn open(&self, context: &Context) -> Result<StoppedMember, Failure> {
         // Only the server's own user may read its files (P9).
@@ -67,6 +75,12 @@ impl Server {
         };
         opened.map_err(|error| node_failure(&error))
     }
+}
+
+/// Completes a rebuild once no mount trusts a delegation that the rebuilt group lacks, and so could not recall (P2).
+pub(crate) async fn commit_rebuild(rebuild: Rebuild, delegation_trust: Duration) -> Result<(), Failure> {
+    Clock::real().sleep(delegation_trust).await;
+    rebuild.commit().map_err(group_failure)
 }
 
 pub(crate) fn group_failure(error: GroupError) -> Failure {

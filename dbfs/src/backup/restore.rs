@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
@@ -20,7 +21,7 @@ use super::failure::to_failure;
 use super::restore_store::{self, Request};
 use crate::local::layout::{Kind, installation_dir};
 use crate::machine::local::{LocalMachine, StoppedMachine};
-use crate::stopped::{Server, group_failure};
+use crate::stopped::{Server, commit_rebuild, group_failure};
 
 /// Rebuilds the groups that have lost their metadata, or restores the keys of a key-value store
 #[derive(Clone, Debug, clap::Args)]
@@ -80,6 +81,7 @@ struct GroupRestore {
     group: String,
     rebuild: Rebuild,
     followers: Vec<StoppedMember>,
+    delegation_trust: Duration,
 }
 
 pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
@@ -107,9 +109,9 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     if !args.dry_run {
         context.confirm(format!("Restore {names} from {}?", latest.display())).await?;
-        for GroupRestore { rebuild, followers, .. } in plan {
+        for GroupRestore { rebuild, followers, delegation_trust, .. } in plan {
             followers.iter().try_for_each(|member| member.follow(&rebuild)).map_err(group_failure)?;
-            rebuild.commit().map_err(group_failure)?;
+            commit_rebuild(rebuild, delegation_trust).await?;
         }
         console.message(
             "Start the servers. `dbfs backup report` then lists the affected files. Nothing is reclaimed until \
@@ -168,7 +170,8 @@ async fn plan(
         }
         followers.iter().try_for_each(|member| member.check_group(file.group)).map_err(group_failure)?;
         let rebuild = followers.remove(0).prepare(Some(file)).await.map_err(group_failure)?;
-        plan.push(GroupRestore { group, rebuild, followers });
+        let delegation_trust = servers.iter().map(Server::delegation_trust).max().unwrap_or_default();
+        plan.push(GroupRestore { group, rebuild, followers, delegation_trust });
     }
     if plan.is_empty() {
         return Err(Failure::of(ErrorCode::Exists, format!("no group is lost ({})", skipped.join("; "))).hint(

@@ -9,7 +9,7 @@ use cli::output::failure::Failure;
 use serde_json::{Value, json};
 
 use crate::machine::local::LocalMachine;
-use crate::stopped::{Server, group_failure};
+use crate::stopped::{Server, commit_rebuild, group_failure};
 
 /// Makes a working group from one stopped supernode or node, after the majority has lost its metadata.
 #[derive(Clone, Debug, clap::Args)]
@@ -121,7 +121,7 @@ async fn recover(
         for follower in followers {
             follower.open(context).await?.follow(&rebuild).map_err(group_failure)?;
         }
-        rebuild.commit().map_err(group_failure)?;
+        commit_rebuild(rebuild, server.delegation_trust()).await?;
     }
     let json = json!({
         "group": group, "node": name, "term": term, "entry": entry.get(), "fenced": fenced, "dry_run": dry_run,

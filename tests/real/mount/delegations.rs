@@ -27,7 +27,7 @@ pub(super) fn occupy(mount: &Driver, directory: &str) {
     mount.sync().unwrap();
 }
 
-pub(super) fn occupy_new(mount: &Driver, directory: &str) {
+pub(crate) fn occupy_new(mount: &Driver, directory: &str) {
     mount.make_directory(directory).unwrap();
     occupy(mount, directory);
 }

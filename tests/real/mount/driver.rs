@@ -180,7 +180,7 @@ impl Driver {
     }
 
     /// Whether the mount answers the lookup of an unused name from its cache.
-    pub(super) fn knows_absent_names(&self, directory: &str) -> bool {
+    pub(crate) fn knows_absent_names(&self, directory: &str) -> bool {
         let _runtime = self.machine.enter();
         let id = self.node(directory).unwrap();
         Box::pin(self.filesystem.lookup(id, "absent")).now_or_never().is_some()

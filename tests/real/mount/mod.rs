@@ -1,6 +1,7 @@
 //! The mount. Most tests call its file system through `driver.rs`, and need neither root nor FUSE. Those in `kernel/`
 //! run real programs in a real mount.
 
+pub(crate) mod delegations;
 pub(crate) mod driver;
 pub(crate) mod holder;
 pub(crate) mod kernel;
@@ -9,7 +10,6 @@ mod machine;
 mod accepted_writes;
 mod appends;
 mod attributes;
-mod delegations;
 mod growth;
 mod history;
 mod incomplete;

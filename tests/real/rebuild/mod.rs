@@ -1,6 +1,7 @@
 //! Groups that are rebuilt from one survivor or from a backup.
 
 pub(crate) mod backups;
+mod delegations;
 mod divergence;
 mod evidence;
 mod losses;
