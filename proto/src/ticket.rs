@@ -196,6 +196,7 @@ mod tests {
             token_generation: 2,
             login_id: 5,
             names_timeline: 0,
+            names_epoch: None,
             purpose: Some(Purpose::Read(v1::Read {
                 path_digest: Vec::new().into(),
                 version: 3,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::ids::Epoch;
 use common::time::ClusterTime;
 use common::tls::Identity;
 use consensus::Member;
@@ -27,6 +28,9 @@ pub trait Cluster: Send + Sync {
     fn now(&self) -> ClusterTime;
 
     fn supernodes(&self) -> &RemoteGroup;
+
+    /// The latest epoch of the supernodes that this node knows.
+    fn names_epoch(&self) -> Option<Epoch>;
 
     /// Verifies that the supernodes issued `ticket`, and that it is neither expired nor revoked.
     fn verify(&self, ticket: &[u8]) -> Result<Body, RpcError>;

@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use proto::bulk::dial::Target;
 use proto::bulk::grant::DataPlaneKeys;
 
+use super::continuity::Continuity;
 use super::stored_bytes::StoredBytes;
 
 /// A cloneable view of the state that this node last received from its leader. Reads are from memory and never block.
@@ -30,6 +31,7 @@ struct View {
     epoch: Epoch,
     time: ClusterTime,
     as_of: Instant,
+    continuity: Continuity,
     peers: Arc<BTreeMap<NodeId, String>>,
     unresponsive: Unresponsive,
 }
@@ -118,6 +120,11 @@ impl NodeContext {
         self.0.view.read().epoch
     }
 
+    /// Whether the expiry times from `epoch` can be compared with [`NodeContext::now`].
+    pub(crate) fn has_time_of(&self, epoch: Epoch) -> bool {
+        self.0.view.read().continuity.covers(epoch)
+    }
+
     /// Applies a heartbeat reply. Ignores epochs below the highest known one (P7), because the reply of a deposed
     /// leader may arrive late.
     pub fn learn(&self, learned: HeartbeatUpdate) {
@@ -126,11 +133,14 @@ impl NodeContext {
         if learned.epoch < view.epoch {
             return;
         }
+        let mut continuity = view.continuity;
+        continuity.record(learned.epoch, learned.time, now);
         *view = View {
             keys: Arc::new(learned.keys),
             epoch: learned.epoch,
             time: learned.time,
             as_of: now,
+            continuity,
             peers: Arc::new(learned.peers),
             unresponsive: learned.unresponsive,
         };

@@ -2,6 +2,7 @@
 //! ([`NamesView`]). The control loops update them. The file layer and the data plane read them.
 
 mod context;
+mod continuity;
 mod names_view;
 pub(crate) mod stored_bytes;
 

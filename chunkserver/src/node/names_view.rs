@@ -8,12 +8,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::{Digest, KeyId};
+use common::ids::{Digest, Epoch, KeyId};
 use common::time::{Clock, ClusterTime, Instant};
 use parking_lot::RwLock;
 use proto::registry::v1::{Revocation, TicketRules};
 use proto::ticket::{self, Body, Principal, TicketVerifier, VerifyingKey};
 use server::control::RevokedKeys;
+
+use super::continuity::Continuity;
 
 /// Size of the cache of verified tickets: enough for the uploads in progress.
 const TICKETS_REMEMBERED: usize = 4096;
@@ -41,6 +43,7 @@ struct View {
     settled: ClusterTime,
     time: ClusterTime,
     as_of: Instant,
+    continuity: Continuity,
     /// Until when the node may rely on the view.
     good_until: Instant,
     keys: Vec<VerifyingKey>,
@@ -80,8 +83,13 @@ impl NamesView {
             return;
         }
         view.settled = time.max(view.settled);
-        view.time = view.settled.max(time + Duration::from_millis(rules.unsettled_millis));
-        view.as_of = self.clock.now();
+        let reported = time + Duration::from_millis(rules.unsettled_millis);
+        let now = self.clock.now();
+        view.time = view.settled.max(reported);
+        view.as_of = now;
+        if let Some(epoch) = rules.names_epoch {
+            view.continuity.record(Epoch::new(epoch), reported, now);
+        }
         view.keys = keys.collect();
         view.requires_encryption = Some(rules.requires_encryption);
         view.ended.add(&rules.revocations, time);
@@ -96,6 +104,11 @@ impl NamesView {
     /// The latest timeline on which a supernode has answered.
     pub(crate) fn timeline(&self) -> u64 {
         self.view.read().timeline
+    }
+
+    /// The latest epoch in which a supernode has answered.
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
+        self.view.read().continuity.latest_epoch()
     }
 
     /// Whether only nodes with a master key may store data. `None` until a supernode has answered.
@@ -124,6 +137,9 @@ impl NamesView {
         // A trial restore has the same signing keys as its original (P7).
         if body.names_timeline > view.timeline {
             return Err(ticket::Error::UnknownKey);
+        }
+        if body.names_epoch.is_some_and(|epoch| !view.continuity.covers(Epoch::new(epoch))) {
+            return Err(ticket::Error::Expired);
         }
         match view.ended.contains(&body.principal()) {
             true => Err(ticket::Error::Revoked),
@@ -247,6 +263,39 @@ mod tests {
         assert_eq!(view.verify(&ticket), Err(ticket::Error::Expired));
         view.learn(clock.now(), rules(2_000, &[]));
         assert!(view.verify(&ticket).is_ok(), "restarted supernodes issue tickets at an earlier time");
+    }
+
+    fn rules_of_epoch(epoch: u64, names_time_millis: u64) -> TicketRules {
+        TicketRules { names_epoch: Some(epoch), ..rules(names_time_millis, &[]) }
+    }
+
+    fn ticket_of_epoch(epoch: u64) -> Vec<u8> {
+        key().sign(&Body { expires_millis: 45_000, names_epoch: Some(epoch), ..Body::default() })
+    }
+
+    #[test]
+    fn ticket_outlives_a_failover_but_not_a_loss_of_time() {
+        let clock = ManualTime::default().clock();
+        let view = NamesView::new(clock.clone());
+        view.learn(clock.now(), rules_of_epoch(5, 1_000));
+        view.learn(clock.now(), rules_of_epoch(6, 2_000));
+        assert!(view.verify(&ticket_of_epoch(5)).is_ok());
+        view.learn(clock.now(), TicketRules { unsettled_millis: 60_000, ..rules_of_epoch(6, 2_000) });
+        for epoch in [7, 8] {
+            view.learn(clock.now(), rules_of_epoch(epoch, 3_000));
+            assert_eq!(view.verify(&ticket_of_epoch(6)), Err(ticket::Error::Expired));
+            assert!(view.verify(&ticket_of_epoch(7)).is_ok());
+        }
+    }
+
+    #[test]
+    fn restarted_node_refuses_tickets_of_earlier_epochs() {
+        let clock = ManualTime::default().clock();
+        let view = NamesView::new(clock.clone());
+        view.learn(clock.now(), rules_of_epoch(6, 1_000));
+        assert_eq!(view.verify(&ticket_of_epoch(5)), Err(ticket::Error::Expired));
+        assert!(view.verify(&ticket_of_epoch(6)).is_ok());
+        assert!(view.verify(&ticket(principal(7, 1, 1))).is_ok(), "older supernodes name no epoch");
     }
 
     #[test]

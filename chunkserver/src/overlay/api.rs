@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::error::Kind;
+use common::ids::Epoch;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as files;
 use proto::names::v1 as names;
@@ -65,6 +66,10 @@ async fn get_route(
     request: wire::GetRouteRequest,
     ticket: Body,
 ) -> Result<wire::GetRouteReply, RpcError> {
+    // Any node of the route may refuse a ticket of an earlier epoch, but only this refusal makes the client renew it.
+    if ticket.names_epoch.is_some_and(|epoch| Some(Epoch::new(epoch)) < overlay.cluster.names.epoch()) {
+        return Err(RpcError::new(Kind::Denied, ErrorCode::TicketExpired, "the ticket is from an earlier leader"));
+    }
     let (file, first) = (File::from_ticket(request.ticket, ticket)?, request.first_index);
     check_count(request.limit as usize)?;
     overlay.peers_by_distance(request.fresh_graph).await?;

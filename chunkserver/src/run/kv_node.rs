@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::ids::Epoch;
 use common::time::ClusterTime;
 use common::tls::Identity;
 use consensus::{Member, Settings};
@@ -93,6 +94,10 @@ impl kv::Cluster for Cluster {
 
     fn supernodes(&self) -> &RemoteGroup {
         &self.supernodes.group
+    }
+
+    fn names_epoch(&self) -> Option<Epoch> {
+        self.names.epoch()
     }
 
     fn verify(&self, ticket: &[u8]) -> Result<Body, RpcError> {

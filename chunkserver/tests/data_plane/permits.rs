@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::{ClusterId, KeyId, NodeId};
-use common::time::Instant;
+use common::ids::{ClusterId, Epoch, KeyId, NodeId};
+use common::time::{ClusterTime, Instant};
 use common::tls::{ALPN_BULK, Identity};
 use dbfs_chunkserver::node::HeartbeatUpdate;
 use dbfs_tests::eventually;
@@ -191,6 +191,29 @@ async fn a_node_is_recognised_on_a_connection_that_began_before_it_was_known() {
     assert_eq!(refused.kind(), Kind::Denied);
     cluster.node_keys.lock().insert(primary, key);
     put(&mut connection, &begin, &content(1000, 1)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_grant_outlives_a_failover_but_not_a_loss_of_time() {
+    let cluster = cluster(2).await;
+    let sent = content(1000, 1);
+    let mut connection = cluster.connect(0).await;
+    put(&mut connection, &cluster.put_request(1, None), &sent).await.unwrap();
+    let request = cluster.get_request(0, 1, 0, 1000);
+    let context = &cluster.nodes[0].context;
+    let begin_epoch = |time| {
+        context.learn(HeartbeatUpdate {
+            time,
+            epoch: Epoch::new(context.epoch().get() + 1),
+            keys: (*context.keys()).clone(),
+            peers: Default::default(),
+            unresponsive: Default::default(),
+        });
+    };
+    begin_epoch(context.now());
+    assert_eq!(get(&mut connection, &request).await.unwrap(), sent);
+    begin_epoch(ClusterTime::default());
+    assert_eq!(get(&mut connection, &request).await.unwrap_err().kind(), Kind::Stale);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,7 +5,7 @@
 //! Invariant (P7, P9): a node accepts only a grant that was issued for that node and has not expired by cluster time.
 //! If the grant permits a destructive operation, the grant's epoch (period of leadership) must not be below the highest
 //! epoch that the node has persisted. Write and read grants stay valid after a change of leader until they expire, so
-//! that transfers in flight continue.
+//! that transfers in flight continue. A read grant also ends if cluster time may have gone back since its epoch.
 //!
 //! Nodes accept the current data-plane key and the earlier keys that they still have. An unknown key id is a retryable
 //! error.

@@ -315,7 +315,8 @@ pub(crate) fn issue_for_login(
         None => Purpose::Session(named(Some(now.wall_millis.saturating_add(expires_in_millis)))),
     };
     let principal = Principal { user: user.id, generation: user.token_generation, login };
-    let ticket = context.keyring.sign(now.cluster, Duration::from_millis(expires_in_millis), principal, purpose)?;
+    let ticket =
+        context.keyring.sign(None, now.cluster, Duration::from_millis(expires_in_millis), principal, purpose)?;
     let user = Some(convert::own_user(user, key.map(|key| key.id)));
     Ok(wire::LoginReply { token: BASE64_URL_SAFE_NO_PAD.encode(ticket), expires_in_millis, user })
 }
@@ -326,6 +327,6 @@ pub(crate) fn issue_anonymous(context: &Context) -> Result<wire::LoginReply, Rpc
         (context.config.timings.token_lifetime, Principal { user: ANONYMOUS, generation: 1, login: 1 });
     let purpose = Purpose::Session(ticket::v1::Session { user: ANONYMOUS_NAME.to_owned(), expires_wall_millis: None });
     let token =
-        BASE64_URL_SAFE_NO_PAD.encode(context.keyring.sign(context.now(), lifetime.get(), principal, purpose)?);
+        BASE64_URL_SAFE_NO_PAD.encode(context.keyring.sign(None, context.now(), lifetime.get(), principal, purpose)?);
     Ok(wire::LoginReply { token, expires_in_millis: lifetime.as_millis(), user: Some(convert::anonymous_user()) })
 }

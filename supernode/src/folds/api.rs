@@ -137,7 +137,7 @@ pub(crate) async fn read(call: Call, request: wire::ReadFoldRequest) -> Result<R
     sources.sort_by_key(|source| source.cluster.number != cluster);
     let purpose = Purpose::Read(convert::read_ticket(part.blob.get(), sources));
     Ok(ResolveReply {
-        ticket: context.keyring.sign(context.now(), TICKET_LIFETIME, Principal::NOBODY, purpose)?.into(),
+        ticket: context.keyring.sign(None, context.now(), TICKET_LIFETIME, Principal::NOBODY, purpose)?.into(),
         ticket_expires_in_millis: TICKET_LIFETIME.as_millis() as u64,
         ..content_reply::to_wire(context, content)
     })

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Kind;
+use common::ids::Epoch;
 use common::time::Instant;
 use proto::AUTHORIZATION_HEADER;
 use proto::access::v1::LoginWithKeyRequest;
@@ -26,6 +27,8 @@ pub(super) struct Login {
     token: AsciiMetadataValue,
     ticket: Bytes,
     renew_at: Instant,
+    /// The epoch of the supernodes when the ticket was last used.
+    names_epoch: Option<Epoch>,
 }
 
 impl Login {
@@ -34,14 +37,26 @@ impl Login {
         let (id, store) = user.split_once('@').unwrap_or((user, ""));
         let key = LoginWithKeyRequest { access_key_id: id.to_owned(), secret_access_key: secret.to_owned() };
         let token = fetch_token(node, &key).await?;
-        let mut login =
-            Self { key, store: store.to_owned(), token, ticket: Bytes::new(), renew_at: Instant::default() };
+        let mut login = Self {
+            key,
+            store: store.to_owned(),
+            token,
+            ticket: Bytes::new(),
+            renew_at: Instant::default(),
+            names_epoch: node.cluster.names_epoch(),
+        };
         login.renew(node).await.map(|()| login)
     }
 
     /// Returns a ticket, and renews it first if that is due. While the supernodes are unreachable, returns the last
     /// ticket that they issued.
     pub(super) async fn ticket(&mut self, node: &Node) -> Result<Bytes, RpcError> {
+        // Any node may refuse a ticket of an earlier epoch, and a Redis client cannot ask for a new one.
+        let names_epoch = node.cluster.names_epoch();
+        if names_epoch != self.names_epoch {
+            self.names_epoch = names_epoch;
+            self.renew_at = Instant::default();
+        }
         if node.seams.clock.now() >= self.renew_at {
             match self.renew(node).await {
                 Err(error) if error.kind.is_passing() && node.authorize(&self.ticket).is_ok() => {

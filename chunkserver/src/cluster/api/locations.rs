@@ -135,6 +135,10 @@ impl<'a> Locator<'a> {
 
     fn grant(&self, stored: &Statement, node: NodeId) -> Vec<u8> {
         let cluster = self.cluster;
+        // The log can announce a new leader before a heartbeat does. Other nodes may already refuse the old epoch.
+        let heard = cluster.context.epoch();
+        let epoch = cluster.group.applied_epoch().max(heard);
+        let now = if epoch == heard { cluster.context.now() } else { cluster.group.now() };
         let grant = Grant {
             operation: Operation::Read,
             node,
@@ -143,8 +147,8 @@ impl<'a> Locator<'a> {
             version: stored.version,
             index: stored.index,
             length_max: stored.length,
-            epoch: cluster.context.epoch(),
-            expires: cluster.context.now() + cluster.config.timings.grant_lifetime.get(),
+            epoch,
+            expires: now + cluster.config.timings.grant_lifetime.get(),
             principal: self.reader,
         };
         grant.seal(&self.key)

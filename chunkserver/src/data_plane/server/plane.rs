@@ -285,8 +285,10 @@ impl DataPlane {
             Operation::Copy { .. } => Some(false),
             _ => self.0.names.has_ended(&grant.principal),
         };
+        // Only a read grant reveals content to a client.
+        let is_outdated = grant.operation == Operation::Read && !self.0.context.has_time_of(grant.epoch);
         let error = match has_ended {
-            _ if self.0.context.now() >= grant.expires => grant::Error::Expired,
+            _ if is_outdated || self.0.context.now() >= grant.expires => grant::Error::Expired,
             Some(false) => return Ok(()),
             Some(true) => grant::Error::Revoked,
             None => grant::Error::UnknownKey,

@@ -1,6 +1,6 @@
 //! The read methods of a [`Group`]. They differ in freshness and in whether they run as short queries or as scans.
 
-use common::ids::LogIndex;
+use common::ids::{Epoch, LogIndex};
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 
@@ -97,6 +97,12 @@ impl<M: Machine> Group<M> {
         F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
     {
         self.query(Freshness::Lagging, QueryKind::Rows, query)
+    }
+
+    /// The latest epoch that this member has applied. After a linearizable read, it is the epoch of [`Group::now`].
+    pub fn applied_epoch(&self) -> Epoch {
+        let leadership = self.inner.state.shared.position.borrow().leadership;
+        Epoch::new(leadership.map_or(0, |leadership| leadership.epoch))
     }
 
     /// The term and the index of the last entry that this member has, whether or not it is committed.

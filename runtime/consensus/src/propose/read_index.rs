@@ -94,7 +94,8 @@ async fn confirm_leading(proposer: &LogProposer, limit: Duration) -> Result<u64,
     let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(liveness.leader_lease());
     let round = proposer.raft.get_read_linearizer(option);
     match proposer.clock.timeout(limit + liveness.allowance(), round).await {
-        Some(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
+        // Before its own epoch, a restarted leader would show the time of its log under the epoch of its predecessor.
+        Some(Ok(linearizer)) => Ok(linearizer.read_log_id().index().max(proposer.leadership()?.epoch.get())),
         Some(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_)))) => {
             Err(proposer.member_view.not_leader())
         }

@@ -66,3 +66,13 @@ async fn shutdown_of_all_members_keeps_the_quiet_time() {
     join_all(nodes.iter_mut().map(Node::start)).await;
     assert!(time_of_leader(&nodes).await >= before);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn first_read_after_a_restart_sees_the_new_epoch() {
+    let (_installation, mut nodes) = cluster(1, |_| {}).await;
+    let before = nodes[leader(&nodes).await].group().applied_epoch();
+    nodes[0].stop().await;
+    nodes[0].start().await;
+    nodes[0].group().barrier().await.unwrap();
+    assert!(nodes[0].group().applied_epoch() > before);
+}

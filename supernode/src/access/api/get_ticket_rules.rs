@@ -46,12 +46,14 @@ pub(crate) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
     }
     let keys = seeds.iter().filter_map(|seed| SigningKey::from_seed(seed.id, seed.secret.0.as_slice()));
     let graph = if request.wants_graph { Some(graph(context).await?) } else { None };
+    let names_epoch = Some(context.group.applied_epoch().get());
     let time = context.group.time();
     Ok(wire::TicketRules {
         graph,
         requires_encryption,
         revoked_keys: revoked_keys(context, &request.revoked_keys_known),
         names_timeline: context.group.timeline().get(),
+        names_epoch,
         names_time_millis: time.settled.as_millis(),
         unsettled_millis: u64::try_from(time.unsettled.as_millis()).unwrap_or(u64::MAX),
         keys: keys

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
+use common::ids::Epoch;
 use common::time::ClusterTime;
 use consensus::Timeline;
 use parking_lot::RwLock;
@@ -57,10 +58,12 @@ impl Keyring {
         Some((key.verifying_key().id().get(), *made))
     }
 
-    /// Signs a ticket for `principal`, valid from `now` for `lifetime`.
+    /// Signs a ticket for `principal`, valid from `now` for `lifetime`. A ticket that a client presents to nodes names
+    /// the `epoch` of `now`, so that it also ends if cluster time goes back.
     /// Errors: `Retry` until the first leader has created a key.
     pub(crate) fn sign(
         &self,
+        epoch: Option<Epoch>,
         now: ClusterTime,
         lifetime: Duration,
         principal: Principal,
@@ -78,6 +81,7 @@ impl Keyring {
             token_generation: principal.generation,
             login_id: principal.login,
             names_timeline: self.timeline.get(),
+            names_epoch: epoch.map(Epoch::get),
             purpose: Some(purpose),
         }))
     }
@@ -114,7 +118,7 @@ mod tests {
         let sign = || {
             let purpose = Purpose::Read(ticket::v1::Read::default());
             let principal = Principal { user: UserId::new(7), generation: 1, login: 5 };
-            ring.sign(at, Duration::from_secs(1), principal, purpose)
+            ring.sign(None, at, Duration::from_secs(1), principal, purpose)
         };
         assert_eq!(sign().unwrap_err().code, "E_NO_KEY");
         ring.replace_keys(&[seed(1)]);

@@ -146,7 +146,8 @@ fn to_wire(
         replica: found.content.replica.clone(),
         ..convert::read_ticket(version.get(), sources)
     });
-    let ticket = context.keyring.sign(context.now(), lifetime.get(), session.principal, purpose)?;
+    let epoch = Some(context.group.applied_epoch());
+    let ticket = context.keyring.sign(epoch, context.now(), lifetime.get(), session.principal, purpose)?;
     Ok(wire::ResolveReply {
         entry: Some(session.show(found.entry)),
         ticket: ticket.into(),

@@ -90,7 +90,7 @@ async fn reply(context: &Context, target: ClusterNumber) -> Result<wire::PollCop
     let (mut copies, mut clusters) = (Vec::new(), BTreeMap::new());
     for (copy, sources) in running {
         let purpose = Purpose::Read(convert::read_ticket(copy.version, &sources));
-        let ticket = context.keyring.sign(context.now(), TICKET_LIFETIME, Principal::NOBODY, purpose)?;
+        let ticket = context.keyring.sign(None, context.now(), TICKET_LIFETIME, Principal::NOBODY, purpose)?;
         let ids = sources.iter().map(|source| source.cluster.id.bytes().to_vec().into()).collect();
         copies.push(wire::ClusterCopy { sources: ids, ticket: ticket.into(), ..copy });
         clusters.extend(sources.into_iter().map(|source| (source.cluster.id, source.cluster)));

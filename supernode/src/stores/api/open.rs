@@ -29,13 +29,14 @@ pub(crate) async fn handle(call: Call, request: wire::OpenStoreRequest) -> Resul
         Ok((store, rights, cluster.ok_or_else(|| store_lost_error(&name))?, deadline))
     };
     let (store, rights, cluster, deadline) = call.read(query).await?;
+    let epoch = Some(context.group.applied_epoch());
     let now = context.moment();
     let key_lifetime = deadline.map(|deadline| Duration::from_millis(now.millis_until(deadline)));
     let lifetime = key_lifetime.map_or(TICKET_LIFETIME, |left| left.min(TICKET_LIFETIME));
     let purpose = Purpose::Store(ticket::v1::Store { store_id: store.id, rights: rights.bits() });
     Ok(wire::OpenStoreReply {
         definition: Some(store.definition()),
-        ticket: context.keyring.sign(now.cluster, lifetime, session.principal, purpose)?.into(),
+        ticket: context.keyring.sign(epoch, now.cluster, lifetime, session.principal, purpose)?.into(),
         issued_millis: now.cluster.as_millis(),
         expires_in_millis: u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX),
         cluster: cluster.name,

@@ -294,7 +294,7 @@ async fn reply(
                 copies: opened.copies,
                 charged_to: opened.size_max.and(opened.charged_to),
             });
-            context.keyring.sign(context.now(), lifetime.get(), session.principal, purpose)?
+            context.keyring.sign(Some(epoch), context.now(), lifetime.get(), session.principal, purpose)?
         }
         _ => Vec::new(),
     };
