@@ -1,11 +1,13 @@
-//! Begins the era of each leadership, and commits the leader's findings.
+//! Begins an era with each leadership and whenever a member falls silent, and commits the leader's findings.
 //!
 //! Invariant (P7): a finding takes effect only when it is committed. A leader that is itself the odd member sends
 //! nothing to the majority, so it commits nothing and is replaced.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::ids::NodeId;
 use common::random::Random;
 use proto::backup::v1::Divergence;
 
@@ -14,18 +16,25 @@ use crate::error::Error;
 use crate::history::records;
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{self, BeginEra, Step};
+use crate::status::Condition;
 use crate::transport::{Finding, HistoryCheck};
 
 const PERIOD: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(proposer: LogProposer, check: Arc<HistoryCheck>, random: Random) {
     let mut term_of_era = None;
+    let mut known_silent = BTreeSet::new();
     loop {
         proposer.clock.tick(PERIOD).await;
         let Some(leading) = proposer.member_view.timekeeper.leadership().filter(|_| check.is_enabled()) else {
             continue;
         };
-        if term_of_era != Some(leading.term) {
+        // A leader that was rolled back with its memory keeps its term. The member that it has just lost may have the
+        // lost changes, and may return only after their fingerprints are gone.
+        let silent = find_silent_members(&proposer);
+        let has_lost_member = !silent.is_subset(&known_silent);
+        known_silent = silent;
+        if has_lost_member || term_of_era != Some(leading.term) {
             let begin = schema::history(Step::BeginEra(BeginEra { nonce: random.number() }));
             term_of_era = proposer.commit(begin).await.ok().map(|_| leading.term);
             continue;
@@ -38,6 +47,11 @@ pub(crate) async fn run(proposer: LogProposer, check: Arc<HistoryCheck>, random:
         // A record may have been applied after its proposal had timed out.
         end_outdated_epoch(&proposer);
     }
+}
+
+fn find_silent_members(proposer: &LogProposer) -> BTreeSet<NodeId> {
+    let members = proposer.member_view.reachability().into_iter();
+    members.filter(|(_, reach)| reach.condition == Condition::Silent).map(|(node, _)| node).collect()
 }
 
 /// Commits a finding about member `node`, or about the whole group if `node` is 0. Returns whether it is new.

@@ -257,3 +257,12 @@ async fn failed_member_no_longer_answers_with_its_history() {
     let refusal = caller.inspect(request).await.unwrap_err();
     assert!(refusal.message().contains("this member failed"), "{refusal:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_begins_an_era_when_a_member_falls_silent() {
+    let (_installation, mut nodes) = cluster(3, |_| {}).await;
+    let at = leader(&nodes).await;
+    let before = eventually("the first era", async || nodes[at].group().mark()).await;
+    nodes[(at + 1) % 3].cut_off().await;
+    eventually("another era", async || nodes[at].group().mark().is_some_and(|mark| mark.era != before.era)).await;
+}
