@@ -245,8 +245,10 @@ where
                 parking::announce_wait(context, status);
             }
         }
-        trail.wait_for_commit().await;
-        answer
+        match trail.wait_for_commit().await {
+            Ok(()) => answer,
+            Err(error) => Err(tonic::Status::from(error)),
+        }
     })
 }
 

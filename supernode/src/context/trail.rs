@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::RequestId;
@@ -13,18 +12,13 @@ use proto::error::{ErrorCode, RpcError};
 use proto::trace::TraceParent;
 
 use crate::context::Context;
-use crate::context::memory::audit_queue::{IfRefused, Receipt};
+use crate::context::memory::audit_queue::{AwaitedRecord, IfRefused, REQUIRED_WAIT_MAX};
 use crate::context::parking::{self, Awaited};
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::ANONYMOUS_NAME;
 use crate::core::refusal::Refusal;
 use crate::model::audit::audit_log;
 use crate::model::levels;
-
-/// How long a reply waits for the commit of its records. After that time, the records stay queued.
-const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long an audited read waits for the commit of its record before the client must try again.
-const READ_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Trail {
@@ -41,8 +35,8 @@ pub(crate) struct Trail {
 struct State {
     /// The user's name and access key. Requests without an identity are not recorded.
     identity: Option<(String, Option<AccessKeyId>)>,
-    /// The receipt for this request's latest record in the audit queue.
-    latest: Option<Receipt>,
+    /// This request's latest record in the audit queue.
+    latest: Option<AwaitedRecord>,
     has_denial: bool,
     awaited: Option<Awaited>,
 }
@@ -79,7 +73,7 @@ impl Trail {
         Some(Record { source: Some(source), user, access_key_id, action: action(self.call), ..record })
     }
 
-    /// Queues `record`. The request proceeds even if the record cannot be committed.
+    /// Queues `record`. The reply waits for it in [`Trail::wait_for_commit`].
     pub(crate) fn record(&self, record: Record) {
         let Some(mut record) = self.complete(record) else { return };
         // Anyone can cause anonymous denials, so they cause no commit.
@@ -91,9 +85,11 @@ impl Trail {
             self.count_denial();
         }
         audit_log::limit_texts(&mut record);
-        match self.context.audit.push(record, IfRefused::Proceed) {
-            Some(receipt) => self.state.lock().latest = Some(receipt),
-            None => self.context.metrics.audit_dropped.inc(),
+        let awaited = self.context.audit.push_awaited(record);
+        if awaited.is_dropped() {
+            self.context.metrics.audit_dropped.inc();
+        } else {
+            self.state.lock().latest = Some(awaited);
         }
     }
 
@@ -102,7 +98,7 @@ impl Trail {
     pub(crate) async fn commit(&self, record: Record) -> Result<(), RpcError> {
         let Some(record) = self.complete(record) else { return Ok(()) };
         let outcome = match self.context.audit.push(record, IfRefused::Fail) {
-            Some(receipt) => self.context.clock.timeout(READ_WAIT_MAX, receipt).await,
+            Some(receipt) => self.context.clock.timeout(REQUIRED_WAIT_MAX, receipt).await,
             None => None,
         };
         match outcome {
@@ -112,9 +108,7 @@ impl Trail {
                 Err(RpcError::new(Kind::Full, ErrorCode::NoSpace, message)
                     .hint("ask an administrator to free space on the metadata disk of the supernodes"))
             }
-            Some(Err(_)) | None => {
-                Err(Refusal::new(Kind::Busy, ErrorCode::Busy, "this read is audited, and the audit log is busy").into())
-            }
+            Some(Err(_)) | None => Err(busy_error()),
         }
     }
 
@@ -158,12 +152,16 @@ impl Trail {
         }
     }
 
-    pub(crate) async fn wait_for_commit(&self) {
+    /// Errors: `Busy`: the reply would give access without a record, and must not be sent.
+    pub(crate) async fn wait_for_commit(&self) -> Result<(), RpcError> {
         let latest = self.state.lock().latest.take();
-        if let Some(receipt) = latest {
-            let _ = self.context.clock.timeout(COMMIT_WAIT_MAX, receipt).await;
-        }
+        let Some(awaited) = latest else { return Ok(()) };
+        if awaited.wait(&self.context.clock).await { Ok(()) } else { Err(busy_error()) }
     }
+}
+
+fn busy_error() -> RpcError {
+    Refusal::new(Kind::Busy, ErrorCode::Busy, "this request is audited, and the audit log is busy").into()
 }
 
 /// Returns the audit action name for an RPC, spelled as in `machine/describe.rs`.

@@ -9,8 +9,10 @@
 use std::collections::VecDeque;
 use std::mem::take;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::random::Random;
+use common::time::Clock;
 use parking_lot::Mutex;
 use proto::audit::v1::Record;
 use proto::error::RpcError;
@@ -23,6 +25,10 @@ use crate::model::audit::class::is_order;
 /// The capacity for each kind. Denials and anonymous callers may fill only half of it.
 const RECORDS_MAX: usize = 8192;
 pub(crate) const BATCH_RECORDS_MAX: usize = 256;
+/// How long a request that needs its record waits for the commit before the client must try again.
+pub(crate) const REQUIRED_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How long other replies wait for the commit of their records. After that time, the records stay queued.
+const OPTIONAL_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The outcome of the first attempt to commit a record that has a known outcome.
 pub(crate) type Receipt = oneshot::Receiver<Result<(), RpcError>>;
@@ -34,6 +40,31 @@ pub(crate) enum IfRefused {
     Fail,
     /// The request succeeds, and its record stays queued.
     Proceed,
+}
+
+/// A record for which a reply waits.
+#[derive(Debug)]
+pub(crate) struct AwaitedRecord {
+    /// `None` if the queue was full.
+    receipt: Option<Receipt>,
+    /// Whether the reply gives access, as that of a login does.
+    is_required: bool,
+}
+
+impl AwaitedRecord {
+    /// Whether the reply will be sent although the record is lost.
+    pub(crate) const fn is_dropped(&self) -> bool {
+        self.receipt.is_none() && !self.is_required
+    }
+
+    /// Returns whether the reply may be sent. A full disk does not prevent that, because users log in to delete files
+    /// (P11).
+    pub(crate) async fn wait(self, clock: &Clock) -> bool {
+        let Some(receipt) = self.receipt else { return !self.is_required };
+        let wait_max = if self.is_required { REQUIRED_WAIT_MAX } else { OPTIONAL_WAIT_MAX };
+        let has_outcome = matches!(clock.timeout(wait_max, receipt).await, Some(Ok(_)));
+        has_outcome || !self.is_required
+    }
 }
 
 #[derive(Debug)]
@@ -64,6 +95,8 @@ struct State {
     others: VecDeque<Queued>,
     batch: Vec<Queued>,
     batch_number: u64,
+    /// Whether a full disk has refused a batch, and has accepted only orders since.
+    is_disk_full: bool,
 }
 
 impl State {
@@ -77,7 +110,7 @@ impl State {
 
     /// Orders get a batch of their own, which a full disk does not refuse.
     fn fill_batch(&mut self) {
-        let Self { orders, downloads, others, batch, batch_number } = self;
+        let Self { orders, downloads, others, batch, batch_number, .. } = self;
         *batch_number += 1;
         orders.retain(|queued| !queued.is_withdrawn());
         downloads.retain(|queued| !queued.is_withdrawn());
@@ -125,6 +158,14 @@ impl AuditQueue {
         has_room.then_some(receipt)
     }
 
+    /// Queues the record of a request that has been handled.
+    pub(crate) fn push_awaited(&self, record: Record) -> AwaitedRecord {
+        let gives_access = !record.denied && !is_order(&record);
+        let receipt = self.push(record, IfRefused::Proceed);
+        let is_required = gives_access && (receipt.is_some() || !self.state.lock().is_disk_full);
+        AwaitedRecord { receipt, is_required }
+    }
+
     /// Returns the same batch until it is confirmed or refused.
     pub(crate) fn next_batch(&self) -> Option<Batch> {
         let mut state = self.state.lock();
@@ -136,8 +177,9 @@ impl AuditQueue {
     }
 
     pub(crate) fn confirm_batch(&self) {
-        let batch = take(&mut self.state.lock().batch);
-        for mut queued in batch {
+        let state = &mut *self.state.lock();
+        for mut queued in take(&mut state.batch) {
+            state.is_disk_full &= is_order(&queued.record);
             queued.report(Ok(()));
         }
     }
@@ -145,6 +187,7 @@ impl AuditQueue {
     /// Reports a full disk to every request that waits for a record, except for the orders that were not tried yet.
     pub(crate) fn refuse_batch(&self, error: &RpcError) {
         let state = &mut *self.state.lock();
+        state.is_disk_full = true;
         for mut queued in take(&mut state.batch).into_iter().rev() {
             queued.report(Err(error.clone()));
             state.queue_of(&queued).push_front(queued);
@@ -158,6 +201,8 @@ impl AuditQueue {
 #[cfg(test)]
 mod tests {
     use common::error::Kind;
+    use common::time::ManualTime;
+    use futures::FutureExt;
     use proto::error::ErrorCode;
 
     use super::*;
@@ -192,6 +237,34 @@ mod tests {
         queue.confirm_batch();
         assert_eq!([first.try_recv().ok(), second.try_recv().ok()], [Some(Ok(())), None]);
         assert_eq!(queue.next_batch().unwrap().number, number + 1);
+    }
+
+    #[tokio::test]
+    async fn login_fails_unless_its_record_is_committed_in_time() {
+        let time = ManualTime::default();
+        let clock = time.clock();
+        let queue = AuditQueue::new(&Random::seeded(1));
+        let mut login = Box::pin(queue.push_awaited(event("login")).wait(&clock));
+        let mut denial = Box::pin(queue.push_awaited(Record { denied: true, ..event("login") }).wait(&clock));
+        assert_eq!([login.as_mut().now_or_never(), denial.as_mut().now_or_never()], [None, None]);
+        time.advance(REQUIRED_WAIT_MAX);
+        assert_eq!([login.await, denial.await], [false, true]);
+        let repeated = queue.push_awaited(event("login"));
+        queue.next_batch().unwrap();
+        queue.confirm_batch();
+        assert!(repeated.wait(&clock).await);
+    }
+
+    #[tokio::test]
+    async fn full_queue_refuses_logins_unless_the_disk_is_full() {
+        let clock = ManualTime::default().clock();
+        let queue = AuditQueue::new(&Random::seeded(1));
+        let queued = queue.push_awaited(event("login"));
+        while queue.push(event("login"), IfRefused::Proceed).is_some() {}
+        assert!(!queue.push_awaited(event("login")).wait(&clock).await);
+        queue.refuse_batch(&RpcError::new(Kind::Full, ErrorCode::NoSpace, "full"));
+        assert!(queued.wait(&clock).await);
+        assert!(queue.push_awaited(event("login")).wait(&clock).await);
     }
 
     #[test]
