@@ -112,6 +112,14 @@ impl Trail {
         }
     }
 
+    /// Commits that the operation of `record` was requested. Call this before an operation that has no command of its
+    /// own, because it may take effect although this supernode never learns the outcome.
+    /// Errors: those of [`Trail::commit`].
+    pub(crate) async fn announce(&self, record: &Record) -> Result<(), RpcError> {
+        let detail = format!("requested {}", record.detail).trim_end().to_owned();
+        Box::pin(self.commit(Record { detail, ..record.clone() })).await
+    }
+
     /// Counts a denial and marks it as recorded, so that [`Trail::record_if_denied`] does not record it again.
     pub(crate) fn count_denial(&self) {
         self.state.lock().has_denial = true;

@@ -6,6 +6,7 @@
 
 mod admin_key;
 mod affiliation;
+mod audit;
 mod buckets;
 mod changes;
 mod delegations;

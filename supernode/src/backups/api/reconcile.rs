@@ -282,6 +282,7 @@ pub(crate) async fn confirm(
     if call.step(0).replay(session).await?.is_some() {
         return Ok(wire::ConfirmRecoveryReply::default());
     }
+    call.trail.announce(&Record::default()).await?;
     let commit = |number, step| {
         let command = Command::Recovery(log::Recovery { step: Some(step), ..log::Recovery::default() });
         context.propose(command, call.step(number).key.map(|key| key.dedupe_request(session.principal)))

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use prost::Message;
+use proto::audit::v1::Record;
 use proto::error::{ErrorCode, RpcError};
 use proto::registry::v1::ClusterOrder;
 use proto::registry::v1::cluster_order::Order;
@@ -17,8 +18,14 @@ use crate::model::clusters::cluster;
 const EXECUTION_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Makes the cluster `name` execute `order`. `what` names the action in the error that non-administrators get. Returns
-/// a description of the resulting changes to voters and leadership.
-pub(super) async fn execute(call: &Call, name: &str, order: Order, what: &'static str) -> Result<String, RpcError> {
+/// a description of the resulting changes to voters and leadership. `record` is announced first; a dry run has none.
+pub(super) async fn execute(
+    call: &Call,
+    name: &str,
+    order: Order,
+    what: &'static str,
+    record: Option<&Record>,
+) -> Result<String, RpcError> {
     let context = &call.context;
     let session = LoginSession::authenticate(call).await?;
     session.require_admin(context, what).await?;
@@ -27,6 +34,9 @@ pub(super) async fn execute(call: &Call, name: &str, order: Order, what: &'stati
     let cluster = context.read_local(move |tables| Ok(cluster::by_name(tables, &wanted)?)).await?;
     let unknown = || RpcError::new(Kind::NotFound, ErrorCode::ClusterNotFound, format!("there is no cluster {name}"));
     let id = cluster.filter(|cluster| !cluster.retired).ok_or_else(unknown)?.id;
+    if let Some(record) = record {
+        call.trail.announce(record).await?;
+    }
     let trace_parent = TraceParent::handled().map(|trace| trace.to_string()).unwrap_or_default();
     let order = ClusterOrder { number: order_number(call, session, &order), order: Some(order), trace_parent };
     let execution = context.clock.timeout(EXECUTION_TIMEOUT, context.cluster_orders.execute(id, order));

@@ -21,8 +21,7 @@ use crate::enrollment::api::revoke;
 const ACTION: &str = "drain and retire nodes";
 
 pub(crate) async fn handle(call: Call, request: wire::OrderNodeRequest) -> Result<wire::OrderNodeReply, RpcError> {
-    let (target, dry_run) = (format!("cluster:{}", request.cluster), request.dry_run);
-    let detail = format!("{:?} node={}", request.verb(), request.node_id).to_lowercase();
+    let record = audit_record(&request);
     let revoked = revoke::find_keys(&call.context, &request).await?;
     if !revoked.is_empty() {
         // A retry would not find the keys of a retired member, so they are recorded first. A revocation is permanent,
@@ -31,10 +30,17 @@ pub(crate) async fn handle(call: Call, request: wire::OrderNodeRequest) -> Resul
         revoke::record_keys(&call, revoked).await?;
     }
     let reply = execute(&call, request).await?;
-    if !dry_run {
-        call.trail.record(Record { target, detail, ..Record::default() });
+    if let Some(record) = record {
+        call.trail.record(record);
     }
     Ok(reply)
+}
+
+/// `None` for a dry run.
+fn audit_record(request: &wire::OrderNodeRequest) -> Option<Record> {
+    let target = format!("cluster:{}", request.cluster);
+    let detail = format!("{:?} node={}", request.verb(), request.node_id).to_lowercase();
+    (!request.dry_run).then(|| Record { target, detail, ..Record::default() })
 }
 
 async fn execute(call: &Call, request: wire::OrderNodeRequest) -> Result<wire::OrderNodeReply, RpcError> {
@@ -45,6 +51,7 @@ async fn execute(call: &Call, request: wire::OrderNodeRequest) -> Result<wire::O
 }
 
 async fn order_chunkserver(call: &Call, request: wire::OrderNodeRequest) -> Result<wire::OrderNodeReply, RpcError> {
+    let record = audit_record(&request);
     let order = NodeOrder {
         node_id: request.node_id,
         verb: request.verb,
@@ -54,7 +61,7 @@ async fn order_chunkserver(call: &Call, request: wire::OrderNodeRequest) -> Resu
         revoke: request.revoke,
         public_key: request.public_key,
     };
-    let plan = cluster_order::execute(call, &request.cluster, Order::Node(order), ACTION).await?;
+    let plan = cluster_order::execute(call, &request.cluster, Order::Node(order), ACTION, record.as_ref()).await?;
     Ok(wire::OrderNodeReply { plan })
 }
 
@@ -77,6 +84,9 @@ async fn order_supernode(call: &Call, request: &wire::OrderNodeRequest) -> Resul
     };
     let unknown = || RpcError::new(Kind::Invalid, ErrorCode::Invalid, "this operation is not supported for supernodes");
     let order = order.ok_or_else(unknown)?;
+    if let Some(record) = audit_record(request) {
+        call.trail.announce(&record).await?;
+    }
     let node = NodeId::new(request.node_id);
     let plan = context.group.order_member(node, order, request.dry_run).await.map_err(group_error)?;
     if !request.dry_run {

@@ -20,7 +20,8 @@ pub(crate) async fn handle(call: Call, request: wire::SetRepairRequest) -> Resul
         scrub_cancel: request.scrub_cancel,
         cancel_copies: request.cancel_copies,
     };
-    cluster_order::execute(&call, &request.cluster, Order::Repair(order), "manage repair").await?;
-    call.trail.record(Record { target: format!("cluster:{}", request.cluster), ..Record::default() });
+    let record = Record { target: format!("cluster:{}", request.cluster), ..Record::default() };
+    cluster_order::execute(&call, &request.cluster, Order::Repair(order), "manage repair", Some(&record)).await?;
+    call.trail.record(record);
     Ok(wire::SetRepairReply {})
 }

@@ -50,6 +50,7 @@ async fn reset(call: &Call, session: LoginSession, store: KvStore, shards: Vec<u
     };
     let shards = validate_shards(&store, &shards)?;
     let record = audit_record(&store, "shards", &shards);
+    call.trail.announce(&record).await?;
     let keep_in = keep_survivors(call, session, &store, &shards).await?;
     let order = ResetShards { store_id: store.id, shards, keep_in, rebuild: Vec::new() };
     context.ask_cluster(&cluster, Question::ResetShards(order)).await?;
@@ -92,6 +93,7 @@ async fn rebuild_shards(call: &Call, store: &KvStore, shards: &[u32]) -> Result<
         return Err(RpcError::new(Kind::Conflict, ErrorCode::FeatureLevel, message).hint("upgrade all its nodes"));
     }
     let record = audit_record(store, "rebuild", &rebuild);
+    call.trail.announce(&record).await?;
     let order = ResetShards { store_id: store.id, rebuild, ..ResetShards::default() };
     context.ask_cluster(&cluster, Question::ResetShards(order)).await?;
     call.trail.record(record);
