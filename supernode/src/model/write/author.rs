@@ -79,7 +79,8 @@ impl<'a> Author<'a> {
         writer.rights_of = Some(caller);
         writer.written_path.clone_from(&path);
         let found = found.map(OnceCell::from).unwrap_or_default();
-        Ok(Authorized { writer, caller, path, permit, number: None, moved_to: None, found, file: OnceCell::new() })
+        let file = OnceCell::new();
+        Ok(Authorized { writer, caller, path, needs, permit, number: None, moved_to: None, found, file })
     }
 }
 
@@ -88,6 +89,8 @@ pub(crate) struct Authorized<'a> {
     writer: Writer<'a>,
     pub(crate) caller: Caller,
     pub(crate) path: RemotePath,
+    /// The rights that were checked.
+    pub(crate) needs: Rights,
     pub(crate) permit: Permit,
     /// If the file at the path has this number, the write applies to all of its names.
     pub(super) number: Option<u64>,
@@ -120,6 +123,7 @@ impl<'a> Authorized<'a> {
             writer,
             caller,
             path,
+            needs,
             permit,
             number: None,
             moved_to: None,

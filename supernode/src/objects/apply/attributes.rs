@@ -21,7 +21,7 @@ use crate::model::write::author::Authorized;
 
 pub(super) fn set_tags(request: Request<'_>, tags: &Tags) -> Result<Outcome, ApplyError> {
     let cause = if tags.tags.is_empty() { Cause::TagsDeleted } else { Cause::TagsSet };
-    change(request, &request.authorize(Rights::WRITE)?, Rights::WRITE, cause, |attributes| {
+    change(request, &request.authorize(Rights::WRITE)?, cause, |attributes| {
         attributes.tags.clone_from(&tags.tags);
         check_size(attributes)
     })
@@ -31,17 +31,16 @@ pub(super) fn set_retention(request: Request<'_>, new: Option<Retention>) -> Res
     let target = request.authorize(Rights::WRITE)?;
     require_object_lock(&target.settings)?;
     let bypass = request.bypasses_governance(&target);
-    change(request, &target, Rights::WRITE, Cause::Retention, |attributes| {
+    change(request, &target, Cause::Retention, |attributes| {
         attributes.retention = change_retention(attributes, new, target.command_time(), bypass)?;
         Ok(())
     })
 }
 
 pub(super) fn set_legal_hold(request: Request<'_>, on: bool) -> Result<Outcome, ApplyError> {
-    let needs = if on { Rights::WRITE } else { Rights::MANAGE };
-    let target = request.authorize(needs)?;
+    let target = request.authorize(if on { Rights::WRITE } else { Rights::MANAGE })?;
     require_object_lock(&target.settings)?;
-    change(request, &target, needs, Cause::LegalHold, |attributes| {
+    change(request, &target, Cause::LegalHold, |attributes| {
         attributes.legal_hold = on;
         Ok(())
     })
@@ -54,7 +53,7 @@ pub(super) fn import(request: Request<'_>, new: &Attributes) -> Result<Outcome, 
     if new.retention.is_some() || new.legal_hold {
         require_object_lock(&target.settings)?;
     }
-    store_edit(request, &target, Rights::WRITE, Cause::Unspecified, |attributes| {
+    store_edit(request, &target, Cause::Unspecified, |attributes| {
         let origins = attributes.origin.as_ref().zip(new.origin.as_ref());
         if origins.is_none_or(|(old, new)| old.edited || old.source != new.source) {
             let message = format!("this version of {} was changed here, or is not from this source", target.path);
@@ -71,11 +70,10 @@ pub(super) fn import(request: Request<'_>, new: &Attributes) -> Result<Outcome, 
 fn change(
     request: Request<'_>,
     target: &Authorized<'_>,
-    needs: Rights,
     cause: Cause,
     edit: impl FnOnce(&mut Attributes) -> Result<(), Refusal>,
 ) -> Result<Outcome, ApplyError> {
-    store_edit(request, target, needs, cause, |attributes| {
+    store_edit(request, target, cause, |attributes| {
         let before = attributes.clone();
         edit(attributes)?;
         if *attributes != before
@@ -87,11 +85,9 @@ fn change(
     })
 }
 
-/// `needs` are the rights for which `target` is authorized.
 fn store_edit(
     request: Request<'_>,
     target: &Authorized<'_>,
-    needs: Rights,
     cause: Cause,
     edit: impl FnOnce(&mut Attributes) -> Result<(), Refusal>,
 ) -> Result<Outcome, ApplyError> {
@@ -99,7 +95,7 @@ fn store_edit(
     target.require_visible()?;
     let editor = target.admit_entry()?.with_cause(cause);
     let slot = Slot::of_key(at.tables, &target.bucket, &change.key)?;
-    let found = request.select(target, &slot, needs)?;
+    let found = request.select(target, &slot)?;
     let imported_id = found.as_ref().map(|it| it.imported_id(at.tables, &slot)).transpose()?.unwrap_or_default();
     let row = found.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(&target.path))?;
     let mut metadata = row.metadata.0.clone();

@@ -31,7 +31,7 @@ pub(super) fn apply(request: Request<'_>) -> Result<Outcome, ApplyError> {
             None => Outcome { version, ..Outcome::default() },
         });
     }
-    let Some(selected) = request.select(&target, &slot, Rights::DELETE)? else {
+    let Some(selected) = request.select(&target, &slot)? else {
         return Ok(Outcome::default());
     };
     let imported_id = selected.imported_id(at.tables, &slot)?;

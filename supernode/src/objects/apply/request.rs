@@ -40,17 +40,12 @@ impl<'a> Request<'a> {
         Author { at: self.at, caller: self.caller, timing }
     }
 
-    /// The version of `slot` that the change names, or else the latest one, if the caller has `needs` for it.
-    pub(super) fn select(
-        self,
-        target: &Authorized<'_>,
-        slot: &Slot,
-        needs: Rights,
-    ) -> rusqlite::Result<Option<SelectedVersion>> {
+    /// The version of `slot` that the change names, or else the latest one, if the rights of `target` cover it.
+    pub(super) fn select(self, target: &Authorized<'_>, slot: &Slot) -> rusqlite::Result<Option<SelectedVersion>> {
         let Self { at, change, .. } = self;
         let wanted = version_id::resolve(at.tables, &target.bucket, slot, change.version, &change.version_id)?;
         let selected = history::select(at.tables, target.bucket.id, slot, wanted)?;
-        past::filter_version(at.tables, self.caller, &target.path, needs, selected)
+        past::filter_version(at.tables, self.caller, &target.path, target.needs, selected)
     }
 
     /// Whether the change overrides a retention in governance mode.
