@@ -134,8 +134,8 @@ impl Client {
     /// item stays in the trash, and the same call continues.
     ///
     /// # Errors
-    /// `NotFound`, `Denied`, `Conflict` if the target path exists. `E_INCOMPLETE` if a directory has returned without
-    /// files that have expired, were purged or are lost.
+    /// `NotFound`, `Denied`, `Conflict` if the target path exists. `E_RESTORE_INCOMPLETE` if a directory has returned
+    /// without some of its files.
     pub async fn restore(&self, id: u64, to: Option<&RemotePath>) -> Result<Entry, Error> {
         self.restore_from(id, String::new(), to).await
     }

@@ -242,6 +242,7 @@ error_codes! {
     RequestsBusy = "E_REQUESTS_BUSY",
     RequestTimeout = "E_REQUEST_TIMEOUT",
     RequestTooLarge = "E_REQUEST_TOO_LARGE",
+    RestoreIncomplete = "E_RESTORE_INCOMPLETE",
     Rights = "E_RIGHTS",
     Rotation = "E_ROTATION",
     Seal = "E_SEAL",

@@ -190,9 +190,8 @@ codes! {
         node.key";
     Idle, Unavailable, "A connection was closed because it was idle. The client opens a new one.", "";
     Implausible, Denied, "A member of a group rejected a message that a correct member never sends. The sender is not a voter, or named a term or a log index that the group cannot have reached.", "check whether that member's certificate was stolen or copied";
-    Incomplete, Conflict, "The file cannot replace another one, because a write of its content was refused. Or a \
-        directory was restored from the trash without some of its files.", "write the file again, or delete the \
-        destination first";
+    Incomplete, Conflict, "The file cannot replace another one, because a write of its content was refused.", "write \
+        the file again, or delete the destination first";
     Internal, Other, "An internal error occurred. This is a bug.", "report it with the request id \
         and the log of the server";
     Interrupted, Interrupted, "Ctrl-C or a signal interrupted the command. Completed files are kept. A large upload or a \
@@ -412,6 +411,9 @@ codes! {
         "try again; use a resumable upload on an unreliable network";
     RequestTooLarge, Usage, "The body of an HTTP request exceeds the limit of its route, or its declared length.",
         "";
+    RestoreIncomplete, Conflict, "A directory was restored from the trash without some of its files, for example \
+        because they have expired or were purged. The other files are back.",
+        "look for the missing files in the trash and in snapshots";
     Rights, Usage, "The request names no right, or an unknown one.",
         "use list, read, write, delete or manage, separated by commas";
     Rotation, Conflict, "Replacing the CA of an installation takes three steps, and one step was skipped, or the \

@@ -57,7 +57,7 @@ async function restore({ id, path }) {
     await send("POST", "trash/restore", { id });
     toast(`Restored ${path}.`);
   } catch (error) {
-    if (!hasStatus(error, 409) || hasCode(error, "E_INCOMPLETE")) throw error;
+    if (!hasStatus(error, 409) || hasCode(error, "E_RESTORE_INCOMPLETE")) throw error;
     const to = input({ value: path.replace(/(\.[^./]*)?$/, " (restored)$1"), required: true });
     const submit = () => send("POST", "trash/restore", { id, to: to.value });
     await ask({ title: "The original path is in use", action: "Restore", fields: [field("Restore as", to)], submit });

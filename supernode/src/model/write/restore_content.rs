@@ -161,7 +161,7 @@ fn restored_elsewhere(from: &RemotePath, target: &str) -> ApplyError {
 
 fn restored_without_files(target: &str) -> ApplyError {
     let message = format!("{target} is restored, but without files that have expired, were purged or are lost");
-    let refusal = Refusal::new(Kind::Conflict, ErrorCode::Incomplete, message);
+    let refusal = Refusal::new(Kind::Conflict, ErrorCode::RestoreIncomplete, message);
     refusal.hint("look for the missing files in the trash and in snapshots").into()
 }
 
