@@ -60,7 +60,7 @@ fn build(at: ApplyContext<'_>, command: &Command, reply: &Reply, known: Option<B
         (Command::MakeDirectory(command), _) => of_entry(at, command.caller, &command.path),
         (Command::Rename(command), Reply::Renamed(renamed)) => of_entry(at, command.caller, &renamed.path),
         (Command::Rename(command), _) => of_entry(at, command.caller, &command.to),
-        (Command::RestoreTrash(_), Reply::Restored(restored)) if restored.unfinished => Ok(None),
+        (Command::RestoreTrash(_), Reply::Restored(restored)) if restored.unfinished || restored.incomplete => Ok(None),
         (Command::RestoreTrash(command), Reply::Restored(restored)) => of_entry(at, command.caller, &restored.path),
         (Command::SetBucket(command), _) => of_bucket(at, command.caller, &command.name),
         (Command::ConfigureBucket(command), _) => {

@@ -256,6 +256,41 @@ fn holder_restores_a_directory_without_the_entries_deleted_before_it_was_shared(
 }
 
 #[test]
+fn holder_restores_a_directory_to_another_path_in_several_steps() {
+    for versioned in [false, true] {
+        let mut group = shared(versioned);
+        ok(group.grant("ada", "/ada/team", "bob", EDITOR));
+        for number in 0..20 {
+            group.put("ada", &format!("{HR}/{number}"));
+            trash(&mut group, &format!("{HR}/{number}"));
+        }
+        trash(&mut group, PAY);
+        let item = trash(&mut group, HR);
+        ok(restore(&mut group, "bob", item, "", "/ada/team/hr"));
+        assert_eq!(group.count("directory_restores"), 1);
+        for _ in 0..10 {
+            if group.count("directory_restores") > 0 {
+                ok(restore(&mut group, "bob", item, "", "/ada/team/hr"));
+            }
+        }
+        assert_eq!(group.count("files"), 21, "versioned: {versioned}");
+        assert_eq!(group.shares_of("bob"), ["/ada/team/hr"]);
+    }
+}
+
+#[test]
+fn grant_follows_a_directory_that_returns_without_some_files() {
+    let mut group = shared(false);
+    trash(&mut group, PAY);
+    group.now += KEEP_MILLIS / 2;
+    let item = trash(&mut group, HR);
+    group.now += KEEP_MILLIS / 2;
+    ok(restore(&mut group, "ada", item, "", "/ada/old"));
+    assert_eq!(group.count("trashed_series WHERE is_incomplete"), 1);
+    assert_eq!(group.shares_of("bob"), ["/ada/old"]);
+}
+
+#[test]
 fn holder_restores_an_empty_directory() {
     let mut group = TestGroup::new();
     ok(group.make_directory("ada", HR));

@@ -48,12 +48,13 @@ CREATE TABLE trashed_series (
 
 -- Unfinished restores of such directories. See `model/write/restore_content.rs`.
 CREATE TABLE directory_restores (
-    trash_id     INTEGER NOT NULL,
-    directory_id INTEGER NOT NULL,
-    target       TEXT NOT NULL,
-    before_id    INTEGER NOT NULL,
-    history_key  TEXT,
-    former_key   TEXT NOT NULL,
+    trash_id      INTEGER NOT NULL,
+    directory_id  INTEGER NOT NULL,
+    target        TEXT NOT NULL,
+    defers_grants INTEGER NOT NULL,
+    before_id     INTEGER NOT NULL,
+    history_key   TEXT,
+    former_key    TEXT NOT NULL,
     PRIMARY KEY (trash_id, directory_id)
 ) STRICT, WITHOUT ROWID;
 

@@ -51,6 +51,14 @@ impl<'a> Restored<'a> {
 #[derive(Default)]
 pub(crate) struct Resumption(Vec<(EntryGrant, String)>);
 
+impl Resumption {
+    /// Leaves out the grants of the entry that was at `path`, but not those below it.
+    pub(super) fn without_grants_of(mut self, path: &str) -> Self {
+        self.0.retain(|(grant, _)| grant.path() != path);
+        self
+    }
+}
+
 impl Writer<'_> {
     pub(super) fn has_entry_grants(&self) -> rusqlite::Result<bool> {
         entry_grant::exist_in(self.at.tables, self.bucket.id)
@@ -116,6 +124,24 @@ impl Writer<'_> {
     /// Call this before the restore, and [`Writer::resume_grants`] after it. Content that returns into an existing
     /// directory does not change whose directory that is.
     pub(crate) fn plan_resumption(&self, restored: Restored<'_>) -> rusqlite::Result<Resumption> {
+        let mut planned = Resumption::default();
+        for (grant, prefix) in self.find_resumable(restored)?.0 {
+            if entry_grant::is_unused(self.at.tables, &self.bucket, prefix.trim_end_matches('/'))? {
+                planned.0.push((grant, prefix));
+            }
+        }
+        Ok(planned)
+    }
+
+    /// Resumes the grants that [`Resumption::without_grants_of`] has left out. The caller must know that the directory
+    /// at `restored.to` is the restored one.
+    pub(super) fn resume_grants_of_directory(&self, restored: Restored<'_>) -> rusqlite::Result<()> {
+        let mut planned = self.find_resumable(restored)?;
+        planned.0.retain(|(grant, _)| grant.path() == restored.from);
+        self.resume_grants(planned)
+    }
+
+    fn find_resumable(&self, restored: Restored<'_>) -> rusqlite::Result<Resumption> {
         let tables = self.at.tables;
         let mut planned = Resumption::default();
         let is_in_place = restored.from == restored.to;
@@ -131,11 +157,7 @@ impl Writer<'_> {
         for grant in paused {
             let below = grant.prefix.strip_prefix(&from);
             let prefix = below.map_or_else(|| grant.prefix.clone(), |below| format!("{}/{below}", restored.to));
-            let path = prefix.trim_end_matches('/');
-            if path.parse::<RemotePath>().is_ok()
-                && self.is_own_content(&grant, restored)?
-                && entry_grant::is_unused(tables, &self.bucket, path)?
-            {
+            if prefix.trim_end_matches('/').parse::<RemotePath>().is_ok() && self.is_own_content(&grant, restored)? {
                 planned.0.push((grant, prefix));
             }
         }

@@ -23,7 +23,7 @@ use crate::model::trash::{purge, trashed_keys};
 use crate::model::versions::{edited, version};
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Editor;
-use crate::model::write::entry_grants::Restored;
+use crate::model::write::entry_grants::{Restored, Resumption};
 
 /// A trash item, or a part of a deleted directory.
 pub(crate) struct Trashed<'a> {
@@ -37,15 +37,27 @@ impl Trashed<'_> {
     pub(super) fn content(&self) -> rusqlite::Result<Content> {
         self.part.as_ref().map_or_else(|| self.item.content(), |part| Ok(part.content))
     }
+
+    /// Describes its restore to `to` for the entry grants.
+    pub(super) fn restored_to<'b>(&'b self, to: &'b RemotePath) -> Restored<'b> {
+        Restored { from: self.path, to: to.as_str(), moment: Series::Trash.at(self.item.id), snapshot: None }
+    }
 }
 
 impl Editor<'_> {
     /// Restores `trashed` to `target` in the same bucket, and creates missing parents. Returns the new path.
     pub(super) fn restore_entry(&self, trashed: &Trashed<'_>, target: &Authorized<'_>) -> Result<String, ApplyError> {
+        self.restore_entry_with(trashed, target, self.plan_resumption(trashed.restored_to(&target.path))?)
+    }
+
+    /// Like [`Editor::restore_entry`], but resumes only the grants of `resumption`.
+    pub(super) fn restore_entry_with(
+        &self,
+        trashed: &Trashed<'_>,
+        target: &Authorized<'_>,
+        resumption: Resumption,
+    ) -> Result<String, ApplyError> {
         let past = if target.path.as_str() == trashed.path { Past::Trash(trashed.item.id) } else { Past::Elsewhere };
-        let moment = Series::Trash.at(trashed.item.id);
-        let resumption =
-            self.plan_resumption(Restored { from: trashed.path, to: target.path.as_str(), moment, snapshot: None })?;
         let path = self.restoring(past)?.move_back(trashed, target)?;
         self.resume_grants(resumption)?;
         Ok(path)

@@ -5,8 +5,9 @@
 //!
 //! Invariants: no entry is replaced. One command does bounded work (P10). While work remains, an empty directory stands
 //! in for the restored one in the trash, so that the same command continues, with its caller's rights at that time.
-//! If files are missing, the restore never finishes: it restores the others, and each further command is refused.
-//! The holder of an entry grant restores only the entries that were deleted while it was in force (P9).
+//! If files are missing, the others return and the stand-in stays, so that each further command gets the same reply.
+//! The holder of an entry grant restores only the entries that were deleted while it was in force (P9). The directory's
+//! own grants follow it to another path only in the last step, because their holders need them to reach the stand-in.
 
 use common::error::Kind;
 use common::ids::DirectoryId;
@@ -50,6 +51,8 @@ service::row! {
         /// The directory that stands in for the restored one.
         stand_in: DirectoryId = directory_id,
         target: String,
+        /// Whether the directory's own entry grants have yet to follow it to `target`.
+        defers_grants: bool,
         /// The trash items from this id on are done.
         before_id: u64,
         /// The next key of the history. `None` when all are done.
@@ -77,7 +80,7 @@ impl Editor<'_> {
         {
             return self.restore_with_series(trashed, target, id, series);
         }
-        Ok(log::Restored { path: self.restore_entry(trashed, target)?, unfinished: false })
+        Ok(log::Restored { path: self.restore_entry(trashed, target)?, ..log::Restored::default() })
     }
 
     /// `id` is the directory of `trashed`.
@@ -99,37 +102,61 @@ impl Editor<'_> {
         let progress = match earlier {
             Some(progress) if progress.target == target.path.as_str() => progress,
             Some(progress) => return Err(restored_elsewhere(&from, &progress.target)),
-            None => Progress {
-                trash_id: item.id,
-                stand_in: id,
-                target: self.restore_entry(trashed, target)?,
-                before_id: item.id,
-                history_key: Some(prefix.clone()),
-                former_key: prefix.clone(),
-            },
+            None => self.restore_directory(trashed, target, id, &prefix)?,
         };
         let mut step = Step { editor: self, target, series, from, past, prefix, progress };
         let is_finished = step.run(is_first)?;
+        let is_incomplete = step.series.is_incomplete;
         let mut progress = step.progress;
         let path = progress.target.clone();
+        if is_finished && progress.defers_grants {
+            let restored = if is_first { Some(id) } else { trash_merge::recreated(tables, id)? };
+            if restored.map(PathLookup::Directory) == Some(tree::lookup(tables, &self.bucket, &target.path)?) {
+                self.resume_grants_of_directory(trashed.restored_to(&target.path))?;
+            }
+            progress.defers_grants = false;
+        }
         // A copy to another path may have purged the item. The next command then fails.
         let is_purged =
             (!is_first || trashed.part.is_some()) && deadline::restorable(tables, item.id, self.at.now)?.is_none();
         let statement = "DELETE FROM directory_restores WHERE trash_id = ?1 AND directory_id = ?2";
         row::execute(tables, statement, (sql(item.id), sql(id)))?;
-        if !is_purged && !is_finished {
+        if !is_purged && (!is_finished || is_incomplete) {
             if is_first {
                 progress.stand_in = self.add_stand_in(trashed, series, id)?;
             }
             progress.insert(tables)?;
-            if step.series.is_incomplete {
+            if is_incomplete {
                 series::mark_incomplete(tables, item.id)?;
             }
         } else if !is_purged && !is_first {
             tree::remove(tables, id)?;
             trashed.part.as_ref().map_or_else(|| trash_item::remove(tables, item.id), |_| Ok(()))?;
         }
-        Ok(log::Restored { path, unfinished: !is_finished })
+        Ok(log::Restored { path, unfinished: !is_finished, incomplete: is_finished && is_incomplete })
+    }
+
+    /// Restores the directory `id` of `trashed` without its series, whose keys begin with `prefix`.
+    fn restore_directory(
+        &self,
+        trashed: &Trashed<'_>,
+        target: &Authorized<'_>,
+        id: DirectoryId,
+        prefix: &str,
+    ) -> Result<Progress, ApplyError> {
+        let defers_grants =
+            target.path.as_str() != trashed.path && matches!(target.lookup()?, PathLookup::Nothing { .. });
+        let planned = self.plan_resumption(trashed.restored_to(&target.path))?;
+        let resumption = if defers_grants { planned.without_grants_of(trashed.path) } else { planned };
+        Ok(Progress {
+            trash_id: trashed.item.id,
+            stand_in: id,
+            target: self.restore_entry_with(trashed, target, resumption)?,
+            defers_grants,
+            before_id: trashed.item.id,
+            history_key: Some(prefix.to_owned()),
+            former_key: prefix.to_owned(),
+        })
     }
 
     /// Puts an empty directory at the place in the trash that the directory `restored` has left.
@@ -159,12 +186,6 @@ fn restored_elsewhere(from: &RemotePath, target: &str) -> ApplyError {
     refusal.hint("restore it to that path again").into()
 }
 
-fn restored_without_files(target: &str) -> ApplyError {
-    let message = format!("{target} is restored, but without files that have expired, were purged or are lost");
-    let refusal = Refusal::new(Kind::Conflict, ErrorCode::RestoreIncomplete, message);
-    refusal.hint("look for the missing files in the trash and in snapshots").into()
-}
-
 struct Step<'a> {
     editor: &'a Editor<'a>,
     target: &'a Authorized<'a>,
@@ -179,12 +200,10 @@ struct Step<'a> {
 impl Step<'_> {
     /// Returns whether the restore is finished. A refusal after a write ends the step, and the next one reports it.
     fn run(&mut self, mut has_written: bool) -> Result<bool, ApplyError> {
-        for visited in 0..ROWS_PER_STEP {
+        for _ in 0..ROWS_PER_STEP {
             let position = self.progress.clone();
             match split_refusal(self.visit_next())? {
-                Ok(Visit::Finished) if !self.series.is_incomplete => return Ok(true),
-                Ok(Visit::Finished) if has_written || visited > 0 => break,
-                Ok(Visit::Finished) => return Err(restored_without_files(&self.progress.target)),
+                Ok(Visit::Finished) => return Ok(true),
                 Ok(Visit::Missing) => self.series.is_incomplete = true,
                 Ok(visit) => has_written |= visit == Visit::Restored,
                 Err(refusal) if is_occupied(&refusal) => {}

@@ -36,5 +36,10 @@ pub(crate) async fn handle(call: Call, request: wire::RestoreRequest) -> Result<
         let message = format!("{} is restored, but not yet all of its files", restored.path);
         return Err(RpcError::new(Kind::Conflict, ErrorCode::Partial, message).hint("restore it again to continue"));
     }
+    if restored.incomplete {
+        let message = format!("{} is restored, but some of its files are missing", restored.path);
+        let error = RpcError::new(Kind::Conflict, ErrorCode::RestoreIncomplete, message);
+        return Err(error.hint("look for the missing files in the trash and in snapshots"));
+    }
     read_entry(&call, session, convert::parse_path(&restored.path)?).await
 }

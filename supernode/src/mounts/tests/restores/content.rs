@@ -98,12 +98,8 @@ fn quota_pauses_a_restore_to_another_path() {
 
 /// Restores `home`, which has lost `sub/f`.
 fn check_incomplete_restore(group: &mut TestGroup) {
-    let item = group.item("/ada/home").unwrap();
-    let refusal = (0..20).map(|_| restore(group, item, "", "")).find(|code| code != "ok");
-    assert_eq!(refusal.as_deref(), Some("E_RESTORE_INCOMPLETE"));
-    assert_eq!(restore(group, item, "", ""), "E_RESTORE_INCOMPLETE");
+    group.restore_incomplete("/ada/home", "");
     assert_eq!(FILES.map(|path| group.node(path).is_some()), [true, false, true]);
-    group.check_accounts();
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub(super) fn fill_tables(group: &TestGroup) {
     let rows = "INSERT INTO former_entries VALUES (1, 'gone', 1, 1, 1, 1 << 60, 1, NULL, 0, zeroblob(32), x'');
                 INSERT INTO deletion_series VALUES (1 << 40, 1, 0, 1, 1, 1, 1);
                 INSERT INTO trashed_series VALUES (1 << 40, 1, 1, 1, 1, 0);
-                INSERT INTO directory_restores VALUES (1 << 40, 1, '/ada/gone', 1, NULL, '')";
+                INSERT INTO directory_restores VALUES (1 << 40, 1, '/ada/gone', 0, 1, NULL, '')";
     group.tables.execute_batch(rows).unwrap();
 }
 
@@ -92,17 +92,32 @@ impl TestGroup {
         row::one(&self.tables, "SELECT max(trash_id) FROM trash WHERE path = ?1", [path]).unwrap()
     }
 
-    /// Restores the newest item of `path` in as many steps as that takes, and returns their number.
-    fn restore_all(&mut self, path: &str, part: &str, to: &str) -> usize {
+    /// Runs one step of the restore of the newest item of `path`.
+    fn restore_step(&mut self, path: &str, part: &str, to: &str) -> log::Restored {
         let trash_id = self.item(path).unwrap();
         let caller = Some(self.caller("ada"));
         let command = log::RestoreTrash { caller, trash_id, part: part.into(), to: to.into(), wall_millis: 1 };
+        let reply = self.run(Command::RestoreTrash(command));
+        let Ok(Reply::Restored(restored)) = reply else { panic!("{reply:?}") };
+        self.check_accounts();
+        restored
+    }
+
+    /// Restores the newest item of `path` in as many steps as that takes, and returns their number.
+    fn restore_all(&mut self, path: &str, part: &str, to: &str) -> usize {
         let is_finished = |_: &usize| {
-            let reply = self.run(Command::RestoreTrash(command.clone())).unwrap();
-            self.check_accounts();
-            matches!(reply, Reply::Restored(log::Restored { unfinished: false, .. }))
+            let restored = self.restore_step(path, part, to);
+            assert!(!restored.incomplete, "{path} lacks files");
+            !restored.unfinished
         };
         (1..100).find(is_finished).unwrap()
+    }
+
+    /// Restores the newest item of `path`, and checks that the last step and its repetition report missing files.
+    fn restore_incomplete(&mut self, path: &str, to: &str) {
+        let last = (1..100).map(|_| self.restore_step(path, "", to)).find(|restored| !restored.unfinished).unwrap();
+        assert!(last.incomplete, "{path} counts as complete");
+        assert_eq!(self.restore_step(path, "", to), last);
     }
 
     fn restore_version(&mut self, path: &str, version: u64) {
