@@ -8,9 +8,7 @@ use rusqlite::Connection;
 
 use crate::core::permission::Caller;
 use crate::core::tense::{Series, SeriesPosition, Tense};
-use crate::model::access::entry_grant::{self, EntryGrant};
-use crate::model::access::{entry_period, rules};
-use crate::model::buckets::bucket::Bucket;
+use crate::model::access::{entry_grant, rules};
 use crate::model::names::history::{self, SelectedVersion};
 use crate::model::versions::version;
 
@@ -45,39 +43,6 @@ impl PastRights {
     ) -> rusqlite::Result<bool> {
         let Some(holder) = self.holder else { return Ok(true) };
         Ok(rules::rights(tables, holder.in_tense(tense), path)?.contains(wanted))
-    }
-}
-
-/// A caller's rights to the past of one directory. Unlike [`PastRights`], they stay valid while a restore takes the
-/// entry grants to another path.
-pub(crate) struct DirectoryPast {
-    timeless: Rights,
-    grants: Vec<EntryGrant>,
-}
-
-impl DirectoryPast {
-    /// The limits of the caller's access key at `path` must be checked already.
-    pub(crate) fn of(
-        tables: &Connection,
-        caller: Caller,
-        bucket: &Bucket,
-        path: &RemotePath,
-    ) -> rusqlite::Result<Self> {
-        Ok(Self {
-            timeless: rules::rights(tables, caller.in_tense(Tense::Timeless), path)?,
-            grants: entry_grant::applicable_to(tables, caller.in_tense(Tense::Ever), bucket, path)?,
-        })
-    }
-
-    /// Whether the caller has the rights `wanted` for an entry that left the directory at `moment`.
-    pub(crate) fn allows(&self, tables: &Connection, moment: SeriesPosition, wanted: Rights) -> rusqlite::Result<bool> {
-        let mut rights = self.timeless;
-        for grant in &self.grants {
-            if entry_period::covers(tables, grant.subject(), moment)? {
-                rights = rights.union(grant.rights);
-            }
-        }
-        Ok(rights.contains(wanted))
     }
 }
 

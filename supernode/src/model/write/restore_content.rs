@@ -21,9 +21,9 @@ use service::row::{self, TableRow, sql};
 
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
-use crate::core::tense::{self, SeriesPosition};
+use crate::core::tense::{self, SeriesPosition, Tense};
 use crate::model::access::by_key;
-use crate::model::access::past::DirectoryPast;
+use crate::model::access::past::PastRights;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::parse_path;
 use crate::model::names::former::{self, Past};
@@ -95,7 +95,7 @@ impl Editor<'_> {
         let item = trashed.item;
         let from = parse_path(trashed.path)?;
         let prefix = key_of_path(&from) + "/";
-        let past = DirectoryPast::of(tables, target.caller, &self.bucket, &from)?;
+        let past = PastRights::of(tables, target.caller)?;
         let query = "SELECT * FROM directory_restores WHERE trash_id = ?1 AND directory_id = ?2";
         let earlier: Option<Progress> = row::first(tables, query, (sql(item.id), sql(id)))?;
         let is_first = earlier.is_none();
@@ -191,7 +191,7 @@ struct Step<'a> {
     target: &'a Authorized<'a>,
     series: Series,
     from: RemotePath,
-    past: DirectoryPast,
+    past: PastRights,
     /// The common prefix of the keys below `from`.
     prefix: String,
     progress: Progress,
@@ -240,7 +240,7 @@ impl Step<'_> {
     /// Whether the caller could also restore on its own an entry that was deleted at `moment`.
     fn may_restore(&self, moment: SeriesPosition) -> rusqlite::Result<bool> {
         let to_move = if self.target.path == self.from { Rights::NONE } else { Rights::READ.union(Rights::DELETE) };
-        self.past.allows(self.editor.at.tables, moment, Rights::LIST.union(to_move))
+        self.past.allows(self.editor.at.tables, &self.from, Tense::At(moment), Rights::LIST.union(to_move))
     }
 
     fn restore_item(&mut self, item: &trash_item::Item) -> Result<Visit, ApplyError> {
