@@ -26,25 +26,28 @@ INSERT INTO former_entries
 
 -- The latest series of deletions in a directory, for each deleter. See `model/trash/series.rs`.
 CREATE TABLE deletion_series (
-    directory_id INTEGER NOT NULL,
-    user_id      INTEGER NOT NULL,
-    channel      INTEGER NOT NULL,
-    trash_id     INTEGER NOT NULL,
-    sequence     INTEGER NOT NULL,
-    began_millis INTEGER NOT NULL,
-    last_millis  INTEGER NOT NULL,
+    directory_id  INTEGER NOT NULL,
+    user_id       INTEGER NOT NULL,
+    channel       INTEGER NOT NULL,
+    trash_id      INTEGER NOT NULL,
+    sequence      INTEGER NOT NULL,
+    began_millis  INTEGER NOT NULL,
+    last_millis   INTEGER NOT NULL,
+    is_incomplete INTEGER NOT NULL,
     PRIMARY KEY (directory_id, user_id, channel)
 ) STRICT, WITHOUT ROWID;
 
 -- The deletions that belong to a directory in the trash.
 CREATE TABLE trashed_series (
     trash_id       INTEGER PRIMARY KEY,
+    path           TEXT NOT NULL,
     after_trash_id INTEGER NOT NULL,
     after_sequence INTEGER NOT NULL,
     last_sequence  INTEGER NOT NULL,
     began_millis   INTEGER NOT NULL,
     is_incomplete  INTEGER NOT NULL
 ) STRICT;
+CREATE INDEX trashed_series_by_path ON trashed_series (path, trash_id);
 
 -- Unfinished restores of such directories. See `model/write/restore_content.rs`.
 CREATE TABLE directory_restores (

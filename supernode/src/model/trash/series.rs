@@ -5,13 +5,16 @@
 //! as a *series*: one deleter removes entries of a directory without a long pause, and then the directory itself. A
 //! removed subdirectory counts with its whole series. Only the start of a series is stored, so its cost does not depend
 //! on its length.
+//!
+//! Invariant: when a file of a series can no longer be restored, that series is marked as incomplete, whether it is
+//! still open, in the trash, or partly restored. Marks follow paths, as the restore does.
 
 use std::time::Duration;
 
 use common::ids::{DirectoryId, UserId};
 use common::time::ClusterTime;
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
+use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use crate::core::node::Content;
 use crate::model::added::AddedAt;
@@ -19,8 +22,8 @@ use crate::model::levels;
 use crate::model::names::former::{DeletionPoint, Start};
 use crate::model::names::history::{self, Record, SelectedVersion};
 use crate::model::names::slot::Slot;
-use crate::model::names::subtree_totals;
-use crate::model::schema::TRASH;
+use crate::model::names::{subtree_totals, tree};
+use crate::model::schema::ROOT;
 use crate::model::trash::spare;
 use crate::model::trash::trash_item::Item;
 
@@ -56,6 +59,14 @@ service::row! {
         sequence: u64,
         began: ClusterTime = began_millis,
         last: ClusterTime = last_millis,
+        /// As in [`Series`].
+        is_incomplete: bool,
+    }
+}
+
+impl Open {
+    const fn start(&self) -> Start {
+        Start { moment: DeletionPoint { trash_id: self.trash_id, sequence: self.sequence }, time: self.began }
     }
 }
 
@@ -68,21 +79,18 @@ impl Deleter {
         }
     }
 
-    /// The start and the end of the series that a deletion at `time` would continue.
-    fn find(self, tables: &Connection, time: ClusterTime) -> rusqlite::Result<Option<(Start, ClusterTime)>> {
+    /// The series that a deletion at `time` would continue.
+    fn find(self, tables: &Connection, time: ClusterTime) -> rusqlite::Result<Option<Open>> {
         let query = "SELECT * FROM deletion_series WHERE directory_id = ?1 AND user_id = ?2 AND channel = ?3";
         let found: Option<Open> =
             TABLES.first(tables, query, (sql(self.directory), sql(self.user), self.channel_code()))?;
         let pause_max = if matches!(self.channel, Channel::Announced) { ANNOUNCED_PAUSE_MAX } else { PAUSE_MAX };
-        let found = found.map(|it| {
-            (Start { moment: DeletionPoint { trash_id: it.trash_id, sequence: it.sequence }, time: it.began }, it.last)
-        });
-        Ok(found.filter(|(_, last)| time <= *last + pause_max + PRECISION))
+        Ok(found.filter(|open| time <= open.last + pause_max + PRECISION))
     }
 
     /// The start of the series that is in progress.
     pub(in crate::model) fn start(self, tables: &Connection, now: ClusterTime) -> rusqlite::Result<Option<Start>> {
-        Ok(self.find(tables, now)?.map(|(start, _)| start))
+        Ok(self.find(tables, now)?.map(|open| open.start()))
     }
 
     /// Adds a deletion that lasts from `start`, or else from this moment, until `now`.
@@ -95,7 +103,9 @@ impl Deleter {
         if !TABLES.exist(tables)? {
             return Ok(());
         }
-        let start = match (self.find(tables, start.map_or(now, |start| start.time))?, start) {
+        let found = self.find(tables, start.map_or(now, |start| start.time))?;
+        let is_incomplete = found.as_ref().is_some_and(|open| open.is_incomplete);
+        let start = match (found.map(|open| (open.start(), open.last)), start) {
             (Some((earlier, last)), _) if start.is_none_or(|start| earlier <= start) && now < last + PRECISION => {
                 return Ok(());
             }
@@ -111,16 +121,26 @@ impl Deleter {
         let statement = "DELETE FROM deletion_series WHERE directory_id = ?1 AND user_id = ?2 AND channel = ?3";
         let channel = self.channel_code();
         row::execute(tables, statement, (sql(self.directory), sql(self.user), channel))?;
-        Open { directory: self.directory, user: self.user, channel, trash_id, sequence, began: start.time, last: now }
-            .insert(tables)
+        Open {
+            directory: self.directory,
+            user: self.user,
+            channel,
+            trash_id,
+            sequence,
+            began: start.time,
+            last: now,
+            is_incomplete,
+        }
+        .insert(tables)
     }
 }
 
 service::row! {
     /// The deletions that belong to a directory in the trash: those below its path in these ranges.
-    #[derive(Clone, Copy, Debug)]
+    #[derive(Clone, Debug)]
     pub(crate) struct Series in trashed_series {
         pub(crate) trash_id: u64,
+        path: String,
         pub(crate) after_trash_id: u64,
         pub(crate) after_sequence: u64,
         pub(crate) last_sequence: u64,
@@ -131,7 +151,7 @@ service::row! {
 }
 
 impl Series {
-    pub(crate) const fn start(self) -> Start {
+    pub(crate) const fn start(&self) -> Start {
         Start {
             moment: DeletionPoint { trash_id: self.after_trash_id, sequence: self.after_sequence },
             time: self.began,
@@ -139,20 +159,29 @@ impl Series {
     }
 }
 
-/// Ends the series in the directory `id`, which has just become the newest item of the trash.
-pub(in crate::model) fn finish(tables: &Connection, id: DirectoryId, start: Option<Start>) -> rusqlite::Result<()> {
-    TABLES.execute(tables, "DELETE FROM deletion_series WHERE directory_id = ?1", [sql(id)])?;
-    let Some(Start { moment, time }) = start else { return Ok(()) };
-    let now = DeletionPoint::now(tables)?;
-    Series {
-        trash_id: now.trash_id,
-        after_trash_id: moment.trash_id,
-        after_sequence: moment.sequence,
-        last_sequence: now.sequence,
-        began: time,
-        is_incomplete: false,
+/// Ends the series in the directory `id`, which has just left `path` and become the newest item of the trash.
+pub(in crate::model) fn finish(
+    tables: &Connection,
+    id: DirectoryId,
+    path: &str,
+    start: Option<Start>,
+) -> rusqlite::Result<()> {
+    if let Some(Start { moment, time }) = start {
+        let query = "SELECT EXISTS (SELECT 1 FROM deletion_series
+                     WHERE directory_id = ?1 AND trash_id >= ?2 AND is_incomplete)";
+        let now = DeletionPoint::now(tables)?;
+        Series {
+            trash_id: now.trash_id,
+            path: path.to_owned(),
+            after_trash_id: moment.trash_id,
+            after_sequence: moment.sequence,
+            last_sequence: now.sequence,
+            began: time,
+            is_incomplete: row::one(tables, query, (sql(id), sql(moment.trash_id)))?,
+        }
+        .insert(tables)?;
     }
-    .insert(tables)
+    TABLES.execute(tables, "DELETE FROM deletion_series WHERE directory_id = ?1", [sql(id)])
 }
 
 pub(crate) fn of_item(tables: &Connection, trash_id: u64) -> rusqlite::Result<Option<Series>> {
@@ -179,38 +208,51 @@ pub(crate) fn mark_incomplete(tables: &Connection, trash_id: u64) -> rusqlite::R
     TABLES.execute(tables, "UPDATE trashed_series SET is_incomplete = 1 WHERE trash_id = ?1", [sql(trash_id)])
 }
 
-/// Call this before `item` expires or is purged. Marks only the series of its own directory, which passes the mark on
-/// when it is released or restored.
+/// Call this before `item` expires or is purged.
 pub(super) fn record_release(tables: &Connection, item: &Item) -> rusqlite::Result<()> {
-    // A directory in the trash is named after its item.
-    let query = "SELECT s.* FROM directories d CROSS JOIN trashed_series s ON s.trash_id = CAST(d.name AS INTEGER)
-                 WHERE d.directory_id = ?1 AND d.parent_id = ?2 AND s.after_trash_id < ?3 AND s.trash_id > ?3";
-    match TABLES.first::<Series>(tables, query, (sql(item.directory), sql(TRASH), sql(item.id)))? {
-        Some(series) if !series.is_incomplete && needs(tables, item)? => mark_incomplete(tables, series.trash_id),
-        _ => Ok(()),
-    }
-}
-
-/// Call this when a rule has removed the version `record` from the history of `slot`.
-pub(crate) fn record_expired_version(tables: &Connection, slot: &Slot, record: &Record) -> rusqlite::Result<()> {
-    if !TABLES.exist(tables)? || slot.current.is_some() {
+    if !TABLES.exist(tables)? || !needs(tables, item)? {
         return Ok(());
     }
-    let successor = history::successor(tables, record.bucket, slot, record.sequence)?;
-    if !matches!(successor, Some(SelectedVersion::Marker(_))) {
-        return Ok(());
-    }
-    let query = "SELECT s.* FROM former_entries f
-                 CROSS JOIN trash t ON t.trash_id = f.trash_id AND t.kind = 2 AND t.target = f.directory_id
-                 CROSS JOIN trashed_series s ON s.trash_id = f.trash_id
-                 WHERE f.bucket_id = ?1 AND f.key = ?2 AND f.sequence >= ?3 ORDER BY f.trash_id LIMIT 1";
-    let mut key = record.key.as_str();
-    while let Some((above, _)) = key.rsplit_once('/') {
-        let found: Option<Series> = row::first(tables, query, (sql(record.bucket), above, sql(record.sequence)))?;
-        if let Some(series) = found.filter(|series| series.after_sequence < record.sequence) {
+    let mark_open = "UPDATE deletion_series SET is_incomplete = 1 WHERE directory_id = ?1 AND trash_id < ?2";
+    let query = "SELECT * FROM trashed_series WHERE path = ?1 AND trash_id > ?2 ORDER BY trash_id LIMIT 1";
+    let mut directory = Some(DirectoryId::new(ROOT));
+    for path in ancestors(&item.path) {
+        let name = path.rsplit('/').next().unwrap_or_default();
+        directory = directory.map(|above| tree::child(tables, above, name)).transpose()?.flatten();
+        if let Some(id) = directory {
+            row::execute(tables, mark_open, (sql(id), sql(item.id)))?;
+        }
+        let found: Option<Series> = row::first(tables, query, (path, sql(item.id)))?;
+        if let Some(series) = found.filter(|series| series.after_trash_id < item.id) {
             mark_incomplete(tables, series.trash_id)?;
         }
-        key = above;
     }
     Ok(())
+}
+
+/// Call this when a rule has moved the version `record` from the history of `slot` to the trash. An open series needs
+/// no mark, because it includes the new trash item.
+pub(crate) fn record_expired_version(tables: &Connection, slot: &Slot, record: &Record) -> rusqlite::Result<()> {
+    if !TABLES.exist(tables)? {
+        return Ok(());
+    }
+    // A series that also includes the next version restores that one.
+    let next_sequence = match history::successor(tables, record.bucket, slot, record.sequence)? {
+        Some(SelectedVersion::Earlier(next, _)) => next.sequence,
+        Some(SelectedVersion::Current(_) | SelectedVersion::Marker(_)) | None => NUMBER_MAX,
+    };
+    let is_affected = |series: &Series| series.after_sequence < record.sequence && series.last_sequence < next_sequence;
+    let query = "SELECT * FROM trashed_series WHERE path = ?1 AND last_sequence >= ?2 ORDER BY trash_id LIMIT 1";
+    for path in ancestors(&slot.path()) {
+        let found: Option<Series> = row::first(tables, query, (path, sql(record.sequence)))?;
+        if let Some(series) = found.filter(is_affected) {
+            mark_incomplete(tables, series.trash_id)?;
+        }
+    }
+    Ok(())
+}
+
+/// The paths of the directories above `path`, beginning with its bucket.
+fn ancestors(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').skip(1).filter_map(|(slash, _)| path.get(..slash))
 }

@@ -238,7 +238,7 @@ impl Editor<'_> {
         } else {
             let origin = Origin { bucket: self.bucket.id, directory: parent, name, path: path.as_str() };
             trash_item::put_directory(tables, id, &origin, self.trash)?;
-            series::finish(tables, id, start)?;
+            series::finish(tables, id, path.as_str(), start)?;
             self.remember(path, Departure::Deleted(id, tree::metadata(tables, id)?))?;
         }
         self.pause_grants(path.as_str())?;

@@ -123,7 +123,7 @@ impl Editor<'_> {
         row::execute(tables, statement, (sql(item.id), sql(id)))?;
         if !is_purged && (!is_finished || is_incomplete) {
             if is_first {
-                progress.stand_in = self.add_stand_in(trashed, series, id)?;
+                progress.stand_in = self.add_stand_in(trashed, &step.series, id)?;
             }
             progress.insert(tables)?;
             if is_incomplete {
@@ -163,7 +163,7 @@ impl Editor<'_> {
     fn add_stand_in(
         &self,
         trashed: &Trashed<'_>,
-        series: Series,
+        series: &Series,
         restored: DirectoryId,
     ) -> rusqlite::Result<DirectoryId> {
         let tables = self.at.tables;

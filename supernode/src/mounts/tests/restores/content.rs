@@ -119,15 +119,91 @@ fn restore_reports_a_file_that_has_left_the_trash() {
     }
 }
 
+/// Purges the oldest item of the trash, which must be `sub/f`.
+fn purge_file(group: &mut TestGroup) {
+    let bucket_id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id.get();
+    let purge = Some(log::PurgeForDisks { bucket_id, bytes: 1, ..Default::default() });
+    assert!(group.item("/ada/home/sub/f").is_some());
+    group.run(Command::ExpireTrash(log::ExpireTrash { limit: 100, purge, ..Default::default() })).unwrap();
+    assert_eq!(group.item("/ada/home/sub/f"), None);
+}
+
+fn suspend_versioning(group: &mut TestGroup) {
+    for state in [VersioningState::Enabled, VersioningState::Suspended] {
+        group.configure(ObjectAction::SetVersioning(state.into()));
+    }
+}
+
+#[test]
+fn restore_reports_a_file_that_was_purged_during_the_deletion() {
+    for deletion in [Deletion::Mount, Deletion::Command] {
+        let mut group = TestGroup::with_home(false);
+        match deletion {
+            Deletion::Mount => _ = group.remove_link("/ada/home/sub/f"),
+            Deletion::Command => {
+                suspend_versioning(&mut group);
+                group.delete_part_of_home("/ada/home/sub/f");
+            }
+        }
+        purge_file(&mut group);
+        group.now += 2000;
+        group.delete_home(deletion, &["/ada/home/a", "/ada/home/z"]);
+        check_incomplete_restore(&mut group);
+    }
+}
+
+#[test]
+fn restore_reports_a_file_that_was_purged_from_a_subdirectory_with_suspended_versioning() {
+    let mut group = TestGroup::with_home(false);
+    suspend_versioning(&mut group);
+    group.delete_home(Deletion::Command, &["/ada/home/sub/f", "/ada/home/a", "/ada/home/z"]);
+    purge_file(&mut group);
+    check_incomplete_restore(&mut group);
+}
+
+#[test]
+fn restore_reports_a_file_that_was_purged_between_its_steps() {
+    let mut group = TestGroup::with_home(false);
+    group.remove_link("/ada/home/sub/f");
+    for number in 0..12 {
+        let path = format!("/ada/home/{number}");
+        group.put("ada", &path);
+        group.remove_link(&path);
+    }
+    group.delete_home(Deletion::Mount, &["/ada/home/a", "/ada/home/z"]);
+    assert!(group.restore_step("/ada/home", "", "").unfinished);
+    purge_file(&mut group);
+    check_incomplete_restore(&mut group);
+}
+
+/// Removes an earlier version of `sub/f`, as a limit on the history does.
+fn expire_version(group: &mut TestGroup, version: u64) {
+    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let expiry = log::ExpireObjects {
+        bucket_id: bucket.get(),
+        revision: settings::configuration(&group.tables, bucket).unwrap().revision,
+        versions: vec![log::ExpiredVersion { key: "home/sub/f".into(), version, latest: false }],
+        trash_keep_millis: KEEP_MILLIS,
+        ..Default::default()
+    };
+    group.run(Command::ExpireObjects(expiry)).unwrap();
+}
+
 #[test]
 fn restore_reports_a_version_that_a_rule_has_removed() {
     let mut group = TestGroup::with_home(true);
     let version = group.put("ada", "/ada/home/sub/f").get();
     group.delete_home(Deletion::Command, &FILES);
-    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
-    let revision = settings::configuration(&group.tables, bucket).unwrap().revision;
-    let versions = vec![log::ExpiredVersion { key: "home/sub/f".into(), version, latest: false }];
-    let expiry = log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() };
-    group.run(Command::ExpireObjects(expiry)).unwrap();
+    expire_version(&mut group, version);
     check_incomplete_restore(&mut group);
+}
+
+#[test]
+fn restore_reports_a_removed_version_whose_key_is_in_use_again() {
+    let mut group = TestGroup::with_home(true);
+    let version = group.entry("/ada/home/sub/f").version;
+    group.delete_home(Deletion::Command, &FILES);
+    group.put("ada", "/ada/home/sub/f");
+    expire_version(&mut group, version);
+    group.restore_incomplete("/ada/home", "/ada/other");
 }

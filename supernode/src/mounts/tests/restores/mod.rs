@@ -29,8 +29,8 @@ enum Deletion {
 
 pub(super) fn fill_tables(group: &TestGroup) {
     let rows = "INSERT INTO former_entries VALUES (1, 'gone', 1, 1, 1, 1 << 60, 1, NULL, 0, zeroblob(32), x'');
-                INSERT INTO deletion_series VALUES (1 << 40, 1, 0, 1, 1, 1, 1);
-                INSERT INTO trashed_series VALUES (1 << 40, 1, 1, 1, 1, 0);
+                INSERT INTO deletion_series VALUES (1 << 40, 1, 0, 1, 1, 1, 1, 0);
+                INSERT INTO trashed_series VALUES (1 << 40, '/ada/gone', 1, 1, 1, 1, 0);
                 INSERT INTO directory_restores VALUES (1 << 40, 1, '/ada/gone', 0, 1, NULL, '')";
     group.tables.execute_batch(rows).unwrap();
 }
@@ -67,16 +67,7 @@ impl TestGroup {
         match deletion {
             Deletion::Command if self.delete("ada", "/ada/home", true) == "ok" => {}
             Deletion::Command => {
-                for path in files {
-                    let command = log::Delete {
-                        caller: Some(self.caller("ada")),
-                        path: (*path).to_owned(),
-                        part_of: "/ada/home".into(),
-                        trash_keep_millis: KEEP_MILLIS,
-                        ..Default::default()
-                    };
-                    assert_eq!(self.code(Command::Delete(command)), "ok");
-                }
+                files.iter().for_each(|path| self.delete_part_of_home(path));
                 assert_eq!(self.delete("ada", "/ada/home", true), "ok");
             }
             Deletion::Mount => {
@@ -86,6 +77,17 @@ impl TestGroup {
                 DIRECTORIES.iter().for_each(|path| assert_eq!(self.unlink(SHARED, path, true), "ok"));
             }
         }
+    }
+
+    fn delete_part_of_home(&mut self, path: &str) {
+        let command = log::Delete {
+            caller: Some(self.caller("ada")),
+            path: path.to_owned(),
+            part_of: "/ada/home".into(),
+            trash_keep_millis: KEEP_MILLIS,
+            ..Default::default()
+        };
+        assert_eq!(self.code(Command::Delete(command)), "ok");
     }
 
     fn item(&self, path: &str) -> Option<u64> {
