@@ -27,7 +27,7 @@ use crate::model::access::past::PastRights;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::parse_path;
 use crate::model::names::former::{self, Past};
-use crate::model::names::history::{self, SelectedVersion};
+use crate::model::names::history::{self, Record, SelectedVersion};
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::schema::TRASH;
@@ -250,6 +250,12 @@ impl Step<'_> {
         if !self.may_restore(tense::Series::Trash.at(item.id))? {
             return Ok(Visit::Skipped);
         }
+        // An earlier version may have moved from the history to the trash during the deletion.
+        if let Content::Version(id) = item.content()?
+            && self.deleted_version(&(key_of_path(&self.from) + below))?.is_some_and(|deleted| deleted.version > id)
+        {
+            return Ok(Visit::Skipped);
+        }
         if !deadline::is_restorable(at.tables, item, at.now)? {
             return Ok(if series::needs(at.tables, item)? { Visit::Missing } else { Visit::Skipped });
         }
@@ -260,38 +266,45 @@ impl Step<'_> {
         Ok(Visit::Restored)
     }
 
+    /// The version of `key` that the series has moved to the history last.
+    fn deleted_version(&self, key: &str) -> rusqlite::Result<Option<Record>> {
+        let before = |sequence: u64| history::before(self.editor.at.tables, self.editor.bucket.id, key, sequence);
+        // A rule or a later write may have removed the delete marker.
+        let deleted = match before(self.series.last_sequence + 1)? {
+            Some(last) if last.marker => before(last.sequence)?,
+            last => last,
+        };
+        Ok(deleted.filter(|it| !it.marker && it.sequence > self.series.after_sequence))
+    }
+
     fn restore_version(&self, key: &str) -> Result<Visit, ApplyError> {
         let tables = self.editor.at.tables;
         let bucket = &self.editor.bucket;
-        let is_in_place = self.target.path == self.from;
-        // At its own path, a key that was written since stays as it is.
-        let end = if is_in_place { row::NUMBER_MAX } else { self.series.last_sequence + 1 };
-        let range = self.series.after_sequence + 1..=self.series.last_sequence;
-        let marker =
-            history::before(tables, bucket.id, key, end)?.filter(|it| it.marker && range.contains(&it.sequence));
-        let Some(marker) = marker else { return Ok(Visit::Skipped) };
-        let deleted = history::before(tables, bucket.id, key, marker.sequence)?;
-        let Some(deleted) = deleted.filter(|it| !it.marker && range.contains(&it.sequence)) else {
-            return Ok(Visit::Skipped);
-        };
+        let Some(deleted) = self.deleted_version(key)? else { return Ok(Visit::Skipped) };
         let moment = tense::Series::History.at(deleted.sequence);
         if !self.may_restore(moment)? {
             return Ok(Visit::Skipped);
         }
-        if !is_in_place {
-            let from = format!("/{}/{key}", bucket.name);
-            let to = format!("/{}/{}", bucket.name, self.target_key(key));
-            let resumption = self.editor.plan_resumption(Restored { from: &from, to: &to, moment, snapshot: None })?;
-            let visit = self.copy(key, &version::referenced(tables, deleted.version)?)?;
-            self.editor.resume_grants(resumption)?;
-            return Ok(visit);
+        let is_in_place = self.target.path == self.from;
+        if is_in_place {
+            let slot = Slot::of_key(tables, bucket, key)?;
+            if slot.current.is_some() {
+                return Ok(Visit::Skipped);
+            }
+            // A key that was written since keeps its later history, and gets a copy.
+            let newest = history::newest(tables, bucket.id, key)?;
+            if let Some(marker) = newest.filter(|it| it.marker && it.sequence <= self.series.last_sequence) {
+                self.editor.remove(&slot, &SelectedVersion::Marker(marker))?;
+                return Ok(Visit::Restored);
+            }
         }
-        let slot = Slot::of_key(tables, bucket, key)?;
-        if slot.current.is_some() {
-            return Ok(Visit::Skipped);
-        }
-        self.editor.remove(&slot, &SelectedVersion::Marker(marker))?;
-        Ok(Visit::Restored)
+        let from = format!("/{}/{key}", bucket.name);
+        let to = format!("/{}/{}", bucket.name, self.target_key(key));
+        let resumption = self.editor.plan_resumption(Restored { from: &from, to: &to, moment, snapshot: None })?;
+        let past = if is_in_place { Past::History(deleted.sequence) } else { Past::Elsewhere };
+        let visit = self.copy(key, &version::referenced(tables, deleted.version)?, past)?;
+        self.editor.resume_grants(resumption)?;
+        Ok(visit)
     }
 
     fn restore_former(&self, key: &str) -> Result<Visit, ApplyError> {
@@ -314,7 +327,7 @@ impl Step<'_> {
                 return Ok(Visit::Skipped);
             };
             other.metadata.0.linked_file = file;
-            return self.copy(key, &other);
+            return self.copy(key, &other, Past::Elsewhere);
         }
         let path = parse_path(&format!("/{}/{}", editor.bucket.name, self.target_key(key)))?;
         let PathLookup::Nothing { above, missing } = tree::lookup(tables, &editor.bucket, &path)? else {
@@ -330,7 +343,7 @@ impl Step<'_> {
     }
 
     /// Stores a copy of `source` for the deleted `key`, like any other new file.
-    fn copy(&self, key: &str, source: &Version) -> Result<Visit, ApplyError> {
+    fn copy(&self, key: &str, source: &Version, past: Past) -> Result<Visit, ApplyError> {
         let tables = self.editor.at.tables;
         let bucket = &self.editor.bucket;
         let key = self.target_key(key);
@@ -343,7 +356,7 @@ impl Step<'_> {
         let target = self.target.authorize_other(by_key::key_path(&bucket.name, &key)?, Rights::WRITE)?;
         let new = NewVersion { size_bytes: source.size_bytes, ..NewVersion::default() };
         let mut admitted = target.offer(new)?.admit_at_key(&key)?;
-        admitted.editor = admitted.editor.restoring(Past::Elsewhere)?;
+        admitted.editor = admitted.editor.restoring(past)?;
         let Attributes { headers, tags, .. } = source.attributes();
         admitted.store_copy(
             source,

@@ -207,3 +207,37 @@ fn restore_reports_a_removed_version_whose_key_is_in_use_again() {
     expire_version(&mut group, version);
     group.restore_incomplete("/ada/home", "/ada/other");
 }
+
+#[test]
+fn file_returns_although_its_key_was_written_and_left_again() {
+    let mut group = TestGroup::with_home(true);
+    group.put_small("ada", "/ada/home/a", b"deleted");
+    group.delete_home(Deletion::Command, &FILES);
+    group.put_small("ada", "/ada/home/a", b"later");
+    assert_eq!(group.rename("ada", "/ada/home", "/ada/later", false), "ok");
+    group.restore_all("/ada/home", "", "");
+    assert_eq!(group.entry("/ada/home/a").digest, digest(b"deleted"));
+}
+
+#[test]
+fn file_returns_although_a_write_has_replaced_its_delete_marker() {
+    let mut group = TestGroup::with_home(true);
+    group.put_small("ada", "/ada/home/a", b"deleted");
+    suspend_versioning(&mut group);
+    group.delete_home(Deletion::Command, &FILES);
+    group.put_small("ada", "/ada/home/a", b"later");
+    group.restore_all("/ada/home", "", "/ada/other");
+    assert_eq!(group.entry("/ada/other/a").digest, digest(b"deleted"));
+}
+
+#[test]
+fn version_that_expires_during_the_deletion_does_not_take_the_place_of_the_file() {
+    let mut group = TestGroup::with_home(true);
+    let earlier = group.entry("/ada/home/sub/f").version;
+    group.put_small("ada", "/ada/home/sub/f", b"deleted");
+    group.delete_part_of_home("/ada/home/sub/f");
+    expire_version(&mut group, earlier);
+    group.delete_home(Deletion::Command, &["/ada/home/a", "/ada/home/z"]);
+    group.restore_all("/ada/home", "", "");
+    assert_eq!(group.entry("/ada/home/sub/f").digest, digest(b"deleted"));
+}
