@@ -262,8 +262,14 @@ impl Step<'_> {
         self.series.is_incomplete |= series::is_incomplete(at.tables, item.id)?;
         let target =
             self.target.authorize_other(parse_path(&format!("{}{below}", self.target.path))?, Rights::WRITE)?;
-        self.editor.restore_entry(&Trashed { item, part: None, path: &item.path }, &target)?;
-        Ok(Visit::Restored)
+        match split_refusal(self.editor.restore_entry(&Trashed { item, part: None, path: &item.path }, &target))? {
+            Ok(_) => Ok(Visit::Restored),
+            // A newer file stands for a deleted one, but a newer directory does not stand for a deleted one's files.
+            Err(refusal) if is_occupied(&refusal) && item.content()?.version().is_none() => {
+                Ok(if series::needs(at.tables, item)? { Visit::Missing } else { Visit::Skipped })
+            }
+            Err(refusal) => Err(refusal.into()),
+        }
     }
 
     /// The version of `key` that the series has moved to the history last.
@@ -324,7 +330,8 @@ impl Step<'_> {
         if let Some(digest) = row.digest {
             let file = row.metadata.0.linked_file;
             let Some(mut other) = editor.find_linked(file, &|other| other.digest == digest, usize::MAX)? else {
-                return Ok(Visit::Skipped);
+                let is_taken = Slot::of_key(tables, &editor.bucket, &self.target_key(key))?.current.is_some();
+                return Ok(if is_taken { Visit::Skipped } else { Visit::Missing });
             };
             other.metadata.0.linked_file = file;
             return self.copy(key, &other, Past::Elsewhere);

@@ -241,3 +241,17 @@ fn version_that_expires_during_the_deletion_does_not_take_the_place_of_the_file(
     group.restore_all("/ada/home", "", "");
     assert_eq!(group.entry("/ada/home/sub/f").digest, digest(b"deleted"));
 }
+
+#[test]
+fn restore_reports_a_subdirectory_that_cannot_be_merged() {
+    let mut group = TestGroup::with_home(false);
+    for path in ["/ada/home/sub/restored", "/ada/home/sub/replaced"] {
+        group.put("ada", path);
+    }
+    for path in ["/ada/home/sub", "/ada/home/empty", "/ada/home/a", "/ada/home/z", "/ada/home"] {
+        assert_eq!(group.delete("ada", path, true), "ok");
+    }
+    group.restore_all("/ada/home/sub", "/ada/home/sub/restored", "");
+    group.put("ada", "/ada/home/sub/replaced");
+    check_incomplete_restore(&mut group);
+}

@@ -69,6 +69,14 @@ fn directory_returns_with_its_links() {
 }
 
 #[test]
+fn restore_reports_a_link_whose_file_is_gone() {
+    let mut group = with_links(false);
+    group.delete_home(Deletion::Mount, &[&FILES[..], &NAMES[..2]].concat());
+    assert_eq!(group.delete("ada", NAMES[2], false), "ok");
+    group.restore_incomplete("/ada/home", "");
+}
+
+#[test]
 fn single_names_return_as_links_from_the_trash_and_the_history() {
     for is_versioned in [false, true] {
         let mut group = with_links(is_versioned);
