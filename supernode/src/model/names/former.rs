@@ -3,15 +3,20 @@
 //!
 //! Invariant (P8): a row is removed some days after nothing below its path can be restored any more. Each insertion
 //! checks more old rows than it adds.
+//!
+//! Invariant (P9, P10): the rows of one owner are bounded. Beyond the limit, the oldest are evicted, and a restore that
+//! may have needed one of them creates private parents, or reports that files are missing.
 
 use std::time::Duration;
 
-use common::ids::{BucketId, Digest, DirectoryId};
+use common::ids::{BucketId, Digest, DirectoryId, UserId};
 use common::time::ClusterTime;
-use proto::names_log::v1::MetadataList;
+use proto::metadata::MODE;
+use proto::names_log::v1::{Metadata, MetadataList};
 use rusqlite::Connection;
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
+use crate::model::access::user;
 use crate::model::added::AddedAt;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::names::{history, tree};
@@ -23,6 +28,10 @@ const CHECK_PERIOD: Duration = Duration::from_secs(24 * 3600);
 const CHECKS_PER_INSERTION: u32 = 3;
 /// The earlier paths of an expiring directory for which its subdirectories are recorded (P10).
 const PATHS_MAX: u32 = 4;
+/// The weight by which the rows of an owner may exceed that owner's entries. A row weighs 1, plus 1 per KiB.
+const EXTRA_WEIGHT_MAX: u64 = if cfg!(test) { 400 } else { 1_000_000 };
+/// More than the weight of any row.
+const EVICTIONS_PER_INSERTION: u32 = 32;
 
 /// A point in the order of deletions: the latest id of a trash item, and the latest sequence number of the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +41,8 @@ pub(crate) struct DeletionPoint {
 }
 
 impl DeletionPoint {
+    const FIRST: Self = Self { trash_id: 0, sequence: 0 };
+
     pub(crate) fn now(tables: &Connection) -> rusqlite::Result<Self> {
         Ok(Self { trash_id: counter::TRASH.get(tables)?, sequence: counter::HISTORY.get(tables)? })
     }
@@ -63,6 +74,8 @@ service::row! {
         bucket: BucketId = bucket_id,
         /// The path below the bucket.
         key: String,
+        /// The bucket's owner when the entry left.
+        owner: UserId,
         /// The [`DeletionPoint`] at which the entry left.
         trash_id: u64,
         sequence: u64,
@@ -92,15 +105,24 @@ pub(crate) enum Departure {
 
 /// A directory as it was.
 pub(crate) struct Original {
-    pub(crate) id: DirectoryId,
+    /// `None` if its row may have been evicted.
+    pub(crate) id: Option<DirectoryId>,
     pub(crate) metadata: MetadataList,
+}
+
+impl Original {
+    /// Counts as inherited, so that a merge with the real directory keeps that one's attributes.
+    fn private() -> Self {
+        let entries = vec![Metadata { key: MODE.to_owned(), value: "0700".to_owned() }];
+        Self { id: None, metadata: MetadataList { entries, inherited: true, ..MetadataList::default() } }
+    }
 }
 
 /// Call this after the entry and its content have left `key`.
 pub(in crate::model) fn record(
     tables: &Connection,
     now: ClusterTime,
-    bucket: BucketId,
+    bucket: &Bucket,
     key: String,
     departure: Departure,
 ) -> rusqlite::Result<()> {
@@ -117,8 +139,21 @@ pub(in crate::model) fn record(
     let DeletionPoint { trash_id, sequence } = DeletionPoint::now(tables)?;
     let check = now + CHECK_PERIOD;
     let metadata = Encoded(metadata);
-    Former { bucket, key, trash_id, sequence, left: now, check, horizon: None, directory, is_moved, digest, metadata }
-        .add(tables, now)
+    Former {
+        bucket: bucket.id,
+        key,
+        owner: bucket.owner,
+        trash_id,
+        sequence,
+        left: now,
+        check,
+        horizon: None,
+        directory,
+        is_moved,
+        digest,
+        metadata,
+    }
+    .add(tables, now)
 }
 
 /// Call this before the directory `id` expires from the trash, where it is `name` in `parent`.
@@ -157,14 +192,19 @@ impl Former {
         let query = "SELECT * FROM former_entries WHERE check_millis <= ?1
                      ORDER BY check_millis, bucket_id, key, trash_id, sequence LIMIT ?2";
         let due = row::all::<Self>(tables, query, (sql(now), CHECKS_PER_INSERTION))?;
-        due.into_iter().try_for_each(|row| row.review(tables, now))
+        due.into_iter().try_for_each(|row| row.review(tables, now))?;
+        evict_excess(tables, self.owner)
+    }
+
+    fn remove(&self, tables: &Connection) -> rusqlite::Result<()> {
+        let statement =
+            "DELETE FROM former_entries WHERE bucket_id = ?1 AND key = ?2 AND trash_id = ?3 AND sequence = ?4";
+        row::execute(tables, statement, (sql(self.bucket), &self.key, sql(self.trash_id), sql(self.sequence)))
     }
 
     /// Versions move from the history to the trash, so the horizon is set only when the history is gone.
     fn review(self, tables: &Connection, now: ClusterTime) -> rusqlite::Result<()> {
-        let statement =
-            "DELETE FROM former_entries WHERE bucket_id = ?1 AND key = ?2 AND trash_id = ?3 AND sequence = ?4";
-        row::execute(tables, statement, (sql(self.bucket), &self.key, sql(self.trash_id), sql(self.sequence)))?;
+        self.remove(tables)?;
         let check = now + CHECK_PERIOD;
         if self.has_history(tables)? {
             return Self { check, horizon: None, ..self }.insert(tables);
@@ -187,8 +227,34 @@ impl Former {
     }
 
     fn into_original(self) -> Option<Original> {
-        Some(Original { id: self.directory?, metadata: self.metadata.0 })
+        Some(Original { id: Some(self.directory?), metadata: self.metadata.0 })
     }
+}
+
+/// Evicts the oldest rows of `owner` while they exceed the limit.
+fn evict_excess(tables: &Connection, owner: UserId) -> rusqlite::Result<()> {
+    let oldest = "SELECT * FROM former_entries WHERE owner = ?1 ORDER BY trash_id, sequence, bucket_id, key LIMIT 1";
+    let note = "INSERT INTO former_evictions SELECT bucket_id, ?2, ?3 FROM buckets WHERE bucket_id = ?1
+                ON CONFLICT (bucket_id) DO UPDATE SET trash_id = max(trash_id, ?2), sequence = max(sequence, ?3)";
+    for _ in 0..EVICTIONS_PER_INSERTION {
+        let weight: Option<u64> =
+            row::first(tables, "SELECT weight FROM former_totals WHERE owner = ?1", [sql(owner)])?;
+        let excess = weight.unwrap_or(0).saturating_sub(EXTRA_WEIGHT_MAX);
+        if excess == 0 || excess <= user::by_id(tables, owner)?.map_or(0, |it| it.entries) {
+            break;
+        }
+        let Some(evicted) = row::first::<Former>(tables, oldest, [sql(owner)])? else { break };
+        evicted.remove(tables)?;
+        row::execute(tables, note, (sql(evicted.bucket), sql(evicted.trash_id), sql(evicted.sequence)))?;
+    }
+    Ok(())
+}
+
+/// Whether a row of `bucket` from `since` or later was evicted.
+pub(crate) fn has_evicted(tables: &Connection, bucket: BucketId, since: DeletionPoint) -> rusqlite::Result<bool> {
+    let query =
+        "SELECT EXISTS (SELECT 1 FROM former_evictions WHERE bucket_id = ?1 AND trash_id >= ?2 AND sequence >= ?3)";
+    row::one(tables, query, (sql(bucket), sql(since.trash_id), sql(since.sequence)))
 }
 
 /// The first key at or after `from` that has a row.
@@ -242,13 +308,18 @@ pub(crate) fn originals(
                 end = end.min(row.moment());
                 row.into_original()
             }
-            (_, Some(id)) => Some(Original { id, metadata: view.directory(tables, id)?.metadata.unwrap_or_default() }),
+            (_, Some(id)) => {
+                Some(Original { id: Some(id), metadata: view.directory(tables, id)?.metadata.unwrap_or_default() })
+            }
             // A version may have entered the trash from the history, after its directory was deleted.
             _ if since.is_some() => last(tables, bucket.id, &key, NUMBER_MAX)?.and_then(Former::into_original),
             _ => None,
         };
-        above = original.as_ref().map(|original| original.id);
-        found.push(original);
+        above = original.as_ref().and_then(|original| original.id);
+        // If no row was found, any evicted one may have been the right one.
+        let needed = since.map(|since| if original.is_some() { since } else { DeletionPoint::FIRST });
+        let is_doubtful = needed.map_or(Ok(false), |needed| has_evicted(tables, bucket.id, needed))?;
+        found.push(if is_doubtful { Some(Original::private()) } else { original });
     }
     Ok(found)
 }

@@ -2,6 +2,7 @@
 CREATE TABLE former_entries (
     bucket_id    INTEGER NOT NULL,
     key          TEXT NOT NULL,
+    owner        INTEGER NOT NULL,
     trash_id     INTEGER NOT NULL,
     sequence     INTEGER NOT NULL,
     left_millis  INTEGER NOT NULL,
@@ -16,9 +17,34 @@ CREATE TABLE former_entries (
 CREATE INDEX former_by_check ON former_entries (check_millis);
 CREATE INDEX former_by_directory ON former_entries (directory_id, trash_id, sequence, key)
     WHERE directory_id IS NOT NULL;
+CREATE INDEX former_by_owner ON former_entries (owner, trash_id, sequence, bucket_id, key);
+
+CREATE TABLE former_totals (
+    owner  INTEGER PRIMARY KEY,
+    weight INTEGER NOT NULL
+) STRICT;
+CREATE TRIGGER former_entry_added AFTER INSERT ON former_entries BEGIN
+    INSERT INTO former_totals VALUES (new.owner, 1 + (length(CAST(new.key AS BLOB)) + length(new.metadata)) / 1024)
+        ON CONFLICT (owner) DO UPDATE SET weight = weight + excluded.weight;
+END;
+CREATE TRIGGER former_entry_removed AFTER DELETE ON former_entries BEGIN
+    UPDATE former_totals SET weight = weight - 1 - (length(CAST(old.key AS BLOB)) + length(old.metadata)) / 1024
+        WHERE owner = old.owner;
+    DELETE FROM former_totals WHERE owner = old.owner AND weight = 0;
+END;
+
+-- The latest point of which a bucket has lost a row of former_entries to the limit.
+CREATE TABLE former_evictions (
+    bucket_id INTEGER PRIMARY KEY,
+    trash_id  INTEGER NOT NULL,
+    sequence  INTEGER NOT NULL
+) STRICT;
+CREATE TRIGGER bucket_of_former_evictions_removed AFTER DELETE ON buckets BEGIN
+    DELETE FROM former_evictions WHERE bucket_id = old.bucket_id;
+END;
 
 INSERT INTO former_entries
-    SELECT t.bucket_id, substr(path, length(b.name) + 3), trash_id,
+    SELECT t.bucket_id, substr(path, length(b.name) + 3), b.owner, trash_id,
         coalesce((SELECT value FROM counters WHERE name = 'history'), 0), trashed_millis, trashed_millis, NULL,
         target, 0, NULL, d.metadata
     FROM trash t JOIN buckets b USING (bucket_id) JOIN directories d ON d.directory_id = target

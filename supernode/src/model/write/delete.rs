@@ -261,7 +261,7 @@ impl Editor<'_> {
 
     /// Records that an entry has left `path`.
     pub(super) fn remember(&self, path: &RemotePath, departure: Departure) -> rusqlite::Result<()> {
-        former::record(self.at.tables, self.at.now, self.bucket.id, key_of_path(path), departure)
+        former::record(self.at.tables, self.at.now, &self.bucket, key_of_path(path), departure)
     }
 
     /// Records the deletion of the `files` below `path` in their histories. Refuses if the client must delete them one

@@ -37,7 +37,7 @@ impl Editor<'_> {
         let row = version::referenced(tables, id)?;
         if self.disposal.discarded == Some(row.id) {
             let departure = Departure::Link { file, digest: row.digest };
-            former::record(tables, self.at.now, self.bucket.id, slot.key.clone(), departure)?;
+            former::record(tables, self.at.now, &self.bucket, slot.key.clone(), departure)?;
         }
         version::set_metadata(tables, &row, MetadataList { linked_file: file, ..row.metadata.0.clone() })
     }

@@ -89,13 +89,15 @@ impl Editor<'_> {
         trashed: &Trashed<'_>,
         target: &Authorized<'_>,
         id: DirectoryId,
-        series: Series,
+        mut series: Series,
     ) -> Result<log::Restored, ApplyError> {
         let tables = self.at.tables;
         let item = trashed.item;
         let from = parse_path(trashed.path)?;
         let prefix = key_of_path(&from) + "/";
         let past = PastRights::of(tables, target.caller)?;
+        // The evicted rows may have been hard links or empty directories of the series.
+        series.is_incomplete |= former::has_evicted(tables, self.bucket.id, series.start().moment)?;
         let query = "SELECT * FROM directory_restores WHERE trash_id = ?1 AND directory_id = ?2";
         let earlier: Option<Progress> = row::first(tables, query, (sql(item.id), sql(id)))?;
         let is_first = earlier.is_none();

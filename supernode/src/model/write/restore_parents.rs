@@ -58,8 +58,9 @@ impl Editor<'_> {
         let tables = self.at.tables;
         let MetadataList { entries, explicit, inherited, .. } = original.metadata;
         tree::set_metadata(tables, id, MetadataList { entries, explicit, inherited, ..MetadataList::default() })?;
-        let exists = View::LIVE.place_of(tables, original.id)?.is_some();
-        let is_in_trash = exists && View::LIVE.path_of(tables, original.id)?.is_none();
-        trash_merge::record(tables, original.id, id, is_in_trash.into())
+        let Some(original) = original.id else { return Ok(()) };
+        let exists = View::LIVE.place_of(tables, original)?.is_some();
+        let is_in_trash = exists && View::LIVE.path_of(tables, original)?.is_none();
+        trash_merge::record(tables, original, id, is_in_trash.into())
     }
 }

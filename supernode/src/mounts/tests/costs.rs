@@ -137,7 +137,7 @@ fn changes_of_a_mount_stay_within_their_statements_and_pages() {
     let link = wire::Link { from: place("g"), number: CHOSEN, to: place("h") };
     for (name, action, statements_max, pages_max) in [
         ("mkdir", Action::MakeDirectory(mkdir), 38, 14),
-        ("rmdir", remove("d", true), 59, 18),
+        ("rmdir", remove("d", true), 60, 20),
         ("create", create("f", CHOSEN), 51, 14),
         ("lock", Action::SetLock(lock(LockMode::Exclusive)), 30, 8),
         ("unlock", Action::SetLock(lock(LockMode::None)), 13, 8),

@@ -28,7 +28,7 @@ enum Deletion {
 }
 
 pub(super) fn fill_tables(group: &TestGroup) {
-    let rows = "INSERT INTO former_entries VALUES (1, 'gone', 1, 1, 1, 1 << 60, 1, NULL, 0, zeroblob(32), x'');
+    let rows = "INSERT INTO former_entries VALUES (1, 'gone', 1, 1, 1, 1, 1 << 60, 1, NULL, 0, zeroblob(32), x'');
                 INSERT INTO deletion_series VALUES (1 << 40, 1, 0, 1, 1, 1, 1, 0);
                 INSERT INTO trashed_series VALUES (1 << 40, '/ada/gone', 1, 1, 1, 1, 0);
                 INSERT INTO directory_restores VALUES (1 << 40, 1, '/ada/gone', 0, 1, NULL, '')";
@@ -37,6 +37,7 @@ pub(super) fn fill_tables(group: &TestGroup) {
 
 pub(super) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
     row::all::<Former>(tables, "SELECT * FROM former_entries", [])?;
+    row::all::<u64>(tables, "SELECT weight FROM former_totals", [])?;
     row::all::<Open>(tables, "SELECT * FROM deletion_series", [])?;
     row::all::<Series>(tables, "SELECT * FROM trashed_series", [])?;
     row::all::<Progress>(tables, "SELECT * FROM directory_restores", []).map(drop)

@@ -73,6 +73,24 @@ fn former_directories_are_forgotten_with_their_files() {
 }
 
 #[test]
+fn former_directories_are_bounded_and_their_eviction_widens_no_access() {
+    let mut group = TestGroup::with_home(false);
+    group.delete_home(Deletion::Mount, &FILES);
+    group.make_directory("ada", "/ada/0");
+    assert_eq!(group.set_attributes(SHARED, "/ada/0", &[("user.large", &"x".repeat(7500))], &[]), "ok");
+    for number in 0..80 {
+        assert_eq!(group.rename("ada", &format!("/ada/{number}"), &format!("/ada/{}", number + 1), false), "ok");
+    }
+    assert!(group.count("former_entries") < 60);
+
+    group.restore_all(FILE, "", "");
+    for path in PARENTS {
+        assert_eq!(group.entry(path).metadata[MODE], "0700");
+    }
+    group.restore_incomplete("/ada/home", "/ada/other");
+}
+
+#[test]
 fn parents_return_after_a_move_of_their_directory() {
     let mut group = TestGroup::with_home(false);
     let before = group.attributes(&PARENTS);
