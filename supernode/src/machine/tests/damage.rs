@@ -26,7 +26,7 @@ use crate::model::clusters::{backlog, policy};
 use crate::model::error::ApplyError;
 use crate::model::names::entry::stat;
 use crate::model::names::walk::Budget;
-use crate::model::names::{history, subtree_totals};
+use crate::model::names::{history, past_imports, subtree_totals};
 use crate::model::totals::installation;
 use crate::model::trash::{deadline, purge, reschedule, spare, trash_item};
 use crate::model::uploads::{lost, moves, session};
@@ -268,6 +268,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     recovery::cluster_timeline(tables, ClusterNumber::new(1))?;
     Overview::read(tables)?;
     counter::BACKLOG_SCAN.get(tables)?;
+    past_imports::is_scanning(tables)?;
     for task in backlog::page(tables, VersionId::new(0), 100)? {
         StoredFile::find(tables, task.version)?;
     }

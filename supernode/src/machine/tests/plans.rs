@@ -62,9 +62,7 @@ const OF_ALL_USERS: [&str; 18] = [
     "SELECT coalesce(sum(d.files_below), 0) FROM buckets b CROSS JOIN directories d ON d.directory_id = b.directory_id",
 ];
 /// Statements that run once, when the group raises its feature level.
-const MIGRATIONS: [&str; 5] = [
-    "SELECT bucket_id, metadata FROM versions ORDER BY version_id",
-    "SELECT bucket_id, origin FROM imported_history ORDER BY version_id",
+const MIGRATIONS: [&str; 3] = [
     "SELECT * FROM access_keys k WHERE expires_millis IS NOT NULL \
      AND NOT EXISTS (SELECT 1 FROM key_ages a WHERE a.key_id = k.key_id) ORDER BY key_id LIMIT ?1",
     "UPDATE directories SET metadata = x'2001' WHERE files_below = 0 AND metadata = x'';",

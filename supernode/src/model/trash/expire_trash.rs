@@ -6,6 +6,7 @@ use rusqlite::Connection;
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
+use crate::model::names::past_imports;
 use crate::model::safeguard::grace;
 use crate::model::trash::work::Work;
 use crate::model::trash::{deadline, purge, reschedule, trash_item};
@@ -19,6 +20,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireTrash) -> Result<
         let bytes = purge::free_disks(at, order, &mut work)?;
         return Ok(log::Worked { count: work.released, more: work.left == 0, bytes });
     }
+    past_imports::continue_scan(at.tables)?;
     grace::end_if_due(at.tables, at.now)?;
     reschedule::resume(at, command.trash_keep_millis, &mut work)?;
     purge::resume(at, &mut work)?;
@@ -31,7 +33,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireTrash) -> Result<
             work.release_item(at, &item)?;
         }
     }
-    let more = work.left == 0 && has_work(at.tables, at.now)?;
+    let more = past_imports::is_scanning(at.tables)? || (work.left == 0 && has_work(at.tables, at.now)?);
     Ok(log::Worked { count: work.released, more, bytes: work.bytes })
 }
 
@@ -40,5 +42,6 @@ pub(crate) fn has_work(tables: &Connection, now: ClusterTime) -> rusqlite::Resul
     Ok(trash_item::due(tables, now)?.is_some()
         || grace::is_due(tables, now)?
         || reschedule::next(tables)?.is_some()
-        || purge::next(tables)?.is_some())
+        || purge::next(tables)?.is_some()
+        || past_imports::is_scanning(tables)?)
 }

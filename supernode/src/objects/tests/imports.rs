@@ -258,7 +258,13 @@ fn upgrade_remembers_earlier_imports_even_if_moved_or_deleted() {
     group.import_all("abCd", NewerThan(0));
     group.delete_id("b");
     assert_eq!(group.rename("ada", "/ada/k", "/ada/moved", false), "ok");
+    for number in 0..100 {
+        group.put("ada", &format!("/ada/later{number}"));
+    }
     group.migrate(levels::PAST_IMPORTS);
+    assert!(past_imports::is_scanning(&group.tables).unwrap());
+    group.expire(1);
+    assert!(!past_imports::is_scanning(&group.tables).unwrap());
 
     let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
     let was_imported =
