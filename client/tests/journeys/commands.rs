@@ -331,6 +331,38 @@ async fn only_a_local_profile_logs_in_again_by_itself() {
     user.dbfs_in(by_token, &["whoami"]).await.succeeds();
 }
 
+/// P9: the other login may be an administrator's.
+#[tokio::test]
+async fn no_other_login_replaces_incomplete_credentials() {
+    let user = User::new().await;
+    let with = |assignments: &str| {
+        let mut environment = user.environment();
+        for (name, value) in assignments.split(' ').filter_map(|assignment| assignment.split_once('=')) {
+            environment.set(name, value);
+        }
+        environment
+    };
+    for assignments in [
+        "DBFS_USER=bob",
+        "DBFS_USER=bob DBFS_PASSWORD=",
+        "DBFS_USER= DBFS_PASSWORD=secret",
+        "DBFS_TOKEN=",
+        "DBFS_SECRET_ACCESS_KEY=",
+        "DBFS_ACCESS_KEY_ID=id DBFS_SECRET_ACCESS_KEY=",
+        "DBFS_ACCESS_KEY_ID= DBFS_SECRET_ACCESS_KEY= DBFS_USER=me",
+        "DBFS_ACCESS_KEY_ID= DBFS_SECRET_ACCESS_KEY= DBFS_USER=me DBFS_PASSWORD=secret",
+    ] {
+        user.dbfs_in(with(assignments), &["whoami"]).await.fails(2, "E_USAGE");
+    }
+    for assignments in ["DBFS_USER=Me", "DBFS_USER=me DBFS_PASSWORD=", "DBFS_PASSWORD=", "DBFS_TOKEN=sesame DBFS_USER="]
+    {
+        user.dbfs_in(with(assignments), &["whoami"]).await.succeeds();
+    }
+    let named = user.dbfs_in(with("DBFS_USER=bob"), &["whoami", "--profile", "lab"]).await;
+    assert!(named.err.contains("DBFS_USER is set without DBFS_PASSWORD"), "{named:?}");
+    named.succeeds();
+}
+
 #[tokio::test]
 async fn interrupted_large_upload_resumes() {
     let mut user = User::new().await;

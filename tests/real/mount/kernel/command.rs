@@ -86,9 +86,7 @@ fn check_environment_file(installation: &Installation) {
         grep 'key.env has no credentials' error
         dbfs key create | sed 's/$/ # for the mount/' >key.env
         dbfs mount /admin keyed --detach --env-file key.env
-        dbfs unmount keyed
-        [[ $(DBFS_TOKEN= dbfs whoami 2>&1) == *'DBFS_TOKEN is empty'* ]]
-        [[ $(DBFS_USER=ann dbfs whoami 2>&1) == *'uses the saved login of admin'* ]]"#;
+        dbfs unmount keyed"#;
     run(installation, script);
 }
 
