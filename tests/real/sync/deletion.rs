@@ -63,7 +63,7 @@ pub(super) fn failed_transfer_deletes_nothing(case: &Scenario<'_>) {
 pub(super) fn skipped_entries_are_kept(case: &Scenario<'_>) {
     create_trees(case);
     case.shell("rm -r s/dir s/extra; ln -s file s/dir");
-    assert!(case.sync("s @/t --up --delete --exclude extra").is_empty());
+    assert!(case.sync("s @/t --up --delete --exclude extra --exclude dir/").is_empty());
     case.shell("rm s/dir");
     assert!(case.sync("s @/t --up --delete --include file").is_empty());
     assert_eq!(case.sync("s @/t --up --delete --exclude x"), ["delete extra s/extra"]);
@@ -71,6 +71,20 @@ pub(super) fn skipped_entries_are_kept(case: &Scenario<'_>) {
     case.exits(6, "sync s @/t --up --delete --exclude sub");
     case.shell("mkdir -p d/a d/b d/c/cache; ln -s ../file d/a/link; mkfifo d/b/pipe; touch d/c/cache/f");
     assert_eq!(case.sync("@/t d --down --delete --exclude cache"), ["delete extra d/extra"]);
+}
+
+pub(super) fn source_that_became_a_link_is_a_conflict(case: &Scenario<'_>) {
+    create_trees(case);
+    case.shell("cd s; rm -r dir file; ln -s extra dir; mkfifo file; ln -s extra new");
+    assert_eq!(case.rows(1, "check s @/t", &["difference", "path"]), ["type @/t/dir", "type @/t/file"]);
+    assert!(case.exits(6, "sync s @/t --up --delete").err.contains("--preserve"));
+    case.ok("check d @/t");
+    case.shell("cd s; rm file; ln -s extra file");
+    case.ok("sync s @/t --up --delete --preserve");
+    case.ok("check s @/t");
+    assert!(case.exits(6, "sync @/t d --down --delete").err.contains("--preserve"));
+    case.shell("test -f d/dir/sub/x; test ! -L d/file; rm -r d/dir d/file");
+    case.ok("sync @/t d --down --delete");
 }
 
 pub(super) fn excluded_entries_are_kept_in_every_spelling(case: &Scenario<'_>) {

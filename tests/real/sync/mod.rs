@@ -27,6 +27,7 @@ const SCENARIOS: &[fn(&Scenario<'_>)] = &[
     deletion::failed_listing_deletes_nothing,
     deletion::failed_transfer_deletes_nothing,
     deletion::skipped_entries_are_kept,
+    deletion::source_that_became_a_link_is_a_conflict,
     deletion::excluded_entries_are_kept_in_every_spelling,
     deletion::patterns_ignore_the_unicode_form,
     deletion::files_hidden_by_a_key_are_kept,

@@ -48,6 +48,8 @@ pub(crate) struct LocalEntry {
     /// The change time.
     #[prost(int64, optional, tag = "9")]
     pub(crate) changed_nanos: Option<i64>,
+    #[prost(enumeration = "LeftOut", tag = "10")]
+    pub(crate) left_out: i32,
 }
 
 /// The kind of an entry that the walk found.
@@ -68,6 +70,25 @@ pub(crate) enum Kind {
     Directory = 5,
     /// An entry that is excluded or left out. Reported only with [`Walk::reports_all`].
     Skipped = 6,
+}
+
+/// Whether an entry is skipped because of its type, whatever the filters select.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
+#[repr(i32)]
+pub(crate) enum LeftOut {
+    No = 0,
+    Link = 1,
+    Special = 2,
+}
+
+impl LeftOut {
+    pub(crate) const fn count_in(self, counts: &mut SkippedCounts) {
+        match self {
+            Self::No => {}
+            Self::Link => counts.symbolic_links += 1,
+            Self::Special => counts.special_files += 1,
+        }
+    }
 }
 
 /// The treatment of symbolic links below the root.
@@ -262,20 +283,19 @@ impl Walk<'_> {
             },
             kind => kind,
         };
+        let left_out = match kind {
+            Type::Link if self.links != Links::Keep => LeftOut::Link,
+            Type::Special => LeftOut::Special,
+            Type::File | Type::Directory | Type::Link => LeftOut::No,
+        };
+        left_out.count_in(open.left_out);
         let is_selected = match kind {
             Type::Directory => !self.selection.excludes_directory(&relative),
-            Type::Link if self.links != Links::Keep => {
-                open.left_out.symbolic_links += 1;
-                false
-            }
-            Type::File | Type::Link => self.selection.selects(&relative),
-            Type::Special => {
-                open.left_out.special_files += 1;
-                false
-            }
+            _ => left_out == LeftOut::No && self.selection.selects(&relative),
         };
         if !is_selected {
-            let skipped = LocalEntry { kind: Kind::Skipped.into(), relative, ..LocalEntry::default() };
+            let skipped =
+                LocalEntry { kind: Kind::Skipped.into(), relative, left_out: left_out.into(), ..LocalEntry::default() };
             return if self.reports_all { (open.see)(skipped) } else { Ok(()) };
         }
         open.is_empty = false;

@@ -28,7 +28,7 @@ use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::enclosing::{EnclosingDirectories, is_below};
 use crate::transfer::glob::Selection;
 use crate::transfer::spool::{Spool, SpoolStorage};
-use crate::transfer::walk::{Kind, LocalEntry};
+use crate::transfer::walk::{Kind, LeftOut, LocalEntry};
 use crate::transfer::{name_collisions, permissions};
 use client::Client;
 
@@ -201,7 +201,10 @@ impl Comparer {
         // Include patterns select only files. Directories are created as those files need them.
         let files_only = self.selection.has_includes() && !pair.relative().is_empty();
         let renamed = pair.old_name.as_ref().map(|_| Reason::Name);
+        let is_source_left_out = pair.left_out(self.roots.direction).0 != LeftOut::No;
         Ok(match pair.kinds(self.roots.direction) {
+            // The destination has content that the source no longer has.
+            (_, Some(Kind::File | Kind::Directory | Kind::Link)) if is_source_left_out => Some(Reason::Type),
             (Some(Kind::Skipped), _) => None,
             (Some(Kind::Directory), None | Some(Kind::Directory)) if files_only => renamed,
             (None, Some(Kind::Directory)) if files_only => Some(Reason::Protected),

@@ -7,7 +7,7 @@ use super::roots::Direction;
 use super::scan::RemoteEntry;
 use crate::output::failure::Failure;
 use crate::transfer::enclosing::Enclosure;
-use crate::transfer::walk::{Kind, LocalEntry};
+use crate::transfer::walk::{Kind, LeftOut, LocalEntry};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
 #[repr(i32)]
@@ -75,6 +75,12 @@ impl Difference {
     /// The kinds in the source and in the destination.
     pub(crate) fn kinds(&self, direction: Direction) -> (Option<Kind>, Option<Kind>) {
         direction.order(self.local.as_ref().map(LocalEntry::kind), self.remote.as_ref().map(RemoteEntry::kind))
+    }
+
+    /// Whether the source's entry is skipped because of its type. The same for the destination.
+    pub(crate) fn left_out(&self, direction: Direction) -> (LeftOut, LeftOut) {
+        let local = self.local.as_ref().map_or(LeftOut::No, LocalEntry::left_out);
+        direction.order(local, self.remote.as_ref().map_or(LeftOut::No, RemoteEntry::left_out))
     }
 
     pub(super) fn with_reason(self, reason: Reason) -> Self {

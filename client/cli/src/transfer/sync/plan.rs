@@ -221,6 +221,11 @@ impl Planner<'_> {
                 self.open.iter_mut().for_each(|open| open.is_protected = true);
                 Ok(())
             }
+            Reason::Type if source == Some(Kind::Skipped) => self.refuse(
+                difference,
+                "its source is a symbolic link or a special file",
+                "delete or exclude it, or include links with --preserve",
+            ),
             Reason::Type if destination == Some(Kind::Skipped) => {
                 self.refuse(difference, "it is excluded, a symbolic link or a special file", "move or delete it")
             }

@@ -21,7 +21,7 @@ use crate::transfer::glob::Selection;
 use crate::transfer::parallel::TransferTotals;
 use crate::transfer::sorter::{Sorted, Sorter};
 use crate::transfer::spool::SpoolStorage;
-use crate::transfer::walk::{Kind, Links, LocalEntry, Walk};
+use crate::transfer::walk::{Kind, LeftOut, Links, LocalEntry, Walk};
 use crate::transfer::{destination, permissions, resume, symlink, upload_plan};
 use client::Client;
 use client::names::{Entry, ListOptions};
@@ -71,10 +71,12 @@ pub(crate) struct RemoteEntry {
     /// See [`Entry::stable_digest`].
     #[prost(bytes = "vec", tag = "13")]
     pub(super) stable_digest: Vec<u8>,
+    #[prost(enumeration = "LeftOut", tag = "14")]
+    pub(super) left_out: i32,
 }
 
 impl RemoteEntry {
-    fn new(kind: Kind, relative: &str, entry: &Entry) -> Self {
+    fn new(kind: Kind, left_out: LeftOut, relative: &str, entry: &Entry) -> Self {
         Self {
             relative: relative.to_owned(),
             kind: kind.into(),
@@ -89,6 +91,7 @@ impl RemoteEntry {
             is_lost: entry.is_lost(),
             permissions: permissions::of_stored(&entry.metadata, !entry.is_file()),
             stable_digest: entry.stable_digest().map(|digest| digest.bytes().to_vec()).unwrap_or_default(),
+            left_out: left_out.into(),
         }
     }
 }
@@ -180,20 +183,24 @@ impl Scan {
     }
 
     async fn list(&self, client: &Client) -> Result<(Sorted<RemoteEntry>, SkippedCounts), Failure> {
-        let (mut sorter, mut left_out) =
-            (Sorter::new(&SpoolStorage::from_context(&self.context)), SkippedCounts::default());
+        let mut sorter = Sorter::new(&SpoolStorage::from_context(&self.context));
+        let mut counts = SkippedCounts::default();
         let mut see = |relative: &str, entry: &Entry| {
             let is_special = entry.is_file() && !relative.is_empty() && attributes::is_special(&entry.metadata);
-            left_out.special_files += u64::from(is_special);
             let (kind, is_selected) = match symlink::is_link(entry) {
                 true => (Kind::Link, self.preserve && self.selection.selects(relative)),
                 false if entry.is_file() => (Kind::File, !is_special && self.selection.selects(relative)),
                 false => (Kind::Directory, !self.selection.excludes_directory(relative)),
             };
-            left_out.symbolic_links += u64::from(kind == Kind::Link && !self.preserve);
+            let left_out = match kind {
+                Kind::Link if !self.preserve => LeftOut::Link,
+                _ if is_special => LeftOut::Special,
+                _ => LeftOut::No,
+            };
+            left_out.count_in(&mut counts);
             let kind = if is_selected || relative.is_empty() { kind } else { Kind::Skipped };
             self.found.add(None);
-            sorter.push(sort_key(relative).collect::<Vec<u8>>(), &RemoteEntry::new(kind, relative, entry))
+            sorter.push(sort_key(relative).collect::<Vec<u8>>(), &RemoteEntry::new(kind, left_out, relative, entry))
         };
         let (root, entry) = (&self.roots.remote, self.roots.remote_entry.as_ref());
         entry.map(|entry| see("", entry)).transpose()?;
@@ -208,6 +215,6 @@ impl Scan {
                 }
             }
         }
-        Ok((sorter.sorted()?, left_out))
+        Ok((sorter.sorted()?, counts))
     }
 }
