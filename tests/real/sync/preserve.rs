@@ -29,6 +29,16 @@ pub(super) fn links_and_modes_survive_a_round_trip(case: &Scenario<'_>) {
     case.shell("chmod -R u+w .");
 }
 
+pub(super) fn named_link_is_never_skipped(case: &Scenario<'_>) {
+    case.shell("mkdir s d; echo 1 | tee s/f d/link; ln -s f s/link");
+    case.ok("upload -r --preserve s @/t");
+    for line in ["download @/t/link d/link", "download @/t/f @/t/link d/", "download -r @/t/f* @/t/link d/"] {
+        assert!(case.exits(2, line).err.contains("--preserve"), "{line}");
+    }
+    case.ok("download --preserve @/t/f @/t/link d/");
+    case.shell("test -L d/link");
+}
+
 pub(super) fn times_of_directories_and_links_follow_the_source(case: &Scenario<'_>) {
     case.shell("mkdir -p s/dir s/empty; echo 1 | tee s/dir/f s/dir/g; ln -s f s/dir/link");
     let old = "touch -hd '1969-01-01 00:00:00.5' s s/dir s/empty s/dir/link";

@@ -286,7 +286,7 @@ impl DownloadRequest<'_> {
             } else if several || self.recursive {
                 plan.follow = FollowLinks::WithinTree(meaning);
             }
-            self.check_targets(base, meaning, &resolved)?;
+            self.check_targets(base, meaning, sources, &resolved)?;
         }
         for entry in resolved.entries() {
             let entry = entry?;
@@ -317,7 +317,13 @@ impl DownloadRequest<'_> {
     }
 
     /// Refuses sources that cannot be written to their targets.
-    fn check_targets(&self, base: &Path, meaning: DestinationKind, resolved: &ResolvedSources) -> Result<(), Failure> {
+    fn check_targets(
+        &self,
+        base: &Path,
+        meaning: DestinationKind,
+        sources: &[Remote],
+        resolved: &ResolvedSources,
+    ) -> Result<(), Failure> {
         if meaning == DestinationKind::Into {
             destination::check_local(base, meaning, true)?;
         }
@@ -326,7 +332,8 @@ impl DownloadRequest<'_> {
             let entry = entry?;
             let local = ListedEntry::new(&entry, stripped_components(meaning, &entry.path)).local(base)?;
             let is_link = symlink::is_link(&entry);
-            if is_link && resolved.count == 1 && (!self.preserve || meaning == DestinationKind::As) {
+            let is_named = || resolved.count == 1 || sources.iter().any(|source| source.path == entry.path);
+            if is_link && (!self.preserve || meaning == DestinationKind::As) && is_named() {
                 return Err(symlink::link_source_error(&entry.path));
             }
             // With `-r` and several sources, this check is skipped. A conflicting file or directory then fails only the

@@ -25,8 +25,8 @@ pub(crate) fn is_link(entry: &Entry) -> bool {
     entry.is_file() && attributes::is_link(&entry.metadata)
 }
 
-/// The error returned when the only source is a stored link. The destination itself never becomes a link, because the
-/// next run of the command would follow it.
+/// The error for a named source that is a stored link and is not restored. The destination itself never becomes a link,
+/// because the next run of the command would follow it.
 pub(crate) fn link_source_error(path: &RemotePath) -> Failure {
     Failure::usage(format!("{path} is a symbolic link"))
         .at(path.as_str())
