@@ -35,6 +35,7 @@ const SCENARIOS: &[fn(&Scenario<'_>)] = &[
     deletion::local_file_changed_after_the_scan_is_kept,
     preserve::links_and_modes_survive_a_round_trip,
     preserve::named_link_is_never_skipped,
+    preserve::every_summary_counts_the_skipped_links,
     preserve::times_of_directories_and_links_follow_the_source,
     preserve::stored_special_files_are_skipped_until_they_get_content,
     preserve::setuid_and_invalid_links_are_not_restored,

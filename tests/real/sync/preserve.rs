@@ -39,6 +39,24 @@ pub(super) fn named_link_is_never_skipped(case: &Scenario<'_>) {
     case.shell("test -L d/link");
 }
 
+pub(super) fn every_summary_counts_the_skipped_links(case: &Scenario<'_>) {
+    case.shell("mkdir s d; echo 1 > s/f; ln -s f s/link");
+    case.ok("upload -r --preserve s @/t");
+    for line in [
+        "upload -r s @/t",
+        "download -r @/t d",
+        "download @/t/* d/",
+        "sync s @/t --up",
+        "sync @/t d --down",
+        "check s @/t",
+        "check d @/t",
+    ] {
+        let text = case.exits(0, line).err;
+        assert!(text.contains("left out 1 symbolic link") && text.contains("--preserve"), "{line}: {text}");
+        assert!(case.ok(&format!("{line} --json")).contains(r#""symbolic_links":1"#), "{line}");
+    }
+}
+
 pub(super) fn times_of_directories_and_links_follow_the_source(case: &Scenario<'_>) {
     case.shell("mkdir -p s/dir s/empty; echo 1 | tee s/dir/f s/dir/g; ln -s f s/dir/link");
     let old = "touch -hd '1969-01-01 00:00:00.5' s s/dir s/empty s/dir/link";

@@ -52,6 +52,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 fn report(context: &Context, roots: &Roots, comparison: &Comparison, args: &Args) -> Result<(), Failure> {
     let console = &context.console;
     let (mut equal, mut differences, mut errors) = (comparison.unchanged, 0, 0);
+    let mut left_out = comparison.left_out;
     for difference in comparison.differences.reader() {
         let difference = difference?;
         let (local, remote) = roots.names(difference.relative());
@@ -61,7 +62,10 @@ fn report(context: &Context, roots: &Roots, comparison: &Comparison, args: &Args
             continue;
         }
         let (word, shown) = match difference.reason() {
-            Reason::Protected => continue,
+            Reason::Protected => {
+                difference.left_out(roots.direction).1.count_in(&mut left_out);
+                continue;
+            }
             // The time of a directory or link is not content.
             Reason::Time if !args.quick => {
                 equal += u64::from(!difference.is_local_directory());
@@ -80,9 +84,9 @@ fn report(context: &Context, roots: &Roots, comparison: &Comparison, args: &Args
         let object = json!({ "difference": word, "local": local, "path": remote });
         console.item(&object, || format!("{word:<11}  {}", console.name_out(shown)))?;
     }
-    print_skipped(console, comparison.left_out);
+    print_skipped(console, left_out);
     let summary = json!({
-        "summary": true, "equal": equal, "differences": differences, "errors": errors, "left_out": comparison.left_out,
+        "summary": true, "equal": equal, "differences": differences, "errors": errors, "left_out": left_out,
     });
     console.item(&summary, || {
         format!("{} equal, {}", human::count(equal, "file"), human::count(differences, "difference"))

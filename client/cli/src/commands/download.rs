@@ -239,7 +239,7 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     if let Err(failure) = finish_directories(context, &plan, target, all_exist, &mut parts) {
         parts.record_list_failure(failure, None);
     }
-    if transfer.recursive && console.is_json() {
+    if (transfer.recursive || plan.left_out.symbolic_links > 0) && console.is_json() {
         console.object(&attributes::summary(files, bytes, plan.left_out, args.preserve))?;
     }
     if several && !console.is_json() {
