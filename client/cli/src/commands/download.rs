@@ -234,7 +234,9 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     let verbs = ("downloading", "downloaded");
     let at_once = transfer.files_at_once(client).min(parallel::DOWNLOADS_MAX);
     let mut parts = parallel::run(context, verbs, jobs, at_once, download, print).await?;
-    fingerprints.iter().for_each(Fingerprints::save);
+    if let Some(fingerprints) = fingerprints {
+        fingerprints.save().await;
+    }
     let (files, total) = (parts.count_done() as u64, parts.count() as u64);
     if let Err(failure) = finish_directories(context, &plan, target, all_exist, &mut parts) {
         parts.record_list_failure(failure, None);

@@ -139,7 +139,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let times = stores_times.then(|| DirectoryTimes::new(context));
     let parts = Box::pin(run_phases(&executor, &phases, &args, times, &mut summary)).await;
     if !args.dry_run {
-        fingerprints.save();
+        fingerprints.save().await;
     }
     finish_downloads(context, client).await;
     let parts = parts?;

@@ -19,7 +19,7 @@ use crate::transfer::forecast::{Forecast, Replaced};
 use crate::transfer::parallel::{self, Job};
 use crate::transfer::remote::Remote;
 use crate::transfer::stdin::StdinOptions;
-use crate::transfer::{attributes, destination, walk};
+use crate::transfer::{attributes, change_time, destination, walk};
 use client::names::{Entry, Removal};
 use client::upload::{Condition, Source, UploadDetails, UploadOptions, UploadReceipt};
 use client::{Client, Progress};
@@ -69,6 +69,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return print_plan(console, &args.source, size, &current);
     }
     let mut metadata = updated_metadata(current.metadata.clone(), (!is_stdin).then_some(args.source.as_path()));
+    if metadata.contains_key(MODIFIED_NANOS) {
+        // A sync may trust the stored time.
+        change_time::stat_and_settle(&context.seams.clock, &args.source).await;
+    }
     connection.client.base_metadata_on(&mut metadata, current.metadata).await?;
     let job = Job { name: args.source.display().to_string(), size, work: () };
     let send = |(), progress: Progress| {

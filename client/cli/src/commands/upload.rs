@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use common::ids::VersionId;
 use common::path::RemotePath;
+use common::time::Clock;
 use common::units::ByteCount;
 use futures::TryStreamExt;
 use proto::error::ErrorCode;
@@ -21,6 +22,7 @@ use crate::output::human;
 use crate::output::json::WithExtra;
 use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::batch::BatchResult;
+use crate::transfer::change_time;
 use crate::transfer::destination;
 use crate::transfer::directory_order::{DirectoryOrder, Turn};
 use crate::transfer::directory_times::DirectoryTimes;
@@ -155,7 +157,8 @@ async fn upload_all(
     replaced: &Replaced,
 ) -> Result<(), Failure> {
     let (transfer, stdin) = (&args.transfer, args.stdin);
-    let began = context.seams.clock.now();
+    let clock = &context.seams.clock;
+    let began = clock.now();
     let several = plan.is_several;
     let states = ResumeStates::new(context, connection, !transfer.no_resume);
     let fingerprints = plan.only_tree.as_deref().map(|root| Fingerprints::new(context, root));
@@ -163,7 +166,7 @@ async fn upload_all(
     let send = |(turn, work): (Turn, Work), progress: Progress| {
         let options = UploadOptions { progress, ..options.clone() };
         let (client, states) = (connection.client.clone(), states.clone());
-        async move { turn.run(Box::pin(upload_one(&client, &states, fingerprints, work, options, args))).await }
+        async move { turn.run(Box::pin(upload_one(&client, clock, &states, fingerprints, work, options, args))).await }
     };
     let (mut files, mut bytes) = (0, 0);
     let mut times = DirectoryTimes::new(context);
@@ -188,7 +191,9 @@ async fn upload_all(
     let jobs = (plan.expected, plan.jobs.map_ok(ordered));
     let at_once = transfer.files_at_once(&connection.client);
     let mut parts = parallel::run(context, verbs, jobs, at_once, send, print).await?;
-    fingerprints.into_iter().for_each(Fingerprints::save);
+    if let Some(fingerprints) = fingerprints {
+        fingerprints.save().await;
+    }
     times.store(context, &connection.client).await;
     let left_out = plan.walking.await.unwrap_or_else(|failure| {
         parts.record_list_failure(failure, None);
@@ -217,6 +222,7 @@ fn turn_of(order: &DirectoryOrder, work: &Work) -> Turn {
 /// Uploads one entry of the plan. With `-r` or `--preserve`, also stores its modification time and mode.
 async fn upload_one(
     client: &Client,
+    clock: &Clock,
     states: &ResumeStates,
     fingerprints: Option<&Fingerprints>,
     work: Work,
@@ -237,18 +243,20 @@ async fn upload_one(
             Ok(ItemOutcome::Directory(local, to))
         }
         Work::File(item) => {
+            let mut settled = None;
             if let Some(local) = item.local.as_deref().filter(|_| args.transfer.recursive || args.preserve) {
                 for (key, value) in attributes::read(local, args.preserve)? {
                     options.metadata.entry(key).or_insert(value);
                 }
+                // Even without a fingerprint, a sync may trust the stored time.
+                settled = change_time::stat_and_settle(clock, local).await;
             }
             let source = item.source();
             let is_executable = options.metadata.contains_key(proto::metadata::EXECUTABLE);
-            let before = item.local.as_deref().and_then(|local| Some((fingerprints?, local, local.metadata().ok()?)));
             let sent = Box::pin(send_one(client, states, &item, args.stdin, options)).await;
             let details = sent.map_err(|failure| with_upload_hint(failure, item.local.is_none()).at(&source))?;
-            if let Some((fingerprints, local, found)) = before {
-                fingerprints.add_file(local, &found, details.receipt.digest, is_executable);
+            if let (Some(fingerprints), Some(local), Some(found)) = (fingerprints, &item.local, &settled) {
+                fingerprints.add_file(local, found, details.receipt.digest, is_executable);
             }
             Ok(ItemOutcome::File(source, Box::new(details)))
         }

@@ -3,6 +3,7 @@
 mod admission;
 pub(crate) mod attributes;
 pub(crate) mod batch;
+pub(crate) mod change_time;
 pub(crate) mod copy_plan;
 pub(crate) mod destination;
 pub(crate) mod directory_order;

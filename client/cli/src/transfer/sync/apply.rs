@@ -94,6 +94,7 @@ impl Executor<'_> {
         progress: Progress,
     ) -> Result<StepResult, Failure> {
         let mut options = UploadOptions { progress, shutdown: self.context.shutdown.clone(), ..Default::default() };
+        let mut is_settled = false;
         let details = if step.kind == Kind::Link {
             symlink::upload(self.client, local, &to, options).await?
         } else {
@@ -105,11 +106,15 @@ impl Executor<'_> {
                 options.metadata = attributes::user_entries(seen.clone()).chain(options.metadata).collect();
                 self.client.base_metadata_on(&mut options.metadata, seen).await?;
             }
+            if let Some(found) = &step.difference.local {
+                is_settled = self.fingerprints.settle(local, found).await;
+            }
             let item = Item { local: Some(local.to_owned()), to, only_changes };
             Box::pin(send_one(self.client, &self.states, &item, StdinOptions::default(), options)).await?
         };
         if let Some(found) = &step.difference.local {
-            self.fingerprints.add(&Record::new(found, details.receipt.digest.bytes(), found.mode & 0o100 != 0));
+            let record = Record::new(found, details.receipt.digest.bytes(), found.mode & 0o100 != 0);
+            self.fingerprints.add(&record.trusted_if(is_settled));
         }
         Ok(StepResult { transferred: details.receipt.sent.get(), download: None })
     }
@@ -165,7 +170,8 @@ impl Executor<'_> {
             self.copy_executable_bit(source, path)?;
         }
         self.target.restore_permissions(&self.context.console, path, &source.permissions)?;
-        record_of(&step.difference).iter().for_each(|record| self.fingerprints.add(record));
+        // The file has just got another change time.
+        record_of(&step.difference, false).iter().for_each(|record| self.fingerprints.add(record));
         Ok(())
     }
 

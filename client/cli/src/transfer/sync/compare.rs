@@ -29,7 +29,7 @@ use crate::transfer::enclosing::{EnclosingDirectories, is_below};
 use crate::transfer::glob::Selection;
 use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::walk::{Kind, LeftOut, LocalEntry};
-use crate::transfer::{name_collisions, permissions};
+use crate::transfer::{change_time, name_collisions, permissions};
 use client::Client;
 
 /// File systems that round timestamps have resolutions from 100 ns (NTFS) to 2 s (FAT).
@@ -93,10 +93,14 @@ pub(crate) async fn run(
 }
 
 /// The record that says that the two files of `pair` are equal.
-pub(super) fn record_of(pair: &Difference) -> Option<Record> {
-    let local = pair.local.as_ref().filter(|local| local.kind() == Kind::File)?;
-    let remote = pair.remote.as_ref().filter(|remote| remote.kind() == Kind::File)?;
-    Some(Record::new(local, &remote.stable_digest, remote.is_executable))
+pub(super) fn record_of(pair: &Difference, is_settled: bool) -> Option<Record> {
+    let (local, remote) = files_of(pair)?;
+    Some(Record::new(local, &remote.stable_digest, remote.is_executable).trusted_if(is_settled))
+}
+
+fn files_of(pair: &Difference) -> Option<(&LocalEntry, &RemoteEntry)> {
+    let local = pair.local.as_ref().filter(|local| local.kind() == Kind::File);
+    local.zip(pair.remote.as_ref().filter(|remote| remote.kind() == Kind::File))
 }
 
 struct Comparer {
@@ -145,9 +149,7 @@ impl Comparer {
             let earlier = records.take(pair.relative());
             let flags = earlier.as_ref().zip(pair.remote.as_ref());
             pair.has_new_executable_bit = flags.map(|(earlier, remote)| earlier.is_executable != remote.is_executable);
-            let reason = self.compare(&pair, earlier.as_ref());
-            let equal = record_of(&pair).filter(|_| matches!(reason, Ok(None)));
-            equal.or(earlier).iter().for_each(|record| fingerprints.add(record));
+            let reason = self.compare_and_record(&pair, earlier, &fingerprints);
             if is_down {
                 self.follow_directories(&mut enclosing, &mut pair);
             }
@@ -187,6 +189,23 @@ impl Comparer {
         if self.selection.has_includes() && pair.local.is_none() && !stored.relative.is_empty() {
             enclosing.defer(pair.clone().with_reason(Reason::Missing));
         }
+    }
+
+    /// Adds a new record if the files are equal, and otherwise keeps the `earlier` one.
+    fn compare_and_record(
+        &self,
+        pair: &Difference,
+        earlier: Option<Record>,
+        fingerprints: &Fingerprints,
+    ) -> Result<Option<Reason>, Failure> {
+        let is_settled = files_of(pair).is_some_and(|(local, remote)| {
+            earlier.as_ref().is_some_and(|record| record.matches(local, &remote.stable_digest))
+                || Handle::current().block_on(fingerprints.settle(&self.roots.local_path(&local.relative), local))
+        });
+        let reason = self.compare(pair, earlier.as_ref());
+        let equal = record_of(pair, is_settled).filter(|_| matches!(reason, Ok(None)));
+        equal.or(earlier).iter().for_each(|record| fingerprints.add(record));
+        reason
     }
 
     fn compare(&self, pair: &Difference, earlier: Option<&Record>) -> Result<Option<Reason>, Failure> {
@@ -261,6 +280,7 @@ impl Comparer {
         self.roots.direction == Direction::Up
             && local.changed_nanos == local.modified_nanos
             && local.modified_nanos() % 1_000_000_000 != 0
+            && !change_time::is_on_fat(&self.roots.local_path(&local.relative), local)
     }
 
     /// Whether a directory or link lacks the time of its source, apart from rounding by the local file system.

@@ -2,7 +2,8 @@
 //!
 //! A fingerprint covers a file's inode number, size, modification time and change time, and the digest of the remote
 //! file that had the same content. Any change on either side gives another fingerprint. Times are only tested for
-//! equality, so no two clocks must agree.
+//! equality, so the servers' clocks do not matter. A file gets a fingerprint only if its change time is settled (see
+//! [`change_time`]).
 //!
 //! Each local tree has one file in the user's state directory, with its records in the order of a comparison.
 //!
@@ -18,12 +19,14 @@ use client::names::Entry;
 use common::disk::ownership::{create_inheriting, inherit};
 use common::disk::{create_directories, parent};
 use common::ids::Digest;
+use common::time::{Clock, Instant};
 use parking_lot::Mutex;
 use prost::Message;
 use proto::metadata::EXECUTABLE;
 
 use super::scan::sort_key;
 use crate::context::Context;
+use crate::transfer::change_time;
 use crate::transfer::enclosing::is_below;
 use crate::transfer::name_collisions::locate;
 use crate::transfer::resume;
@@ -53,6 +56,11 @@ impl Record {
         Self { relative: local.relative.clone(), fingerprint: fingerprint(local, digest), is_executable }
     }
 
+    /// Without a settled change time, the record never matches, and only remembers the executable bit.
+    pub(super) fn trusted_if(self, is_settled: bool) -> Self {
+        if is_settled { self } else { Self { fingerprint: Vec::new(), ..self } }
+    }
+
     /// Whether neither file has changed since the record was made.
     pub(super) fn matches(&self, local: &LocalEntry, digest: &[u8]) -> bool {
         self.fingerprint == fingerprint(local, digest)
@@ -72,6 +80,10 @@ pub(crate) struct Fingerprints {
     /// `None` if the environment provides no state directory.
     file: Option<PathBuf>,
     new: Mutex<Option<Sorter<Record>>>,
+    clock: Clock,
+    created: Instant,
+    /// The moment from which the change times of all downloaded files are settled.
+    downloads_settled: Mutex<Instant>,
 }
 
 impl Fingerprints {
@@ -79,7 +91,21 @@ impl Fingerprints {
         let name = blake3::hash(locate(root).as_os_str().as_encoded_bytes()).to_hex();
         let file = resume::directory_of_trees(context).map(|directory| directory.join(name.as_str()));
         let new = file.as_ref().map(|_| Sorter::new(&SpoolStorage::from_context(context)));
-        Self { root: root.to_owned(), file, new: Mutex::new(new) }
+        let clock = context.seams.clock.clone();
+        let created = clock.now();
+        Self {
+            root: root.to_owned(),
+            file,
+            new: Mutex::new(new),
+            clock,
+            created,
+            downloads_settled: Mutex::new(created),
+        }
+    }
+
+    /// See [`change_time::settle`]. `found` must have been listed before `self` was created.
+    pub(super) async fn settle(&self, path: &Path, found: &LocalEntry) -> bool {
+        change_time::settle(&self.clock, path, found, self.created).await
     }
 
     /// A later record of a path overrides an earlier one.
@@ -90,19 +116,37 @@ impl Fingerprints {
         }
     }
 
-    /// Records that the file `local` had the content with the stable `digest` while it had the attributes `found`.
+    /// Records that the file `local` had the content with the stable `digest` while it had the attributes `found`,
+    /// which were settled before the file was read.
     pub(crate) fn add_file(&self, local: &Path, found: &Metadata, digest: Digest, is_executable: bool) {
-        if let Some(relative) = local.strip_prefix(&self.root).ok().and_then(Path::to_str) {
-            let local = LocalEntry::new(Kind::File, relative.to_owned(), found);
-            self.add(&Record::new(&local, digest.bytes(), is_executable));
+        if let Some(found) = self.entry_of(local, found) {
+            self.add(&Record::new(&found, digest.bytes(), is_executable));
         }
     }
 
     /// Records that the file `local` has just received the content of `entry`.
     pub(crate) fn add_download(&self, local: &Path, entry: &Entry) {
-        if let Some((found, digest)) = local.metadata().ok().zip(entry.stable_digest()) {
-            self.add_file(local, &found, digest, entry.metadata.contains_key(EXECUTABLE));
+        let found = local.metadata().ok().and_then(|found| self.entry_of(local, &found));
+        if let Some((found, digest)) = found.zip(entry.stable_digest()) {
+            self.add_written(
+                local,
+                &found,
+                Record::new(&found, digest.bytes(), entry.metadata.contains_key(EXECUTABLE)),
+            );
         }
+    }
+
+    /// Adds the record of a file that this command has written. [`Fingerprints::save`] waits for all of them.
+    fn add_written(&self, local: &Path, found: &LocalEntry, record: Record) {
+        let moment = change_time::settled_at(&self.clock, local, found, self.clock.now());
+        self.add(&record.trusted_if(moment.is_some()));
+        let mut latest = self.downloads_settled.lock();
+        *latest = moment.unwrap_or_default().max(*latest);
+    }
+
+    fn entry_of(&self, local: &Path, found: &Metadata) -> Option<LocalEntry> {
+        let relative = local.strip_prefix(&self.root).ok()?.to_str()?;
+        Some(LocalEntry::new(Kind::File, relative.to_owned(), found))
     }
 
     /// Reads the records that an earlier command has saved.
@@ -111,7 +155,10 @@ impl Fingerprints {
         EarlierRecords { records: RecordReader(file.map(BufReader::new)).peekable(), next: self }
     }
 
-    pub(crate) fn save(&self) {
+    /// Returns only when any further change of a downloaded file gets another change time.
+    pub(crate) async fn save(&self) {
+        let settled = *self.downloads_settled.lock();
+        change_time::wait_until(&self.clock, settled).await;
         let Some((path, new)) = self.file.as_ref().zip(self.new.lock().take()) else { return };
         let temporary = path.with_extension(std::process::id().to_string());
         let records = new.sorted().map_err(|failure| io::Error::other(failure.message));
@@ -180,5 +227,41 @@ impl EarlierRecords<'_> {
         while let Some(record) = self.records.next_if(|record| is_below(&record.relative, directory)) {
             self.next.add(&record);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use common::shutdown::Shutdown;
+    use common::time::ManualTime;
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::options::{Environment, Options};
+
+    #[tokio::test]
+    async fn download_is_trusted_only_if_saving_can_wait_for_the_end_of_its_tick() {
+        let home = tempfile::tempdir().unwrap();
+        let environment = Environment::of([("HOME", home.path().to_str().unwrap())]);
+        let mut context = Context::of_process(Options::default(), environment, Shutdown::new());
+        let time = ManualTime::default();
+        time.advance(Duration::from_millis(5_001));
+        context.seams.clock = time.clock();
+        let fingerprints = Fingerprints::new(&context, home.path());
+        let files = [("coarse", 5_000_000_000), ("fine", 5_001_000_000)].map(|(name, nanos)| LocalEntry {
+            changed_nanos: Some(nanos),
+            ..LocalEntry::file(name.to_owned(), Some(1))
+        });
+        for found in &files {
+            fingerprints.add_written(home.path(), found, Record::new(found, b"digest", false));
+        }
+        let mut saving = Box::pin(fingerprints.save());
+        assert!(saving.as_mut().now_or_never().is_none());
+        time.advance(Duration::from_millis(30));
+        saving.await;
+        let mut saved = fingerprints.earlier();
+        assert_eq!(files.map(|found| saved.take(&found.relative).unwrap().matches(&found, b"digest")), [false, true]);
     }
 }
