@@ -34,6 +34,7 @@ fn files_of_every_size_round_trip() {
     check_ranges(&user);
     check_streams(&user);
     streams_of_the_wrong_length_store_nothing(&user);
+    empty_stream_replaces_no_content(&user);
     check_unusual_names(&user);
     check_partial_restore(&user);
     check_low_open_file_limit(&user);
@@ -129,10 +130,32 @@ fn streams_of_the_wrong_length_store_nothing(user: &Tenant) {
         assert!(refused.code == 2 && refused.err.contains(options[0]), "{options:?}: {}", refused.err);
         assert_eq!(version(), before, "{options:?}");
     }
-    assert!(run("update", &[], 0).ok().err.contains("stdin was empty"));
-    assert!(!run("upload", &[], 0).ok().err.contains("stdin was empty"), "the file was empty already");
-    run("update", &["--size", "10"], 10).ok();
-    assert!(run("upload", &[], 0).ok().err.contains("stdin was empty"));
+}
+
+fn empty_stream_replaces_no_content(user: &Tenant) {
+    const PATH: &str = "/sizes/last";
+    let key = user.run(["key", "create", "--json", "--rights", "write"]).ok().json();
+    let write_only = [("DBFS_ACCESS_KEY_ID", "access_key_id"), ("DBFS_SECRET_ACCESS_KEY", "secret_access_key")]
+        .map(|(variable, field)| (variable, key[field].as_str().unwrap()));
+    let run = |line: &str, variables: &[(&str, &str)]| {
+        let mut process = user.command();
+        process.args(line.split(' ')).arg(PATH).envs(variables.iter().copied()).stdin(Stdio::null());
+        Ran::from(process.output().unwrap())
+    };
+    let size = || user.run(["stat", "--json", PATH]).ok().json()["size"].as_u64();
+    let source = user.scratch().join("last");
+    fs::write(&source, "good").unwrap();
+    run("upload -", &write_only).ok();
+    run("upload -", &[]).ok();
+    run("update -", &[]).ok();
+    for (command, variables) in [("upload", &[][..]), ("update", &[][..]), ("upload", &write_only[..])] {
+        user.run(["upload", source.to_str().unwrap(), PATH]).ok();
+        let refused = run(&format!("{command} -"), variables);
+        assert!(refused.code == 6 && refused.err.contains("--size 0"), "{command}: {}", refused.err);
+        assert_eq!(size(), Some(4), "{command}");
+        run(&format!("{command} --size 0 -"), variables).ok();
+        assert_eq!(size(), Some(0), "{command}");
+    }
 }
 
 fn blake3_hex(bytes: &[u8]) -> String {

@@ -48,7 +48,7 @@ pub struct Args {
     stdin: StdinOptions,
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure> {
     let console = &context.console;
     let remote = Remote::parse_writable(&args.destination)?;
     let is_stdin = args.source.as_os_str() == "-";
@@ -68,6 +68,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if args.dry_run {
         return print_plan(console, &args.source, size, &current);
     }
+    if is_stdin {
+        args.stdin.peek(context).await?;
+    }
+    let condition =
+        args.stdin.condition(if_match.map_or(Condition::Present, Condition::Version), &to, Some(&current))?;
     let mut metadata = updated_metadata(current.metadata.clone(), (!is_stdin).then_some(args.source.as_path()));
     if metadata.contains_key(MODIFIED_NANOS) {
         // A sync may trust the stored time.
@@ -79,7 +84,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let source = if is_stdin { args.stdin.source() } else { Source::file(&args.source) };
         let options = UploadOptions {
             progress,
-            condition: if_match.map_or(Condition::Present, Condition::Version),
+            condition,
             metadata: metadata.clone(),
             shutdown: context.shutdown.clone(),
             ..UploadOptions::default()
@@ -88,26 +93,26 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         async move { Ok(client.upload_changes(source, &to, options).await?) }
     };
     let print = |details: UploadDetails| {
-        let receipt = &details.receipt;
-        if is_stdin {
-            args.stdin.warn_if_emptied(console, &replaced, receipt);
-        }
-        if console.is_json() {
-            let source = args.source.display().to_string();
-            console.object(&WithExtra { extra: json!({ "source": source }), object: &details })?;
-        } else {
-            receipt_lines(console, &details, false).iter().try_for_each(|line| console.line(line))?;
-            let UploadReceipt { chunks, chunks_sent, sent, .. } = receipt;
-            // Inline and empty files have no chunks.
-            if *chunks > 0 {
-                console.line(&format!("  sent    {chunks_sent} of {chunks} chunks, {sent}"))?;
-            }
-        }
-        Ok(receipt.path.to_string())
+        print_receipt(console, &args.source, &details)?;
+        Ok(details.receipt.path.to_string())
     };
     let parts = parallel::run(context, ("updating", "updated"), parallel::single_job(job), 1, send, print).await?;
     parts.finish(None)?;
     replaced.report(console, &connection.client).await;
+    Ok(())
+}
+
+fn print_receipt(console: &Console, source: &Path, details: &UploadDetails) -> Result<(), Failure> {
+    if console.is_json() {
+        let source = source.display().to_string();
+        return console.object(&WithExtra { extra: json!({ "source": source }), object: details });
+    }
+    receipt_lines(console, details, false).iter().try_for_each(|line| console.line(line))?;
+    let UploadReceipt { chunks, chunks_sent, sent, .. } = &details.receipt;
+    // Inline and empty files have no chunks.
+    if *chunks > 0 {
+        console.line(&format!("  sent    {chunks_sent} of {chunks} chunks, {sent}"))?;
+    }
     Ok(())
 }
 

@@ -92,7 +92,7 @@ enum ItemOutcome {
     Directory(PathBuf, RemotePath),
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
     let to = Remote::parse_writable(to)?;
     let metadata = parse_metadata(&args.meta)?;
@@ -133,30 +133,33 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let printing = Box::pin(print_plan(context, plan));
         return context.shutdown.guard(printing).await.unwrap_or_else(|| Err(Failure::interrupted()));
     }
+    if is_stdin && !args.if_none_match {
+        args.stdin.peek(context).await?;
+    }
+    if is_stdin && may_stat {
+        replaced.entry = destination::find(&connection.client, &to.path).await?;
+    }
+    let asked = condition(args.if_none_match, args.if_match);
     let options = UploadOptions {
-        condition: condition(args.if_none_match, args.if_match),
+        condition: args.stdin.condition(asked, &to.path, replaced.entry.as_ref())?,
         metadata,
         shutdown: context.shutdown.clone(),
         ..UploadOptions::default()
     };
-    if is_stdin && may_stat {
-        replaced.entry = destination::find(&connection.client, &to.path).await?;
-    }
-    upload_all(context, &connection, plan, &options, &args, &replaced).await?;
+    let uploaded = upload_all(context, &connection, plan, &options, &args).await;
+    uploaded.map_err(|failure| args.stdin.explain(failure))?;
     replaced.report(&context.console, &connection.client).await;
     Ok(())
 }
 
-/// `replaced` has an entry only for an upload from stdin.
 async fn upload_all(
     context: &Context,
     connection: &Connection,
     plan: UploadPlan,
     options: &UploadOptions,
     args: &Args,
-    replaced: &Replaced,
 ) -> Result<(), Failure> {
-    let (transfer, stdin) = (&args.transfer, args.stdin);
+    let transfer = &args.transfer;
     let clock = &context.seams.clock;
     let began = clock.now();
     let several = plan.is_several;
@@ -180,7 +183,6 @@ async fn upload_all(
         ItemOutcome::File(source, details) => {
             files += 1;
             bytes += details.receipt.size.get();
-            stdin.warn_if_emptied(&context.console, replaced, &details.receipt);
             print_receipt(context, &source, &details, several)?;
             Ok(source)
         }

@@ -69,11 +69,6 @@ impl Forecast {
         is_purge(self.fate)
     }
 
-    /// Whether the replaced file may still exist after a write of no bytes.
-    pub(crate) fn survives_empty_write(&self) -> bool {
-        self.fate == Fate::Quota || cause_of_loss(self.fate).is_none()
-    }
-
     /// Call this before the first change, also in a dry run.
     pub(crate) fn announce(&self, console: &Console, is_dry_run: bool) {
         match &self.path {

@@ -1,19 +1,24 @@
 //! Checks the length of an upload from stdin. The end of a pipe does not show whether its writer succeeded.
 //!
 //! Invariant: an input of the wrong length produces a read error instead of end-of-file, so the upload is aborted and
-//! nothing is published.
+//! nothing is published. Empty input, as from a failed writer, replaces no content unless its size is stated.
 
-use std::io;
+use std::io::{self, BufRead};
+use std::path::Path;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{self, Poll, ready};
 
+use common::path::RemotePath;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 use tokio::io::{AsyncRead, ReadBuf};
 
-use crate::output::console::Console;
+use crate::context::Context;
 use crate::output::failure::Failure;
-use crate::transfer::forecast::Replaced;
-use client::upload::{Source, UploadReceipt};
+use client::names::Entry;
+use client::upload::{Condition, Source};
+
+const EMPTY_HINT: &str = "check the program that writes to stdin, or pass --size 0 to empty the file";
 
 /// The options for stdin that `upload` and `update` share.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
@@ -24,6 +29,9 @@ pub(crate) struct StdinOptions {
     /// With stdin: store nothing if the input is empty
     #[arg(long)]
     no_empty: bool,
+    /// Whether [`StdinOptions::peek`] has found the input empty.
+    #[arg(skip)]
+    is_empty: bool,
 }
 
 impl StdinOptions {
@@ -38,23 +46,50 @@ impl StdinOptions {
 
     /// Stdin as the source of an upload.
     pub(crate) fn source(self) -> Source {
+        if self.is_empty {
+            // A terminal reports the end of its input only once.
+            return Source::stream(tokio::io::empty());
+        }
         Source::stream(CheckedInput { input: tokio::io::stdin(), options: self, count: 0 })
     }
 
-    /// Warns if empty input replaced a non-empty file, unless `--size 0` was given.
-    pub(crate) fn warn_if_emptied(self, console: &Console, replaced: &Replaced, receipt: &UploadReceipt) {
-        let Replaced { entry, forecast } = replaced;
-        let replaced = entry.as_ref().map_or(0, |entry| entry.size().get());
-        if receipt.size.get() == 0 && replaced > 0 && self.size.is_none() {
-            let (path, size) = (console.name(receipt.path.as_str()), ByteCount::new(replaced));
-            let remedy = match forecast.survives_empty_write() {
-                true => "look for the previous version with `dbfs trash list` or `dbfs versions list`, and ",
-                false => "",
-            };
-            console.warn(&format!(
-                "stdin was empty and replaced the {size} of {path}; {remedy}use --no-empty to refuse empty input"
-            ));
+    /// Waits for the first byte or the end of the input, unless an option already decides about empty input.
+    pub(crate) async fn peek(&mut self, context: &Context) -> Result<(), Failure> {
+        if self.size.is_none() && !self.no_empty {
+            self.is_empty = context.run_prompt(|_| is_stdin_empty()).await?;
         }
+        Ok(())
+    }
+
+    /// Narrows the condition `asked`, so that empty input replaces no content. `current` is the entry at `path`, if
+    /// there is one and the caller may see it.
+    pub(crate) fn condition(
+        self,
+        asked: Condition,
+        path: &RemotePath,
+        current: Option<&Entry>,
+    ) -> Result<Condition, Failure> {
+        if !self.is_empty {
+            return Ok(asked);
+        }
+        if let Some(size) = current.map(Entry::size).filter(|size| size.get() > 0) {
+            let message = format!("stdin is empty, and would replace the {size} of {path}");
+            return Err(Failure::of(ErrorCode::Exists, message).hint(EMPTY_HINT).at(path.as_str()));
+        }
+        Ok(match asked {
+            Condition::Any | Condition::Present => {
+                current.and_then(Entry::version).map_or(Condition::Absent, Condition::Version)
+            }
+            Condition::Absent | Condition::Version(_) => asked,
+        })
+    }
+
+    /// Explains the servers' refusal of the condition that [`StdinOptions::condition`] has added.
+    pub(crate) fn explain(self, failure: Failure) -> Failure {
+        if !self.is_empty || failure.code != ErrorCode::Exists {
+            return failure;
+        }
+        Failure { message: format!("stdin is empty, and {}", failure.message), ..failure }.hint(EMPTY_HINT)
     }
 
     /// Returns the reason to refuse the input after `count` bytes have been read, if there is one.
@@ -70,6 +105,13 @@ impl StdinOptions {
     }
 }
 
+/// The first bytes stay in the buffer of the standard library, through which tokio reads too.
+fn is_stdin_empty() -> Result<bool, Failure> {
+    let mut input = io::stdin().lock();
+    let first = input.fill_buf().map_err(|error| Failure::local("cannot read", Path::new("stdin"), &error))?;
+    Ok(first.is_empty())
+}
+
 struct CheckedInput<R> {
     input: R,
     options: StdinOptions,
@@ -78,7 +120,11 @@ struct CheckedInput<R> {
 }
 
 impl<R: AsyncRead + Unpin> AsyncRead for CheckedInput<R> {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut task::Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let (before, has_room) = (buffer.filled().len(), buffer.remaining() > 0);
         ready!(Pin::new(&mut this.input).poll_read(context, buffer))?;
