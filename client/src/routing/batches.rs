@@ -11,17 +11,20 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+use common::error::{Kind, chain};
 use common::task;
 use futures::future::BoxFuture;
 use prost::Message;
-use proto::error::RpcError;
+use proto::control::Answer;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
 use proto::objects::v1 as objects;
 use tokio::sync::oneshot;
 
 use super::call::ChangeKey;
 use super::request_queue::{Overlap, REQUEST_BYTES_MAX, RequestQueue, StoredFile};
-use super::{Call, CallSpec, Router, decode};
+use super::{Attempt, Call, CallSpec, Router, UndecidedAttempts, decode};
 use crate::error::Error;
 
 /// The servers also limit the decoded size of a request, so a short metadata entry counts as this much.
@@ -64,7 +67,8 @@ impl Router {
     /// Stores `file`. It may be stored even if the future is dropped.
     ///
     /// # Errors
-    /// No supernode answered, or the whole request was refused. The file may still have been stored.
+    /// No supernode answered, or the whole request was refused. Unless the error is a denial, this call may still have
+    /// stored the file.
     pub(crate) async fn put_file(self: &Arc<Self>, file: names::FilePut) -> Result<StoredFile, Error> {
         let stored = self.enqueue(file).await?;
         if stored.outcome.status.is_some() {
@@ -179,7 +183,17 @@ impl Item for names::FilePut {
 
     async fn send(router: &Router, files: Vec<Self>) -> Outcomes<Self::Reply> {
         let spec = CallSpec::leader("store small files", router.supernodes());
-        let reply = router.ask(spec, names::PutFilesRequest { files }).await?;
+        let undecided = &UndecidedAttempts::default();
+        let send = |attempt: Attempt| -> Answer<'_, Bytes> { undecided.send(attempt) };
+        let call = Call::new(spec, names::PutFilesRequest { files }).with_observer(Some(&send));
+        let reply = match decode::<names::PutFilesRequest>(router.call(call)).await {
+            Err(error) if error.is_denied() && undecided.exist() => {
+                let message = format!("an attempt got no answer, and the next was denied: {}", chain(&error));
+                let source = Box::new(RpcError::new(Kind::Retry, ErrorCode::OutcomeUnknown, message));
+                return Err(Error::Call { call: "store small files", source });
+            }
+            reply => reply?,
+        };
         let (durability, places) = (reply.durability.unwrap_or_default(), Arc::from(reply.places));
         let stored = |outcome| Ok(StoredFile { outcome, durability, places: Arc::clone(&places) });
         Ok(reply.outcomes.into_iter().map(stored).collect())

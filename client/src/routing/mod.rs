@@ -26,6 +26,7 @@ mod request_queue;
 mod session;
 mod time;
 mod transfer_batches;
+mod undecided;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,6 +51,7 @@ pub(crate) use node_health::NodeProblem;
 pub(crate) use proto::control::{CallSpec, RemoteGroup};
 pub(crate) use request_queue::{Overlap, RequestQueue, StoredFile};
 pub(crate) use transfer_batches::Batched;
+pub(crate) use undecided::UndecidedAttempts;
 
 use crate::buffer::{BufferPool, FRAME_BYTES};
 use crate::descriptors::DescriptorBudget;

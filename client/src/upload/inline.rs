@@ -169,7 +169,7 @@ impl Put<'_> {
 
     /// Determines the outcome of an interrupted or unanswered request, and prevents it from being applied later.
     async fn abort_or_recover(&self, cause: Error) -> Result<UploadReceipt, Error> {
-        if proves_absence(&cause) && !is_login_error(&cause) {
+        if proves_absence(&cause) && (self.options.key.is_none() || !is_login_error(&cause)) {
             return Err(not_started_error(self.path, cause));
         }
         let wait = self.router.settings.limits.outcome_wait_max;
@@ -179,7 +179,9 @@ impl Put<'_> {
             key: self.key.key,
             source: Box::new(source),
         };
-        match abort_by_key(self.router, self.key, self.path, self.options, wait).await {
+        // A request has used the key, so a refused login must not count as an abort.
+        let options = UploadOptions { key: Some(self.key), ..self.options.clone() };
+        match abort_by_key(self.router, self.key, self.path, &options, wait).await {
             Ok(UploadOutcome::Published(entry)) if self.content.matches_entry(&entry) => {
                 let version = entry.version().ok_or_else(|| Error::protocol("a file without a version"))?;
                 Ok(self.receipt_of(UploadId::new(version.get())))

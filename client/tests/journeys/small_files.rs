@@ -125,6 +125,22 @@ async fn client_waits_for_an_election_only_after_it_has_made_progress() {
 }
 
 #[tokio::test]
+async fn revoked_login_is_a_definite_failure_only_if_no_answer_was_lost() {
+    let (fake, client) = start().await;
+    let revoked = || Fault::Refuse(RpcError::new(Kind::Denied, "E_TOKEN_REVOKED", "as the test asked"));
+    fake.world.inject("put files", revoked());
+    let error = put(&client, "/me/f", b"x", UploadOptions::default()).await.unwrap_err();
+    assert!(matches!(error, Error::UploadFailed { .. }) && error.code() == "E_TOKEN_REVOKED", "{error:?}");
+
+    fake.world.inject("put files", Fault::LoseAnswer);
+    fake.world.inject("put files", revoked());
+    fake.world.inject("open upload", revoked());
+    let error = put(&client, "/me/f", b"x", UploadOptions::default()).await.unwrap_err();
+    assert!(fake.world.state().files.contains_key("/me/f"));
+    assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
+}
+
+#[tokio::test]
 async fn interrupted_small_upload_is_aborted() {
     let (fake, client) = start().await;
     fake.world.inject("put files", Fault::Silence(Duration::from_secs(60)));
