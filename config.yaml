@@ -108,7 +108,7 @@ supernode:
     allowed_domains: []
     # Quota of new users. 0: no limit.
     quota_bytes: 0 B
-    # Longest lifetime of these users' new access keys.
+    # Longest lifetime of these users' new access keys and share links.
     key_lifetime_max: 30d
   # Lifetimes and periods.
   timings:

@@ -123,7 +123,7 @@ common::settings! {
         pub allowed_domains: Vec<String> = Vec::new(),
         /// Quota of new users. 0: no limit.
         pub quota_bytes: ByteCount = ByteCount::new(0),
-        /// Longest lifetime of these users' access keys, which outlive an account at the provider.
+        /// Longest lifetime of these users' access keys and share links, which outlive an account at the provider.
         pub key_lifetime_max: Span = Span::seconds(30 * 24 * 3600),
     }
 }

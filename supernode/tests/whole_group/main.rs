@@ -19,6 +19,7 @@ mod public;
 mod replay;
 mod requests;
 mod retries;
+mod sso;
 mod stores;
 mod support;
 mod webhooks;

@@ -39,16 +39,8 @@ pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Resul
         chosen_id: access_key_id,
         chosen_secret: secret_access_key,
     };
-    context.require_leader()?;
-    let owner = user.clone();
-    let uses_sso = move |tables: &Connection| match owner.as_str() {
-        "" => Ok(user::by_id(tables, session.user_id())?.is_some_and(|user| user.uses_sso())),
-        name => Ok(user::by_name(tables, name)?.is_some_and(|user| user.uses_sso())),
-    };
     let mut capped = change.clone();
-    if context.read(uses_sso).await? {
-        // Nothing revokes the key when the identity provider disables its user.
-        let max = context.config.sso.key_lifetime_max.as_millis();
+    if let Some(max) = lifetime_millis_max(&call, session, user.clone()).await? {
         capped.lifetime_millis = Some(lifetime_millis.unwrap_or(max).min(max));
     }
     // For a retry, the reply names the key that the first attempt created.
@@ -65,6 +57,22 @@ pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Resul
         })
     };
     context.read_local(query).await
+}
+
+/// The longest lifetime of a key or link of the user `owner`, or of the caller if that name is empty. Only users of
+/// single sign-on have one, because nothing revokes their keys and links when the identity provider removes them.
+pub(super) async fn lifetime_millis_max(
+    call: &Call,
+    session: LoginSession,
+    owner: String,
+) -> Result<Option<u64>, RpcError> {
+    let context = &call.context;
+    context.require_leader()?;
+    let uses_sso = move |tables: &Connection| match owner.as_str() {
+        "" => Ok(user::by_id(tables, session.user_id())?.is_some_and(|user| user.uses_sso())),
+        name => Ok(user::by_name(tables, name)?.is_some_and(|user| user.uses_sso())),
+    };
+    Ok(context.read(uses_sso).await?.then(|| context.config.sso.key_lifetime_max.as_millis()))
 }
 
 /// The reply to the creation of a key, without the secret.

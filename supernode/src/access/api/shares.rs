@@ -10,9 +10,9 @@ use proto::rights::Rights;
 use proto::ticket::Principal;
 use rusqlite::Connection;
 
-use super::share_password;
+use super::{keys, share_password};
 use crate::access::read;
-use crate::context::access_change::commit;
+use crate::context::access_change::{commit, commit_as};
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::{self, KeyTerms, LoginSession};
@@ -53,8 +53,10 @@ pub(crate) async fn create(call: Call, request: wire::CreateShareRequest) -> Res
         explicit_lifetime,
         password_hash: share_password::hash(&call, session, password).await?,
     };
+    let max = keys::lifetime_millis_max(&call, session, String::new()).await?.unwrap_or(u64::MAX);
+    let capped = log::CreateShare { lifetime_millis: lifetime_millis.min(max), ..change.clone() };
     // For a retry, the reply names the link that the first attempt created.
-    let created = commit(&call, session, Change::CreateShare(change)).await?;
+    let created = commit_as(&call, session, Change::CreateShare(capped), Change::CreateShare(change)).await?;
     let share = read_share(&call, created.key_id.ok_or_else(unexpected_reply)?).await?;
     if share.has_password {
         share_password::trust_creator(&call, &share.id);
