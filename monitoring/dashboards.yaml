@@ -1266,10 +1266,12 @@
         - title: Files behind or lost
           description: >-
             Files that need a copy in another cluster, and files that only retired clusters held. Both are also 0 if
-            nothing is replicated. Run `dbfs replication status`.
+            nothing is replicated. Unverified files keep a surplus copy until the others are read. Run
+            `dbfs replication status`.
           unit: short
           queries:
             behind: max(dbfs_replication_files_behind{@})
+            unverified: max(dbfs_replication_files_unverified{@})
             lost: max(dbfs_replication_files_lost{@})
         - title: Bytes behind
           description: >-

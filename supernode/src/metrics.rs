@@ -166,6 +166,8 @@ server::metrics! {
         lag: ReadGauge = "dbfs_replication_lag_seconds",
         /// Files that were stored only in clusters that are now retired.
         files_lost: ReadGauge = "dbfs_replication_files_lost",
+        /// Files that keep a surplus copy until their other copies are verified. It stays while those are unreadable.
+        files_unverified: ReadGauge = "dbfs_replication_files_unverified",
     }
 }
 
