@@ -53,6 +53,8 @@ pub(crate) struct NodeReport {
     planned_bytes: u64,
     /// The bytes of chunks that the node's process has received. Earlier releases do not report them.
     pub(crate) received_bytes: Option<u64>,
+    /// The bytes of dropped replicas that the node has yet to free.
+    pub(crate) reclaiming_bytes: u64,
     /// The planned bytes that the node has yet to receive.
     backlog_bytes: u64,
     /// The part of the backlog that was planned since this report.
@@ -79,6 +81,7 @@ impl NodeReport {
             disks,
             planned_bytes: 0,
             received_bytes: None,
+            reclaiming_bytes: 0,
             backlog_bytes: 0,
             recent_backlog_bytes: 0,
             is_compared: false,
@@ -286,6 +289,13 @@ impl Nodes {
             .collect()
     }
 
+    /// The bytes of dropped replicas that have yet to become free on the nodes that accept new data.
+    pub(crate) fn reclaiming_bytes(&self, topology: &ClusterTopology) -> u64 {
+        let reports = &self.0.lock().reports;
+        let chosen = topology.nodes.values().filter(|row| row.state.may_be_chosen());
+        chosen.filter_map(|row| reports.get(&row.node)).map(|said| said.reclaiming_bytes).fold(0, u64::saturating_add)
+    }
+
     /// Returns the usage of the disks that can take part in rebalancing.
     pub(crate) fn disk_uses(&self, topology: &ClusterTopology) -> BTreeMap<i64, DiskUse> {
         let reports = &self.0.lock().reports;
@@ -390,6 +400,16 @@ mod tests {
         let rows = (1..).zip(states).map(|(node, state)| NodeRow::sample(node, *state));
         let disk = |number: u8| DiskRow::sample(number.into(), NodeId::new(number.into()), DiskId::new([number; 16]));
         ClusterTopology::new(rows.collect(), (1..).take(states.len()).map(disk).collect())
+    }
+
+    #[test]
+    fn dropped_bytes_count_as_being_reclaimed_only_on_nodes_that_accept_data() {
+        let nodes = Nodes::default();
+        for node in 1..=3 {
+            let said = NodeReport { reclaiming_bytes: 10 * node, ..report(100, false) };
+            nodes.record_heartbeat(NodeId::new(node), said, Duration::ZERO);
+        }
+        assert_eq!(nodes.reclaiming_bytes(&topology(&[Node::Live, Node::Live, Node::Draining])), 30);
     }
 
     #[test]

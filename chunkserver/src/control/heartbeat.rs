@@ -209,8 +209,9 @@ fn collect_suspects(beat: &HeartbeatSender, unreported: &mut PendingReports) {
 }
 
 fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::HeartbeatRequest {
-    // Read before the usage, so that the space of these replicas is free in it.
+    // Read before the usage, so that the space of these replicas is being reclaimed or free in it.
     let dropped = beat.orders.unreported_drops(REPORTS_PER_REQUEST_MAX);
+    let reclaiming_bytes = beat.store.reclaiming_bytes();
     let (mut usage, now) = (beat.store.usage(), beat.cluster.context.now());
     if let Some(cache) = &beat.cache {
         usage.iter_mut().for_each(|disk| count_as_free(disk, cache.bytes_on(disk.file_system.file_system)));
@@ -264,6 +265,7 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
             reserved_bytes: usage.iter().map(|disk| disk.in_flight.get()).sum(),
         }),
         disks,
+        reclaiming_bytes,
         stored_bytes: beat.cluster.context.stored().take().collect(),
         unreadable_objects: std::mem::take(&mut *beat.cluster.unreadable_objects.lock()).numbers(),
         encrypted: beat.cluster.group.master_keys().is_some(),

@@ -95,6 +95,27 @@ impl Compactor {
     }
 }
 
+/// The dropped bytes that compaction frees before the disk is full. Where holes can be punched, a drop is reported only
+/// after its bytes are free.
+pub(super) fn reclaiming_bytes(disk: &StoreDisk) -> u64 {
+    if !disk.cannot_punch_holes() {
+        return 0;
+    }
+    disk.index.read(|content| {
+        let Some(own) = content.disks.get(&disk.number) else { return 0 };
+        let due = own.dropped_bytes.iter().filter(|(id, bytes)| {
+            own.segments.get(*id).is_some_and(|segment| is_due(segment, **bytes, DROPPED_SHARE_IF_TIGHT))
+        });
+        due.map(|(_, bytes)| *bytes).sum::<u64>()
+    })
+}
+
+/// Whether `segment` is worth compacting. An open one must be sealed first.
+const fn is_due(segment: &Segment, dropped_bytes: u64, share: u64) -> bool {
+    dropped_bytes * share >= segment.bytes
+        && (segment.sealed || dropped_bytes >= SEAL_FOR_BYTES_MIN || dropped_bytes == segment.bytes)
+}
+
 /// Lists the dropped records by segment. Reads the index in slices, to bound the time that it holds the lock.
 fn dropped_records(disk: &StoreDisk) -> BTreeMap<SegmentId, DroppedRecords> {
     let mut found: BTreeMap<SegmentId, DroppedRecords> = BTreeMap::new();
@@ -127,8 +148,8 @@ async fn live_bytes_if_due(
 ) -> Option<u64> {
     let disk: &StoreDisk = &handle.disk;
     let dropped_bytes: u64 = dropped.chunks(SLICE_RECORDS).map(|slice| allocated_bytes(disk, slice)).sum();
-    let segment = segment_state(disk, id).filter(|segment| dropped_bytes * share >= segment.bytes)?;
-    if !segment.sealed && (dropped_bytes >= SEAL_FOR_BYTES_MIN || dropped_bytes == segment.bytes) {
+    let segment = segment_state(disk, id).filter(|segment| is_due(segment, dropped_bytes, share))?;
+    if !segment.sealed {
         match disk.take_idle(id) {
             Some(open) => disk.seal(open).await,
             None => handle.batcher.request_seal(id),

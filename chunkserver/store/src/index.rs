@@ -120,6 +120,8 @@ pub(super) struct DiskContent {
     pub(super) tombstones: Tombstones,
     /// Records in state [`State::Dropped`] whose bytes are not reclaimed yet.
     pub(super) unpunched: BTreeSet<ReplicaId>,
+    /// The space of those records, in each segment that has any.
+    pub(super) dropped_bytes: BTreeMap<SegmentId, u64>,
     /// Segments that have not been synced since a hole was punched in them.
     pub(super) unsynced_holes: BTreeSet<SegmentId>,
     /// The highest segment id assigned so far.
@@ -238,10 +240,10 @@ impl Content {
         let disk = self.disk(entry.disk);
         disk.changes += 1;
         disk.entered_bytes += entry.extent.bytes();
-        if dropped {
-            disk.unpunched.insert(replica);
-        }
         disk.set_hole_bytes(replica, hole_bytes);
+        if dropped {
+            disk.add_dropped(replica, &entry);
+        }
         let bytes = disk.allocated_bytes(replica, entry.extent);
         if let Some(segment) = disk.segments.get_mut(&entry.segment) {
             segment.end = segment.end.max(entry.extent.end());
@@ -262,8 +264,8 @@ impl Content {
                 self.suspects.remove(&replica);
                 if let Some(entry) = self.records.get_mut(replica) {
                     entry.state = State::Dropped;
-                    let disk = entry.disk;
-                    self.disk(disk).unpunched.insert(replica);
+                    let entry = *entry;
+                    self.disk(entry.disk).add_dropped(replica, &entry);
                 }
             }
             JournalEntry::Suspect(replica) => {
@@ -305,6 +307,10 @@ impl Content {
         disk.unsynced_holes.insert(entry.segment);
         let bytes = disk.allocated_bytes(replica, entry.extent);
         disk.hole_bytes.remove(&replica);
+        match disk.dropped_bytes.get(&entry.segment).map_or(0, |dropped| dropped.saturating_sub(bytes)) {
+            0 => disk.dropped_bytes.remove(&entry.segment),
+            left => disk.dropped_bytes.insert(entry.segment, left),
+        };
         if let Some(segment) = disk.segments.get_mut(&entry.segment) {
             segment.records = segment.records.saturating_sub(1);
             segment.bytes = segment.bytes.saturating_sub(bytes);
@@ -314,6 +320,14 @@ impl Content {
 }
 
 impl DiskContent {
+    /// Queues a dropped record for reclamation, unless it is queued already.
+    pub(super) fn add_dropped(&mut self, replica: ReplicaId, entry: &Entry) {
+        if self.unpunched.insert(replica) {
+            let bytes = self.allocated_bytes(replica, entry.extent);
+            *self.dropped_bytes.entry(entry.segment).or_default() += bytes;
+        }
+    }
+
     pub(super) fn set_hole_bytes(&mut self, replica: ReplicaId, bytes: u64) {
         match bytes {
             0 => self.hole_bytes.remove(&replica),

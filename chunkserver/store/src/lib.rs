@@ -344,6 +344,11 @@ impl Store {
         self.0.slots.iter().filter_map(|slot| slot.offline()).collect()
     }
 
+    /// The bytes of dropped replicas that compaction has yet to free, on disks that cannot punch holes.
+    pub fn reclaiming_bytes(&self) -> u64 {
+        self.0.disks().map(|handle| compaction::reclaiming_bytes(&handle.disk)).sum()
+    }
+
     /// Runs maintenance until `shutdown`: writes checkpoints, retries failed hole punching, retries failed disks, and
     /// measures free space. Exactly one task per store runs it.
     pub async fn maintain(&self, shutdown: Shutdown) {

@@ -200,14 +200,14 @@ pub(super) fn merge(content: &mut Content, mut all: Vec<(DiskNumber, &mut Recove
         .records
         .iter()
         .filter(|(replica, entry)| entry.state == State::Dropped || content.has_tombstone(*replica))
-        .map(|(replica, entry)| (*replica, entry.disk))
+        .map(|(replica, entry)| (*replica, *entry))
         .collect();
-    for (replica, disk) in dropped {
+    for (replica, found) in dropped {
         if let Some(entry) = content.records.get_mut(replica) {
             entry.state = State::Dropped;
         }
         content.suspects.remove(&replica);
-        content.disk(disk).unpunched.insert(replica);
+        content.disk(found.disk).add_dropped(replica, &found);
     }
     for (number, loaded) in all {
         let own = || content.records.iter().map(|(_, entry)| entry).filter(|entry| entry.disk == number);

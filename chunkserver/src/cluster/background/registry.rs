@@ -101,7 +101,10 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
 }
 
 async fn read_space(cluster: &Cluster, leadership: &Leadership) -> Result<ClusterSpace, RpcError> {
-    let space = cluster.read_local(space::read).await?;
+    let mut space = cluster.read_local(space::read).await?;
+    // Read after the tables, because a drop leaves them once its node has reported it.
+    let topology = cluster.topology.view().await?;
+    space.reclaiming_bytes = space.reclaiming_bytes.saturating_add(leadership.nodes.reclaiming_bytes(&topology));
     leadership.space.set_reclaiming(space.reclaiming_bytes > 0);
     let timings = &cluster.config.timings;
     Ok(ClusterSpace {

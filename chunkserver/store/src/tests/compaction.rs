@@ -77,6 +77,25 @@ async fn a_segment_is_copied_without_its_dropped_records() {
 }
 
 #[tokio::test]
+async fn dropped_bytes_count_as_being_reclaimed_until_they_are_compacted() {
+    let (lab, store) = open().await;
+    for sequence in 0..12 {
+        write(&store, sequence, LENGTH).await.unwrap();
+    }
+    drop_records(&store, 0..1).await;
+    assert_eq!(store.reclaiming_bytes(), 0, "the open segment is not compacted for so few bytes");
+    drop_records(&store, 1..8).await;
+    let reclaiming = store.reclaiming_bytes();
+    assert!((8 * LENGTH as u64..9 * LENGTH as u64).contains(&reclaiming), "{reclaiming}");
+    lab.disk().restart();
+    lab.disk().set_faults(no_holes());
+    let (store, _) = lab.open().await;
+    assert_eq!(store.reclaiming_bytes(), reclaiming);
+    compact(&store).await;
+    assert_eq!((store.reclaiming_bytes(), store.usage()[0].records), (0, 4));
+}
+
+#[tokio::test]
 async fn a_power_cut_during_compaction_loses_and_revives_nothing() {
     for step in 1.. {
         let (lab, store) = open().await;
