@@ -20,6 +20,7 @@ mod authority;
 mod certificate;
 mod keys;
 mod trust;
+mod unverified;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -43,6 +44,7 @@ pub use certificate::{
 use certificate::{is_issued_by, parse_certificates, read_text, write_file};
 pub use keys::{ensure_key, install_certificate};
 pub use trust::own_authorities;
+pub use unverified::unverified_client_config;
 
 /// ALPN of the control plane: gRPC over HTTP/2.
 pub const ALPN_CONTROL: &[u8] = b"h2";

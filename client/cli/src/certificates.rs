@@ -10,7 +10,6 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::TlsConnector;
 
 use crate::context::Context;
-use crate::first_contact::AcceptAnyCertificate;
 use crate::output::failure::Failure;
 use crate::output::human;
 use client::health::members;
@@ -57,8 +56,7 @@ pub async fn unverified_certificate(
     address: &str,
     name: ServerName<'static>,
 ) -> Result<CertificateDer<'static>, String> {
-    let verifier = Arc::new(AcceptAnyCertificate(tls::provider()));
-    let config = tls::client_builder().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    let config = tls::unverified_client_config();
     let chain = shake_hands(context, &TlsConnector::from(Arc::new(config)), address, name, ANSWER_MAX).await?;
     chain.into_iter().next().ok_or_else(|| "the server presented no certificate".to_owned())
 }

@@ -9,10 +9,6 @@ use std::sync::Arc;
 
 use common::tls::{ALPN_CONTROL, Role, expected_name, to_pem};
 use proto::error::{ErrorCode, GATEWAY_PORT_HINT};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{DigitallySignedStruct, SignatureScheme};
 
 use crate::context::Context;
 use crate::output::failure::{Exit, Failure};
@@ -46,10 +42,7 @@ pub(crate) async fn fetch_ca(seams: &Seams, address: &str) -> Result<String, Fai
         Failure::new(Exit::Unavailable, ErrorCode::Unreachable, format!("cannot reach {address}: {reason}"))
             .hint("check the address and that a supernode or chunkserver runs there")
     };
-    let mut config = common::tls::client_builder()
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(common::tls::provider())))
-        .with_no_client_auth();
+    let mut config = common::tls::unverified_client_config();
     config.alpn_protocols = vec![ALPN_CONTROL.to_vec()];
     let stream = seams.network.connect(address).await.map_err(|error| unreachable(error.to_string()))?;
     let name = expected_name(&Role::Supernode)?;
@@ -85,46 +78,6 @@ pub(crate) async fn fetch_ca(seams: &Seams, address: &str) -> Result<String, Fai
 fn is_greeting(error: &std::io::Error) -> bool {
     let error = error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>());
     matches!(error, Some(rustls::Error::InvalidMessage(_)))
-}
-
-/// Accepts any certificate chain, for display only. The server must still prove that it owns the key of its
-/// certificate.
-#[derive(Debug)]
-pub(crate) struct AcceptAnyCertificate(pub(crate) Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AcceptAnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }
 
 #[cfg(test)]
