@@ -9,7 +9,7 @@ use proto::webhooks::v1::change::Action;
 
 use super::background::endpoint::Endpoint;
 use super::core::target::fill_defaults;
-use super::{apply, status};
+use super::{apply, original, status};
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
@@ -26,6 +26,9 @@ pub(crate) async fn change(
         let target = add.target.get_or_insert_default();
         fill_defaults(target);
         Endpoint::open(target, &call.context.clock)?;
+    }
+    if matches!(change.action, Some(Action::Resume(_))) {
+        Box::pin(original::require_stopped(&call.context, change.name.clone())).await?;
     }
     if request.dry_run {
         return call.read(move |tables| apply::validate(tables, &change)).await;

@@ -3,6 +3,7 @@
 //! Read `model/webhooks/subscription.rs` first, then `background/delivery.rs`.
 
 mod core;
+mod original;
 mod page;
 pub(crate) mod status;
 

@@ -1,6 +1,6 @@
 //! Restored copies that reach the live installation, and former supernodes that start while the survivor is down.
 
-use dbfs_tests::Shape;
+use dbfs_tests::{Shape, own_ports};
 
 use super::backups::{SMALLEST, create};
 use super::survivor::{check_fence, recover, wait_until_replicated};
@@ -81,6 +81,22 @@ fn cluster_ignores_restored_supernodes_while_their_original_runs() {
     until("a decision", || has_logged("ignoring restored supernodes") || has_logged("realigned the cluster"));
     assert!(!has_logged("realigned the cluster"));
     assert_unharmed(&installation);
+}
+
+#[test]
+fn trial_resumes_a_webhook_only_while_its_original_is_stopped() {
+    let mut installation = Installation::start(SMALLEST);
+    // No rule names the webhook, so nothing is posted.
+    installation.run(["webhook", "add", "jobs", &format!("http://127.0.0.1:{}/", own_ports(1))]).ok();
+    let backup = create(&installation);
+    let mut trial = Trial::restore(&mut installation, &["supernode-1"], backup.to_str().unwrap());
+    trial.start(&installation, &[]);
+    assert!(trial.run_until_ok(&installation, "webhook list").out.contains("paused"));
+    // A busy original may answer too late.
+    until("the refusal", || trial.run(&installation, "webhook resume jobs -n").err.contains("E_CLUSTER_ALIVE"));
+    installation.run(["webhook", "resume", "jobs"]).ok();
+    installation.kill_all();
+    trial.run_until_ok(&installation, "webhook resume jobs");
 }
 
 #[test]

@@ -82,7 +82,7 @@ codes! {
         "`dbfs status` shows the clusters";
     ClusterAlive, Conflict, "Only a lost or drained cluster can be retired. This cluster still reports to the \
         supernodes and is not drained. A restore or recovery fails with this code if members of the Raft group are \
-        running.",
+        running. So does `webhook resume` in a trial restore.",
         "move its files to other clusters first: `dbfs cluster drain NAME --wait`";
     ClusterEpoch, Unavailable, "A former leader of a cluster sent a report to the supernodes. No action is needed.", "";
     ClusterExists, Conflict, "Another cluster is registered under this name. The cluster was probably bootstrapped twice.", "give the new cluster another name, or restore the data of the old one";

@@ -74,7 +74,7 @@ pub(crate) use crate::state::snapshot::{TemporaryFile, check_space, digest_of};
 pub(crate) use crate::state::snapshot_file::SnapshotFile;
 pub use crate::state::step_limit::within_steps;
 pub(crate) use crate::state::tables::migrate;
-pub use crate::state::tables::{level_of_tables, set_level_of_tables};
+pub use crate::state::tables::{former_addresses, is_rebuilt_elsewhere, level_of_tables, set_level_of_tables};
 use crate::state::writer_lane::WriterLane;
 
 /// Jobs queued for the applying thread.

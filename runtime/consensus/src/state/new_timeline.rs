@@ -83,9 +83,40 @@ impl<M: Machine> StagedState<M> {
     }
 }
 
+/// Leaves a row whose id is the timeline, unless `own` takes the place of one of `members` (see
+/// [`tables::is_rebuilt_elsewhere`]). A new member gets that id itself. For any other, a forgotten row without keys
+/// keeps its former address.
+fn record_new_place(
+    tx: &Connection,
+    at: &RebuildContext,
+    own: &Identity,
+    record: &Record,
+    members: &[MemberRow],
+) -> rusqlite::Result<()> {
+    let timeline = at.timeline.get();
+    let is_replaced = |member: &MemberRow| member.record.control == record.control && member.record.host == record.host;
+    if own.node == timeline || members.iter().any(is_replaced) {
+        return Ok(());
+    }
+    let former = members.iter().find(|member| member.node == own.node).map(|member| member.record.control.clone());
+    let former = Record { control: former.unwrap_or_default(), ..Record::default() };
+    tx.execute(
+        "INSERT OR IGNORE INTO consensus_members (node, nonce, active, record, aside_since) VALUES (?1, ?2, 2, ?3, ?4)",
+        params![
+            timeline.cast_signed(),
+            timeline.to_be_bytes().to_vec(),
+            former.encode_to_vec(),
+            at.now.as_millis().cast_signed()
+        ],
+    )
+    .map(drop)
+}
+
 /// Makes `own` the only active member. The others can rejoin under their ids. Returns false if `own` is retired.
 fn keep_only(tx: &Connection, at: &RebuildContext, own: &Identity, record: &Record) -> rusqlite::Result<bool> {
-    for member in tables::members(tx).map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?.iter() {
+    let members = tables::members(tx).map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?;
+    record_new_place(tx, at, own, record, &members)?;
+    for member in members.iter() {
         // A member with a data address is deactivated (`active` = 0), so that administrators still see it. Other
         // members are forgotten (`active` = 2).
         let active = if member.record.data.is_empty() { 2 } else { 0 };

@@ -24,6 +24,8 @@ const MEMBERS_PER_KEY_MAX: usize = 8;
 pub(super) const RETIRED: i64 = 3;
 /// The maximum number of forgotten members whose keys are kept.
 const FORGOTTEN_MAX: u32 = 1000;
+/// The maximum number of results of [`former_addresses`].
+const FORMER_ADDRESSES_MAX: u32 = 64;
 
 /// Loads the state machine's log position and the membership; `None` in a new file.
 pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, schema::Membership)>> {
@@ -69,6 +71,34 @@ pub fn set_level_of_tables(tables: &Connection, level: FeatureLevel) -> rusqlite
     tables.execute_batch(schema::STATE_TABLES)?;
     tables.execute("DELETE FROM consensus_state", [])?;
     create(tables, &Position { format: schema::STATE_FORMAT, level: level.get(), ..Position::default() })
+}
+
+/// Whether the last rebuild of the group has not taken the host and the address of a former member. Such a group may be
+/// a copy that runs beside its original.
+///
+/// # Errors
+/// The database is broken.
+pub fn is_rebuilt_elsewhere(tables: &Connection) -> rusqlite::Result<bool> {
+    let timeline = stored_position(tables)?.timeline.cast_signed();
+    let query = "SELECT EXISTS (SELECT 1 FROM consensus_members WHERE node = nullif(?1, 0))";
+    tables.query_row(query, [timeline], |row| row.get(0))
+}
+
+/// The control addresses of the members that were forgotten last. A rebuild forgets the members without a data address.
+///
+/// # Errors
+/// The database is broken.
+pub fn former_addresses(tables: &Connection) -> rusqlite::Result<Vec<String>> {
+    let query = "SELECT record FROM consensus_members WHERE active = 2 ORDER BY aside_since DESC, node LIMIT ?1";
+    let mut statement = tables.prepare(query)?;
+    let mut rows = statement.query([FORMER_ADDRESSES_MAX])?;
+    let mut addresses = Vec::new();
+    while let Some(row) = rows.next()? {
+        let record = Record::decode(row.get_ref(0)?.as_blob()?)
+            .map_err(|error| rusqlite::Error::FromSqlConversionFailure(0, Type::Blob, Box::new(error)))?;
+        addresses.extend(Some(record.control).filter(|address| !address.is_empty()));
+    }
+    Ok(addresses)
 }
 
 /// Migrates the tables from the level of `position` up to `to`. The new level is stored at once, not with the rest of
