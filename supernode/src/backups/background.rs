@@ -9,7 +9,7 @@ use common::ids::Epoch;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1::recovery::Step::{ForgetBackup, RecordBackup};
 use server::background::Step;
-use service::backup::stored;
+use service::backup::stored::{self, Author};
 use service::backup::writer::{WriteError, Writer};
 use tier::bucket::Buckets;
 
@@ -67,15 +67,36 @@ pub(crate) async fn write_if_due(context: Arc<Context>, _: Epoch) -> Result<Step
     Ok(Step::Idle)
 }
 
-async fn write(context: &Context) -> Result<(), RpcError> {
-    let (schedule, host) = (&context.config.backup, &context.config.host);
-    let local = |error: stored::Error| RpcError::new(Kind::Fatal, ErrorCode::LocalFile, chain(&error));
-    let clusters = context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
-    let stores = context.kv_stores().await?.into_iter().map(|store| (store.name, store.shards)).collect();
+fn local(error: stored::Error) -> RpcError {
+    RpcError::new(Kind::Fatal, ErrorCode::LocalFile, chain(&error))
+}
+
+/// `None` while the original of these supernodes may still write to the directory.
+async fn open_writer(context: &Context) -> Result<Option<Writer>, RpcError> {
+    let schedule = &context.config.backup;
+    let may_be_trial = context.read_local(|tables| Ok(consensus::is_rebuilt_elsewhere(tables)?)).await?;
     let keys = context.group.master_keys().cloned();
     let writer =
         Writer::open(&schedule.directory, keys, context.clock.clone(), context.random.clone()).await.map_err(local)?;
     let writer = writer.beside(&context.config.data_dir, context.config.limits.disk_reserve_bytes);
+    let author = Author { timeline: context.group.timeline().get(), interval_millis: schedule.interval.as_millis() };
+    if !may_be_trial {
+        return Ok(Some(writer.scheduled_by(author)));
+    }
+    let installation = context.group.status().cluster_id;
+    writer.scheduled_by_copy(author, installation).await.map_err(local)
+}
+
+async fn write(context: &Context) -> Result<(), RpcError> {
+    let (schedule, host) = (&context.config.backup, &context.config.host);
+    let clusters = context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
+    let stores = context.kv_stores().await?.into_iter().map(|store| (store.name, store.shards)).collect();
+    let Some(writer) = Box::pin(open_writer(context)).await? else {
+        let directory = schedule.directory.display().to_string();
+        tracing::warn!(directory, "the scheduled backup waits, because the original may still write to its directory");
+        context.clock.sleep(schedule.interval.get().min(RETRY_PAUSE_MAX)).await;
+        return Ok(());
+    };
     let written = writer.write(clusters, stores, true, |request| context.read_snapshot(request)).await;
     for displaced in writer.take_displaced() {
         context.commit_recovery(None, ForgetBackup(displaced.record(host))).await?;

@@ -84,6 +84,29 @@ fn cluster_ignores_restored_supernodes_while_their_original_runs() {
 }
 
 #[test]
+fn trial_leaves_the_backup_directory_of_its_original_alone() {
+    let mut installation = Installation::start_with(SMALLEST, &[("DBFS__SUPERNODE__BACKUP__INTERVAL", "1s")]);
+    until("a scheduled backup", || installation.status()?["backup"]["age_millis"].as_u64());
+    let backup = create(&installation);
+    let directory = backup.parent().unwrap();
+    let mut trial = Trial::restore(&mut installation, &["supernode-1", "alpha-1"], backup.to_str().unwrap());
+    installation.kill_all();
+    let live = entries(directory, "backup-");
+    let schedule = [
+        ("DBFS__SUPERNODE__BACKUP__DIRECTORY", directory.to_str().unwrap()),
+        ("DBFS__SUPERNODE__BACKUP__INTERVAL", "1s"),
+        ("DBFS__SUPERNODE__BACKUP__KEEP", "1"),
+    ];
+    trial.start(&installation, &[SHORT_WAIT, &schedule].concat());
+    trial.run_until_ok(&installation, "backup report");
+    trial.run_until_ok(&installation, "backup confirm --force --yes");
+    let own =
+        until("a backup of the trial", || entries(directory, "backup-").into_iter().find(|it| !live.contains(it)));
+    until("its deletion", || !own.exists());
+    assert!(live.len() > 1 && live.iter().all(|path| path.exists()), "{live:?}");
+}
+
+#[test]
 fn trial_resumes_a_webhook_only_while_its_original_is_stopped() {
     let mut installation = Installation::start(SMALLEST);
     // No rule names the webhook, so nothing is posted.

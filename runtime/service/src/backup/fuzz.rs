@@ -33,6 +33,7 @@ fn examples(directory: &Path) -> [Vec<u8>; 2] {
         stores: Vec::new(),
         missing_stores: Vec::new(),
         data_key: None,
+        author: None,
         blake3: String::new(),
     };
     let last = Manifest {

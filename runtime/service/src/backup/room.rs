@@ -2,7 +2,7 @@
 
 use common::units::ByteCount;
 
-use super::stored::Backup;
+use super::stored::{Backup, Series};
 
 #[derive(Clone, Copy)]
 pub(super) struct Need {
@@ -27,10 +27,10 @@ pub(super) struct Plan {
 
 /// `found` are the backups in the directory, oldest first. None is deleted unless that makes room for the new backup,
 /// or at least frees the reserve.
-pub(super) fn plan(found: Vec<Backup>, installation: &str, mut available: u64, need: Need) -> Plan {
+pub(super) fn plan(found: Vec<Backup>, deletable: &Series, mut available: u64, need: Need) -> Plan {
     let size = |backup: &Backup| backup.manifest.databases().map(|copy| copy.bytes).sum::<u64>();
     let mut held: u64 = found.iter().map(size).sum();
-    let spare = spare_backups(found, installation);
+    let spare = spare_backups(found, deletable);
     let attainable = available.saturating_add(spare.iter().map(size).sum());
     let goal = [need, Need { bytes: 0, ..need }].into_iter().find(|goal| goal.fits_in(attainable));
     let mut displaced = Vec::new();
@@ -51,10 +51,9 @@ pub(super) fn plan(found: Vec<Backup>, installation: &str, mut available: u64, n
     Plan { displaced, refusal }
 }
 
-/// The scheduled backups of `installation` whose stores and master key are also in a later one.
-fn spare_backups(mut found: Vec<Backup>, installation: &str) -> Vec<Backup> {
-    found
-        .retain(|it| it.manifest.scheduled && it.manifest.groups.first().is_some_and(|names| names.id == installation));
+/// The backups of `series` whose stores and master key are also in a later one.
+fn spare_backups(mut found: Vec<Backup>, series: &Series) -> Vec<Backup> {
+    found.retain(|it| series.contains(it));
     let is_covered = |backup: &Backup, later: &[Backup]| {
         let has_store = |name: &str| later.iter().any(|it| it.manifest.store(name).is_some());
         later.iter().any(|it| it.key() == backup.key()) && backup.manifest.stores.iter().all(|it| has_store(&it.name))

@@ -18,10 +18,12 @@
 //! `data_key`.
 //!
 //! In the manifest, `stores` lists each shard's file with its length and digest. `missing_stores` lists the stores that
-//! could not be copied.
+//! could not be copied. A scheduled backup has an `author`, which earlier releases ignore, and which the manifest's
+//! checksum therefore omits.
 
 use std::fs::File;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use common::encryption::{self, KeyId, MasterKeys, WrappedKey};
@@ -81,7 +83,33 @@ pub struct Manifest {
     /// Present if the backup is encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_key: Option<WrappedKey>,
+    /// Absent in manual backups, and in those of 0.4.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) author: Option<Author>,
     pub(super) blake3: String,
+}
+
+/// The schedule that has written a backup. A restored copy of an installation differs from it only in the timeline.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Author {
+    /// The timeline of the supernodes.
+    pub timeline: u64,
+    pub interval_millis: u64,
+}
+
+/// The scheduled backups of one installation on some of its timelines.
+pub(super) struct Series {
+    /// The id of the supernodes' group.
+    pub(super) installation: String,
+    pub(super) timelines: RangeInclusive<u64>,
+}
+
+impl Series {
+    pub(super) fn contains(&self, Backup { manifest, .. }: &Backup) -> bool {
+        manifest.scheduled
+            && manifest.groups.first().is_some_and(|names| names.id == self.installation)
+            && self.timelines.contains(&manifest.author.map_or(0, |author| author.timeline))
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -126,9 +154,9 @@ impl Manifest {
         self.stores.iter().find(|store| store.name == name)
     }
 
-    /// The digest of the manifest, computed over its compact JSON form with the `blake3` field left empty.
+    /// The digest of the manifest, computed over its compact JSON form without `author`, and with `blake3` empty.
     pub(super) fn digest(&self) -> String {
-        let text = serde_json::to_vec(&Self { blake3: String::new(), ..self.clone() });
+        let text = serde_json::to_vec(&Self { author: None, blake3: String::new(), ..self.clone() });
         blake3::hash(&text.expect("numbers and strings serialize")).to_string()
     }
 }

@@ -9,10 +9,12 @@
 //!   not fail the backup. Pruning keeps the latest backup that still contains the missing store.
 //! - A scheduled backup leaves the reserve of its disk free (P11). Older scheduled backups give way to it, except the
 //!   latest, and those that alone have a store or a master key.
+//! - A restored copy of an installation and its original never delete each other's backups (P7).
 
 use std::fmt::Display;
 use std::fs::{File, TryLockError};
 use std::io::{self, Write};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -31,8 +33,8 @@ use proto::backup::v1::{ReadSnapshotRequest, SnapshotPiece};
 
 use super::room;
 use super::stored::{
-    self, Backup, Error, FORMAT, FORMAT_UNENCRYPTED, FORMAT_WITHOUT_STORES, GroupCopy, MANIFEST, Manifest,
-    MissingStore, PREFIX, StoreCopy, database_path, shard_group,
+    self, Author, Backup, Error, FORMAT, FORMAT_UNENCRYPTED, FORMAT_WITHOUT_STORES, GroupCopy, MANIFEST, Manifest,
+    MissingStore, PREFIX, Series, StoreCopy, database_path, shard_group,
 };
 
 const LOCK_POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -66,6 +68,9 @@ pub struct Writer {
     keys: Option<MasterKeys>,
     /// The space that a scheduled backup leaves free.
     reserve_bytes: u64,
+    author: Option<Author>,
+    /// The timelines whose scheduled backups may be deleted.
+    own_timelines: RangeInclusive<u64>,
     /// The id of the supernodes' group, which is copied first.
     installation: OnceLock<String>,
     /// Guards the backups that were deleted to make room.
@@ -99,6 +104,8 @@ impl Writer {
             random,
             keys,
             reserve_bytes: 0,
+            author: None,
+            own_timelines: 0..=0,
             installation: OnceLock::new(),
             displaced: Arc::default(),
             _lock: lock,
@@ -114,6 +121,36 @@ impl Writer {
             self.reserve_bytes = reserve.get().saturating_mul(2);
         }
         self
+    }
+
+    /// Names `author` in the new backups. Those of later timelines are never deleted.
+    #[must_use]
+    pub fn scheduled_by(mut self, author: Author) -> Self {
+        self.author = Some(author);
+        self.own_timelines = 0..=author.timeline;
+        self
+    }
+
+    /// Like [`Writer::scheduled_by`], for a rebuilt `installation` that may run beside its original. The backups of
+    /// earlier timelines are never deleted either.
+    ///
+    /// Returns `None` until the original has missed its next backup in this directory. A restore takes the latest
+    /// backup, which must not be that of a copy.
+    pub async fn scheduled_by_copy(mut self, author: Author, installation: ClusterId) -> Result<Option<Self>, Error> {
+        let earlier =
+            Series { installation: installation.to_string(), timelines: 0..=author.timeline.saturating_sub(1) };
+        let now = self.clock.wall().as_millis();
+        let is_recent = |backup: &Backup| {
+            let interval_millis = backup.manifest.author.unwrap_or(author).interval_millis;
+            now.abs_diff(backup.created().as_millis()) < interval_millis.saturating_add(interval_millis / 4)
+        };
+        let found = blocking(&self.directory, read_backups).await?;
+        if found.iter().rfind(|backup| earlier.contains(backup)).is_some_and(is_recent) {
+            return Ok(None);
+        }
+        self.author = Some(author);
+        self.own_timelines = author.timeline..=author.timeline;
+        Ok(Some(self))
     }
 
     /// Returns the backups that were deleted to make room, also by a write that has failed.
@@ -152,6 +189,7 @@ impl Writer {
             stores: Vec::new(),
             missing_stores: Vec::new(),
             data_key: key.zip(self.keys.as_ref()).map(|(key, keys)| key.wrap(keys)),
+            author: self.author,
             blake3: String::new(),
         };
         for (name, shards) in stores {
@@ -250,10 +288,15 @@ impl Writer {
         Ok(GroupCopy { name, id: id.to_string(), bytes: stored.count(), blake3: stored.finalize().to_string() })
     }
 
+    fn own_series(&self) -> Series {
+        let installation = self.installation.get().cloned().unwrap_or_default();
+        Series { installation, timelines: self.own_timelines.clone() }
+    }
+
     /// Ensures that `bytes` more fit on the disk.
     async fn make_room(&self, bytes: u64) -> Result<(), Error> {
         let need = room::Need { bytes, reserve_bytes: self.reserve_bytes };
-        let installation = self.installation.get().cloned().unwrap_or_default();
+        let deletable = self.own_series();
         let displaced = Arc::clone(&self.displaced);
         // An interrupted deletion leaves its rest in the partial backup, which the next writer removes.
         let doomed = self.partial.join("displaced");
@@ -262,9 +305,7 @@ impl Writer {
             if need.fits_in(available) {
                 return Ok(());
             }
-            let found = stored::find(directory).map_err(io::Error::other)?;
-            let found = found.iter().filter_map(|path| Backup::open(path).ok()).collect();
-            let plan = room::plan(found, &installation, available, need);
+            let plan = room::plan(read_backups(directory)?, &deletable, available, need);
             for backup in plan.displaced {
                 tracing::warn!(path = %backup.path.display(), "deleting an old backup, because its disk is nearly full");
                 rename_durably(&backup.path, &doomed)?;
@@ -277,17 +318,16 @@ impl Writer {
     }
 
     /// Deletes all but the newest `keep` scheduled backups, and returns the deleted ones. Considers only backups of the
-    /// same installation as `latest`. For each store that is missing from `latest`, the most recent scheduled backup
-    /// that has the store also remains. So does the most recent one of each earlier master key that the writer still
-    /// has, because the new key may not have been copied to a safe place yet.
+    /// same installation as `latest`, which this writer has written. For each store that is missing from `latest`, the
+    /// most recent scheduled backup that has the store also remains. So does the most recent one of each earlier master
+    /// key that the writer still has, because the new key may not have been copied to a safe place yet.
     pub async fn prune(&self, latest: Backup, keep: usize) -> Result<Vec<Backup>, Error> {
         let partial = self.partial.clone();
+        let deletable = self.own_series();
         let earlier_keys = Vec::from_iter(self.keys.iter().flat_map(MasterKeys::ids).skip(1));
         blocking(&self.directory, move |directory| {
-            let owner = |backup: &Backup| backup.manifest.groups.first().map(|names| names.id.clone());
-            let found = stored::find(directory).map_err(io::Error::other)?;
-            let mut old: Vec<Backup> = found.iter().filter_map(|path| Backup::open(path).ok()).collect();
-            old.retain(|one| one.manifest.scheduled && one.path != latest.path && owner(one) == owner(&latest));
+            let mut old = read_backups(directory)?;
+            old.retain(|one| deletable.contains(one) && one.path != latest.path);
             let last_with = |store: &MissingStore| old.iter().rfind(|one| one.manifest.store(&store.name).is_some());
             let of_keys = earlier_keys.iter().filter_map(|key| old.iter().rfind(|one| one.key() == Some(*key)));
             let of_stores = latest.manifest.missing_stores.iter().filter_map(last_with);
@@ -309,6 +349,12 @@ impl Drop for Writer {
         // If this fails, the next writer removes the files.
         let _ = remove_tree(&self.partial);
     }
+}
+
+/// The backups in `directory` that have an intact manifest, oldest first.
+fn read_backups(directory: &Path) -> io::Result<Vec<Backup>> {
+    let found = stored::find(directory).map_err(io::Error::other)?;
+    Ok(found.iter().filter_map(|path| Backup::open(path).ok()).collect())
 }
 
 fn create_private(path: &Path) -> io::Result<File> {

@@ -64,7 +64,16 @@ pub(crate) async fn list(call: Call, _: wire::ListBackupsRequest) -> Result<wire
         true => call.scan(|tables| Ok(find_expiring_buckets(tables)?)).await?,
         false => Vec::new(),
     };
-    Ok(wire::ListBackupsReply { backups, clusters, encrypted, key_without_backup, rolled_back, expiring_buckets })
+    let timeline = call.context.group.timeline().get();
+    Ok(wire::ListBackupsReply {
+        backups,
+        clusters,
+        encrypted,
+        key_without_backup,
+        rolled_back,
+        expiring_buckets,
+        timeline,
+    })
 }
 
 /// The buckets in which timers delete more than the trash.

@@ -93,8 +93,9 @@ async fn old_backups_give_way_only_if_that_helps_and_a_later_one_covers_them() {
     }
     let installation = found[0].manifest.groups[0].id.as_str();
     // Each backup without a store has 10 bytes.
-    let plan = |installation, available, bytes| {
-        let plan = room::plan(found.clone(), installation, available, room::Need { bytes, reserve_bytes: 100 });
+    let plan = |installation: &str, available, bytes| {
+        let series = Series { installation: installation.to_owned(), timelines: 0..=0 };
+        let plan = room::plan(found.clone(), &series, available, room::Need { bytes, reserve_bytes: 100 });
         let index = |backup: &Backup| found.iter().position(|it| it.path == backup.path).unwrap();
         (Vec::from_iter(plan.displaced.iter().map(index)), plan.refusal.is_none())
     };
@@ -120,4 +121,38 @@ async fn only_scheduled_backups_keep_out_of_the_reserve_and_the_refusal_names_th
     assert!(chain(&error).ends_with("earlier backups take 10 B"), "{}", chain(&error));
     assert_eq!(stored::find(directory.path()).unwrap(), [earlier.path]);
     writer.write(Vec::new(), Vec::new(), false, fetch).await.unwrap();
+}
+
+#[tokio::test]
+async fn copy_waits_until_its_original_misses_a_backup_and_neither_deletes_those_of_the_other() {
+    let directory = tempfile::tempdir().unwrap();
+    let installation = ClusterId::try_from([7_u8; 16].as_slice()).unwrap();
+    let original =
+        async |interval_millis: u64| open(directory.path()).await.scheduled_by(Author { timeline: 0, interval_millis });
+    let copy = async || {
+        let author = Author { timeline: 5, interval_millis: 0 };
+        open(directory.path()).await.scheduled_by_copy(author, installation).await.unwrap()
+    };
+    let first = write(&original(3_600_000).await, &[], |_| false).await;
+    assert!(copy().await.is_none(), "the interval of the original counts");
+
+    // The next backup of the original is overdue at once.
+    let second = write(&original(0).await, &[], |_| false).await;
+    let writer = copy().await.unwrap();
+    write(&writer, &[], |_| false).await;
+    let of_copy = write(&writer, &[], |_| false).await;
+    writer.prune(of_copy.clone(), 1).await.unwrap();
+    assert_eq!(stored::find(directory.path()).unwrap(), [first.path, second.path.clone(), of_copy.path.clone()]);
+    drop(writer);
+
+    let writer = original(3_600_000).await;
+    let third = write(&writer, &[], |_| false).await;
+    writer.prune(third.clone(), 2).await.unwrap();
+    assert_eq!(stored::find(directory.path()).unwrap(), [second.path, of_copy.path, third.path]);
+    drop(writer);
+
+    let successor = open(directory.path()).await.scheduled_by(Author { timeline: 9, interval_millis: 0 });
+    let last = write(&successor, &[], |_| false).await;
+    successor.prune(last.clone(), 1).await.unwrap();
+    assert_eq!(stored::find(directory.path()).unwrap(), [last.path]);
 }
