@@ -58,7 +58,10 @@ pub(super) async fn put(target: &Target, mut body: RequestBody) -> Result<Respon
     }
     kept.extend(time.into_iter().flat_map(metadata::time_entries));
     let storing = upload::put_with_metadata(caller, path, target.condition().await?, &request.headers, kept, body);
-    let stored = storing.boxed().await.map_err(conditions::map_precondition_error).map_err(map_missing_parent);
+    let stored = match storing.boxed().await {
+        Ok(receipt) => Ok(receipt),
+        Err(problem) => Err(map_missing_parent(conditions::map_upload_error(caller, path, problem).boxed().await)),
+    };
     if let Some(entry) = entry
         && stored.as_ref().is_err_and(|problem| problem.status != StatusCode::PRECONDITION_FAILED)
     {

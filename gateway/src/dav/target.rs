@@ -111,8 +111,11 @@ impl Target {
         }
         let condition = conditions::for_write(&self.caller, &self.path, &self.request.headers).await?;
         let compared = version.filter(|_| self.states().any(|state| matches!(state, State::ETag(_))));
+        if let Some(entry) = self.entry.as_ref().filter(|_| condition == Condition::Absent) {
+            entry.require_content()?;
+            return Err(conditions::precondition_failed());
+        }
         Ok(match (condition, compared) {
-            (Condition::Absent, _) if self.entry.is_some() => return Err(conditions::precondition_failed()),
             (Condition::Any, Some(version)) => Condition::Version(version),
             _ => condition,
         })

@@ -95,6 +95,11 @@ impl ChunkedUpload {
         self.session.upload
     }
 
+    /// The path of the new file.
+    pub fn path(&self) -> &RemotePath {
+        &self.session.path
+    }
+
     /// The number of bytes that have been added.
     pub fn offset(&self) -> u64 {
         self.offset

@@ -1,6 +1,6 @@
 // Sends one file: a small one in a single request, a large one by tus. It never replaces a file without consent.
 
-import { hasStatus, Problem, sendBlob } from "../api/http.js";
+import { hasCode, hasStatus, Problem, sendBlob } from "../api/http.js";
 import { contentUrl } from "../api/paths.js";
 import { forget, save } from "./saved.js";
 import * as tus from "./tus.js";
@@ -30,7 +30,7 @@ export async function transfer(upload, file, signal, changed) {
       return "done";
     } catch (error) {
       signal.throwIfAborted();
-      if (hasStatus(error, 412) && !upload.replace) {
+      if ((hasStatus(error, 412) || hasCode(error, "E_CONTENT_LOST")) && !upload.replace) {
         await discard(upload);
         upload.replace = await upload.mayReplace(upload.path);
         if (!upload.replace) return "skipped";

@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use dbfs_tests::{Installation, Ran, digest_of, until, write_generated};
 use serde_json::Value;
 
@@ -101,14 +103,19 @@ fn wrong_replies(installation: &Installation, key: &Value, lost: &str) -> Vec<St
     let web = Web::new(&installation.gateway_url(0)).with_key(key);
     let any = [("if-none-match", "*".to_owned())];
     let rest = format!("/api/v1/files/admin/{lost}");
+    let if_absent = web.with("if-none-match", "*");
+    let metadata = format!("path {}", BASE64_STANDARD.encode(format!("/admin/{lost}")));
+    let tus = if_absent.with("upload-length", 3).with("upload-metadata", metadata);
     let replies = [
         ("S3 HEAD", s3.send("HEAD", lost, &[], b""), 403),
         ("conditional S3 HEAD", s3.send("HEAD", lost, &any, b""), 403),
         ("conditional S3 GET", s3.send("GET", lost, &any, b""), 403),
         ("conditional S3 PUT", s3.send("PUT", lost, &any, b"new"), 403),
         ("HEAD of a range", web.with("range", "bytes=0-0").send("HEAD", &rest, ""), 410),
-        ("conditional GET", web.with("if-none-match", "*").get(&rest), 410),
-        ("conditional PUT", web.with("if-none-match", "*").send("PUT", &rest, "new"), 410),
+        ("conditional GET", if_absent.get(&rest), 410),
+        ("conditional PUT", if_absent.send("PUT", &rest, "new"), 410),
+        ("conditional WebDAV PUT", if_absent.send("PUT", &format!("/dav/admin/{lost}"), "new"), 410),
+        ("conditional tus upload", tus.send("POST", "/api/v1/uploads", ""), 410),
     ];
     let wrong = replies.into_iter().filter(|(_, reply, expected)| reply.status != *expected);
     wrong.map(|(name, reply, _)| format!("{name}: {}", reply.status)).collect()
