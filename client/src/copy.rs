@@ -14,9 +14,7 @@ use common::shutdown::Shutdown;
 use common::units::ByteCount;
 use futures::future::{BoxFuture, Either};
 use futures::{FutureExt, TryFutureExt};
-use proto::error::{ErrorCode, RpcError};
 use proto::metadata::{EXECUTABLE, MODE, NT_ACL, OF_ACCESS, OF_ACLS, for_copy};
-use proto::mounts::v1::LookupRequest;
 use proto::names::v1 as names;
 use proto::objects::v1::{self as wire, change::Action};
 use proto::objects::{alias, is_name, key_of_copy, path_of_key, remainder_of_alias};
@@ -25,13 +23,12 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio_util::io::StreamReader;
 
 use crate::client::Client;
-use crate::describe::describe;
+use crate::describe::{describe, describe_source};
 use crate::download::{FIRST_WINDOW_BYTES, Sink};
 use crate::error::Error;
 use crate::json;
 use crate::names::Entry;
 use crate::progress::Progress;
-use crate::routing::levels;
 use crate::snapshots::{check_writable, live_bucket};
 use crate::upload::{Condition, SendScope, Source, UploadOptions, UploadReceipt};
 
@@ -94,7 +91,8 @@ impl Client {
     /// upload from a stream.
     ///
     /// # Errors
-    /// `NotFound`, `Denied`, `Full`, `Conflict` if the condition is false or an incomplete file would replace another.
+    /// `NotFound`, `Denied`, `Full`, `Conflict` if the condition is false. `E_INCOMPLETE` if a write of the source was
+    /// refused, and the copy would replace a file or be in another bucket.
     /// Between buckets, the errors of [`Client::download`] and [`Client::upload`].
     pub fn copy<'a>(
         &'a self,
@@ -124,47 +122,6 @@ impl Client {
         let changes = pairs.iter().map(|(from, to)| copy_change(from, to, options)).collect::<Result<_, _>>()?;
         let outcomes = self.objects().change_all(changes).await?;
         Ok(pairs.iter().zip(outcomes).map(|((_, to), outcome)| Ok(parse_copied(to, &outcome?))).collect())
-    }
-
-    /// The condition under which to upload a copy of `version` of the file `from` to `to`, in place of `asked`. A file
-    /// whose content was refused replaces no other (P15), and an upload does not tell the supernodes its source.
-    ///
-    /// # Errors
-    /// `E_INCOMPLETE` if such a file would replace another.
-    pub fn condition_of_copy<'a>(
-        &'a self,
-        from: &'a RemotePath,
-        version: VersionId,
-        to: &'a RemotePath,
-        asked: Condition,
-    ) -> BoxFuture<'a, Result<Condition, Error>> {
-        Box::pin(async move {
-            if asked == Condition::Absent || from == to || !self.is_incomplete(from, version).await? {
-                return Ok(asked);
-            }
-            // The target may be hidden from the caller, or appear during the copy.
-            if asked == Condition::Any && self.stat(to).await.is_err() {
-                return Ok(Condition::Absent);
-            }
-            let message = format!("{to} is not replaced, because a write of {from} was refused");
-            let refusal = RpcError::new(Kind::Conflict, ErrorCode::Incomplete, message);
-            let source = Box::new(refusal.hint("write the new file again, or delete the destination first"));
-            Err(Error::Call { call: "copy", source })
-        })
-    }
-
-    /// Whether `version` is current at `path`, and the content that was to follow it was refused.
-    async fn is_incomplete(&self, path: &RemotePath, version: VersionId) -> Result<bool, Error> {
-        if !self.0.has_level(levels::FENCED_WRITES).await? {
-            return Ok(false);
-        }
-        let request = LookupRequest { path: path.to_string(), in_place: true, ..LookupRequest::default() };
-        let node = match self.mounts().lookup(request).await {
-            Err(error) if error.kind() == Kind::NotFound => return Ok(false),
-            reply => reply?.node.unwrap_or_default(),
-        };
-        let is_current = node.entry.is_some_and(|entry| entry.version == version.get());
-        Ok(is_current && node.inode.is_some_and(|inode| inode.is_incomplete))
     }
 
     /// Returns the entry of one version of the file at `path`. Needs the right `read`.
@@ -285,21 +242,16 @@ impl Client {
         let resolving = async {
             let (source, content) = self.resolve_source(from, version).await?;
             source.require_content()?;
-            let object = match describe(&self.0, from, source.version()).await {
+            let object = match describe_source(&self.0, from, source.version()).await {
                 // An append has superseded the version, and has kept its key, its headers and its tags.
                 Err(error) if error.kind() == Kind::NotFound && version.is_none() => {
-                    describe(&self.0, from, None).await?.map(without_digests)
+                    describe_source(&self.0, from, None).await?.map(without_digests)
                 }
                 object => object?,
             };
-            let condition = match source.version() {
-                Some(found) => self.condition_of_copy(from, found, to, condition).await?,
-                None => condition,
-            };
-            Ok((source, content, object, condition))
+            Ok((source, content, object))
         };
-        let (source, content, object, condition) =
-            shutdown.guard(resolving).await.unwrap_or(Err(Error::Interrupted))?;
+        let (source, content, object) = shutdown.guard(resolving).await.unwrap_or(Err(Error::Interrupted))?;
         let write = object.and_then(|object| write_of_copy(object, from, to));
         let key = write.as_ref().filter(|write| write.by_path.is_none()).map(|write| write.key.clone());
         let (bucket, mut metadata) = (bucket_of(to)?, for_copy(source.metadata.clone()));

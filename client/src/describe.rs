@@ -15,8 +15,23 @@ pub(crate) async fn describe(
     path: &RemotePath,
     version: Option<VersionId>,
 ) -> Result<Option<wire::Object>, Error> {
-    let request =
-        wire::GetObjectRequest { path: path.to_string(), version: version.map(VersionId::get), ..Default::default() };
+    get(router, build_request(path, version)).await
+}
+
+/// Like [`describe`], for a file of which the caller is going to upload a copy. Refuses an incomplete file (P15).
+pub(crate) async fn describe_source(
+    router: &Router,
+    path: &RemotePath,
+    version: Option<VersionId>,
+) -> Result<Option<wire::Object>, Error> {
+    get(router, wire::GetObjectRequest { for_copy: true, ..build_request(path, version) }).await
+}
+
+fn build_request(path: &RemotePath, version: Option<VersionId>) -> wire::GetObjectRequest {
+    wire::GetObjectRequest { path: path.to_string(), version: version.map(VersionId::get), ..Default::default() }
+}
+
+async fn get(router: &Router, request: wire::GetObjectRequest) -> Result<Option<wire::Object>, Error> {
     match router.ask(CallSpec::any("get object", router.supernodes()), request).await {
         Ok(reply) => Ok(reply.object),
         Err(error) if matches!(error.error_code(), ErrorCode::FeatureLevel | ErrorCode::Path) => Ok(None),

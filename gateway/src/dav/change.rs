@@ -16,6 +16,7 @@ use proto::access_rule::stored;
 use proto::error::ErrorCode;
 use proto::metadata::CONTENT_TYPE;
 use proto::mounts::v1::{SetAttributes, Step};
+use proto::objects::v1::GetObjectRequest;
 
 use super::locks::Lock;
 use super::target::{self, Change, Depth, Target};
@@ -226,9 +227,10 @@ impl Transfer {
             let detail = format!("replacing {} needs the rights list, read, write and delete at {parent}", old.path);
             return Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Denied, detail));
         }
-        if let Some(version) = self.source.version() {
-            // A staged copy of an incomplete file has no mark.
-            caller.condition_of_copy(&self.source.path, version, &old.path, Condition::Present).await?;
+        if self.source.is_file() && !old.is_file() {
+            // Refuses an incomplete file now. The supernodes would accept its rename, once the directory is deleted.
+            let path = self.source.path.to_string();
+            caller.objects().get(GetObjectRequest { path, for_copy: true, ..GetObjectRequest::default() }).await?;
         }
         let staging = parent.join(&format!(".dbfs-{:016x}", caller.exchange.gateway.seams.random.number()))?;
         let staged = staging.join(old.path.name().unwrap_or_default())?;

@@ -240,6 +240,7 @@ impl Step<'_> {
         editor.reinstate_row(&extents::share(tables, &source, Version { id, metadata, ..source.clone() })?)?;
         let replaced = slot.current.map(|id| version::referenced(tables, id)).transpose()?;
         inode::revive(editor.at, id, replaced.as_ref(), editor.wall_millis)?;
+        inode::inherit_mark(tables, id, &source)?;
         self.left = self.left.saturating_sub(source.extent_count().saturating_sub(1));
         self.progress.restored_files += u64::from(slot.rest() != Some(""));
         self.progress.restored_bytes = self.progress.restored_bytes.saturating_add(source.size_bytes);

@@ -8,6 +8,7 @@ use dbfs_tests::{Ran, skip};
 
 use super::web::{Reply, Web};
 use super::{MIB, Site, content};
+use crate::interfaces::s3::S3;
 use crate::tenant::Tenant;
 
 pub(super) const EXCLUSIVE: &str = r#"<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope>
@@ -68,8 +69,13 @@ fn empty_file_whose_content_was_refused_replaces_nothing() {
     site.installation.installation().run(["bucket", "set", "dav-refused", "--quota", "10"]).ok();
     web.send("PUT", &new, "").expect(201);
     web.send("PUT", &new, "more than fits").expect(507);
+    let [copy, folder] = ["copy", "folder"].map(|name| format!("/dav/dav-refused/{name}"));
+    transfer(web, "COPY", &new, &copy).expect(201);
+    web.send("MKCOL", &folder, "").expect(201);
     for method in ["MOVE", "COPY"] {
-        assert_eq!(transfer(web, method, &new, &last).expect(409).json()["code"], "E_INCOMPLETE");
+        for (from, to) in [(&new, &last), (&copy, &last), (&new, &folder)] {
+            assert_eq!(transfer(web, method, from, to).expect(409).json()["code"], "E_INCOMPLETE");
+        }
     }
     assert_eq!(web.get(&last).text(), "good");
 
@@ -77,10 +83,21 @@ fn empty_file_whose_content_was_refused_replaces_nothing() {
     site.installation.installation().run(["bucket", "create", "dav-refused-other", "--owner", "dav-refused"]).ok();
     web.send("PUT", other, "good").expect(201);
     for method in ["MOVE", "COPY"] {
-        assert_eq!(transfer(web, method, &new, other).expect(409).json()["code"], "E_INCOMPLETE");
+        for to in [other, "/dav/dav-refused-other/unused"] {
+            assert_eq!(transfer(web, method, &new, to).expect(409).json()["code"], "E_INCOMPLETE");
+        }
     }
     assert_eq!(web.get(other).text(), "good");
-    transfer(web, "COPY", &new, "/dav/dav-refused-other/unused").expect(201);
+
+    let s3 = S3::new(&site.installation.installation().s3_url(0), "dav-refused-other", &site.key);
+    let begun = s3.send("POST", "unused?uploads", &[], b"").expect(200).text();
+    let id = begun.split("<UploadId>").nth(1).unwrap().split('<').next().unwrap();
+    let source = [("x-amz-copy-source", "dav-refused/new".to_owned())];
+    for target in ["unused".to_owned(), format!("unused?partNumber=1&uploadId={id}")] {
+        // A slow copy reports its error after the status 200.
+        let reply = s3.send("PUT", &target, &source, b"").text();
+        assert!(reply.contains("InvalidObjectState"), "{reply}");
+    }
 
     web.send("PUT", &new, "fits").expect(204);
     transfer(web, "MOVE", &new, &last).expect(204);

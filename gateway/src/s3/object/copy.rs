@@ -5,21 +5,17 @@ use std::ops::Range;
 
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
-use client::upload::Condition;
-use common::ids::VersionId;
-use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
 use proto::metadata::{CONTENT_TYPE, for_copy};
+use proto::objects::PARTS_MAX;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{
     Change, Checksum, CopyObject, Description, Digests, GetObjectRequest, ListPartsRequest, Pair, VersioningState,
 };
-use proto::objects::{PARTS_MAX, path_of_key};
 use tokio::sync::Semaphore;
 
 use super::put::publish;
 use super::{Content, ObjectInfo, StoredObject, WriteMode, conditions, description, get, metadata_keys, set_header};
-use crate::problem::Problem;
 use crate::s3::address::{decode, parse_query};
 use crate::s3::body::{ExpectedDigests, Hashing, Payload, Pieces, checksum};
 use crate::s3::call::{Call, parse_version};
@@ -63,7 +59,8 @@ impl CopySource {
     /// Finds the source, and checks the conditions on it.
     async fn find(call: &Call, read_offset: Option<u64>) -> Result<Self> {
         let request = parse_source(call.header("x-amz-copy-source").unwrap_or_default())?;
-        let found = ObjectInfo::get(call, GetObjectRequest { read_offset, ..request.clone() }).await;
+        let lookup = GetObjectRequest { read_offset, for_copy: read_offset.is_some(), ..request.clone() };
+        let found = ObjectInfo::get(call, lookup).await;
         let found = found.map_err(|error| error.recode(Code::MethodNotAllowed, Code::InvalidRequest))?;
         conditions::check_copy_source(call, &found)?;
         Ok(Self { request, found })
@@ -77,8 +74,8 @@ impl CopySource {
     async fn read_pieces(&self, call: &Call, range: Range<u64>) -> Result<Pieces> {
         let (version, read_offset) = (Some(self.found.entry.version), Some(range.start));
         // The path also finds a version that has gone to the trash since the lookup.
-        let request =
-            GetObjectRequest { version, read_offset, path: self.found.entry.path.clone(), ..self.request.clone() };
+        let path = self.found.entry.path.clone();
+        let request = GetObjectRequest { version, read_offset, path, for_copy: true, ..self.request.clone() };
         let content = match &self.found.content {
             Some(content) => content.clone(),
             None => ObjectInfo::get(call, request).await?.content.unwrap_or_default(),
@@ -120,15 +117,6 @@ impl CopySource {
         let parts = call.caller.objects().list_parts(request).await?.parts;
         let whole = Checksum { composite: false, ..kind.clone() };
         Ok(checksum::of_parts(&whole, &parts).filter(|_| parts.len() == self.found.attributes.parts as usize))
-    }
-
-    /// The condition of a copy that streams. The supernodes check only the source of a copy that shares the content.
-    async fn condition_of_stream(&self, call: &Call) -> Result<Condition> {
-        let entry = &self.found.entry;
-        let from = entry.path.parse::<RemotePath>().map_err(Error::internal)?;
-        let to = path_of_key(&call.address.bucket, &call.address.key).map_err(Problem::from)?;
-        let asked = conditions::for_write(call).await?;
-        Ok(call.caller.condition_of_copy(&from, VersionId::new(entry.version), &to, asked).await?)
     }
 
     /// Announces the response headers of a copy that may take long.
@@ -203,7 +191,7 @@ async fn copy_version(
     } else {
         source.announce(call, encrypted, mode.versioning == VersioningState::Enabled);
         let _permit = streams.acquire().await.map_err(Error::internal)?;
-        let condition = Box::pin(source.condition_of_stream(call)).await?;
+        let condition = conditions::for_write(call).await?;
         let payload = source.read(call, 0..entry.size).await?;
         let content = Content::receive(call, payload, ExpectedDigests::compute_only(algorithm)).await?;
         let stored = publish(call, description, mode, condition, content).await?;

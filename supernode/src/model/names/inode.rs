@@ -140,8 +140,19 @@ pub(crate) fn revive(
     }
     let lineage = counter::next_upload_id(at.tables)?.get();
     let number = replaced.map_or(derive(lineage), |row| of_version(row).number);
-    let inode = Inode { number, changed_nanos: nanos(wall_millis), modified_nanos: 0, lineage, ..Default::default() };
-    set_changed(at, &version::referenced(at.tables, id)?, inode)
+    let row = version::referenced(at.tables, id)?;
+    let is_incomplete = of_version(&row).is_incomplete;
+    let inode = Inode { number, changed_nanos: nanos(wall_millis), lineage, is_incomplete, ..Inode::default() };
+    set_changed(at, &row, inode)
+}
+
+/// Marks the version `copy` as incomplete if its `source` is.
+pub(crate) fn inherit_mark(tables: &Connection, copy: VersionId, source: &Version) -> rusqlite::Result<()> {
+    if !of_version(source).is_incomplete {
+        return Ok(());
+    }
+    let row = version::referenced(tables, copy)?;
+    set(tables, &row, Inode { is_incomplete: true, ..of_version(&row) })
 }
 
 /// Records a change of the version `id` in place, or of its name. The snapshots must already have saved it.
@@ -161,8 +172,8 @@ fn set_changed(at: ApplyContext<'_>, row: &Version, inode: Inode) -> rusqlite::R
 pub(super) fn renumber(tables: &Connection, row: &Version) -> rusqlite::Result<u64> {
     let lineage = counter::next_upload_id(tables)?.get();
     let number = derive(lineage);
-    let changed_nanos = of_version(row).changed_nanos;
-    set(tables, row, Inode { number, changed_nanos, lineage, ..Inode::default() }).map(|()| number)
+    let Inode { changed_nanos, is_incomplete, .. } = of_version(row);
+    set(tables, row, Inode { number, changed_nanos, lineage, is_incomplete, ..Inode::default() }).map(|()| number)
 }
 
 fn set(tables: &Connection, row: &Version, inode: Inode) -> rusqlite::Result<()> {

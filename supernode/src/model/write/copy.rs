@@ -12,7 +12,7 @@ use crate::model::counter;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::parse_path;
 use crate::model::names::slot::Slot;
-use crate::model::names::{history, real_key};
+use crate::model::names::{history, inode, real_key};
 use crate::model::versions::extents;
 use crate::model::versions::resolve::find_readable;
 use crate::model::versions::version::Version;
@@ -83,6 +83,7 @@ impl Admitted<'_> {
         let undeleted = self.slot().filter(|slot| slot.current.is_none() && self.editor.past.is_some());
         let undeleted = undeleted.map(|slot| (self.editor.clone(), slot.key.clone()));
         self.with_cause(Cause::Copy).store(&copy)?;
+        inode::inherit_mark(tables, copy.id, source)?;
         undeleted.map(|(editor, key)| editor.relink_key(&key, source.metadata.0.linked_file)).transpose()?;
         Ok(copy)
     }

@@ -38,7 +38,7 @@ pub(crate) mod copy;
 mod forecast;
 pub(crate) mod growth;
 mod import;
-mod incomplete;
+pub(crate) mod incomplete;
 mod inherit;
 pub(crate) mod new_version;
 pub(crate) mod other_names;

@@ -6,6 +6,7 @@ mod changes;
 mod costs;
 mod delegations;
 mod expected;
+mod incomplete;
 mod inodes;
 mod leases;
 mod links;

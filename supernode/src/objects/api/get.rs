@@ -26,6 +26,8 @@ use crate::model::names::slot::Slot;
 use crate::model::names::{arrival, real_key, version_id};
 use crate::model::versions::locate::Reading;
 use crate::model::versions::resolve::{Resolved, find_version, locate};
+use crate::model::versions::version::Version;
+use crate::model::write::incomplete;
 use crate::objects::read::Object;
 
 /// A version and the settings of its bucket. The other fields are set on request.
@@ -79,11 +81,15 @@ fn find(tables: &Connection, caller: Caller, attempt: &Attempt<wire::GetObjectRe
     let reading = Reading { offset: read_offset, patch_bytes_max, awaited: attempt.awaited };
     let check_current =
         |path: &_| if version.is_none() { check_read(tables, caller, path, Extent::Entry) } else { Ok(()) };
+    let check_source = |row: &Version, path: &str| {
+        if attempt.request.for_copy { incomplete::check_copyable(row, path) } else { Ok(()) }
+    };
     if !path.is_empty() {
         let path = convert::parse_path(path)?;
         let permit = rules::authorize(tables, caller, &path, Rights::READ)?;
         check_current(&path)?;
         let row = find_version(tables, caller, &permit, &path, version)?;
+        check_source(&row, path.as_str())?;
         let key = real_key::of_version(tables, &permit.bucket, &path, &row)?;
         let latest = Slot::of_key(tables, &permit.bucket, &key)?.current == Some(row.id);
         let object = Object { latest, ..Object::current(tables, &permit.bucket, key, path.to_string(), row.id)? };
@@ -110,7 +116,9 @@ fn find(tables: &Connection, caller: Caller, attempt: &Attempt<wire::GetObjectRe
             Object::from_history(tables, bucket, row.clone(), newest.is_some_and(|it| it.version == row.version))?
         }
     };
-    let content = match (selected.into_version(), read_offset) {
+    let row = selected.into_version();
+    row.as_ref().map(|row| check_source(row, path.as_str())).transpose()?;
+    let content = match (row, read_offset) {
         (Some(row), Some(_)) => Some(locate(tables, caller, &permit, &path, &row, Some(&object.entry), reading)?),
         _ => None,
     };
