@@ -197,12 +197,33 @@ impl Installation {
 
     /// Gives the file `from` the further name `to`, as a mount does.
     pub(super) fn link(&self, from: &RemotePath, to: &RemotePath) -> Result<(), Failure> {
-        let place = |path: &RemotePath| {
-            let directory = self.inode_number(&path.parent().unwrap_or_else(RemotePath::root))?;
-            Ok::<_, Failure>(Some(mounts::Place { directory, name: path.name().unwrap_or_default().to_owned() }))
-        };
-        let link = mounts::Link { from: place(from)?, number: self.inode_number(from)?, to: place(to)? };
-        let change = mounts::Change { action: Some(mounts::change::Action::Link(link)), ..Default::default() };
+        let link =
+            mounts::Link { from: Some(self.place(from)?), number: self.inode_number(from)?, to: Some(self.place(to)?) };
+        self.change_file(mounts::change::Action::Link(link))
+    }
+
+    /// Marks `version`, the copy of `entry`, as incomplete if `entry` is (P15). Only a current version can be marked.
+    fn carry_mark(&self, path: &RemotePath, entry: &Entry, version: u64) -> Result<(), Failure> {
+        if !entry.is_incomplete || !self.client.mounts().fences_writes() {
+            return Ok(());
+        }
+        let copy = self.stat(path)?.filter(|found| found.version() == Some(VersionId::new(version)));
+        let Some(digest) = copy.and_then(|copy| copy.digest()) else { return Ok(()) };
+        self.change_file(mounts::change::Action::SetAttributes(mounts::SetAttributes {
+            place: Some(self.place(path)?),
+            number: self.inode_number(path)?,
+            incomplete_digest: digest.bytes().to_vec().into(),
+            ..Default::default()
+        }))
+    }
+
+    fn place(&self, path: &RemotePath) -> Result<mounts::Place, Failure> {
+        let directory = self.inode_number(&path.parent().unwrap_or_else(RemotePath::root))?;
+        Ok(mounts::Place { directory, name: path.name().unwrap_or_default().to_owned() })
+    }
+
+    fn change_file(&self, action: mounts::change::Action) -> Result<(), Failure> {
+        let change = mounts::Change { action: Some(action), ..Default::default() };
         let request = mounts::ChangeFilesRequest { changes: vec![change], in_place: true, ..Default::default() };
         let outcomes = self.wait(self.client.mounts().change(self.wait(self.client.upload_key())?, request))?;
         Ok(outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?)
@@ -220,7 +241,9 @@ impl Installation {
         let may_import = entry.origin == Origin::Tree && key.name.len() <= KEY_BYTES_MAX;
         let origin = entry.attributes.origin.clone().filter(|origin| may_import && !origin.source.is_empty());
         let by_path = (entry.rest.is_none() && origin.is_none()).then_some(path);
-        self.write_version(&key, by_path, entry, content, Attributes { origin, ..Attributes::default() }).map(drop)
+        let version =
+            self.write_version(&key, by_path, entry, content, Attributes { origin, ..Attributes::default() })?;
+        self.carry_mark(path, entry, version)
     }
 
     /// Writes a version with its lock, at the position in `origin`. Returns its number.
@@ -237,7 +260,8 @@ impl Installation {
             legal_hold: entry.attributes.legal_hold,
             ..Attributes::default()
         };
-        self.write_version(key, None, entry, content, attributes)
+        let version = self.write_version(key, None, entry, content, attributes)?;
+        self.carry_mark(&entry.path, entry, version).map(|()| version)
     }
 
     /// Adds the headers, tags and digests of `entry` to `attributes`, and writes it at `by_path`, or else at `key`.

@@ -37,6 +37,8 @@ pub(super) struct Entry {
     pub(super) attributes: Attributes,
     /// An earlier entry of the same walk that is a hard link to this file.
     pub(super) first_name: Option<RemotePath>,
+    /// See `Inode.is_incomplete`.
+    pub(super) is_incomplete: bool,
 }
 
 impl Entry {
@@ -53,6 +55,7 @@ impl Entry {
             rest: None,
             attributes,
             first_name: None,
+            is_incomplete: false,
         }
     }
 
@@ -287,12 +290,14 @@ impl<'a> Tree<'a> {
             self.own_content(id, &path, &version)?.into()
         };
         let attributes = version.metadata.0.attributes.clone().unwrap_or_default();
+        let is_incomplete = version.metadata.0.inode.is_some_and(|inode| inode.is_incomplete);
         let (metadata, modified_millis) = (to_map(version.metadata), Some(version.modified_wall_millis));
         visit(Entry {
             metadata,
             number: id.get(),
             modified_millis,
             attributes,
+            is_incomplete,
             ..Entry::bare(path, Some(content), origin)
         })
     }

@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use client::upload::{Source, UploadOptions};
 use dbfs_tests::{Installation, Shape, write_generated};
+use proto::mounts::v1 as mounts;
 use proto::objects::{path_of_key, v1 as objects};
 use serde_json::Value;
 
@@ -96,6 +97,30 @@ fn write_objects(source: &Installation) {
     });
 }
 
+fn lookup_request(path: &str) -> mounts::LookupRequest {
+    mounts::LookupRequest { path: path.into(), in_place: true, ..Default::default() }
+}
+
+/// Writes the empty file `/keys/refused`, and marks it as incomplete.
+fn write_fragment(source: &Installation) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = connect(source).await;
+        let path = path_of_key("keys", "refused").unwrap();
+        let receipt = client.upload(Source::bytes(Vec::<u8>::new()), &path, UploadOptions::default()).await.unwrap();
+        let number = |reply: mounts::LookupReply| reply.node.unwrap().inode.unwrap().number;
+        let directory = number(client.mounts().lookup(lookup_request("/keys")).await.unwrap());
+        let mark = mounts::SetAttributes {
+            place: Some(mounts::Place { directory, name: "refused".into() }),
+            number: number(client.mounts().lookup(lookup_request("/keys/refused")).await.unwrap()),
+            incomplete_digest: receipt.digest.bytes().to_vec().into(),
+            ..Default::default()
+        };
+        let change = mounts::Change { action: Some(mounts::change::Action::SetAttributes(mark)), ..Default::default() };
+        let request = mounts::ChangeFilesRequest { changes: vec![change], ..Default::default() };
+        client.mounts().change(client.upload_key().await.unwrap(), request).await.unwrap().remove(0).unwrap();
+    });
+}
+
 /// The settings of the bucket `keys`, the paths in its trash, and the keys of both buckets with their attributes.
 fn describe_objects(installation: &Installation) -> Vec<String> {
     let trash = json_lines(&installation.run(["trash", "list", "/keys", "--json"]).ok().out);
@@ -122,6 +147,7 @@ fn keys_attributes_and_bucket_rules_are_salvaged() {
     let mut source = Installation::start_with(SHAPE, SMALL_SEGMENTS);
     history_fixture::write(&source);
     write_objects(&source);
+    write_fragment(&source);
     let expected = describe_objects(&source);
     source.kill_all();
     let copy = StoppedInstallation::copy_of(&source.data());
@@ -138,6 +164,8 @@ fn keys_attributes_and_bucket_rules_are_salvaged() {
         assert!(!ran.err.contains("bucket keys"), "{}", ran.err);
         assert_eq!(describe_objects(&target), expected);
     }
+    let moved = target.run(["mv", "--replace", "/keys/refused", "/keys/plain"]);
+    assert!(moved.err.contains("E_INCOMPLETE"), "{}", moved.err);
 }
 
 #[test]
