@@ -66,11 +66,16 @@ impl Validators {
     }
 
     /// The requested range, which is empty if it is unsatisfiable. `None` means the whole file: the Range header is
-    /// absent or malformed, names several ranges, or refers to another version.
+    /// absent or malformed, names several ranges, or may refer to another version.
     pub(crate) fn range(&self, headers: &HeaderMap, size: u64) -> Option<Range<u64>> {
         // An If-Range date never matches, because two versions can be modified in the same second (P3).
         if headers.contains_key(header::IF_RANGE) && headers.typed_get::<IfRange>()?.is_modified(Some(&self.tag), None)
         {
+            return None;
+        }
+        let has_tag = headers.contains_key(header::IF_RANGE) || headers.contains_key(header::IF_MATCH);
+        let date = headers.typed_get::<IfUnmodifiedSince>().filter(|_| !has_tag);
+        if date.is_some_and(|date| self.dates.is_ambiguous(seconds(date))) {
             return None;
         }
         let text = headers.get(header::RANGE)?.to_str().ok()?.to_ascii_lowercase();

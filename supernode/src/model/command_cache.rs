@@ -8,6 +8,7 @@
 //! | [`Buckets`] | a command that changes a bucket or its snapshots runs without the cache (`machine/apply.rs`) |
 //! | [`Directories`] | creating, moving or removing a directory calls [`forget_directories`] |
 //! | their metadata | `tree::store_metadata` removes the entry |
+//! | `vacated_seconds` | `names/arrival.rs` updates the entry with the column |
 //! | [`Deferred`] | its owners, `counter.rs` and `names/subtree_totals.rs`, consult it before they read |
 //!
 //! The cache belongs to the thread that applies the command, as that of the feature level does. As an argument, it
@@ -64,6 +65,7 @@ pub(super) struct Directories {
     pub(super) metadata: BTreeMap<DirectoryId, MetadataList>,
     /// The bucket of a directory, with the id of its newest snapshot.
     pub(super) newest_snapshots: BTreeMap<DirectoryId, Option<(BucketId, u64)>>,
+    pub(super) vacated_seconds: BTreeMap<BucketId, u64>,
 }
 
 /// The changes that are not in the tables yet.

@@ -91,11 +91,17 @@ fn check_thumbnails(web: &Web) {
 }
 
 fn check_conditions(web: &Web) {
-    // The date of a version that replaces one of the same second gets no 304.
-    web.send("DELETE", FILE, "").expect(204);
-    let old = web.send("PUT", FILE, "old").header("etag").to_owned();
+    let recreate = |content: &str| {
+        web.send("DELETE", FILE, "").expect(204);
+        web.send("PUT", FILE, content).expect(201);
+        web.get(FILE).header("last-modified").to_owned()
+    };
+    let shared = until("two files of one second", || Some(recreate("one")).filter(|date| *date == recreate("two")));
+    assert_eq!(web.with("if-modified-since", &shared).get(FILE).text(), "two");
+    assert_eq!(web.with("if-unmodified-since", &shared).with("range", "bytes=1-").get(FILE).text(), "two");
+    until("a file with a second of its own", || web.with("if-modified-since", recreate("old")).get(FILE).status == 304);
+    let old = web.get(FILE).header("etag").to_owned();
     web.with("if-none-match", &old).get(FILE).expect(304);
-    web.with("if-modified-since", web.get(FILE).header("last-modified")).get(FILE).expect(304);
     web.with("if-none-match", "*").send("PUT", FILE, "lost").expect(412);
     let new = web.with("if-match", &old).send("PUT", FILE, "new").expect(201).header("etag").to_owned();
     for method in ["GET", "PUT", "DELETE"] {

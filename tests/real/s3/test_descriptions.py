@@ -91,12 +91,13 @@ def test_older_content_that_returns_is_modified(s3: Any, bucket: str) -> None:
     later = formatdate(time.time() + 60, usegmt=True)
     for base in bases:
         trusts_later_dates = base != bases[-1]
+        assert revalidate(f"{base}/unchanged", date_of(f"{base}/unchanged")) == 304, base
         assert revalidate(f"{base}/unchanged", dates["moved"]) == (304 if trusts_later_dates else 200), base
         for key, date in dates.items():
             url = f"{base}/{key}"
             assert call("GET", url, headers={"If-Modified-Since": date}).body == b"old", url
             assert call("GET", url, headers={"If-Unmodified-Since": date}).status == 412, url
-            assert revalidate(url, date_of(url)) == 304, url
+            assert revalidate(url, date_of(url)) == 200, url
             assert revalidate(url, later) == (304 if trusts_later_dates else 200), url
     url = f"{bases[-1]}/snapshot"
     assert call("PUT", url, b"x", {"If-Unmodified-Since": dates["snapshot"]}).status == 412

@@ -26,7 +26,7 @@ use crate::model::clusters::{backlog, policy};
 use crate::model::error::ApplyError;
 use crate::model::names::entry::stat;
 use crate::model::names::walk::Budget;
-use crate::model::names::{history, past_imports, subtree_totals};
+use crate::model::names::{arrival, history, past_imports, subtree_totals};
 use crate::model::totals::installation;
 use crate::model::trash::{deadline, purge, reschedule, spare, trash_item};
 use crate::model::uploads::{lost, moves, session};
@@ -179,6 +179,7 @@ fn read_object_tables(tables: &Connection) -> rusqlite::Result<()> {
         settings::configuration(tables, one.id)?;
         usage::of_bucket(tables, &one)?;
         spare::bytes(tables, one.id)?;
+        arrival::vacated_seconds(tables, one.id)?;
     }
     for id in ids(tables, "SELECT version_id FROM edited_versions") {
         edited::by_id(tables, VersionId::new(id))?;

@@ -2,18 +2,33 @@
 //!
 //! Moves and restores keep the time of a file's write (P13), so that time cannot show that a path is unchanged. Most
 //! entries arrive when they are written, and store nothing. Nothing is stored below [`levels::SAFEGUARDS`].
+//!
+//! An unused name has no record of its last file. Each bucket therefore keeps the latest date of the files that have
+//! left their paths, and a new file with that date counts as sharing it. A record for each path would be exact, but
+//! would cost every creation a query.
 
-use common::ids::{DirectoryId, VersionId};
+use std::borrow::Cow;
+
+use common::ids::{BucketId, DirectoryId, VersionId};
 use consensus::level_of_tables;
 use proto::names_log::v1::MetadataList;
 use proto::objects::v1::Arrival;
 use rusqlite::Connection;
+use service::row::sql;
 
+use crate::model::added::AddedAt;
+use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::Bucket;
-use crate::model::levels;
 use crate::model::names::slot::Slot;
 use crate::model::names::tree;
+use crate::model::snapshots::snapshot;
 use crate::model::versions::version::{self, Version};
+use crate::model::{command_cache, levels};
+
+const VACATED: AddedAt = AddedAt(levels::CHANGE_TIMES);
+/// A date further in the future, as from an import, must not affect all new files until then.
+const SKEW_SECONDS_MAX: u64 = 60;
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// Call this before `row` takes the place of `replaced`.
 pub(in crate::model) fn record_file(
@@ -26,12 +41,69 @@ pub(in crate::model) fn record_file(
         return Ok(());
     }
     let replaced = replaced.map(|id| version::referenced(tables, id)).transpose()?;
-    let arrival = plan(row, replaced.as_ref(), wall_millis / 1000);
+    let mut arrival = plan(row, replaced.as_ref(), wall_millis / 1000);
+    arrival.shares_second |= may_repeat_date(tables, row, replaced.as_ref())?;
     if arrival == stored(row) {
         return Ok(());
     }
     let row = version::referenced(tables, row.id)?;
     version::set_metadata(tables, &row, MetadataList { arrival: Some(arrival), ..row.metadata.0.clone() })
+}
+
+/// Gives the new version `row` its arrival at an unused name, which saves [`record_file`] an update.
+pub(in crate::model) fn prepare<'a>(
+    tables: &Connection,
+    row: &'a Version,
+    slot: &Slot,
+) -> rusqlite::Result<Cow<'a, Version>> {
+    let mut row = Cow::Borrowed(row);
+    if slot.current.is_none() && may_repeat_date(tables, &row, None)? {
+        row.to_mut().metadata.0.arrival = Some(Arrival { wall_seconds: 0, shares_second: true });
+    }
+    Ok(row)
+}
+
+/// Whether a file other than `replaced` may have had the date of `row` at its path.
+fn may_repeat_date(tables: &Connection, row: &Version, replaced: Option<&Version>) -> rusqlite::Result<bool> {
+    let earlier_seconds = match replaced {
+        _ if !VACATED.exist(tables)? => 0,
+        Some(old) => stored(old).wall_seconds,
+        None => vacated_seconds(tables, row.bucket)?,
+    };
+    Ok(earlier_seconds > 0 && earlier_seconds >= written_seconds(row))
+}
+
+/// The latest date of the files that have left their paths in `bucket`. 0 if none has.
+pub(crate) fn vacated_seconds(tables: &Connection, bucket: BucketId) -> rusqlite::Result<u64> {
+    let query = "SELECT vacated_seconds FROM buckets WHERE bucket_id = ?1";
+    let read = || Ok(VACATED.first::<u64>(tables, query, [sql(bucket)])?.unwrap_or_default());
+    command_cache::get_or_read(tables, |cache| &mut cache.directories.vacated_seconds, &bucket, read)
+}
+
+/// Records that the file `id` leaves its path, and that nothing takes its place.
+pub(in crate::model) fn record_file_departure(at: ApplyContext<'_>, id: VersionId) -> rusqlite::Result<()> {
+    let Some(now_seconds) = proposed_seconds(at) else { return Ok(()) };
+    let row = version::referenced(at.tables, id)?;
+    let seconds = written_seconds(&row).max(stored(&row).wall_seconds);
+    raise_vacated(at.tables, row.bucket, seconds.min(now_seconds + SKEW_SECONDS_MAX))
+}
+
+/// Records that a directory with files leaves its path.
+pub(in crate::model) fn record_tree_departure(at: ApplyContext<'_>, bucket: BucketId) -> rusqlite::Result<()> {
+    proposed_seconds(at).map_or(Ok(()), |seconds| raise_vacated(at.tables, bucket, seconds))
+}
+
+fn raise_vacated(tables: &Connection, bucket: BucketId, seconds: u64) -> rusqlite::Result<()> {
+    if seconds <= vacated_seconds(tables, bucket)? {
+        return Ok(());
+    }
+    command_cache::with(tables, |cache| cache.directories.vacated_seconds.insert(bucket, seconds));
+    VACATED.execute(tables, "UPDATE buckets SET vacated_seconds = ?2 WHERE bucket_id = ?1", (sql(bucket), sql(seconds)))
+}
+
+/// `None` below [`levels::CHANGE_TIMES`].
+fn proposed_seconds(at: ApplyContext<'_>) -> Option<u64> {
+    Some(u64::try_from(at.proposed_nanos?).ok()? / NANOS_PER_SECOND)
 }
 
 fn plan(row: &Version, replaced: Option<&Version>, now_seconds: u64) -> Arrival {
@@ -60,10 +132,15 @@ pub(in crate::model) fn record_directory(
     tree::store_metadata(tables, id, MetadataList { arrival, ..tree::metadata(tables, id)? })
 }
 
-/// The arrival of the current version of `key`, or of a directory above it if that was later. `None` in a snapshot.
+/// The arrival of the current version of `key`, or of a directory above it if that was later. The files of a snapshot
+/// arrive with it, because an earlier snapshot may have had its name.
 pub(crate) fn of_key(tables: &Connection, bucket: &Bucket, key: &str) -> rusqlite::Result<Option<Arrival>> {
+    if !bucket.view.is_live() {
+        let taken = snapshot::newest(tables, bucket.id, bucket.view.id)?;
+        return Ok(taken.map(|it| Arrival { wall_seconds: it.created_wall_millis / 1000, shares_second: false }));
+    }
     let slot = Slot::of_key(tables, bucket, key)?;
-    let Some(id) = slot.current.filter(|_| bucket.view.is_live()) else { return Ok(None) };
+    let Some(id) = slot.current else { return Ok(None) };
     let mut arrival = stored(&version::referenced(tables, id)?);
     let mut directory = slot.above;
     while directory != bucket.directory {

@@ -23,7 +23,7 @@ use crate::model::levels;
 use crate::model::names::former::{self, DeletionPoint, Departure, Start};
 use crate::model::names::history::SelectedVersion;
 use crate::model::names::slot::{self, Slot};
-use crate::model::names::{below, subtree_totals, tree};
+use crate::model::names::{arrival, below, subtree_totals, tree};
 use crate::model::trash::series::{self, Channel, Deleter};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
 use crate::model::trash::trash_part::{self, Part};
@@ -225,6 +225,7 @@ impl Editor<'_> {
         }
         if files > 0 {
             self.at.demand_link_counts(&self.bucket)?;
+            arrival::record_tree_departure(self.at, self.bucket.id)?;
         }
         if let Some(mount) = self.at.mount.id {
             delegations::table::remove_at(tables, mount, path)?;

@@ -19,7 +19,7 @@ use crate::model::fields::check_more_entries;
 use crate::model::levels;
 use crate::model::mounts::lease::Leases;
 use crate::model::names::slot::Slot;
-use crate::model::names::version_id;
+use crate::model::names::{arrival, version_id};
 use crate::model::patches::blob;
 use crate::model::trash::purger::Demand;
 use crate::model::uploads::session::UploadSession;
@@ -285,8 +285,9 @@ impl Admitted<'_> {
         let Self { editor, destination, others, may_need_room, .. } = self;
         match destination {
             Destination::File(slot) => {
-                editor.insert(row)?;
-                others.replace_versions(&editor, &slot, row)?;
+                let row = arrival::prepare(editor.at.tables, row, &slot)?;
+                editor.insert(&row)?;
+                others.replace_versions(&editor, &slot, &row)?;
             }
             Destination::Import(slot, import) => editor.import_version(&slot, row, &import)?,
             Destination::Part(upload, number) => {

@@ -120,6 +120,7 @@ impl Move<'_> {
         tree::move_directory(at.tables, id, parent, &destination.name)?;
         editor.move_grants(from.as_str(), to.as_str())?;
         arrival::record_directory(at.tables, id, editor.wall_millis)?;
+        arrival::record_tree_departure(at, bucket.id)?;
         inode::touch_moved(at, id, editor.wall_millis)?;
         editor.remember(from, Departure::Moved(id, tree::metadata(at.tables, id)?))?;
         editor.record_moved_tree(detail, id, from, to)?;
@@ -158,6 +159,7 @@ impl Move<'_> {
         let row = version::referenced(at.tables, version)?;
         destination.check_replaceable_by(&row)?;
         arrival::record_file(at.tables, &row, destination.current, editor.wall_millis)?;
+        arrival::record_file_departure(at, version)?;
         let parent = editor.vacate(destination)?;
         let moved = editor.close_history(source, version)?;
         let place = NameIn { directory: parent, name: &destination.name };

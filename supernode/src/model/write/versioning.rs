@@ -108,7 +108,7 @@ impl Editor<'_> {
 
     /// Deletes the current version of `slot`, if there is one. Returns the delete marker, if the bucket gets one.
     pub(super) fn delete(&self, slot: &Slot) -> rusqlite::Result<Option<VersionId>> {
-        slot.current.map(|_| self.touch(slot.above)).transpose()?;
+        slot.current.map(|id| self.record_departure(slot, id)).transpose()?;
         self.remember_link(slot)?;
         let is_discarded = slot.current.is_some() && slot.current == self.disposal.discarded;
         let marker = if is_discarded || !self.keeps_history() {
@@ -206,9 +206,15 @@ impl Editor<'_> {
 
     /// Moves the current version to the trash, bypassing the history.
     pub(super) fn discard_current(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
-        self.touch(slot.above)?;
+        self.record_departure(slot, id)?;
         self.unlink(slot)?;
         self.put_in_trash(slot, id)
+    }
+
+    /// Records that the current version `id` leaves `slot`.
+    fn record_departure(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        arrival::record_file_departure(self.at, id)?;
+        self.touch(slot.above)
     }
 
     /// Removes the current version from its directory. A writer that knows hard links updates the other names itself.

@@ -138,19 +138,19 @@ fn changes_of_a_mount_stay_within_their_statements_and_pages() {
     for (name, action, statements_max, pages_max) in [
         ("mkdir", Action::MakeDirectory(mkdir), 38, 14),
         ("rmdir", remove("d", true), 60, 20),
-        ("create", create("f", CHOSEN), 51, 14),
+        ("create", create("f", CHOSEN), 52, 14),
         ("lock", Action::SetLock(lock(LockMode::Exclusive)), 30, 8),
         ("unlock", Action::SetLock(lock(LockMode::None)), 13, 8),
-        ("rename", Action::Rename(rename), 47, 13),
-        ("link", Action::Link(link), 64, 20),
-        ("unlink", remove("existing", false), 47, 16),
+        ("rename", Action::Rename(rename), 50, 14),
+        ("link", Action::Link(link), 65, 20),
+        ("unlink", remove("existing", false), 49, 16),
     ] {
         meter.change(vec![action]).assert_at_most(name, statements_max, pages_max);
     }
     let creations = (1..=64).map(|index| create(&index.to_string(), CHOSEN + index));
     meter.change(creations.collect()).assert_at_most("64 creations", 64 * 19, 38);
     let removals = (1..=64).map(|index: u64| remove(&index.to_string(), false));
-    meter.change(removals.collect()).assert_at_most("64 removals", 64 * 19, 20);
+    meter.change(removals.collect()).assert_at_most("64 removals", 64 * 20, 20);
 }
 
 #[test]
@@ -159,14 +159,14 @@ fn uploads_stay_within_their_statements_and_pages() {
     let small = meter.group.put_command("ada", &format!("{DIRECTORY}/small"), &[7; 1000]);
     let command =
         log::Command { body: Some(Command::PutFile(small)), source: Some(Default::default()), ..Default::default() };
-    meter.measure(|group| assert_eq!(group.apply(command).refusal, None)).assert_at_most("put", 51, 13);
+    meter.measure(|group| assert_eq!(group.apply(command).refusal, None)).assert_at_most("put", 52, 13);
     let upload = meter.group.open_command("ada", &format!("{DIRECTORY}/large"));
     let open = meter.measure(|group| {
         open_upload::precheck(ApplyContext::new(&group.tables, group.time(), u64::MAX), &upload).unwrap().unwrap();
     });
     open.assert_at_most("open", 18, 0);
     let opening = meter.group.open_in_memory(upload);
-    meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 57, 12);
+    meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 58, 12);
     let mut batch = meter.group.publish_command(UploadId::new(0), 100);
     batch.items.clear();
     for index in 0..16 {

@@ -1,5 +1,6 @@
 //! Tests of mounts, and the commands that they share.
 
+mod arrivals;
 mod cached;
 mod change_times;
 mod changes;

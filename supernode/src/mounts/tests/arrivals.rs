@@ -1,0 +1,69 @@
+//! The records that decide whether the date of a file may also be that of other content.
+
+use proto::objects::key_of_path;
+use proto::objects::v1::Arrival;
+use proto::objects::v1::change::Action as ObjectAction;
+
+use super::*;
+use crate::model::buckets::bucket;
+use crate::model::names::arrival;
+use crate::objects::tests::objects::change;
+
+const FILE: &str = "/ada/d/f";
+
+fn arrival_of(group: &TestGroup, path: &str) -> Arrival {
+    let path: common::path::RemotePath = path.parse().unwrap();
+    let bucket = bucket::resolve(&group.tables, &path).unwrap().unwrap();
+    arrival::of_key(&group.tables, &bucket, &key_of_path(&path)).unwrap().unwrap()
+}
+
+#[test]
+fn file_shares_its_second_with_one_that_has_left_its_path() {
+    let departures: [fn(&mut TestGroup) -> String; 6] = [
+        |it| it.delete("ada", FILE, false),
+        |it| it.delete("ada", "/ada/d", true),
+        |it| it.rename("ada", FILE, "/ada/aside", false),
+        |it| it.rename("ada", "/ada/d", "/ada/aside", false),
+        |it| it.unlink(SHARED, FILE, false),
+        |it| {
+            it.change_object("ada", change("d/f", None, ObjectAction::Delete(Default::default())))
+                .err()
+                .unwrap_or("ok".into())
+        },
+    ];
+    for (index, depart) in departures.into_iter().enumerate() {
+        let mut group = TestGroup::new();
+        group.put("ada", "/ada/d/sibling");
+        group.put("ada", FILE);
+        assert_eq!(arrival_of(&group, FILE), Arrival::default());
+        assert_eq!(depart(&mut group), "ok", "{index}");
+        group.put("ada", FILE);
+        assert!(arrival_of(&group, FILE).shares_second, "{index}");
+
+        group.now += 1000;
+        assert_eq!(group.delete("ada", FILE, false), "ok");
+        group.put("ada", FILE);
+        assert_eq!(arrival_of(&group, FILE), Arrival::default(), "{index}");
+        group.check_accounts();
+    }
+}
+
+#[test]
+fn older_file_between_two_of_one_second_does_not_hide_the_first() {
+    let mut group = TestGroup::new();
+    group.put("ada", "/ada/older");
+    group.now += 1000;
+    group.put("ada", FILE);
+    assert_eq!(group.rename("ada", "/ada/older", FILE, true), "ok");
+    group.put("ada", FILE);
+    assert!(arrival_of(&group, FILE).shares_second);
+}
+
+#[test]
+fn files_of_a_snapshot_arrive_with_it() {
+    let mut group = TestGroup::new();
+    group.put("ada", FILE);
+    group.now += 5000;
+    group.snapshot("daily");
+    assert_eq!(arrival_of(&group, "/ada@daily/d/f").wall_seconds, group.now / 1000);
+}
