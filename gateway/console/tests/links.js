@@ -80,7 +80,7 @@ scenario("an upload link accepts a file and never replaces it", async (page, fol
   await drop(recipient, await localFile("reply.txt", "first"));
   await see(recipient, "Uploaded");
   await drop(recipient, await localFile("reply.txt", "second"));
-  await see(recipient, "This name is taken");
+  await recipient.getByText("Uploaded · 6").waitFor();
   await checkAccessibility(recipient);
   assert.equal(`${await stored(page, `${folder}/reply.txt`)}`, "first");
 });

@@ -134,7 +134,7 @@ pub(crate) fn finish(
 ) -> rusqlite::Result<()> {
     match outcome {
         Ok(Reply::Upload(upload)) if !upload.made || upload.state != u32::from(Session::Published.code()) => Ok(()),
-        // A mount's version may be published at another path than it was opened at.
+        // The version of a mount or a link may be published at another path than it was opened at.
         Ok(Reply::Upload(upload)) => store(at, Record { path: upload.path.clone(), ..record }, None),
         Ok(
             Reply::AccessChanged(log::AccessChanged { changed: false, .. })

@@ -38,9 +38,11 @@ fn links_are_limited_by_scope_downloads_and_expiry() {
 
     let (_, inbox) = share(&site, "/sharer/private --upload");
     let put = |name: &str| web.send("PUT", &format!("{inbox}/{name}"), "sent");
-    for (name, status) in [("new", 201), ("note.txt", 409), ("note.txt/below", 409), ("..%2Fescaped", 400)] {
+    for (name, status) in [("new", 201), ("note.txt", 201), ("note.txt/below", 201), ("..%2Fescaped", 400)] {
         assert!(!put(name).expect(status).text().contains("/sharer"), "{name}");
     }
+    assert_eq!(put("note.txt").json()["path"], "note.txt");
+    assert_eq!(site.run("list /sharer/private").ok().out.matches("-note.txt").count(), 2);
     web.get(&inbox).expect(403);
     assert!(web.send("PUT", &inbox, "unnamed").expect(405).text().contains("URL/NAME"));
     assert_eq!(

@@ -3,6 +3,7 @@
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
+use proto::names_log::v1::command::Body as Command;
 use proto::rights::{Rights, SHARES_PER_USER_MAX};
 
 use crate::core::key_id::AccessKeyId;
@@ -54,6 +55,31 @@ fn link_ends_at_its_download_limit_or_expiry() {
     group.now += 2 * WINDOW_MILLIS;
     assert_eq!(download(&mut group, "ada", 2), "E_SHARE_ENDED");
     assert_eq!(count_listed(&group, "ada"), 0);
+}
+
+#[test]
+fn upload_link_succeeds_whether_or_not_the_name_is_taken() {
+    let mut group = with_file();
+    let long = "é".repeat(127);
+    group.put("ada", &format!("/ada/d/sub/{long}"));
+    create(&mut group, "ada", log::CreateShare { upload: true, ..link(1, "/ada/d") });
+    let sender = format!("ada:{}", id(1));
+    let condition = Some(log::Condition { if_absent: true, ..Default::default() });
+    let names = ["f", "f/below", "sub", &format!("sub/{long}"), "new", "new"].map(|name| format!("/ada/d/{name}"));
+    let openings = names.map(|path| log::OpenUpload { condition, ..group.open_command(&sender, &path) });
+    let uploads = openings.clone().map(|opening| group.open_with(opening).unwrap());
+    for (upload, opening) in uploads.into_iter().zip(openings) {
+        assert_eq!(group.publish(upload, 100), "ok", "{}", opening.path);
+        assert_eq!(group.open_with(opening).unwrap(), upload, "a retry");
+    }
+    let mut small = group.put_command(&sender, "/ada/d/f", b"small");
+    small.upload.as_mut().unwrap().condition = condition;
+    assert_eq!(group.code(Command::PutFile(small)), "ok");
+    assert_eq!([group.count("files"), group.count("trash"), group.count("files WHERE name = 'new'")], [9, 0, 1]);
+
+    let key = group.create_key("ada", "/ada/d", Rights::WRITE).unwrap();
+    let opening = log::OpenUpload { condition, ..group.open_command(&key, "/ada/d/f") };
+    assert_eq!(group.open_with(opening).unwrap_err().code(), "E_EXISTS");
 }
 
 #[test]

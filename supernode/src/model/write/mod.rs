@@ -36,6 +36,7 @@ pub(crate) mod assemble;
 mod by_mount;
 pub(crate) mod copy;
 mod forecast;
+mod free_name;
 pub(crate) mod growth;
 mod import;
 pub(crate) mod incomplete;

@@ -93,7 +93,7 @@ async fn put(
             ..wire::UploadStatus::default()
         }),
         // The idempotency key was used before, either by an earlier try of this request or to open an ordinary upload.
-        // Or a mount's version was published at another path, which the caller learns from the entry.
+        // Or the version of a mount or a link was published at another path, which a mount learns from the entry.
         known => read_upload_status(context, session.user_id(), UploadId::new(known.upload_id)).await,
     }
 }

@@ -32,7 +32,7 @@ use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 use crate::model::fields::{parse_cluster_id, parse_key, parse_path};
 use crate::model::uploads::session::{self, UploadSession, UploadTerms};
-use crate::model::write::author::{Address, Author, Authorized};
+use crate::model::write::author::{Address, Author};
 use crate::model::write::edits::Basis;
 use crate::model::write::new_version::NewVersion;
 use crate::model::write::writer::Timing;
@@ -155,7 +155,9 @@ fn check_opening(
     // The target of a mount is only checked at publication, and that of an append by its patch.
     let is_checked_later = command.write.as_ref().is_some_and(|write| write.mount.is_some() || write.for_append);
     let at = if is_checked_later { ApplyContext { delegations: None, ..at } } else { at };
-    let target = authorize(at, caller, &command.path)?;
+    let condition = condition(command);
+    let key = parse_key(&command.idempotency_key)?;
+    let target = author(at, caller).authorize_upload(&parse_path(&command.path)?, condition, key)?;
     if user.uploads_open >= command.open_per_user_max {
         return Err(Refusal::new(
             Kind::Busy,
@@ -178,7 +180,6 @@ fn check_opening(
     if size_bytes > VERSION_BYTES_MAX {
         return Err(Refusal::too_large(size_bytes).into());
     }
-    let condition = condition(command);
     let basis = if command.write.as_ref().is_some_and(Write::is_update) { Basis::Expected } else { Basis::Nothing };
     let candidate = target.offer(NewVersion { size_bytes, condition, basis, ..NewVersion::default() })?;
     if condition.contradicts_itself() {
@@ -231,8 +232,10 @@ pub(super) fn answer_retry(
     found: &UploadSession,
     command: &log::OpenUpload,
 ) -> Result<log::UploadState, ApplyError> {
-    // The session of a mount ends with the path at which its version was published.
-    let has_other_path = found.path != command.path && mount_write(command.write.as_ref()).is_none();
+    // The session of a mount or a link ends with the path at which its version was published.
+    let has_other_path = found.path != command.path
+        && mount_write(command.write.as_ref()).is_none()
+        && !author(at, caller).gets_free_names()?;
     if has_other_path || found.command_digest != command.command_digest.as_ref() {
         return Err(Refusal::key_reused().into());
     }
@@ -247,7 +250,8 @@ pub(super) fn answer_retry(
 }
 
 fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) -> Result<UploadTerms, ApplyError> {
-    let target = authorize(ApplyContext { delegations: None, ..at }, caller, &session.path)?;
+    let at = ApplyContext { delegations: None, ..at };
+    let target = author(at, caller).authorize(Address::Path(&parse_path(&session.path)?), Rights::WRITE)?;
     let quota = target.quota(session.bytes_reserved_for(target.bucket.owner))?;
     let write = session.metadata.0.write.as_ref();
     let quota = match mount_write(write) {
@@ -257,8 +261,8 @@ fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) 
     Ok(terms(&target.permit, quota, policy::of(at.tables, target.bucket.id)?))
 }
 
-fn authorize<'a>(at: ApplyContext<'a>, caller: Caller, path: &str) -> Result<Authorized<'a>, ApplyError> {
-    Author { at, caller, timing: Timing::default() }.authorize(Address::Path(&parse_path(path)?), Rights::WRITE)
+fn author(at: ApplyContext<'_>, caller: Caller) -> Author<'_> {
+    Author { at, caller, timing: Timing::default() }
 }
 
 /// The reply about a session that existed before the command.

@@ -14,7 +14,7 @@ use crate::model::write::new_version::Admitted;
 /// The changes that an accepted publication will write.
 pub(crate) struct Plan<'a> {
     pub(crate) admitted: Admitted<'a>,
-    /// Differs from the path of the session only if a mount writes the file.
+    /// Differs from the path of the session only if a mount or an upload link writes the file.
     pub(crate) path: RemotePath,
     pub(crate) metadata: Encoded<log::MetadataList>,
     pub(crate) digest: Digest,

@@ -9,7 +9,6 @@ use common::ids::{ClusterGeneration, Digest, UploadId};
 use common::lifecycle::Session as State;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
-use proto::rights::Rights;
 use service::row::NUMBER_MAX;
 
 use super::finish_move;
@@ -32,7 +31,7 @@ use crate::model::patches::fold;
 use crate::model::uploads::lost;
 use crate::model::uploads::session::{self, End, UploadSession};
 use crate::model::versions::version;
-use crate::model::write::author::{Address, Author};
+use crate::model::write::author::Author;
 use crate::model::write::edits::Basis;
 use crate::model::write::new_version::{Credit, NewVersion};
 use crate::model::write::writer::Timing;
@@ -263,9 +262,10 @@ pub(super) fn plan<'a>(
         basis: Basis::of_upload(item.kept.as_ref().filter(|_| write.is_none_or(|write| write.origin().is_none()))),
         ..NewVersion::default()
     };
-    let admitted = author.authorize(Address::Path(&path), Rights::WRITE)?.offer(new)?.admit_upload(write)?;
+    let target = author.authorize_upload(&path, new.condition, session.key)?;
+    let admitted = target.offer(new)?.admit_upload(write)?;
     let metadata = admitted.metadata_of_upload(session, digest)?;
-    Ok(Plan { admitted, path, metadata, digest })
+    Ok(Plan { admitted, path: target.path.clone(), metadata, digest })
 }
 
 /// The refusal for an in-memory session that was lost in a leader change, or for an upload that was opened twice.
