@@ -49,7 +49,8 @@ async function warningsOf(page, name, action) {
 scenario("locks are shown, and each change of a locked file warns first", async (page) => {
   await api(page, "POST", "buckets", { name: "office" });
   await api(page, "PATCH", "buckets/office/history", { versioning: "on" });
-  for (const name of ["a.txt", "b.txt", "b.txt", "sub/b.txt"]) await store(page, `/office/docs/${name}`, "old");
+  for (const name of ["a.txt", "b.txt", "b.txt", "c.txt", "sub/b.txt"])
+    await store(page, `/office/docs/${name}`, "old");
   await api(page, "POST", "buckets/office/snapshots", { name: "before" });
   await visit(page, "files/office/docs");
   await lock(page, "/office/docs/b.txt");
@@ -67,7 +68,22 @@ scenario("locks are shown, and each change of a locked file warns first", async 
   await see(page.getByRole("row", { name: "b.txt" }), "Locked");
   assert.equal(`${await stored(page, "/office/docs/b.txt")}`, "old");
 
+  await drop(page, await localFile("locks/c.txt", "new"));
+  await see(page, "Replace c.txt?");
+  await lock(page, "/office/docs/c.txt");
+  await button(page, "Replace").click();
+  await see(page.getByRole("dialog"), "c.txt is locked by admin");
+  await submit(page, "Skip");
+  assert.equal(`${await stored(page, "/office/docs/c.txt")}`, "old");
+
   assert.equal(await warningsOf(page, "a.txt", "Delete"), "");
+  await chooseFromMenu(page, "Actions for a.txt", "Rename");
+  await submit(page, "Rename", { "New name": "d.txt" });
+  await lock(page, "/office/docs/d.txt");
+  await button(page, "Undo").press("Enter");
+  await see(page.getByRole("dialog"), "d.txt is locked by admin");
+  await submit(page, "Cancel");
+  assert.equal(`${await stored(page, "/office/docs/d.txt")}`, "new");
   for (const action of ["Rename", "Move", "Delete"]) assert.match(await warningsOf(page, "b.txt", action), warning);
   await chooseFromMenu(page, "Actions for b.txt", "Versions");
   await page.getByRole("button", { name: "Restore version" }).click();

@@ -3,11 +3,12 @@
 import { hasStatus } from "../api/http.js";
 import { nameOf } from "../api/paths.js";
 import { button } from "../ui/buttons.js";
-import { openDialog } from "../ui/dialogs.js";
+import { ask, openDialog } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { toast, toasts } from "../ui/feedback.js";
 import { count, describe } from "../ui/format.js";
 import { announceChange, subject } from "./entries.js";
+import { lockWarning } from "./locks.js";
 
 /** @typedef {{path: string, created?: string, undo?: false | (() => Promise<unknown>)}} Outcome */
 
@@ -65,9 +66,17 @@ export function finish(text, outcomes) {
   announceChange(outcomes.flatMap(({ created }) => created ?? []));
 }
 
-export function undoLast() {
-  if (undoable.length === 0) return toast("There is nothing to undo.", "accent");
-  return runBatch(undoable.toReversed(), ["Restoring", "Restored"], async ({ path, undo }) => {
+export async function undoLast() {
+  const outcomes = undoable;
+  if (outcomes.length === 0) return toast("There is nothing to undo.", "accent");
+  // A second request during the check must not undo the action twice.
+  undoable = [];
+  const warning = await lockWarning(outcomes.flatMap(({ path, created }) => [path, created ?? path]));
+  if (warning && !(await ask({ title: "Undo the last action?", action: "Undo", fields: [warning] }))) {
+    if (undoable.length === 0) undoable = outcomes;
+    return;
+  }
+  return runBatch(outcomes.toReversed(), ["Restoring", "Restored"], async ({ path, undo }) => {
     if (undo) await undo();
     return { created: path };
   });

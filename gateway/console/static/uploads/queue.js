@@ -16,7 +16,7 @@ import { storedOffset } from "./tus.js";
  * @property {number} stored Bytes that the gateway has acknowledged.
  * @property {string} message
  * @property {boolean} replace
- * @property {(path: string) => Promise<boolean>} mayReplace
+ * @property {ReturnType<typeof replacePrompt>} mayReplace
  */
 /** @typedef {SavedUpload & Progress} Upload */
 

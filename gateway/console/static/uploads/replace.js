@@ -2,7 +2,7 @@
 
 import { nameOf, parentOf } from "../api/paths.js";
 import { consentGroup, fateOf, replacementNotice } from "../files/fate.js";
-import { lockWarning } from "../files/locks.js";
+import { loadLocks, lockStatus, lockWarning, LOOKUP_MILLIS_MAX } from "../files/locks.js";
 import { ask } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { checkbox, checkField } from "../ui/forms.js";
@@ -15,17 +15,20 @@ let lastQuestion = Promise.resolve(false);
 /**
  * @param {number} batchSize
  * @param {(path: string) => Operation} remainingWrites What the uploads still write to the bucket of a path.
- * @returns {(path: string) => Promise<boolean>}
+ * @returns {(path: string, hasConsent?: boolean) => Promise<boolean>} With consent, asks only about a new lock.
  */
 export function replacePrompt(batchSize, remainingWrites) {
   /** By consent group. @type {Map<string, boolean>} */
   const answers = new Map();
+  /** The last warning about locks, by path. @type {Map<string, string>} */
+  const warnings = new Map();
   let skipsAll = false;
   /** @param {string} path */
   async function prompt(path) {
     if (skipsAll) return false;
     const operation = remainingWrites(path);
     const [warning, fate] = await Promise.all([lockWarning([path]), fateOf(path, operation)]);
+    if (warning) warnings.set(path, warning.textContent);
     const group = consentGroup(Boolean(warning), fate);
     const earlier = answers.get(group);
     if (earlier !== undefined) return earlier;
@@ -45,5 +48,13 @@ export function replacePrompt(batchSize, remainingWrites) {
     skipsAll = forAll.checked && !answer && !warning;
     return answer;
   }
-  return (path) => (lastQuestion = lastQuestion.then(() => prompt(path)));
+  /** @param {string} path */
+  async function hasNewLock(path) {
+    const locks = await loadLocks(path, AbortSignal.timeout(LOOKUP_MILLIS_MAX)).catch(() => []);
+    return !(warnings.get(path) ?? "").startsWith(lockStatus(locks, path));
+  }
+  return async (path, hasConsent) => {
+    if (hasConsent && !(await hasNewLock(path))) return true;
+    return (lastQuestion = lastQuestion.then(() => prompt(path)));
+  };
 }

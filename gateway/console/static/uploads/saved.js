@@ -1,7 +1,7 @@
 // Remembers unfinished uploads across page loads: their URLs in localStorage, and their files in IndexedDB.
 // Storage may be full or disabled. The upload still works then, but a reload interrupts it.
 
-/** @typedef {{url: string, user: string, path: string, size: number, modified: number}} SavedUpload */
+/** @typedef {{url: string, user: string, path: string, size: number, modified: number, replace?: boolean}} SavedUpload */
 
 const PREFIX = "dbfs.upload:";
 /** Browsers copy a stored file into their profile, which costs too much time and space for larger files. */

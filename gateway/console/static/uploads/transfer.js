@@ -25,8 +25,9 @@ export async function transfer(upload, file, signal, changed) {
   for (;;) {
     const storedBefore = upload.stored;
     try {
-      if (file.size > SINGLE_REQUEST_BYTES_MAX) await sendParts(upload, file, signal, onProgress);
-      else await sendBlob("PUT", contentUrl(upload.path), file, { headers: conditions(upload), signal, onProgress });
+      if (file.size > SINGLE_REQUEST_BYTES_MAX) return await sendParts(upload, file, signal, onProgress);
+      if (!(await mayPublish(upload))) return "skipped";
+      await sendBlob("PUT", contentUrl(upload.path), file, { headers: conditions(upload), signal, onProgress });
       return "done";
     } catch (error) {
       signal.throwIfAborted();
@@ -64,22 +65,33 @@ function reset(upload) {
   return forget(url);
 }
 
-/** @param {Upload} upload @param {File} file @param {AbortSignal} signal @param {(bytes: number) => void} report */
+/** Someone may have locked the file since the user agreed to replace it. @param {Upload} upload */
+const mayPublish = async (upload) => !upload.replace || upload.mayReplace(upload.path, true);
+
+/**
+ * @param {Upload} upload @param {File} file @param {AbortSignal} signal @param {(bytes: number) => void} report
+ * @returns {Promise<"done" | "skipped">}
+ */
 async function sendParts(upload, file, signal, report) {
   signal.throwIfAborted();
   if (upload.url) {
     upload.stored = await tus.storedOffset(upload, signal);
   } else {
     upload.url = await tus.create(upload.path, file, conditions(upload));
-    const { url, user, path, size, modified } = upload;
-    await save({ url, user, path, size, modified }, file);
+    const { url, user, path, size, modified, replace } = upload;
+    await save({ url, user, path, size, modified, replace }, file);
   }
   while (upload.stored < file.size) {
     const offset = upload.stored;
+    if (tus.endOfPart(offset) >= file.size && !(await mayPublish(upload))) {
+      await discard(upload);
+      return "skipped";
+    }
     upload.stored = await tus.append(upload.url, file, offset, { signal, onProgress: (sent) => report(offset + sent) });
   }
   await forget(upload.url);
   upload.url = "";
+  return "done";
 }
 
 /** @param {Upload} upload @returns {Record<string, string>} */

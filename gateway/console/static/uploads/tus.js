@@ -28,6 +28,9 @@ export async function storedOffset({ url, path, size }, signal) {
   return Number(required(response.headers.get("Upload-Offset")));
 }
 
+/** @param {number} offset */
+export const endOfPart = (offset) => offset - (offset % PATCH_BYTES) + PATCH_BYTES;
+
 /**
  * Sends the next part of the file, and returns the new offset.
  * @param {string} url @param {File} file @param {number} offset
@@ -35,7 +38,7 @@ export async function storedOffset({ url, path, size }, signal) {
  */
 export async function append(url, file, offset, options) {
   const headers = { ...TUS, "Upload-Offset": String(offset), "Content-Type": "application/offset+octet-stream" };
-  const part = file.slice(offset, offset - (offset % PATCH_BYTES) + PATCH_BYTES);
+  const part = file.slice(offset, endOfPart(offset));
   const response = await sendBlob("PATCH", url, part, { headers, ...options });
   return Number(required(response.getResponseHeader("Upload-Offset")));
 }
