@@ -206,14 +206,17 @@ async fn open_part(
 ) -> Result<PartGuard, Error> {
     let (keep, restart, length) = (options.resume && options.range.is_none(), !options.resume, extent.length());
     let seams = &known.router.settings.seams;
-    let tag = if keep { RESUMABLE.to_owned() } else { format!("{:08x}", u32::from_be_bytes(seams.random.bytes())) };
+    let own_tag = format!("{:08x}", u32::from_be_bytes(seams.random.bytes()));
     let clock = seams.clock.clone();
     let file = FileOptions { mode: new_file_mode(&known.entry.metadata, file.mode | OWNER_ONLY), ..file };
     run_blocking(move || {
         if restart {
             PartFile::discard(&target, RESUMABLE);
         }
-        PartFile::open(&target, &tag, keep, length, file, &clock)
+        if keep && let Some(guard) = PartFile::open(&target, RESUMABLE, true, length, file, &clock)?.if_locked() {
+            return Ok(guard);
+        }
+        PartFile::open(&target, &own_tag, false, length, file, &clock)
     })
     .await
 }

@@ -368,6 +368,16 @@ impl PartGuard {
         Arc::clone(&self.part)
     }
 
+    /// Deletes the part file and returns `None` if its file system has no locks. Another download could then write
+    /// other content into it (P3).
+    pub(super) fn if_locked(mut self) -> Option<Self> {
+        if self.part.file.try_lock().is_ok() {
+            return Some(self);
+        }
+        self.verdict = PartFileState::Useless;
+        None
+    }
+
     /// Decides, after the download failed with `error`, whether a later one can resume the part file.
     pub(super) fn record_failure(mut self, error: &Error) {
         // Only the errors below make the part file useless. After any other error its verified data stays valid: an
@@ -439,6 +449,18 @@ mod tests {
         assert_eq!(stem(OsStr::new("f")), ".f.dbfs-");
         let two = ["a", "b"].map(|end| stem(OsStr::new(&("x".repeat(200) + end))));
         assert_ne!(two[0], two[1]);
+    }
+
+    #[test]
+    fn part_file_that_cannot_be_locked_is_not_used() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut guard = open(&directory.path().join("f"), true, 3).if_locked().unwrap();
+        guard.part.write(0, b"old").unwrap();
+        let path = guard.part.path.clone();
+        // Such a descriptor refuses locks, as some file systems do.
+        let unlockable = OpenOptions::new().read(true).custom_flags(OFlags::PATH.bits().cast_signed()).open(&path);
+        Arc::get_mut(&mut guard.part).unwrap().file = unlockable.unwrap();
+        assert!(guard.if_locked().is_none() && !path.exists());
     }
 
     #[test]
