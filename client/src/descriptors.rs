@@ -15,8 +15,9 @@ const CONNECTIONS_MAX: usize = 128;
 /// If descriptors are scarce, those for data connections are divided among this many clusters. Additional clusters keep
 /// no idle connections.
 const POOLED_CLUSTERS: usize = 2;
-/// A download needs two descriptors for its temporary part file, and one to fsync the directory at the end.
-const DESCRIPTORS_PER_FILE: usize = 3;
+/// A download needs two descriptors for its temporary part file, and one that pins its directory. At the end it needs
+/// one for the replaced file, or to fsync the directory.
+const DESCRIPTORS_PER_FILE: usize = 4;
 /// The usual number of files that are transferred in parallel and share a cluster's connections.
 const FILES_USUAL: usize = 16;
 /// Descriptors count as scarce if `ulimit -n` is below this value, or if fewer than `FREE_MIN` are free.
@@ -106,10 +107,10 @@ mod tests {
 
     #[test]
     fn parallelism_follows_the_free_descriptors() {
-        assert_eq!(shares(1024, 1014), (112, 128, 32));
-        assert_eq!(shares(256, 246), (27, 41, 2));
-        assert_eq!(shares(40, 30), (3, 5, 1));
-        assert_eq!(shares(1024, 30), (3, 5, 1));
+        assert_eq!(shares(1024, 1014), (84, 128, 32));
+        assert_eq!(shares(256, 246), (20, 41, 2));
+        assert_eq!(shares(40, 30), (2, 5, 1));
+        assert_eq!(shares(1024, 30), (2, 5, 1));
         assert_eq!(shares(10, 0), (1, 4, 1));
     }
 }

@@ -9,8 +9,10 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use common::disk::{parent, sync_directory, sync_file, write_with};
+use common::disk::{parent, sync_file, write_with};
 use rustix::io::Errno;
+
+use crate::pinned::PinnedPath;
 
 fn is_one_of(error: &io::Error, errnos: &[Errno]) -> bool {
     errnos.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
@@ -60,14 +62,21 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// The same as for [`rename`].
-#[allow(clippy::disallowed_methods, reason = "the directory is synced here, as far as the file system can")]
 pub fn rename_with(from: &Path, to: &Path, fsync: bool) -> io::Result<()> {
-    std::fs::rename(from, to)?;
+    rename_pinned(&PinnedPath::named(from), &PinnedPath::named(to), fsync)
+}
+
+/// Like [`rename_with`], for paths that may be pinned.
+///
+/// # Errors
+/// The same as for [`rename`].
+pub fn rename_pinned(from: &PinnedPath, to: &PinnedPath, fsync: bool) -> io::Result<()> {
+    from.rename(to)?;
     if !fsync {
         return Ok(());
     }
-    let directory = parent(to);
-    ignore_if(is_unsupported_or_denied, sync_directory(directory), directory)
+    let synced = to.open_parent().and_then(|directory| sync_file(&directory));
+    ignore_if(is_unsupported_or_denied, synced, parent(to.path()))
 }
 
 /// Flushes the content of `file` at `path` to disk if the file system supports that.

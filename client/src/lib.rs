@@ -27,6 +27,7 @@ pub mod durable;
 mod error;
 mod json;
 mod model;
+pub mod pinned;
 mod progress;
 pub mod replication;
 mod settings;

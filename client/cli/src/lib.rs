@@ -27,7 +27,6 @@ mod transfer;
 
 pub use commands::bucket::deletion::purge as purge_bucket;
 pub use commands::bucket::options::parse_settings as parse_bucket_settings;
-pub use transfer::attributes::restore_time;
 pub use transfer::remote::Remote;
 
 #[cfg(test)]

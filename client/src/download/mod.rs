@@ -67,6 +67,7 @@ pub use sink::{FileOptions, Sink};
 
 use crate::durable;
 use crate::error::Error;
+use crate::pinned::PinnedPath;
 use crate::routing::Router;
 use crate::task::run_blocking;
 use job::{DeliveryResult, Job};
@@ -144,15 +145,16 @@ async fn read_version(mut version: Version, sink: Sink, options: DownloadOptions
 
 /// Writes the bytes to `sink`. If ranges are missing, also returns the path of the `.damaged` file.
 async fn deliver(parts: &Parts, first: Option<Job>, sink: Sink) -> Result<(DeliveryResult, Option<PathBuf>), Error> {
+    let clock = &parts.known.router.settings.seams.clock;
     let delivered = match sink.0 {
         Target::Writer(output, window) => deliver_to_stream(parts, first, output, window).await?,
         Target::Stdout => deliver_to_stream(parts, first, Output::stdout()?, None).await?,
         Target::Discard => parts.deliver_by_chunk(first, None).await?,
-        Target::File(path, file) if !file.follow => return deliver_to_file(parts, first, path, file).await,
-        Target::File(path, file) => match output_kind::open_target(path, &parts.known.router.settings.seams.clock)
-            .await?
-        {
-            OutputKind::File(path) => return deliver_to_file(parts, first, path, file).await,
+        Target::File(path, file) if !file.follow || path.is_pinned() => {
+            return deliver_to_file(parts, first, path, file).await;
+        }
+        Target::File(path, file) => match output_kind::open_target(path.path().to_owned(), clock).await? {
+            OutputKind::File(path) => return deliver_to_file(parts, first, PinnedPath::named(path), file).await,
             OutputKind::Direct { output, path, disk } => {
                 let delivered = deliver_to_stream(parts, first, output, None).await?;
                 if let Some(disk) = disk.filter(|_| file.fsync) {
@@ -182,7 +184,7 @@ async fn deliver_to_stream(
 async fn deliver_to_file(
     parts: &Parts,
     first: Option<Job>,
-    path: PathBuf,
+    path: PinnedPath,
     file: FileOptions,
 ) -> Result<(DeliveryResult, Option<PathBuf>), Error> {
     let guard = open_part(parts, path, file).await?;
@@ -201,7 +203,7 @@ async fn deliver_to_file(
 
 async fn open_part(
     Parts { known, extent, options, .. }: &Parts,
-    target: PathBuf,
+    target: PinnedPath,
     file: FileOptions,
 ) -> Result<PartGuard, Error> {
     let (keep, restart, length) = (options.resume && options.range.is_none(), !options.resume, extent.length());

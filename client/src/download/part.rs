@@ -9,12 +9,12 @@
 //! Invariant (P9): apart from its owner, nobody can read a part file who cannot read the complete file.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::{File, Metadata, OpenOptions};
+use std::fs::{File, Metadata};
 use std::io;
 use std::num::NonZeroU64;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -31,6 +31,7 @@ use super::sparse;
 use crate::buffer::{BufferPool, FRAME_BYTES};
 use crate::durable;
 use crate::error::Error;
+use crate::pinned::PinnedPath;
 
 /// The owner can always read and write a part file, so that a later download can resume it.
 pub(super) const OWNER_ONLY: u32 = 0o600;
@@ -49,8 +50,8 @@ const DIRECT_FILE_BYTES_MIN: u64 = 8 << 20;
 /// A locked part file. All methods block on the disk.
 pub(super) struct PartFile {
     file: File,
-    path: PathBuf,
-    target: PathBuf,
+    path: PinnedPath,
+    target: PinnedPath,
     options: FileOptions,
     /// Whether the part file holds data that a later download may reuse.
     holds_something: AtomicBool,
@@ -99,8 +100,9 @@ pub(super) fn stem(name: &OsStr) -> OsString {
 }
 
 /// The path of the part file of `target` with `tag`.
-fn part_file_path(target: &Path, tag: &str) -> Result<PathBuf, Error> {
-    let name = target.file_name().ok_or_else(|| Error::Invalid(format!("{} has no file name", target.display())))?;
+fn part_file_path(target: &PinnedPath, tag: &str) -> Result<PinnedPath, Error> {
+    let path = target.path();
+    let name = path.file_name().ok_or_else(|| Error::Invalid(format!("{} has no file name", path.display())))?;
     let mut part_name = stem(name);
     part_name.push(format!("{tag}.part"));
     Ok(target.with_file_name(part_name))
@@ -124,25 +126,24 @@ const fn completed_ranges(offset: u64, length: u64) -> Option<(u64, NonZeroU64)>
 
 /// Locks the part file at `path`, which is created with `mode` if necessary. Others may have a leftover open, so it is
 /// replaced unless it has the access of a new part file, or that of `model`, which the complete file will get.
-fn open_or_create(path: &Path, mode: u32, model: Option<&Path>) -> Result<File, Error> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).mode(mode).custom_flags(OFlags::NOFOLLOW.bits().cast_signed());
-    match options.open(path) {
+fn open_or_create(path: &PinnedPath, mode: u32, model: Option<&PinnedPath>) -> Result<File, Error> {
+    match path.open(OFlags::RDWR | OFlags::NOFOLLOW, 0) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         opened => {
             let leftover = lock(opened, path)?;
-            if model.is_some_and(|model| local_access::have_same_access(path, model))
-                || local_access::has_access_of_new_file(path, mode)
+            if model.is_some_and(|model| local_access::have_same_access(&leftover, model))
+                || local_access::has_access_of_new_file(&leftover, path, mode)
             {
                 return Ok(leftover);
             }
-            std::fs::remove_file(path).map_err(|error| Error::local("replace", path, error))?;
+            path.remove_file().map_err(|error| Error::local("replace", path.path(), error))?;
         }
     }
-    lock(options.create_new(true).open(path), path)
+    lock(path.create_new(mode), path)
 }
 
-fn lock(opened: io::Result<File>, path: &Path) -> Result<File, Error> {
+fn lock(opened: io::Result<File>, part: &PinnedPath) -> Result<File, Error> {
+    let path = part.path();
     let busy =
         || Error::local("write", path, io::Error::new(io::ErrorKind::ResourceBusy, "another download is writing it"));
     let file = opened.map_err(|error| match error.kind() {
@@ -151,12 +152,24 @@ fn lock(opened: io::Result<File>, path: &Path) -> Result<File, Error> {
     })?;
     let locked = durable::try_lock(&file, path).map_err(|error| Error::local("lock", path, error))?;
     // After this process opened the file, another download may have renamed it to the target and released the lock.
-    if locked && is_at(&file, path) { Ok(file) } else { Err(busy()) }
+    if locked && is_at(&file, part) { Ok(file) } else { Err(busy()) }
 }
 
 /// Whether `path` still names `file`.
-fn is_at(file: &File, path: &Path) -> bool {
-    is_same_file(file.metadata(), std::fs::symlink_metadata(path))
+fn is_at(file: &File, path: &PinnedPath) -> bool {
+    is_same_file(file.metadata(), path.symlink_metadata())
+}
+
+/// Whether a regular file is at `target`. Fails if an entry is there that a download must not replace.
+fn replaces_file(target: &PinnedPath, options: FileOptions) -> Result<bool, Error> {
+    let error = match target.symlink_metadata() {
+        Ok(found) if found.is_file() => return Ok(true),
+        Ok(found) if found.is_symlink() && !options.follow => return Ok(false),
+        Ok(_) => io::Error::new(io::ErrorKind::AlreadyExists, "it is not a regular file"),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        Err(error) => error,
+    };
+    Err(Error::local("write", target.path(), error))
 }
 
 fn is_same_file(one: io::Result<Metadata>, other: io::Result<Metadata>) -> bool {
@@ -168,10 +181,9 @@ fn is_same_file(one: io::Result<Metadata>, other: io::Result<Metadata>) -> bool 
 
 /// Reopens `file`, which is at `path`, for writes that bypass the page cache. `None` if the file system does not
 /// support them.
-fn open_direct(file: &File, path: &Path) -> Option<File> {
+fn open_direct(file: &File, path: &PinnedPath) -> Option<File> {
     // The path may have been replaced since `file` was opened, and opening a pipe would block.
-    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::DIRECT;
-    let opened = OpenOptions::new().write(true).custom_flags(flags.bits().cast_signed()).open(path);
+    let opened = path.open(OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::DIRECT, 0);
     opened.ok().filter(|opened| is_same_file(opened.metadata(), file.metadata()))
 }
 
@@ -179,7 +191,7 @@ impl PartFile {
     /// Opens or creates the part file of `target` with `tag`, and sets its length to `length`. With `resume`, existing
     /// data is kept for reuse, and the file may be kept after a failure. Otherwise the file starts as zeros.
     pub(super) fn open(
-        target: &Path,
+        target: &PinnedPath,
         tag: &str,
         resume: bool,
         length: u64,
@@ -187,7 +199,7 @@ impl PartFile {
         clock: &Clock,
     ) -> Result<PartGuard, Error> {
         let path = part_file_path(target, tag)?;
-        let replaces = std::fs::symlink_metadata(target).is_ok_and(|found| found.is_file());
+        let replaces = replaces_file(target, options)?;
         let mode = if replaces { OWNER_ONLY } else { options.mode | OWNER_ONLY };
         let file = open_or_create(&path, mode, (replaces && options.keeps_mode).then_some(target))?;
         let held = file.metadata().is_ok_and(|metadata| metadata.blocks() > 0);
@@ -197,7 +209,7 @@ impl PartFile {
             preallocates: direct.is_some() && has_room(&file, length),
             file,
             path,
-            target: target.to_owned(),
+            target: target.clone(),
             options,
             holds_something: AtomicBool::new(held),
             direct: direct.map(|file| DirectWriter::new(file, clock.clone())),
@@ -213,20 +225,23 @@ impl PartFile {
         Ok(guard)
     }
 
+    fn write_error(&self, error: io::Error) -> Error {
+        Error::local("write", self.path.path(), error)
+    }
+
     fn set_length(&self, length: u64) -> Result<(), Error> {
-        self.file.set_len(length).map_err(|error| Error::local("write", &self.path, error))
+        self.file.set_len(length).map_err(|error| self.write_error(error))
     }
 
     /// Deletes the part file of `target` with `tag`, unless a download is writing it. Errors are ignored, because a
     /// leftover part file is harmless.
-    pub(super) fn discard(target: &Path, tag: &str) {
-        let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
+    pub(super) fn discard(target: &PinnedPath, tag: &str) {
         if let Ok(path) = part_file_path(target, tag)
-            && let Ok(file) = OpenOptions::new().write(true).custom_flags(flags).open(&path)
-            && durable::try_lock(&file, &path).unwrap_or(false)
+            && let Ok(file) = path.open(OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK, 0)
+            && durable::try_lock(&file, path.path()).unwrap_or(false)
             && is_at(&file, &path)
         {
-            let _ = std::fs::remove_file(&path);
+            let _ = path.remove_file();
         }
     }
 
@@ -250,7 +265,7 @@ impl PartFile {
             if run.is_zero {
                 self.write_zeros(run.offset, run.bytes.len() as u64)?;
             } else {
-                self.write_data(run.offset, run.bytes).map_err(|error| Error::local("write", &self.path, error))?;
+                self.write_data(run.offset, run.bytes).map_err(|error| self.write_error(error))?;
             }
         }
         self.holds_something.store(true, Ordering::Relaxed);
@@ -275,7 +290,7 @@ impl PartFile {
     }
 
     pub(super) fn write_zeros(&self, offset: u64, length: u64) -> Result<(), Error> {
-        sparse::clear(&self.file, offset, length).map_err(|error| Error::local("write", &self.path, error))
+        sparse::clear(&self.file, offset, length).map_err(|error| self.write_error(error))
     }
 
     /// Checks whether an earlier download left `chunk` at offset `at` in the part file, by comparing digests. If so,
@@ -315,38 +330,28 @@ impl PartFile {
     }
 
     /// Flushes the part file and renames it to `target`.
-    fn rename_to(&self, target: &Path) -> Result<(), Error> {
+    fn rename_to(&self, target: &PinnedPath) -> Result<(), Error> {
         if self.options.fsync {
-            durable::sync(&self.file, &self.path).map_err(|error| Error::local("write", &self.path, error))?;
+            durable::sync(&self.file, self.path.path()).map_err(|error| self.write_error(error))?;
         }
         if self.direct.is_some() {
             // Some file systems keep read-ahead pages that a later direct write made stale.
             let _ = rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed);
         }
         // The target may have been replaced during the download.
-        let found = std::fs::symlink_metadata(target);
-        let free = match &found {
-            Ok(found) => found.is_file() || (found.is_symlink() && !self.options.follow),
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
-        };
-        if !free {
-            let text = "it is no longer a regular file";
-            let error = io::Error::new(io::ErrorKind::AlreadyExists, text);
-            return Err(Error::local("replace", target, error));
+        if replaces_file(target, self.options)? {
+            let kept = self.keep_access_of(target);
+            kept.map_err(|error| Error::local("keep the owner and the permissions of", target.path(), error))?;
+        } else {
+            self.remove_added_rights();
         }
-        match found.ok().filter(Metadata::is_file) {
-            Some(old) => {
-                let kept = self.keep_access_of(&old, target);
-                kept.map_err(|error| Error::local("keep the owner and the permissions of", target, error))?;
-            }
-            None => self.remove_added_rights(),
-        }
-        durable::rename_with(&self.path, target, self.options.fsync)
-            .map_err(|error| Error::local("rename", &self.path, error))
+        durable::rename_pinned(&self.path, target, self.options.fsync)
+            .map_err(|error| Error::local("rename", self.path.path(), error))
     }
 
-    fn keep_access_of(&self, old: &Metadata, old_path: &Path) -> io::Result<()> {
-        let replacement = Replacement { file: &self.file, path: &self.path, old, old_path };
+    fn keep_access_of(&self, old: &PinnedPath) -> io::Result<()> {
+        let old = old.inode()?;
+        let replacement = Replacement { file: &self.file, old: &old };
         let lost = replacement.keep_owner()?;
         if self.options.keeps_mode { replacement.keep_permissions(lost) } else { Ok(()) }
     }
@@ -402,12 +407,12 @@ impl PartGuard {
     /// Flushes an incomplete part file and renames it to `TARGET.damaged`. Returns that path.
     pub(super) fn finish_damaged(mut self) -> Result<PathBuf, Error> {
         self.verdict = PartFileState::Useless;
-        let mut name = self.part.target.clone().into_os_string();
+        let mut name = self.part.target.path().file_name().unwrap_or_default().to_owned();
         name.push(".damaged");
-        let stored = PathBuf::from(name);
+        let stored = self.part.target.with_file_name(name);
         self.part.rename_to(&stored)?;
         self.verdict = PartFileState::Done;
-        Ok(stored)
+        Ok(stored.path().to_owned())
     }
 }
 
@@ -420,17 +425,40 @@ impl Drop for PartGuard {
         };
         if useless {
             // A leftover part file is harmless, because it never has the target's name.
-            let _ = std::fs::remove_file(&self.part.path);
+            let _ = self.part.path.remove_file();
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
+    use crate::pinned::tests::{create_trees, swap_for_link};
 
     fn open(target: &Path, resume: bool, length: u64) -> PartGuard {
-        PartFile::open(target, "01234567", resume, length, FileOptions::default(), &Clock::real()).unwrap()
+        let target = PinnedPath::named(target);
+        PartFile::open(&target, "01234567", resume, length, FileOptions::default(), &Clock::real()).unwrap()
+    }
+
+    #[test]
+    fn link_that_replaces_the_directory_does_not_redirect_a_download() {
+        let top = create_trees();
+        let at = |name: &str| top.path().join(name);
+        std::fs::set_permissions(at("tree/dir/f"), PermissionsExt::from_mode(0o604)).unwrap();
+        let target = PinnedPath::below(&at("tree"), &at("tree/dir/f")).unwrap();
+        swap_for_link(&at("tree/dir"), &at("outside"));
+        let begin = || PartFile::open(&target, "01234567", true, 3, FileOptions::default(), &Clock::real()).unwrap();
+        begin().part.write(0, b"new").unwrap();
+        assert_eq!(std::fs::read_dir(at("outside")).unwrap().count(), 1);
+        // The second download resumes the first.
+        begin().finish().unwrap();
+        assert_eq!(std::fs::read(at("tree/dir.moved/f")).unwrap(), b"new");
+        assert_eq!(at("tree/dir.moved/f").metadata().unwrap().mode() & 0o777, 0o604);
+        assert_eq!(begin().finish_damaged().unwrap(), at("tree/dir/f.damaged"));
+        assert_eq!(std::fs::read(at("outside/f")).unwrap(), b"outside");
+        assert_eq!(std::fs::read_dir(at("outside")).unwrap().count(), 1);
     }
 
     #[test]
@@ -440,7 +468,7 @@ mod tests {
         for name in longest {
             let target = directory.path().join(&name);
             let guard = open(&target, true, 0);
-            let part = guard.part.path.file_name().unwrap().to_owned();
+            let part = guard.part.path.path().file_name().unwrap().to_owned();
             assert!(part.len() <= 143 && part.to_str().is_some(), "{part:?}");
             guard.part.write(0, b"all").unwrap();
             guard.finish().unwrap();
@@ -496,12 +524,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let target = directory.path().join("f");
         let guard = open(&target, true, 100);
-        let path = guard.part.path.clone();
+        let path = guard.part.path.path().to_owned();
         guard.part.write(0, b"half").unwrap();
-        PartFile::discard(&target, "01234567");
+        PartFile::discard(&PinnedPath::named(&target), "01234567");
         assert!(path.exists());
         drop(guard);
-        PartFile::discard(&target, "01234567");
+        PartFile::discard(&PinnedPath::named(&target), "01234567");
         assert!(!path.exists());
     }
 
@@ -510,11 +538,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (part, target) = (directory.path().join("part"), directory.path().join("f"));
         let file = File::create(&part).unwrap();
-        assert!(is_at(&file, &part));
+        let is_part = || is_at(&file, &PinnedPath::named(&part));
+        assert!(is_part());
         durable::rename(&part, &target).unwrap();
-        assert!(!is_at(&file, &part));
+        assert!(!is_part());
         File::create(&part).unwrap();
-        assert!(!is_at(&file, &part));
+        assert!(!is_part());
     }
 
     #[test]
@@ -548,8 +577,8 @@ mod tests {
     #[test]
     fn leftover_that_others_can_read_gets_no_private_content() {
         let directory = tempfile::tempdir().unwrap();
-        let target = directory.path().join("f");
-        let path = part_file_path(&target, "01234567").unwrap();
+        let target = PinnedPath::named(directory.path().join("f"));
+        let path = part_file_path(&target, "01234567").unwrap().path().to_owned();
         std::fs::write(&path, b"old").unwrap();
         std::fs::set_permissions(&path, PermissionsExt::from_mode(0o644)).unwrap();
         let mut reader = File::open(&path).unwrap();

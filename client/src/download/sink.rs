@@ -13,6 +13,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 
 use crate::error::Error;
+use crate::pinned::PinnedPath;
 use crate::task::run_blocking;
 
 /// A target that takes the bytes in order.
@@ -68,7 +69,7 @@ fn write_error(error: io::Error) -> Error {
 pub struct Sink(pub(super) Target);
 
 pub(super) enum Target {
-    File(PathBuf, FileOptions),
+    File(PinnedPath, FileOptions),
     /// A writer, with an optional read-ahead limit that overrides the client's default.
     Writer(Output, Option<ByteCount>),
     Stdout,
@@ -83,7 +84,7 @@ pub struct FileOptions {
     /// cut can leave an incomplete file under the target's name.
     pub fsync: bool,
     /// If false, a symbolic link at the path is replaced instead of followed, and a pipe or device is refused. Links in
-    /// the parent directories are always followed.
+    /// the parent directories are followed, unless the path is pinned.
     pub follow: bool,
     /// The permissions of a new file, before the umask. A stored mode narrows them, and adds its execute bits. Without
     /// one, the owner can always read and write the file.
@@ -111,7 +112,13 @@ impl Sink {
 
     /// Like [`Sink::file`], with `options`.
     pub fn file_with(path: impl Into<PathBuf>, options: FileOptions) -> Self {
-        Self(Target::File(path.into(), options))
+        Self::pinned_file(PinnedPath::named(path), options)
+    }
+
+    /// Like [`Sink::file_with`]. If `path` is pinned, a pipe or device is refused. So is a link, unless
+    /// [`FileOptions::follow`] is false.
+    pub const fn pinned_file(path: PinnedPath, options: FileOptions) -> Self {
+        Self(Target::File(path, options))
     }
 
     /// A writer, which receives the bytes in order. Each block is verified before it is written. At the end the writer
@@ -144,7 +151,7 @@ impl Sink {
 impl std::fmt::Debug for Sink {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.0 {
-            Target::File(path, _) => write!(f, "Sink({})", path.display()),
+            Target::File(path, _) => write!(f, "Sink({})", path.path().display()),
             Target::Writer(..) => f.write_str("Sink(writer)"),
             Target::Stdout => f.write_str("Sink(stdout)"),
             Target::Discard => f.write_str("Sink(discard)"),

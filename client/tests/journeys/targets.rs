@@ -2,6 +2,7 @@
 //! success.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use cli::options::Environment;
 use common::error::Kind;
@@ -19,6 +20,18 @@ impl User {
             user.dbfs(&["upload", &file, path]).await.succeeds();
         }
         user
+    }
+
+    /// During the next `call`, moves the local `directory` to `moved`, and puts a link to `outside` in its place.
+    fn swap_for_link_during(&self, call: &'static str, directory: &str) {
+        let directory = self.local(directory);
+        let moved = self.local("moved");
+        let outside = self.local("outside");
+        let swap = move || {
+            client::durable::rename_with(Path::new(&directory), Path::new(&moved), false).unwrap();
+            std::os::unix::fs::symlink(&outside, &directory).unwrap();
+        };
+        self.fake.world.inject(call, Fault::Before(Arc::new(swap)));
     }
 
     fn remote_files(&self) -> Vec<String> {
@@ -213,6 +226,16 @@ async fn links_that_lead_to_one_file_are_refused() {
     symlink("elsewhere", user.local("to/a")).unwrap();
     download().await.succeeds();
     assert!(Path::new(&user.local("to/elsewhere")).exists());
+}
+
+#[tokio::test]
+async fn link_that_appears_during_a_download_is_not_followed() {
+    let user = User::with_remote_files(&["/me/t/d/f"]).await;
+    let outside = user.write("outside/f", b"private");
+    user.swap_for_link_during("resolve", "to/d");
+    user.dbfs(&["download", "-r", "/me/t", &user.local("to")]).await.succeeds();
+    assert_eq!(std::fs::read(outside).unwrap(), b"private");
+    assert_eq!(std::fs::read(user.local("moved/f")).unwrap(), b"12345");
 }
 
 #[tokio::test]

@@ -1,18 +1,18 @@
 //! A local directory as the target. Each file is written under a temporary name, and renamed once it is verified.
 //!
 //! Modes follow `proto::access_rule` (P9). A directory whose stored mode is unknown, such as the parent of an item of
-//! the trash, is private.
+//! the trash, is private. No symbolic link below the target is followed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{DirBuilder, File, Permissions};
+use std::fs::File;
 use std::io::{self, Seek, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use cli::output::failure::Failure;
-use cli::restore_time;
 use client::download::local_access;
+use client::pinned::PinnedPath;
 use common::disk::{create_directories, parent};
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
@@ -61,19 +61,35 @@ impl LocalDirectory {
     pub(super) fn finish(&self) -> Result<(), Failure> {
         for directory in self.read_only.lock().drain(..) {
             // Some file systems do not support permissions.
-            let _ = local_access::make_read_only(&directory);
+            let _ = self.pin(&directory).and_then(|pinned| local_access::make_read_only(&pinned.inode()?));
         }
         let synced = File::open(&self.root).and_then(|root| Ok(rustix::fs::syncfs(root)?));
         synced.map_err(|error| Failure::local("cannot sync", &self.root, &error))
     }
 
     fn locate(&self, path: &RemotePath) -> Result<PathBuf, Failure> {
-        let local = resolve(&self.root.join(path.as_str().trim_start_matches('/')));
+        let mut local = self.root.clone();
+        local.extend(path.components());
         if local.ancestors().any(|above| self.sources.contains(above)) {
             return Err(Failure::usage(format!("{} is inside a directory that is being salvaged", local.display()))
                 .hint("choose a target outside the data directories"));
         }
         Ok(local)
+    }
+
+    fn pin(&self, local: &Path) -> io::Result<PinnedPath> {
+        PinnedPath::below(&self.root, local)
+    }
+
+    /// Creates the missing parents of `local`, which are private.
+    fn pin_with_parents(&self, local: &Path) -> io::Result<PinnedPath> {
+        match self.pin(local) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                local_access::create_directory(&self.pin_with_parents(parent(local))?, 0o700)?;
+                self.pin(local)
+            }
+            pinned => pinned,
+        }
     }
 
     /// Whether the file at `path` has this content; `None` if nothing is there.
@@ -85,28 +101,29 @@ impl LocalDirectory {
     ) -> Result<Option<bool>, Failure> {
         let local = self.locate(path)?;
         let fail = |error: io::Error| Failure::local("cannot read", &local, &error);
-        let found = match local.symlink_metadata() {
+        let found = match self.pin(&local).and_then(|pinned| pinned.metadata()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             other => other.map_err(fail)?,
         };
         if !found.is_file() || found.len() != content.size() {
             return Ok(Some(false));
         }
-        let digest = blake3::Hasher::new().update_reader(File::open(&local).map_err(fail)?).map_err(fail)?.finalize();
+        let file = self.pin(&local).and_then(|pinned| pinned.open_to_read()).map_err(fail)?;
+        let digest = blake3::Hasher::new().update_reader(file).map_err(fail)?.finalize();
         Ok(Some(digest == *content.digest(shutdown)?.bytes()))
     }
 
     pub(super) fn make_directory(&self, path: &RemotePath, entry: &Entry) -> Result<(), Failure> {
         let local = self.locate(path)?;
         let fail = |error: io::Error| Failure::local("cannot create", &local, &error);
-        create_private_parents(&local).map_err(fail)?;
-        let withheld = local.metadata().map_or(0, |kept| withheld_below(&entry.metadata, kept.mode()));
+        let pinned = self.pin_with_parents(&local).map_err(fail)?;
+        let withheld = pinned.metadata().map_or(0, |kept| withheld_below(&entry.metadata, kept.mode()));
         let mode = new_directory_mode(&entry.metadata, self.allowed_at(&local));
-        if local_access::create_directory(&local, mode).map_err(fail)? {
+        if local_access::create_directory(&pinned, mode).map_err(fail)? {
             self.read_only.lock().push(local.clone());
         }
         self.withheld.lock().extend((withheld != 0).then(|| (local.clone(), withheld)));
-        stored_nanos(entry).map_or(Ok(()), |nanos| restore_time(&local, nanos))
+        restore_time(&pinned, entry)
     }
 
     /// The permission bits that a new entry at `local` may have.
@@ -117,17 +134,22 @@ impl LocalDirectory {
 
     pub(super) fn link(&self, from: &RemotePath, to: &RemotePath) -> Result<(), Failure> {
         let local = self.locate(to)?;
-        std::fs::hard_link(self.locate(from)?, &local).map_err(|error| Failure::local("cannot link", &local, &error))
+        let first = self.locate(from)?;
+        let linked = self.pin(&first).and_then(|first| first.hard_link(&self.pin(&local)?));
+        linked.map_err(|error| Failure::local("cannot link", &local, &error))
     }
 
     pub(super) fn write(&self, path: &RemotePath, entry: &Entry, mut reader: FileReader) -> Result<(), Failure> {
         let local = self.locate(path)?;
         let fail = |error: io::Error| Failure::local("cannot write", &local, &error);
-        create_private_parents(&local).map_err(fail)?;
+        let pinned = self.pin_with_parents(&local).map_err(fail)?;
         let mode = new_file_mode(&entry.metadata, usual_file_mode(&entry.metadata) & self.allowed_at(&local));
+        let beside = |path: &Path| pinned.with_file_name(path.file_name().unwrap_or_default());
         let mut builder = tempfile::Builder::new();
-        builder.prefix(".dbfs-salvage-").permissions(Permissions::from_mode(mode));
-        let mut file = builder.tempfile_in(parent(&local)).map_err(fail)?;
+        builder.prefix(".dbfs-salvage-");
+        // Dropping the file removes it by its path. A link can redirect that only to where its random name is unused.
+        let mut file = builder.make_in(parent(&local), |path| beside(path).create_new(mode)).map_err(fail)?;
+        let temporary = beside(file.path());
         while let Some(bytes) = reader.read()? {
             if bytes == ZEROS {
                 file.as_file_mut().seek_relative(BLOCK_BYTES as i64).map_err(fail)?;
@@ -141,18 +163,16 @@ impl LocalDirectory {
         if let Some(millis) = entry.modified_millis {
             file.as_file().set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(millis)).map_err(fail)?;
         }
-        stored_nanos(entry).map_or(Ok(()), |nanos| restore_time(file.path(), nanos))?;
+        restore_time(&temporary, entry)?;
         client::durable::sync(file.as_file(), &local).map_err(fail)?;
-        file.persist_noclobber(&local).map(drop).map_err(|error| fail(error.error))
+        temporary.rename_without_replacing(&pinned).map_err(fail)
     }
 }
 
-fn create_private_parents(local: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(parent(local))
-}
-
-fn stored_nanos(entry: &Entry) -> Option<i64> {
-    recorded_mtime_nanos(&entry.metadata)
+fn restore_time(local: &PinnedPath, entry: &Entry) -> Result<(), Failure> {
+    let stored = recorded_mtime_nanos(&entry.metadata);
+    let set = stored.map_or(Ok(()), |nanos| local.set_modified(nanos));
+    set.map_err(|error| Failure::local("cannot set the time of", local.path(), &error))
 }
 
 /// Resolves symbolic links and `..` in an absolute path that need not exist.
@@ -162,4 +182,26 @@ fn resolve(path: &Path) -> PathBuf {
         link if link.is_symlink() => link.canonicalize().unwrap_or(link),
         path => path,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::salvage::report::Origin;
+
+    #[test]
+    fn link_below_the_target_is_not_followed() {
+        let root = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
+        let directory = LocalDirectory::new(root.path(), &BTreeSet::new()).unwrap();
+        let make = |path: &str| {
+            let entry = Entry::bare(path.parse().unwrap(), None, Origin::Tree);
+            directory.make_directory(&entry.path, &entry)
+        };
+        make("/ann/a/b").unwrap();
+        std::fs::remove_dir_all(root.path().join("ann/a")).unwrap();
+        std::os::unix::fs::symlink(outside.path(), root.path().join("ann/a")).unwrap();
+        assert!(make("/ann/a/b").unwrap_err().message.contains("ann/a is a symbolic link"));
+        assert_eq!(std::fs::read_dir(outside.path()).unwrap().count(), 0);
+    }
 }

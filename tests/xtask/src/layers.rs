@@ -17,7 +17,7 @@ const SUPERNODE: Layers = Layers {
 const CLIENT: Layers = Layers {
     sources: "client/src/",
     below_features: &[
-        &["model", "error", "settings", "buffer", "durable", "json", "progress", "replication", "task"],
+        &["model", "error", "settings", "buffer", "durable", "json", "pinned", "progress", "replication", "task"],
         &["routing", "descriptors", "shared_cache", "throttle", "waits"],
         &["upload", "download", "busy_backoff", "describe", "disk_cache", "pace", "ticket"],
         &["client"],

@@ -125,7 +125,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let (preserve, resume) = (args.scan.preserve, !args.no_resume);
     let options = TargetOptions { follow: FollowLinks::Never, preserve, fsync: !args.no_fsync };
-    let target = LocalTarget::new(roots.local.clone(), options, &place);
+    let target = LocalTarget::new(roots.named.clone(), options, &place);
     let states = ResumeStates::new(context, &connection, resume);
     let fingerprints = &*comparison.fingerprints;
     let executor = Executor { context, client, roots: &roots, states, target, fingerprints, preserve, resume };

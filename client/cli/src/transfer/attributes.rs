@@ -16,7 +16,6 @@ use proto::metadata::{
     EXECUTABLE, MODE, MODIFIED_NANOS, PREFIX, SYMLINK, TRUE, TYPE, describes_content, recorded_mtime_nanos,
     with_executable,
 };
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT};
 use serde::Serialize;
 
 use crate::output::failure::Failure;
@@ -78,15 +77,6 @@ pub(crate) fn stored_mode(metadata: &BTreeMap<String, String>, is_directory: boo
     Some(preserved_bits(Permissions::from_stored(metadata)?.narrow_mode(), is_directory))
 }
 
-/// Gives a local file or directory a modification time. Follows a link, and ignores a pipe or a device.
-pub fn restore_time(local: &Path, nanos: i64) -> Result<(), Failure> {
-    if !local.is_file() && !local.is_dir() {
-        return Ok(());
-    }
-    set_modified_with(local, nanos, AtFlags::empty())
-        .map_err(|error| Failure::local("cannot set the time of", local, &error))
-}
-
 /// The entries of a stored file that still hold when a local file replaces its content and its permissions.
 pub(crate) fn user_entries(metadata: BTreeMap<String, String>) -> impl Iterator<Item = (String, String)> {
     let is_replaced = |key: &str| key.starts_with(PREFIX) || permissions::is_permission(key) || describes_content(key);
@@ -120,22 +110,6 @@ pub(crate) fn is_link(metadata: &BTreeMap<String, String>) -> bool {
 /// The stored modification time; `None` if it is absent or malformed.
 pub(crate) fn stored_nanos(metadata: &BTreeMap<String, String>) -> Option<i64> {
     recorded_mtime_nanos(metadata)
-}
-
-/// Sets the modification time of the entry at `path`. If the entry is a link, sets the time of the link itself.
-pub(crate) fn set_modified(path: &Path, nanos: i64) -> std::io::Result<()> {
-    set_modified_with(path, nanos, AtFlags::SYMLINK_NOFOLLOW)
-}
-
-fn set_modified_with(path: &Path, nanos: i64, flags: AtFlags) -> std::io::Result<()> {
-    let times = Timestamps {
-        last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
-        last_modification: Timespec {
-            tv_sec: nanos.div_euclid(1_000_000_000),
-            tv_nsec: nanos.rem_euclid(1_000_000_000),
-        },
-    };
-    Ok(rustix::fs::utimensat(CWD, path, &times, flags)?)
 }
 
 /// The JSON summary of a recursive transfer.
@@ -172,6 +146,8 @@ impl SkippedCounts {
 
 #[cfg(test)]
 mod tests {
+    use client::pinned::PinnedPath;
+
     use super::*;
 
     #[test]
@@ -179,10 +155,10 @@ mod tests {
         let from = tempfile::NamedTempFile::new().unwrap();
         let to = tempfile::NamedTempFile::new().unwrap();
         for (seconds, nanos) in [(1_700_000_000, 123_456_789), (-5, 999_999_999), (0, 0)] {
-            set_modified(from.path(), seconds * 1_000_000_000 + nanos).unwrap();
+            PinnedPath::named(from.path()).set_modified(seconds * 1_000_000_000 + nanos).unwrap();
             let kept = to_stored_metadata(&from.path().metadata().unwrap());
             assert!(kept.iter().all(|(key, value)| proto::metadata::is_allowed(key, value)), "{kept:?}");
-            restore_time(to.path(), stored_nanos(&kept).unwrap()).unwrap();
+            PinnedPath::named(to.path()).set_modified(stored_nanos(&kept).unwrap()).unwrap();
             let back = to.path().metadata().unwrap();
             assert_eq!((back.mtime(), back.mtime_nsec()), (seconds, nanos));
         }

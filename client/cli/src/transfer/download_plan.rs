@@ -246,7 +246,7 @@ impl DownloadPlan {
                 if self.follow != FollowLinks::Never {
                     name_collisions::check_links(base, place, targets)?;
                 }
-                name_collisions::check(base, place, targets())
+                name_collisions::check(base, base, place, targets())
             }
         }
     }

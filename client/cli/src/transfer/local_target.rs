@@ -1,17 +1,14 @@
 //! Makes all changes below the local destination of a download or a sync.
 //!
-//! Invariant: a symbolic link below the destination never causes a change outside the destination. Every method checks
-//! each component of its path first. The command's own changes cannot invalidate that check, for three reasons. The
-//! command calls the methods from one task. It creates links only with [`FollowLinks::Never`]. A link cannot replace
-//! the directory of a running download.
-//! The invariant may not hold if another process changes the destination at the same time.
+//! Invariant: a symbolic link below the destination never causes a change outside the destination, even if another
+//! process creates the link during the command. Every change goes through a [`PinnedPath`].
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::Permissions;
+use std::fs::Metadata;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use common::disk::parent;
@@ -28,12 +25,14 @@ use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::{attributes, permissions};
 use client::download::{FileOptions, Sink, local_access};
 use client::durable;
+use client::pinned::{Inode, LinkNotFollowed, PinnedPath};
 
 /// The longest chain of links. The kernel has the same limit.
 const LINKS_MAX: usize = 40;
 /// The start of the name that an entry has while the spelling of its name changes.
 pub(crate) const RENAMING_PREFIX: &str = ".dbfs-rename-";
 const SETGID: u32 = 0o2000;
+const CANNOT_SET_MODE: &str = "cannot set the mode of";
 
 /// Which symbolic links below the destination are followed. The destination itself is always followed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,12 +76,15 @@ impl LocalTarget {
         stored: &BTreeMap<String, String>,
         enclosure: Enclosure,
     ) -> Result<(), Failure> {
-        self.check_links(path)?;
-        if !path.is_dir() && parent(path) != path {
+        if !self.is_directory(path) && parent(path) != path {
             self.prepare_parent(path)?;
         }
-        let created = local_access::create_directory(path, new_directory_mode(stored, !enclosure.withheld));
-        match created.map_err(|error| Failure::local("cannot create", path, &error))? {
+        let mode = new_directory_mode(stored, !enclosure.withheld);
+        let created = self.pin(path).and_then(|pinned| match local_access::create_directory(&pinned, mode) {
+            Err(_) if pinned.metadata().is_ok_and(|found| found.is_symlink()) => Err(LinkNotFollowed::error(path)),
+            created => created,
+        });
+        match created.map_err(|error| failure("cannot create", path, &error))? {
             true => self.add_read_only(path),
             false => Ok(()),
         }
@@ -96,22 +98,21 @@ impl LocalTarget {
         file.follow = self.options.follow != FollowLinks::Never || path == self.base;
         file.mode = usual;
         file.keeps_mode = !(self.options.preserve && has_stored_mode);
-        if file.follow {
-            self.check_links(path)?;
-        }
-        Ok(Sink::file_with(path, file))
+        Ok(Sink::pinned_file(self.pin(path).map_err(|error| failure("cannot write", path, &error))?, file))
     }
 
     /// Creates a link, which atomically replaces a file or link.
     pub(crate) fn create_link(&self, path: &Path, text: &OsStr) -> Result<(), Failure> {
         self.prepare_parent(path)?;
-        let temporary = path.with_file_name(format!(".dbfs-link-{}", std::process::id()));
+        let fail = |error: io::Error| failure("cannot create", path, &error);
+        let link = PinnedPath::below(&self.base, path).map_err(fail)?;
+        let temporary = link.with_file_name(format!(".dbfs-link-{}", std::process::id()));
         // A killed process with the same id may have left this name behind.
-        let _ = std::fs::remove_file(&temporary);
-        let created = std::os::unix::fs::symlink(text, &temporary);
-        created.and_then(|()| durable::rename_with(&temporary, path, self.options.fsync)).map_err(|error| {
-            let _ = std::fs::remove_file(&temporary);
-            Failure::local("cannot create", path, &error)
+        let _ = temporary.remove_file();
+        let created = temporary.create_symlink(text);
+        created.and_then(|()| durable::rename_pinned(&temporary, &link, self.options.fsync)).map_err(|error| {
+            let _ = temporary.remove_file();
+            fail(error)
         })
     }
 
@@ -119,35 +120,45 @@ impl LocalTarget {
     /// rename, so the entry gets a temporary name first.
     pub(crate) fn respell(&self, old_name: &str, path: &Path) -> Result<(), Failure> {
         self.prepare_parent(path)?;
-        let old = path.with_file_name(old_name);
-        let mut temporary = path.with_file_name(format!("{RENAMING_PREFIX}{}", std::process::id()));
-        while temporary.symlink_metadata().is_ok() {
-            temporary.as_mut_os_string().push("-");
+        let fail = |error: io::Error| failure("cannot rename", &path.with_file_name(old_name), &error);
+        let new = PinnedPath::below(&self.base, path).map_err(fail)?;
+        let old = new.with_file_name(old_name);
+        let mut name = format!("{RENAMING_PREFIX}{}", std::process::id());
+        while new.with_file_name(&name).symlink_metadata().is_ok() {
+            name.push('-');
         }
-        let renamed = durable::rename_with(&old, &temporary, false).and_then(|()| {
-            durable::rename_with(&temporary, path, self.options.fsync).inspect_err(|_| {
-                let _ = durable::rename_with(&temporary, &old, self.options.fsync);
+        let temporary = new.with_file_name(name);
+        let renamed = durable::rename_pinned(&old, &temporary, false).and_then(|()| {
+            durable::rename_pinned(&temporary, &new, self.options.fsync).inspect_err(|_| {
+                let _ = durable::rename_pinned(&temporary, &old, self.options.fsync);
             })
         });
-        renamed.map_err(|error| Failure::local("cannot rename", &old, &error))
+        renamed.map_err(fail)
     }
 
     /// Sets the modification time of a directory. Does nothing if there is no directory at `path`.
     pub(crate) fn set_directory_time(&self, path: &Path, nanos: i64) -> Result<(), Failure> {
-        let differs = |found: std::fs::Metadata| found.is_dir() && attributes::modified_nanos(&found) != Some(nanos);
-        if self.check_links(path).is_err() || !path.metadata().is_ok_and(differs) {
-            return Ok(());
+        self.set_time_if(path, nanos, |found| found.is_dir() && attributes::modified_nanos(found) != Some(nanos))
+    }
+
+    /// Sets the modification time of the entry at `path`, if one exists and is accepted by `applies`.
+    fn set_time_if(&self, path: &Path, nanos: i64, applies: impl FnOnce(&Metadata) -> bool) -> Result<(), Failure> {
+        let set = self.pin(path).and_then(|pinned| match applies(&pinned.metadata()?) {
+            true => pinned.set_modified(nanos),
+            false => Ok(()),
+        });
+        match set {
+            Err(error) if !is_absent(&error) => Err(failure("cannot set the time of", path, &error)),
+            _ => Ok(()),
         }
-        // The destination itself may be a link, which the dot resolves.
-        set_time(&path.join("."), nanos)
     }
 
     /// Removes a file, a link or an empty directory.
     pub(crate) fn remove(&self, path: &Path, is_directory: bool) -> Result<(), Failure> {
-        self.check_links(parent(path))?;
         self.prepare_change(path, self.options.preserve)?;
-        match if is_directory { std::fs::remove_dir(path) } else { std::fs::remove_file(path) } {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Failure::local("cannot delete", path, &error)),
+        let remove = if is_directory { PinnedPath::remove_directory } else { PinnedPath::remove_file };
+        match PinnedPath::below(&self.base, path).and_then(|pinned| remove(&pinned)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failure("cannot delete", path, &error)),
             _ => Ok(()),
         }
     }
@@ -161,19 +172,17 @@ impl LocalTarget {
         metadata: &BTreeMap<String, String>,
         fallback_nanos: Option<i64>,
     ) -> Result<(), Failure> {
-        let is_link = attributes::is_link(metadata) && path.is_symlink();
-        if self.check_links(if is_link { parent(path) } else { path }).is_err() {
-            return Ok(());
-        }
-        let timed = match attributes::stored_nanos(metadata).or(fallback_nanos) {
-            Some(nanos) if is_link => set_time(path, nanos),
-            Some(nanos) => attributes::restore_time(path, nanos),
-            None => Ok(()),
-        };
-        if let Err(failure) = timed {
+        let is_link = attributes::is_link(metadata);
+        let is_copy = |found: &Metadata| found.is_file() || found.is_dir() || (is_link && found.is_symlink());
+        if let Some(nanos) = attributes::stored_nanos(metadata).or(fallback_nanos)
+            && let Err(failure) = self.set_time_if(path, nanos, is_copy)
+        {
             console.warn(&failure.message);
         }
-        if is_link { Ok(()) } else { self.restore_permissions(console, path, metadata) }
+        match self.restore_permissions(console, path, metadata) {
+            Err(failure) if failure.code == ErrorCode::LocalLink => Ok(()),
+            restored => restored,
+        }
     }
 
     /// With `--preserve`, gives a file or directory the mode and the ACLs in `metadata`. Only warns if its file system
@@ -187,37 +196,37 @@ impl LocalTarget {
         if !self.options.preserve {
             return Ok(());
         }
-        self.check_links(path)?;
-        let Some(found) = path.metadata().ok().filter(|found| found.is_file() || found.is_dir()) else { return Ok(()) };
+        let inode = match self.inode(path) {
+            Ok(inode) if inode.metadata().is_file() || inode.metadata().is_dir() => inode,
+            Err(error) if !is_missing(&error) => return Err(failure(CANNOT_SET_MODE, path, &error)),
+            _ => return Ok(()),
+        };
+        let found = inode.metadata();
         let entries = permissions::of_stored(metadata, found.is_dir());
-        let by_flag = with_executable(attributes::mode_of(&found), metadata.contains_key(EXECUTABLE));
+        let by_flag = with_executable(attributes::mode_of(found), metadata.contains_key(EXECUTABLE));
         let by_flag = (found.is_file() && has_executable_bit(metadata)).then_some(by_flag);
         let mode = attributes::stored_mode(metadata, found.is_dir()).or(by_flag);
         // Only the owner may set them, even to the same values.
-        if permissions::read(path, attributes::mode_of(&found), found.is_dir()).is_ok_and(|local| local == entries) {
+        let local = permissions::read(inode.path(), attributes::mode_of(found), found.is_dir());
+        if local.is_ok_and(|local| local == entries) {
             return Ok(());
         }
-        let set = mode.map_or(Ok(()), |mode| self.set_mode(path, mode)).and_then(|()| {
-            permissions::write_acls(path, &entries)
+        let set = mode.map_or(Ok(()), |mode| set_mode(&inode, path, mode)).and_then(|()| {
+            permissions::write_acls(inode.path(), &entries)
                 .map_err(|error| Failure::local("cannot set the ACL of", path, &error))
         });
-        match set {
-            Err(failure) if !permissions::has_acls(path) => console.warn(&failure.message),
-            set => set?,
-        }
-        Ok(())
+        warn_if_without_acls(console, &inode, set)
     }
 
-    /// Sets the mode of a file or directory. A directory keeps its local setgid bit, which selects the group of new
-    /// files.
-    pub(crate) fn set_mode(&self, path: &Path, mode: u32) -> Result<(), Failure> {
-        self.check_links(path)?;
-        let set = path.metadata().and_then(|found| match found {
-            _ if found.is_dir() => chmod(path, mode | (found.mode() & SETGID)),
-            _ if found.is_file() => chmod(path, mode),
-            _ => Ok(()),
-        });
-        set.map_err(|error| Failure::local("cannot set the mode of", path, &error))
+    /// Passes the mode of a file or directory through `change`. Only warns if its file system has no ACLs.
+    pub(crate) fn change_mode(
+        &self,
+        console: &Console,
+        path: &Path,
+        change: impl FnOnce(u32) -> u32,
+    ) -> Result<(), Failure> {
+        let inode = self.inode(path).map_err(|error| failure(CANNOT_SET_MODE, path, &error))?;
+        warn_if_without_acls(console, &inode, set_mode(&inode, path, change(attributes::mode_of(inode.metadata()))))
     }
 
     /// Makes the temporarily writable directories read-only again.
@@ -225,22 +234,22 @@ impl LocalTarget {
         let directories = std::mem::replace(&mut *self.read_only.lock(), Spool::new(&self.place));
         for directory in directories.reader() {
             let directory = PathBuf::from(OsStr::from_bytes(&directory?));
-            if !directory.is_dir() {
-                continue;
-            }
-            self.check_links(&directory)?;
-            let restored = local_access::make_read_only(&directory);
+            let fail = |error: io::Error| failure(CANNOT_SET_MODE, &directory, &error);
+            let inode = match self.inode(&directory) {
+                Err(error) if is_absent(&error) => continue,
+                inode => inode.map_err(fail)?,
+            };
+            let restored = local_access::make_read_only(&inode);
             // Some file systems do not support permissions.
-            if permissions::has_acls(&directory) {
-                restored.map_err(|error| Failure::local("cannot set the mode of", &directory, &error))?;
+            if permissions::has_acls(inode.path()) {
+                restored.map_err(fail)?;
             }
         }
         Ok(())
     }
 
     fn prepare_parent(&self, path: &Path) -> Result<(), Failure> {
-        self.check_links(parent(path))?;
-        if !parent(path).is_dir() {
+        if !self.is_directory(parent(path)) {
             self.create_directory(parent(path), &BTreeMap::new(), Enclosure::default())?;
         }
         self.prepare_change(path, self.options.preserve)
@@ -249,8 +258,10 @@ impl LocalTarget {
     /// Makes the parent of `path` temporarily writable, if an earlier run may have made it read-only.
     pub(crate) fn prepare_change(&self, path: &Path, may_be_read_only: bool) -> Result<(), Failure> {
         let directory = parent(path);
-        let is_inside = || directory.starts_with(&self.base) && self.check_links(directory).is_ok();
-        if may_be_read_only && is_inside() && local_access::make_writable(directory) {
+        if may_be_read_only
+            && directory.starts_with(&self.base)
+            && self.pin(directory).is_ok_and(|pinned| local_access::make_writable(&pinned))
+        {
             self.add_read_only(directory)?;
         }
         Ok(())
@@ -260,27 +271,46 @@ impl LocalTarget {
         self.read_only.lock().push(&directory.as_os_str().as_bytes().to_vec())
     }
 
-    /// Fails if `path`, or a parent below the destination, is a link that must not be followed.
-    fn check_links(&self, path: &Path) -> Result<(), Failure> {
-        // A path outside `base` is a parent of the destination, and needs no check.
-        let Ok(relative) = path.strip_prefix(&self.base) else { return Ok(()) };
-        let mut at = self.base.clone();
-        for component in relative {
-            at.push(component);
-            if at.is_symlink() && !self.may_follow(&at, relative) {
-                return Err(link_not_followed(&at));
-            }
-        }
-        Ok(())
+    fn is_directory(&self, path: &Path) -> bool {
+        self.pin(path).and_then(|pinned| pinned.metadata()).is_ok_and(|found| found.is_dir())
     }
 
-    fn may_follow(&self, link: &Path, relative: &Path) -> bool {
-        let FollowLinks::WithinTree(meaning) = self.options.follow else {
-            return self.options.follow == FollowLinks::Always;
-        };
-        let Ok(mut tree) = self.base.canonicalize() else { return false };
-        tree.extend(relative.iter().next().filter(|_| meaning == DestinationKind::Into));
-        resolve(link).is_some_and(|resolved| resolved.starts_with(tree))
+    fn inode(&self, path: &Path) -> io::Result<Inode> {
+        self.pin(path)?.inode()
+    }
+
+    /// Pins the entry that `path` leads to through the links that may be followed.
+    fn pin(&self, path: &Path) -> io::Result<PinnedPath> {
+        match self.options.follow {
+            FollowLinks::Always => Ok(PinnedPath::named(path)),
+            FollowLinks::Never => PinnedPath::below(&self.base, path),
+            FollowLinks::WithinTree(meaning) => self.pin_within_tree(path, meaning),
+        }
+    }
+
+    /// Replaces each link in `path` by the path of its target. That path may be out of date, but it is pinned like any
+    /// other, and so cannot lead out of the tree.
+    fn pin_within_tree(&self, path: &Path, meaning: DestinationKind) -> io::Result<PinnedPath> {
+        let top = path.strip_prefix(&self.base).ok().and_then(|relative| relative.iter().next());
+        let tree = top.filter(|_| meaning == DestinationKind::Into).unwrap_or_default();
+        let mut at = path.to_owned();
+        for _ in 0..LINKS_MAX {
+            let link = match PinnedPath::below(&self.base, &at) {
+                Ok(pinned) if pinned.metadata().is_ok_and(|found| found.is_symlink()) => at.clone(),
+                Ok(pinned) => return Ok(pinned),
+                Err(error) => LinkNotFollowed::link_of(&error).map(Path::to_owned).ok_or(error)?,
+            };
+            let target = self.relative_target(&link).filter(|target| target.starts_with(tree));
+            let mut next = self.base.join(target.ok_or_else(|| LinkNotFollowed::error(&link))?);
+            next.extend(at.components().skip(link.components().count()));
+            at = next;
+        }
+        Err(rustix::io::Errno::LOOP.into())
+    }
+
+    /// The path that `link` leads to, relative to the destination; `None` if it is outside.
+    fn relative_target(&self, link: &Path) -> Option<PathBuf> {
+        resolve(link)?.strip_prefix(self.base.canonicalize().ok()?).ok().map(Path::to_owned)
     }
 }
 
@@ -296,12 +326,36 @@ pub(crate) fn link_not_followed(link: &Path) -> Failure {
     Failure::of(ErrorCode::LocalLink, message)
 }
 
-fn set_time(path: &Path, nanos: i64) -> Result<(), Failure> {
-    attributes::set_modified(path, nanos).map_err(|error| Failure::local("cannot set the time of", path, &error))
+fn failure(action: &str, path: &Path, error: &io::Error) -> Failure {
+    LinkNotFollowed::link_of(error).map_or_else(|| Failure::local(action, path, error), link_not_followed)
 }
 
-fn chmod(path: &Path, mode: u32) -> io::Result<()> {
-    std::fs::set_permissions(path, Permissions::from_mode(mode))
+fn is_missing(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
+/// Whether an entry is missing, or lies behind a link.
+fn is_absent(error: &io::Error) -> bool {
+    is_missing(error) || LinkNotFollowed::link_of(error).is_some()
+}
+
+/// Sets the mode of the file or directory at `path`. A directory keeps its local setgid bit, which selects the group of
+/// new files.
+fn set_mode(inode: &Inode, path: &Path, mode: u32) -> Result<(), Failure> {
+    let set = match inode.metadata() {
+        found if found.is_dir() => local_access::chmod(inode, mode | (found.mode() & SETGID)),
+        found if found.is_file() => local_access::chmod(inode, mode),
+        _ => Ok(()),
+    };
+    set.map_err(|error| Failure::local(CANNOT_SET_MODE, path, &error))
+}
+
+fn warn_if_without_acls(console: &Console, inode: &Inode, set: Result<(), Failure>) -> Result<(), Failure> {
+    match set {
+        Err(failure) if !permissions::has_acls(inode.path()) => console.warn(&failure.message),
+        set => set?,
+    }
+    Ok(())
 }
 
 /// The absolute path that `link` leads to. Only its last component may be missing.
@@ -325,6 +379,51 @@ mod tests {
     use super::*;
     use crate::transfer::spool::tests::place_in;
 
+    fn target_at(base: &Path, follow: FollowLinks) -> LocalTarget {
+        LocalTarget::new(base.to_owned(), TargetOptions { follow, preserve: false, fsync: false }, &place_in(base))
+    }
+
+    #[test]
+    fn link_that_appears_between_reading_and_setting_a_mode_is_not_followed() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |name: &str| top.path().join(name);
+        let mode = |name: &str| at(name).metadata().unwrap().mode() & 0o777;
+        std::fs::create_dir_all(at("tree/dir/sub")).unwrap();
+        std::fs::create_dir_all(at("outside/sub")).unwrap();
+        let before = mode("outside/sub");
+        let target = target_at(&at("tree"), FollowLinks::Never);
+        let swap = |_: u32| {
+            durable::rename_with(&at("tree/dir"), &at("tree/moved"), false).unwrap();
+            std::os::unix::fs::symlink(at("outside"), at("tree/dir")).unwrap();
+            0o707
+        };
+        target.change_mode(&Console::discarding(false), &at("tree/dir/sub"), swap).unwrap();
+        assert_eq!((mode("tree/moved/sub"), mode("outside/sub")), (0o707, before));
+        for refused in [
+            target.remove(&at("tree/dir/sub"), true),
+            target.respell("sub", &at("tree/dir/Sub")),
+            target.create_link(&at("tree/dir/link"), OsStr::new("sub")),
+            target.create_directory(&at("tree/dir/new/er"), &BTreeMap::new(), Enclosure::default()),
+            target.sink(&at("tree/dir/f"), 0o666, false).map(drop),
+        ] {
+            assert_eq!(refused, Err(link_not_followed(&at("tree/dir"))));
+        }
+        assert!(at("outside/sub").is_dir() && std::fs::read_dir(at("outside")).unwrap().count() == 1);
+    }
+
+    #[test]
+    fn link_is_followed_only_within_the_downloaded_tree() {
+        let base = tempfile::tempdir().unwrap();
+        let at = |name: &str| base.path().join(name);
+        std::fs::create_dir_all(at("tree/real")).unwrap();
+        for (text, link) in [("real", "tree/dir"), ("../other", "tree/real/f"), ("..", "tree/up")] {
+            std::os::unix::fs::symlink(text, at(link)).unwrap();
+        }
+        let target = target_at(base.path(), FollowLinks::WithinTree(DestinationKind::Into));
+        assert_eq!(target.pin(&at("tree/dir/f")).unwrap().path(), at("tree/other"));
+        assert_eq!(target.sink(&at("tree/up/f"), 0o666, false).unwrap_err(), link_not_followed(&at("tree/up")));
+    }
+
     #[test]
     fn respelled_directory_keeps_its_content_and_leftovers_survive() {
         let base = tempfile::tempdir().unwrap();
@@ -332,8 +431,7 @@ mod tests {
         let leftover = at(&format!("{RENAMING_PREFIX}{}", std::process::id()));
         std::fs::create_dir_all(at("dir/sub")).unwrap();
         std::fs::create_dir(&leftover).unwrap();
-        let options = TargetOptions { follow: FollowLinks::Never, preserve: false, fsync: false };
-        let target = LocalTarget::new(base.path().to_owned(), options, &place_in(base.path()));
+        let target = target_at(base.path(), FollowLinks::Never);
         target.respell("dir", &at("Dir")).unwrap();
         assert!(at("Dir/sub").is_dir() && leftover.is_dir());
         assert!(target.respell("Dir", &at(&"x".repeat(300))).is_err());

@@ -8,12 +8,13 @@
 //! Invariant (P10): names collide only within one directory. The scratch directory therefore holds only the names in
 //! the current directory and its parents, and only the current path is kept in memory.
 
-use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use client::pinned::PinnedPath;
 use common::path::COMPONENT_BYTES_MAX;
+use rustix::fs::FileType;
 use unicode_normalization::UnicodeNormalization;
 
 use crate::output::failure::Failure;
@@ -38,9 +39,13 @@ pub(crate) fn has_other_spelling(base: &Path, relative: &str) -> bool {
     others.iter().any(|other| other != relative && base.join(other).symlink_metadata().is_ok())
 }
 
-/// A scratch directory of empty files, and the earlier modification time of its parent. Dropping it removes the
-/// directory and restores the time.
-struct Scratch(PathBuf, Option<i64>);
+/// A scratch directory of empty files. Dropping it removes the directory and restores the time of its parent.
+struct Scratch {
+    folder: PinnedPath,
+    parent: PinnedPath,
+    /// The earlier modification time of the parent.
+    modified_nanos: Option<i64>,
+}
 
 /// The nearest existing directory at or above `target`.
 fn nearest_existing_directory(target: &Path) -> io::Result<PathBuf> {
@@ -50,78 +55,86 @@ fn nearest_existing_directory(target: &Path) -> io::Result<PathBuf> {
 }
 
 impl Scratch {
-    /// Creates the scratch directory in `target` or in its nearest existing parent.
-    fn create_near(target: &Path) -> io::Result<Self> {
-        let above = nearest_existing_directory(target)?;
-        let modified = attributes::modified_nanos(&above.metadata()?);
+    /// Creates the scratch directory in `target` or in its nearest existing parent. Follows no link below `named`.
+    fn create_near(named: &Path, target: &Path) -> io::Result<Self> {
+        let parent = PinnedPath::below(&std::path::absolute(named)?, &nearest_existing_directory(target)?)?;
+        let modified_nanos = attributes::modified_nanos(&parent.metadata()?);
         let mut number = 0;
         loop {
-            let folder = above.join(format!(".dbfs-names-{}-{number}", std::process::id()));
-            match std::fs::create_dir(&folder) {
+            let folder = parent.join(format!(".dbfs-names-{}-{number}", std::process::id()))?;
+            match folder.create_directory(0o700) {
                 // A killed process left this directory behind. Process ids repeat, especially in containers.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-                made => return made.map(|()| Self(folder, modified)),
+                made => return made.map(|()| Self { folder, parent, modified_nanos }),
             }
         }
     }
 
     fn folds_names(&self) -> io::Result<bool> {
         self.claim_name("", NAME, false)?;
-        Ok(FOLDED.iter().any(|name| self.0.join(name).symlink_metadata().is_ok()))
+        Ok(FOLDED.iter().any(|name| self.folder.join(name).and_then(|path| path.metadata()).is_ok()))
+    }
+
+    fn stores_modes(&self) -> io::Result<bool> {
+        let file = self.folder.join("mode")?.create_new(0o600)?;
+        let is_stored = |mode: u32| {
+            file.set_permissions(PermissionsExt::from_mode(mode)).is_ok()
+                && file.metadata().is_ok_and(|found| found.mode() & 0o700 == mode)
+        };
+        Ok([0o700, 0o600].into_iter().all(is_stored))
     }
 
     /// Creates an empty file or directory in `directory`. If the name is taken, returns the existing name.
     fn claim_name(&self, directory: &str, name: &str, is_directory: bool) -> io::Result<Option<String>> {
-        let folder = self.0.join(directory);
-        let path = folder.join(name);
-        let made = if is_directory {
-            std::fs::create_dir(&path)
-        } else {
-            OpenOptions::new().write(true).create_new(true).open(&path).map(drop)
-        };
+        let folder = self.folder.join(directory)?;
+        let path = folder.join(name)?;
+        let made = if is_directory { path.create_directory(0o700) } else { path.create_new(0o600).map(drop) };
         match made {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             made => return made.map(|()| None),
         }
-        let number = path.symlink_metadata()?.ino();
-        for entry in std::fs::read_dir(folder)? {
-            let entry = entry?;
-            let other = entry.file_name().to_string_lossy().into_owned();
-            if other != name && (fold(&other) == fold(name) || entry.metadata()?.ino() == number) {
+        let number = path.metadata()?.ino();
+        let opened = folder.open_directory()?;
+        for entry in opened.entries()? {
+            let (listed, _) = entry?;
+            let other = listed.to_string_lossy().into_owned();
+            if other != name && (fold(&other) == fold(name) || opened.entry(&listed).metadata()?.ino() == number) {
                 return Ok(Some(other));
             }
         }
         Ok(Some(name.to_owned()))
     }
+}
 
-    /// Deletes the content of a finished directory. Only its name is still needed.
-    fn clear_directory(&self, directory: &str) -> io::Result<()> {
-        let path = self.0.join(directory);
-        std::fs::remove_dir_all(&path)?;
-        std::fs::create_dir(&path)
+fn delete_content(directory: &PinnedPath) -> io::Result<()> {
+    let opened = directory.open_directory()?;
+    for entry in opened.entries()? {
+        let (name, kind) = entry?;
+        let path = opened.entry(&name);
+        if kind == FileType::Directory {
+            delete_content(&path)?;
+            path.remove_directory()?;
+        } else {
+            path.remove_file()?;
+        }
     }
+    Ok(())
 }
 
 impl Drop for Scratch {
     fn drop(&mut self) {
         // If the removal fails, a harmless directory with a recognizable name remains.
-        let _ = std::fs::remove_dir_all(&self.0);
-        if let Some(nanos) = self.1 {
-            let _ = attributes::set_modified(&common::disk::parent(&self.0).join("."), nanos);
+        let _ = delete_content(&self.folder).and_then(|()| self.folder.remove_directory());
+        if let Some(nanos) = self.modified_nanos {
+            let _ = self.parent.set_modified(nanos);
         }
     }
 }
 
 /// Whether the file system at `base` stores permission bits. FAT and exFAT report the same bits for every file. True if
-/// the probe cannot run.
-pub(crate) fn stores_modes(base: &Path) -> bool {
-    let Ok(scratch) = Scratch::create_near(base) else { return true };
-    let path = scratch.0.join("mode");
-    let is_stored = |mode: u32| {
-        std::fs::set_permissions(&path, PermissionsExt::from_mode(mode)).is_ok()
-            && path.metadata().is_ok_and(|found| found.mode() & 0o700 == mode)
-    };
-    std::fs::write(&path, "").is_err() || [0o700, 0o600].into_iter().all(is_stored)
+/// the probe cannot run. Follows no link below `named`.
+pub(crate) fn stores_modes(named: &Path, base: &Path) -> bool {
+    Scratch::create_near(named, base).and_then(|scratch| scratch.stores_modes()).unwrap_or(true)
 }
 
 /// Creates names in a scratch directory, path by path, in the order of their components.
@@ -137,7 +150,8 @@ impl NameProbe<'_> {
         let directories: Vec<&str> = path.match_indices('/').filter_map(|(at, _)| path.get(..at)).collect();
         let shared = self.open.iter().zip(&directories).take_while(|(open, wanted)| open == wanted).count();
         if let Some(left) = self.open.get(shared) {
-            self.scratch.clear_directory(left)?;
+            // Only the name of a finished directory is still needed.
+            delete_content(&self.scratch.folder.join(left)?)?;
         }
         self.open.truncate(shared);
         for new in directories.into_iter().skip(shared) {
@@ -160,14 +174,15 @@ impl NameProbe<'_> {
     }
 }
 
-/// Refuses targets, relative to `base`, that the local file system cannot distinguish.
+/// Refuses targets, relative to `base`, that the local file system cannot distinguish. Follows no link below `named`.
 pub(crate) fn check(
+    named: &Path,
     base: &Path,
     place: &SpoolStorage,
     targets: impl Iterator<Item = Result<String, Failure>>,
 ) -> Result<(), Failure> {
     // If the destination is not writable, the download itself fails, with a better message.
-    let Ok(scratch) = Scratch::create_near(base) else {
+    let Ok(scratch) = Scratch::create_near(named, base) else {
         return Ok(());
     };
     if !matches!(scratch.folds_names(), Ok(true)) {
@@ -293,23 +308,23 @@ mod tests {
     #[test]
     fn names_that_the_file_system_treats_as_equal_are_reported() {
         let place = tempfile::tempdir().unwrap();
-        let scratch = Scratch::create_near(&place.path().join("not/there/yet")).unwrap();
-        assert!(scratch.0.starts_with(place.path().canonicalize().unwrap()) || scratch.0.starts_with(place.path()));
+        let scratch = Scratch::create_near(place.path(), &place.path().join("not/there/yet")).unwrap();
+        let folder = scratch.folder.path().to_owned();
+        assert!(folder.starts_with(place.path()));
         let mut descent = NameProbe { scratch: &scratch, open: Vec::new() };
         for path in ["a/b/c/1", "a/b/c/2", "a/b/d", "b/x/1", "b/x/2"] {
             assert_eq!(descent.probe_path(path).unwrap(), None, "{path}");
         }
-        let left = std::fs::read_dir(scratch.0.join("a")).unwrap().count();
+        let left = std::fs::read_dir(folder.join("a")).unwrap().count();
         assert_eq!(left, 0, "a finished directory was not emptied");
-        assert!(Scratch::create_near(place.path()).is_ok(), "a scratch directory was left behind");
+        assert!(Scratch::create_near(place.path(), place.path()).is_ok(), "a scratch directory was left behind");
         // Simulates a file system that treats both names as one file.
-        std::fs::hard_link(scratch.0.join("b/x/2"), scratch.0.join("b/x/TWO")).unwrap();
+        std::fs::hard_link(folder.join("b/x/2"), folder.join("b/x/TWO")).unwrap();
         let clash = descent.probe_path("b/x/TWO").unwrap();
         assert_eq!(clash, Some(("b/x/2".to_owned(), "b/x/TWO".to_owned())));
         // Directory names collide too, even if the earlier directory is already finished.
-        std::fs::create_dir(scratch.0.join("A")).unwrap();
+        std::fs::create_dir(folder.join("A")).unwrap();
         assert!(descent.probe_path("A/1").unwrap().is_some());
-        let folder = scratch.0.clone();
         drop(scratch);
         assert!(!folder.exists());
     }
@@ -317,14 +332,28 @@ mod tests {
     #[test]
     fn probe_file_detects_whether_the_file_system_folds_names() {
         let place = tempfile::tempdir().unwrap();
-        let scratch = Scratch::create_near(place.path()).unwrap();
+        let scratch = Scratch::create_near(place.path(), place.path()).unwrap();
         // Simulates a file system that treats both names as one file.
-        std::fs::write(scratch.0.join(FOLDED[2]), "").unwrap();
+        std::fs::write(scratch.folder.path().join(FOLDED[2]), "").unwrap();
         assert!(scratch.folds_names().unwrap());
         drop(scratch);
         let targets = ["a", "A"].map(|name| Ok(name.to_owned()));
-        assert!(check(place.path(), &place_in(place.path()), targets.into_iter()).is_ok());
+        assert!(check(place.path(), place.path(), &place_in(place.path()), targets.into_iter()).is_ok());
         assert_eq!(std::fs::read_dir(place.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn link_that_replaces_the_scratch_directory_is_not_followed() {
+        let place = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
+        std::fs::write(outside.path().join("mode"), "kept").unwrap();
+        let scratch = Scratch::create_near(place.path(), place.path()).unwrap();
+        std::fs::remove_dir(scratch.folder.path()).unwrap();
+        std::os::unix::fs::symlink(outside.path(), scratch.folder.path()).unwrap();
+        assert!(scratch.stores_modes().is_err() && scratch.folds_names().is_err());
+        drop(scratch);
+        assert_eq!(std::fs::read_dir(outside.path()).unwrap().count(), 1);
+        assert_eq!(std::fs::read(outside.path().join("mode")).unwrap(), b"kept");
     }
 
     #[test]

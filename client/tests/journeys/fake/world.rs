@@ -192,6 +192,8 @@ pub(crate) enum Fault {
     Refuse(RpcError),
     /// The call is not applied, and the answer is delayed by this time.
     Silence(Duration),
+    /// This function runs, and then the call is applied.
+    Before(Arc<dyn Fn() + Send + Sync>),
 }
 
 impl World {
@@ -232,6 +234,10 @@ impl World {
         };
         match fault {
             None => Ok(Response::new(work(&mut self.state())?)),
+            Some(Fault::Before(run)) => {
+                run();
+                Ok(Response::new(work(&mut self.state())?))
+            }
             Some(Fault::LoseAnswer) => {
                 // The answer is lost, even if `work` fails.
                 let _ = work(&mut self.state());

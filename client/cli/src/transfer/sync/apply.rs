@@ -23,7 +23,7 @@ use crate::transfer::send::send_one;
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::upload_plan::Item;
 use crate::transfer::walk::{Kind, LocalEntry};
-use crate::transfer::{attributes, destination, permissions, symlink};
+use crate::transfer::{attributes, destination, symlink};
 use client::download::{DownloadOptions, DownloadReport};
 use client::names::DeleteOptions;
 use client::upload::UploadOptions;
@@ -177,14 +177,8 @@ impl Executor<'_> {
 
     /// Adds no execute bit that the stored mode lacks.
     fn copy_executable_bit(&self, source: &RemoteEntry, path: &Path) -> Result<(), Failure> {
-        let found = path.metadata().map_err(|error| Failure::local("cannot read", path, &error))?;
-        let old = attributes::mode_of(&found);
-        let mode = with_executable(old, source.is_executable) & (old | source.mode.unwrap_or(0o777));
-        match self.target.set_mode(path, mode) {
-            Err(failure) if !permissions::has_acls(path) => self.context.console.warn(&failure.message),
-            set => set?,
-        }
-        Ok(())
+        let change = |old: u32| with_executable(old, source.is_executable) & (old | source.mode.unwrap_or(0o777));
+        self.target.change_mode(&self.context.console, path, change)
     }
 
     async fn delete_remote(&self, step: &Step, path: &RemotePath) -> Result<(), Failure> {

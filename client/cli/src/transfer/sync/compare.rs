@@ -298,7 +298,7 @@ impl Comparer {
     /// Whether the destination stores modes. If it does not, every run would find the same differences.
     fn can_set_modes(&self) -> bool {
         self.roots.direction == Direction::Up
-            || *self.stores_modes.get_or_init(|| name_collisions::stores_modes(&self.roots.local))
+            || *self.stores_modes.get_or_init(|| name_collisions::stores_modes(&self.roots.named, &self.roots.local))
     }
 
     fn modes_differ(&self, local: &LocalEntry, remote: &RemoteEntry) -> Result<bool, Failure> {

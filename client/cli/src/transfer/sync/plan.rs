@@ -180,7 +180,7 @@ pub(crate) fn build_phases(
     if roots.direction == Direction::Down && phases.iter().any(|steps| steps.phase == Phase::Files) {
         name_collisions::check_lengths(&roots.local, comparison.source_files.reader())?;
         if comparison.source_files.count() > 1 {
-            name_collisions::check(&roots.local, place, comparison.source_files.reader())?;
+            name_collisions::check(&roots.named, &roots.local, place, comparison.source_files.reader())?;
         }
     }
     Ok(phases)

@@ -36,6 +36,8 @@ impl Direction {
 #[derive(Clone, Debug)]
 pub(crate) struct Roots {
     pub(crate) direction: Direction,
+    /// The local path on the command line: `local` or its parent. No link below it is followed.
+    pub(crate) named: PathBuf,
     pub(crate) local: PathBuf,
     pub(crate) remote: RemotePath,
     pub(super) local_entry: Option<Metadata>,
@@ -74,7 +76,14 @@ impl Roots {
             let message = format!("comparing files with {remote} needs the right list");
             return Err(Failure::of(ErrorCode::Denied, message).at(remote.as_str()));
         }
-        Ok(Self { direction: Direction::Up, local: local.to_owned(), remote, local_entry: Some(found), remote_entry })
+        Ok(Self {
+            direction: Direction::Up,
+            named: local.to_owned(),
+            local: local.to_owned(),
+            remote,
+            local_entry: Some(found),
+            remote_entry,
+        })
     }
 
     async fn find_down(client: &Client, to: &str, from: &Remote) -> Result<Self, Failure> {
@@ -98,7 +107,7 @@ impl Roots {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             found => Some(found.map_err(|error| Failure::local("cannot read", &local, &error))?),
         };
-        Ok(Self { direction: Direction::Down, local, remote, local_entry, remote_entry: Some(entry) })
+        Ok(Self { direction: Direction::Down, named: to.into(), local, remote, local_entry, remote_entry: Some(entry) })
     }
 
     /// Fails if the source is a remote directory of which the caller's grants or key show only parts. A hidden file
