@@ -239,6 +239,18 @@ async fn link_that_appears_during_a_download_is_not_followed() {
 }
 
 #[tokio::test]
+async fn link_that_appears_after_the_scan_uploads_nothing_from_outside() {
+    let user = User::new().await;
+    user.write("tree/d/f", b"public");
+    user.write("outside/f", b"private");
+    user.dbfs(&["mkdir", "/me/t"]).await.succeeds();
+    user.swap_for_link_during("make directory", "tree/d");
+    let ended = user.dbfs(&["sync", &user.local("tree"), "/me/t", "--up"]).await;
+    assert!(ended.result.is_err() && format!("{ended:?}").contains("tree/d is a symbolic link"), "{ended:?}");
+    assert!(user.remote_files().is_empty());
+}
+
+#[tokio::test]
 async fn everything_is_checked_before_anything_is_done() {
     let user = User::with_remote_files(&["/me/a", "/me/b", "/me/d/b", "/me/f"]).await;
     let before = user.remote_files();

@@ -188,7 +188,7 @@ async fn run_phases(
             let relative = step.difference.relative();
             if let Some(times) = times.as_mut().filter(|_| step.changes_names() && !relative.is_empty()) {
                 let parent = relative.rsplit_once('/').unwrap_or_default().0;
-                let local = std::fs::metadata(roots.local_path(parent)).ok();
+                let local = roots.pin(parent).and_then(|pinned| pinned.metadata()).ok();
                 times.add_time(&roots.remote_path(parent)?, local.as_ref().and_then(attributes::modified_nanos))?;
             }
             print_step(&context.console, roots, &step, &applied, args.dry_run)

@@ -4,7 +4,6 @@
 //! interrupted, `send.rs` first looks up the outcome of that upload and resumes it, to avoid sending data twice.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use common::ids::VersionId;
 use common::path::RemotePath;
@@ -89,7 +88,8 @@ pub struct Args {
 /// The result for one file or directory.
 enum ItemOutcome {
     File(String, Box<UploadDetails>),
-    Directory(PathBuf, RemotePath),
+    /// A directory with its modification time.
+    Directory(RemotePath, Option<i64>),
 }
 
 pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure> {
@@ -174,9 +174,9 @@ async fn upload_all(
     let (mut files, mut bytes) = (0, 0);
     let mut times = DirectoryTimes::new(context);
     let print = |done: ItemOutcome| match done {
-        ItemOutcome::Directory(local, path) => {
+        ItemOutcome::Directory(path, nanos) => {
             if args.preserve {
-                times.add(&path, &local)?;
+                times.add(&path, nanos)?;
             }
             Ok(path.to_string())
         }
@@ -233,21 +233,23 @@ async fn upload_one(
 ) -> Result<ItemOutcome, Failure> {
     match work {
         Work::Refused(failure) => Err(failure),
-        Work::Link { local, to } => {
-            let details = symlink::upload(client, &local, &to, options)
+        Work::Link { named, local, to } => {
+            let details = symlink::upload(client, &named, &local, &to, options)
                 .await
                 .map_err(|failure| with_upload_hint(failure, false))?;
             Ok(ItemOutcome::File(local.display().to_string(), Box::new(details)))
         }
-        Work::Directory { local, to } => {
-            let made = client.update_directory(&to, attributes::read(&local, args.preserve)?).await;
+        Work::Directory { named, local, to } => {
+            let metadata = attributes::read(&named, &local, args.preserve)?;
+            let nanos = attributes::stored_nanos(&metadata);
+            let made = client.update_directory(&to, metadata).await;
             made.map_err(|error| with_upload_hint(error.into(), false))?;
-            Ok(ItemOutcome::Directory(local, to))
+            Ok(ItemOutcome::Directory(to, nanos))
         }
         Work::File(item) => {
             let mut settled = None;
             if let Some(local) = item.local.as_deref().filter(|_| args.transfer.recursive || args.preserve) {
-                for (key, value) in attributes::read(local, args.preserve)? {
+                for (key, value) in attributes::read(&item.named, local, args.preserve)? {
                     options.metadata.entry(key).or_insert(value);
                 }
                 // Even without a fingerprint, a sync may trust the stored time.
@@ -295,7 +297,7 @@ async fn print_plan(context: &Context, plan: UploadPlan) -> Result<(), Failure> 
     while let Some(job) = jobs.try_next().await? {
         let (source, to) = match job.work {
             Work::File(item) => (item.source(), item.to),
-            Work::Link { local, to } => (local.display().to_string(), to),
+            Work::Link { local, to, .. } => (local.display().to_string(), to),
             Work::Directory { .. } => continue,
             Work::Refused(failure) => {
                 parts.record_failure(&job.name, failure);

@@ -8,9 +8,11 @@
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use client::pinned::{LinkNotFollowed, PinnedPath};
 use proto::acl::Permissions;
 use proto::metadata::{
     EXECUTABLE, MODE, MODIFIED_NANOS, PREFIX, SYMLINK, TRUE, TYPE, describes_content, recorded_mtime_nanos,
@@ -44,16 +46,31 @@ pub(crate) fn to_stored_metadata(found: &Metadata) -> BTreeMap<String, String> {
 }
 
 /// Like [`to_stored_metadata`], with the mode and the ACLs if `preserve` is set. Empty if `local` does not exist.
-pub(crate) fn read(local: &Path, preserve: bool) -> Result<BTreeMap<String, String>, Failure> {
-    let Ok(found) = std::fs::metadata(local) else { return Ok(BTreeMap::new()) };
-    let mut metadata = to_stored_metadata(&found);
-    if preserve {
-        metadata.extend(read_permissions(local, mode_of(&found), found.is_dir())?);
+/// Follows no link below `named`.
+pub(crate) fn read(named: &Path, local: &Path, preserve: bool) -> Result<BTreeMap<String, String>, Failure> {
+    match PinnedPath::below(named, local).and_then(|pinned| read_pinned(&pinned, preserve)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
+        read => read.map_err(|error| Failure::local("cannot read", local, &error)),
     }
+}
+
+fn read_pinned(local: &PinnedPath, preserve: bool) -> io::Result<BTreeMap<String, String>> {
+    if !preserve {
+        let found = local.metadata()?;
+        return if found.is_symlink() {
+            Err(LinkNotFollowed::error(local.path()))
+        } else {
+            Ok(to_stored_metadata(&found))
+        };
+    }
+    let inode = local.inode()?;
+    let found = inode.metadata();
+    let mut metadata = to_stored_metadata(found);
+    metadata.extend(permissions::read(inode.path(), mode_of(found), found.is_dir())?);
     Ok(metadata)
 }
 
-/// See [`permissions::read`].
+/// See [`permissions::read`]. Follows links, so the result serves only for comparisons.
 pub(crate) fn read_permissions(
     local: &Path,
     mode: u32,
@@ -146,8 +163,6 @@ impl SkippedCounts {
 
 #[cfg(test)]
 mod tests {
-    use client::pinned::PinnedPath;
-
     use super::*;
 
     #[test]

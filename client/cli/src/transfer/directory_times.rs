@@ -1,7 +1,7 @@
 //! Stores the times of remote directories again after their content (P13). Adding or removing a name changes the time
 //! of its directory.
 
-use std::path::Path;
+use std::collections::BTreeMap;
 
 use client::Client;
 use common::error::Kind;
@@ -9,10 +9,10 @@ use common::path::RemotePath;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use prost::Message;
+use proto::metadata::MODIFIED_NANOS;
 
 use crate::context::Context;
 use crate::output::failure::Failure;
-use crate::transfer::attributes;
 use crate::transfer::batch::CHANGES_AT_ONCE;
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::SpoolStorage;
@@ -21,11 +21,11 @@ use crate::transfer::spool::SpoolStorage;
 struct Directory {
     #[prost(string, tag = "1")]
     remote: String,
-    /// The local directory whose time is stored, if there is no `nanos`.
-    #[prost(string, tag = "2")]
-    local: String,
-    #[prost(int64, optional, tag = "3")]
-    nanos: Option<i64>,
+    /// Whether the command has uploaded the directory itself.
+    #[prost(bool, tag = "2")]
+    is_uploaded: bool,
+    #[prost(int64, tag = "3")]
+    nanos: i64,
 }
 
 /// The remote directories whose times must be stored again.
@@ -36,16 +36,19 @@ impl DirectoryTimes {
         Self(Sorter::new(&SpoolStorage::from_context(context)))
     }
 
-    /// Adds a directory that gets the time of `local`. The caller need not be allowed to see it.
-    pub(crate) fn add(&mut self, remote: &RemotePath, local: &Path) -> Result<(), Failure> {
-        let local = local.display().to_string();
-        self.0.push(remote.as_str(), &Directory { remote: remote.to_string(), local, nanos: None })
+    /// Adds an uploaded directory, if it has a time. The caller need not be allowed to see it.
+    pub(crate) fn add(&mut self, remote: &RemotePath, nanos: Option<i64>) -> Result<(), Failure> {
+        self.push(remote, nanos, true)
     }
 
     /// Adds a directory that gets only a time, if there is one. A directory may be repeated.
     pub(crate) fn add_time(&mut self, remote: &RemotePath, nanos: Option<i64>) -> Result<(), Failure> {
-        let directory = Directory { remote: remote.to_string(), local: String::new(), nanos };
-        nanos.map_or(Ok(()), |_| self.0.push(remote.as_str(), &directory))
+        self.push(remote, nanos, false)
+    }
+
+    fn push(&mut self, remote: &RemotePath, nanos: Option<i64>, is_uploaded: bool) -> Result<(), Failure> {
+        let Some(nanos) = nanos else { return Ok(()) };
+        self.0.push(remote.as_str(), &Directory { remote: remote.to_string(), is_uploaded, nanos })
     }
 
     /// Stops with a warning at the first failure or at a signal. The content is complete even then.
@@ -73,15 +76,12 @@ impl DirectoryTimes {
 
 async fn store_one(client: &Client, directory: Directory) -> Result<(), Failure> {
     let path: RemotePath = directory.remote.parse()?;
-    if let Some(nanos) = directory.nanos {
-        return match client.set_directory_time(&path, nanos).await {
+    if !directory.is_uploaded {
+        return match client.set_directory_time(&path, directory.nanos).await {
             Err(error) if !matches!(error.kind(), Kind::NotFound | Kind::Conflict) => Err(error.into()),
             _ => Ok(()),
         };
     }
-    let metadata = attributes::read(Path::new(&directory.local), false)?;
-    if attributes::stored_nanos(&metadata).is_some() {
-        client.update_directory(&path, metadata).await?;
-    }
+    client.update_directory(&path, BTreeMap::from([(MODIFIED_NANOS.to_owned(), directory.nanos.to_string())])).await?;
     Ok(())
 }

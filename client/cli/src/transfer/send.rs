@@ -5,12 +5,11 @@
 //! the upload's session has ended. In that case the command first aborts the earlier upload on the servers, so that the
 //! old content never replaces the new. It then uploads the file from the beginning.
 
-use std::path::Path;
-
 use crate::output::failure::Failure;
 use crate::transfer::resume::{ResumeFile, ResumeStates};
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::upload_plan::Item;
+use client::pinned::PinnedPath;
 use client::upload::{OnInterrupt, ResumeState, Source, UploadDetails, UploadOptions, UploadReceipt};
 use client::{Client, Error};
 use proto::objects::WRITE_KEY;
@@ -25,7 +24,8 @@ pub(crate) async fn send_one(
     let Some(local) = &item.local else {
         return Ok(client.upload_with_details(stdin.source(), &item.to, options).await?);
     };
-    let Some(unfinished) = states.state_file(local, &item.to) else {
+    let local = &PinnedPath::below(&item.named, local).map_err(|error| Failure::local("cannot open", local, &error))?;
+    let Some(unfinished) = states.state_file(local.path(), &item.to) else {
         return Ok(upload(client, item, local, options).await?);
     };
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..options };
@@ -33,7 +33,7 @@ pub(crate) async fn send_one(
         match resume(client, &unfinished, &state, item, local, &options).await? {
             ResumeResult::Done(details) => return Ok(*details),
             ResumeResult::Restart(why) => {
-                let name = local.display();
+                let name = local.path().display();
                 unfinished.note(&format!("{name} is uploaded from the beginning: {why}"));
             }
         }
@@ -48,10 +48,15 @@ pub(crate) async fn send_one(
     Ok(result?)
 }
 
-async fn upload(client: &Client, item: &Item, local: &Path, options: UploadOptions) -> Result<UploadDetails, Error> {
+async fn upload(
+    client: &Client,
+    item: &Item,
+    local: &PinnedPath,
+    options: UploadOptions,
+) -> Result<UploadDetails, Error> {
     match item.only_changes {
-        true => client.upload_changes(Source::file(local), &item.to, options).await,
-        false => client.upload_with_details(Source::file(local), &item.to, options).await,
+        true => client.upload_changes(Source::pinned_file(local.clone()), &item.to, options).await,
+        false => client.upload_with_details(Source::pinned_file(local.clone()), &item.to, options).await,
     }
 }
 
@@ -66,7 +71,7 @@ async fn resume(
     unfinished: &ResumeFile,
     state: &ResumeState,
     item: &Item,
-    local: &Path,
+    local: &PinnedPath,
     options: &UploadOptions,
 ) -> Result<ResumeResult, Failure> {
     if !unfinished.place.resumes {
@@ -80,8 +85,8 @@ async fn resume(
     }
     let kept = unfinished.save_periodically(&options.checkpoint);
     let result = match item.only_changes {
-        true => client.resume_upload_changes(state, Source::file(local), options.clone()).await,
-        false => client.resume_upload_with_details(state, Source::file(local), options.clone()).await,
+        true => client.resume_upload_changes(state, Source::pinned_file(local.clone()), options.clone()).await,
+        false => client.resume_upload_with_details(state, Source::pinned_file(local.clone()), options.clone()).await,
     };
     drop(kept);
     let details = match result {

@@ -16,6 +16,7 @@ use crate::transfer::local_target::LocalTarget;
 use client::Client;
 use client::download::{DownloadOptions, DownloadReport, Sink};
 use client::names::Entry;
+use client::pinned::PinnedPath;
 use client::upload::{Source, UploadDetails, UploadOptions};
 
 /// The maximum length of a link's target path on Linux.
@@ -33,14 +34,18 @@ pub(crate) fn link_source_error(path: &RemotePath) -> Failure {
         .hint("`dbfs download --preserve PATH DIRECTORY/` restores the link, and `dbfs cat PATH` prints its text")
 }
 
+/// Uploads the link `local`, and follows none below `named`.
 pub(crate) async fn upload(
     client: &Client,
+    named: &Path,
     local: &Path,
     to: &RemotePath,
     mut options: UploadOptions,
 ) -> Result<UploadDetails, Failure> {
-    let text = local.read_link().map_err(|error| Failure::local("cannot read", local, &error))?;
-    for (key, value) in local.symlink_metadata().iter().flat_map(attributes::to_stored_metadata) {
+    let unreadable = |error: std::io::Error| Failure::local("cannot read", local, &error);
+    let link = PinnedPath::below(named, local).map_err(unreadable)?;
+    let text = link.read_link().map_err(unreadable)?;
+    for (key, value) in link.symlink_metadata().iter().flat_map(attributes::to_stored_metadata) {
         options.metadata.entry(key).or_insert(value);
     }
     options.metadata.insert(TYPE.to_owned(), SYMLINK.to_owned());

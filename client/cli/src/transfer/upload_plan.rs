@@ -39,6 +39,8 @@ const FILES_ASSUMED: u64 = 1_000_000;
 pub(crate) struct Item {
     /// The local file; `None` for stdin.
     pub(crate) local: Option<PathBuf>,
+    /// The source on the command line. No link below it is followed. With `--follow`, this is `local` itself.
+    pub(crate) named: PathBuf,
     pub(crate) to: RemotePath,
     /// Whether to send only the chunks that differ from the remote file.
     pub(crate) only_changes: bool,
@@ -51,16 +53,18 @@ impl Item {
     }
 }
 
-/// The action for one entry that the walk found.
+/// The action for one entry that the walk found. For `named`, see [`Item`].
 #[derive(Debug)]
 pub(crate) enum Work {
     File(Item),
     Link {
+        named: PathBuf,
         local: PathBuf,
         to: RemotePath,
     },
     /// Creates the directory, with the metadata of the local one.
     Directory {
+        named: PathBuf,
         local: PathBuf,
         to: RemotePath,
     },
@@ -168,21 +172,21 @@ impl Root {
     }
 
     /// Creates the job for an entry that was found below this source.
-    fn job(&self, found: LocalEntry) -> Job<Work> {
+    fn job(&self, found: LocalEntry, links: Links) -> Job<Work> {
         let name = match (&self.local, found.relative.as_str()) {
             (None, _) => "stdin".to_owned(),
             (Some(_), "") => self.source.clone(),
             // Uses the same path format as receipts, so that the lists of completed and failed files are consistent.
             (Some((local, _)), relative) => local.join(relative).display().to_string(),
         };
-        let work = match self.work(&found) {
+        let work = match self.work(&found, links) {
             Ok(work) => work,
             Err(failure) => Work::Refused(failure),
         };
         Job { name, size: found.size, work }
     }
 
-    fn work(&self, found: &LocalEntry) -> Result<Work, Failure> {
+    fn work(&self, found: &LocalEntry, links: Links) -> Result<Work, Failure> {
         if let Some(failure) = found.failure() {
             return Err(failure);
         }
@@ -194,10 +198,11 @@ impl Root {
                 (local.map(|local| local.join(relative)), to)
             }
         };
+        let named = local.clone().filter(|_| links == Links::Follow).unwrap_or_else(|| PathBuf::from(&self.source));
         Ok(match (found.kind(), local) {
-            (Kind::EmptyDirectory | Kind::Directory, Some(local)) => Work::Directory { local, to },
-            (Kind::Link, Some(local)) => Work::Link { local, to },
-            (_, local) => Work::File(Item { local, to, only_changes: false }),
+            (Kind::EmptyDirectory | Kind::Directory, Some(local)) => Work::Directory { named, local, to },
+            (Kind::Link, Some(local)) => Work::Link { named, local, to },
+            (_, local) => Work::File(Item { local, named, to, only_changes: false }),
         })
     }
 }
@@ -213,11 +218,14 @@ impl UploadPlan {
         let only_tree = roots.first().filter(|root| roots.len() == 1 && root.is_directory());
         let only_tree = only_tree.map(|root| PathBuf::from(&root.source));
         let start = (Arc::clone(&roots), spool.reader());
-        let jobs = futures::stream::try_unfold(start, async |(roots, mut found): (Arc<[Root]>, Reader<LocalEntry>)| {
-            let next = found.wait_next().await?;
-            let job = next.and_then(|found| Some(roots.get(found.root as usize)?.job(found)));
-            Ok(job.map(|job| (job, (roots, found))))
-        });
+        let jobs = futures::stream::try_unfold(
+            start,
+            move |(roots, mut found): (Arc<[Root]>, Reader<LocalEntry>)| async move {
+                let next = found.wait_next().await?;
+                let job = next.and_then(|found| Some(roots.get(found.root as usize)?.job(found, links)));
+                Ok::<_, Failure>(job.map(|job| (job, (roots, found))))
+            },
+        );
         let states = resume::state_directories(context);
         let walking = {
             let expected = Arc::clone(&expected);

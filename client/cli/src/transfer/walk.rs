@@ -2,6 +2,8 @@
 //!
 //! Invariant (P10): memory use does not depend on the size of the tree or of any directory. A spool holds the
 //! directories that are still to be read, and a sorter sorts the names of one directory.
+//!
+//! Invariant (P9): without [`Links::Follow`], the walk stays in its tree, even if a link replaces a directory.
 
 use proto::error::ErrorCode;
 use std::fs::Metadata;
@@ -9,7 +11,9 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use client::pinned::{PinnedDirectory, PinnedPath};
 use prost::{Enumeration, Message};
+use rustix::fs::FileType;
 
 use crate::output::failure::Failure;
 use crate::transfer::attributes::{self, SkippedCounts};
@@ -120,10 +124,10 @@ impl LocalEntry {
         }
     }
 
-    fn stat(kind: Kind, relative: String, path: &Path) -> Self {
-        match if kind == Kind::Link { path.symlink_metadata() } else { path.metadata() } {
+    fn stat(kind: Kind, relative: String, path: &PinnedPath) -> Self {
+        match path.metadata() {
             Ok(found) => Self::new(kind, relative, &found),
-            Err(error) => Self::unreadable(&relative, path, &error),
+            Err(error) => Self::unreadable(&relative, path.path(), &error),
         }
     }
 
@@ -165,12 +169,12 @@ enum Type {
     Link = 3,
 }
 
-impl From<std::fs::FileType> for Type {
-    fn from(found: std::fs::FileType) -> Self {
+impl From<FileType> for Type {
+    fn from(found: FileType) -> Self {
         match found {
-            found if found.is_file() => Type::File,
-            found if found.is_dir() => Type::Directory,
-            found if found.is_symlink() => Type::Link,
+            FileType::RegularFile => Type::File,
+            FileType::Directory => Type::Directory,
+            FileType::Symlink => Type::Link,
             _ => Type::Special,
         }
     }
@@ -223,14 +227,21 @@ impl Walk<'_> {
 
     fn read<F: FnMut(LocalEntry) -> Result<(), Failure>>(&self, mut open: OpenDirectory<'_, F>) -> Result<(), Failure> {
         let path = self.root.join(open.directory);
+        let named = if self.links == Links::Follow { path.as_path() } else { self.root };
+        let opened = PinnedPath::below(named, &path).and_then(|pinned| Ok((pinned.open_directory()?, pinned)));
+        let (directory, pinned) = match opened {
+            Ok(opened) => opened,
+            Err(error) => return (open.see)(LocalEntry::unreadable(open.directory, &path, &error)),
+        };
         let mut names = Sorter::new(self.place);
         let mut refused = None;
-        match std::fs::read_dir(&path) {
+        match directory.entries() {
             Err(error) => refused = Some(error),
             Ok(entries) => {
                 for entry in entries {
-                    match entry.and_then(|entry| Ok((entry.file_name().into_vec(), entry.file_type()?))) {
-                        Ok((bytes, kind)) => {
+                    match entry {
+                        Ok((name, kind)) => {
+                            let bytes = name.into_vec();
                             let kind = Type::from(kind).into();
                             names.push(bytes.clone(), &Name { bytes, kind })?;
                         }
@@ -246,10 +257,10 @@ impl Walk<'_> {
             open.is_empty = false;
             (open.see)(LocalEntry::unreadable(open.directory, &path, &error))?;
         } else if self.reports_all {
-            (open.see)(LocalEntry::stat(Kind::Directory, open.directory.to_owned(), &path))?;
+            (open.see)(LocalEntry::stat(Kind::Directory, open.directory.to_owned(), &pinned))?;
         }
         for name in names.sorted()? {
-            self.visit(&path, &name?, &mut open)?;
+            self.visit(&directory, &name?, &mut open)?;
         }
         if open.is_empty && !self.reports_all && !self.selection.has_includes() {
             (open.see)(LocalEntry {
@@ -263,22 +274,24 @@ impl Walk<'_> {
 
     fn visit<F: FnMut(LocalEntry) -> Result<(), Failure>>(
         &self,
-        above: &Path,
+        above: &PinnedDirectory,
         name: &Name,
         open: &mut OpenDirectory<'_, F>,
     ) -> Result<(), Failure> {
-        let path = above.join(std::ffi::OsStr::from_bytes(&name.bytes));
+        let entry = above.entry(std::ffi::OsStr::from_bytes(&name.bytes));
+        let entry = if self.links == Links::Follow { PinnedPath::named(entry.path()) } else { entry };
+        let path = entry.path();
         let text = String::from_utf8_lossy(&name.bytes);
         let relative = match open.directory {
             "" => text.into_owned(),
             directory => format!("{directory}/{text}"),
         };
         let kind = match name.kind() {
-            Type::Link if self.links == Links::Follow => match self.follow_link(open.directory, &path) {
-                Ok(found) => found.file_type().into(),
+            Type::Link if self.links == Links::Follow => match self.follow_link(open.directory, path) {
+                Ok(found) => FileType::from_raw_mode(found.mode()).into(),
                 Err(error) => {
                     open.is_empty = false;
-                    return (open.see)(LocalEntry::unreadable(&relative, &path, &error));
+                    return (open.see)(LocalEntry::unreadable(&relative, path, &error));
                 }
             },
             kind => kind,
@@ -307,8 +320,8 @@ impl Walk<'_> {
                 ..LocalEntry::default()
             },
             Type::Directory => return open.pending.push(&relative),
-            Type::Link => LocalEntry::stat(Kind::Link, relative, &path),
-            Type::File | Type::Special => LocalEntry::stat(Kind::File, relative, &path),
+            Type::Link => LocalEntry::stat(Kind::Link, relative, &entry),
+            Type::File | Type::Special => LocalEntry::stat(Kind::File, relative, &entry),
         })
     }
 
@@ -402,6 +415,30 @@ mod tests {
         let (all, _) = walk(root, &Selection::default(), true);
         assert_eq!(paths_of_kind(Kind::File, &all), ["c/f", "a/b/aside/f"]);
         assert_eq!(paths_of_kind(Kind::Unreadable, &all), ["broken", "a/b/up"]);
+    }
+
+    #[test]
+    fn link_that_replaces_a_pending_directory_is_not_followed() {
+        let root = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("dir")).unwrap();
+        for file in [root.path().join("file"), outside.path().join("private")] {
+            std::fs::write(file, "x").unwrap();
+        }
+        let selection = &Selection::default();
+        let place = &place_in(outside.path());
+        let walk = Walk { root: root.path(), selection, links: Links::Skip, reports_all: false, place };
+        let mut all = Vec::new();
+        let walked = walk.run(&mut |found| {
+            if found.relative == "file" {
+                std::fs::remove_dir(root.path().join("dir")).unwrap();
+                std::os::unix::fs::symlink(outside.path(), root.path().join("dir")).unwrap();
+            }
+            all.push((found.kind(), found.relative));
+            Ok(())
+        });
+        walked.unwrap();
+        assert_eq!(all, [(Kind::File, "file".to_owned()), (Kind::Unreadable, "dir".to_owned())]);
     }
 
     #[test]

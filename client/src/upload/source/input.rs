@@ -13,6 +13,7 @@ use super::repeatable::{OpenedFile, SeekableSource};
 use super::stamp::SourceStamp;
 use super::stream;
 use crate::error::Error;
+use crate::pinned::PinnedPath;
 use crate::task::run_blocking;
 use crate::upload::session::{OpenedUpload, UploadHints};
 
@@ -24,7 +25,7 @@ const REPEATED_BYTES_MAX: u64 = 1 << 20;
 pub struct Source(Origin);
 
 enum Origin {
-    File(PathBuf),
+    File(PinnedPath),
     Stream(Pin<Box<dyn AsyncRead + Send>>),
     Repeatable(SeekableSource),
 }
@@ -35,7 +36,12 @@ impl Source {
     /// upload is uploaded too, but any other change of the content fails the upload. If the file system reports the
     /// wrong length (`/proc`, `/sys`), the file is read once, in order, like a stream.
     pub fn file(path: impl Into<PathBuf>) -> Self {
-        Self(Origin::File(path.into()))
+        Self::pinned_file(PinnedPath::named(path))
+    }
+
+    /// Like [`Source::file`]. If `path` is pinned, a symbolic link is refused.
+    pub const fn pinned_file(path: PinnedPath) -> Self {
+        Self(Origin::File(path))
     }
 
     /// A stream that can be read only once, in order, until it ends. Chunks stay in memory until they are acknowledged
@@ -58,7 +64,7 @@ impl Source {
 impl std::fmt::Debug for Source {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.0 {
-            Origin::File(path) => write!(f, "Source({})", path.display()),
+            Origin::File(path) => write!(f, "Source({})", path.path().display()),
             Origin::Stream(_) => f.write_str("Source(stream)"),
             Origin::Repeatable(source) => write!(f, "Source({} bytes)", source.size()),
         }
@@ -74,7 +80,7 @@ pub(crate) enum Input {
 impl Input {
     pub(crate) async fn open(source: Source) -> Result<Self, Error> {
         let repeatable = match source.0 {
-            Origin::File(path) => match run_blocking(move || SeekableSource::open(path)).await? {
+            Origin::File(path) => match run_blocking(move || SeekableSource::open(&path)).await? {
                 OpenedFile::Seekable(file) => file,
                 OpenedFile::InOrder(file) => return Ok(Input::Stream(Box::pin(tokio::fs::File::from_std(file)))),
             },

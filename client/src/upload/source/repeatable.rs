@@ -5,9 +5,9 @@
 //! file grows, or its mode, links or name change, the bytes already sent may still be intact. The client accepts these
 //! changes only after it has read everything again and found the same bytes.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,6 +20,7 @@ use rustix::fs::OFlags;
 use super::stamp::{Change, FileState, SourceStamp};
 use crate::buffer::{BufferPool, FRAME_BYTES};
 use crate::error::Error;
+use crate::pinned::PinnedPath;
 use crate::task::run_blocking;
 
 /// The unit of `st_blocks`.
@@ -51,13 +52,11 @@ pub(crate) enum OpenedFile {
 }
 
 impl SeekableSource {
-    /// Opens a regular file. May block on disk I/O, but does not block if `path` is a pipe without a writer.
-    pub(crate) fn open(path: PathBuf) -> Result<OpenedFile, Error> {
-        let file = OpenOptions::new()
-            .read(true)
-            .custom_flags(OFlags::NONBLOCK.bits().cast_signed())
-            .open(&path)
-            .map_err(|error| Error::local("open", &path, error))?;
+    /// Opens a regular file. May block on disk I/O, but does not block if `local` is a pipe without a writer.
+    pub(crate) fn open(local: &PinnedPath) -> Result<OpenedFile, Error> {
+        let path = local.path().to_owned();
+        let file =
+            local.open(OFlags::RDONLY | OFlags::NONBLOCK, 0).map_err(|error| Error::local("open", &path, error))?;
         let cannot_read = |error| Error::local("read", &path, error);
         let metadata = file.metadata().map_err(cannot_read)?;
         if metadata.is_dir() {
@@ -206,7 +205,10 @@ fn generate(seed: u64, offset: u64, space: &mut [u8]) {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::OpenOptions;
+
     use super::*;
+    use crate::pinned::tests::{create_trees, swap_for_link};
 
     #[test]
     fn generated_bytes_are_the_same_at_the_same_offset() {
@@ -219,7 +221,7 @@ mod tests {
     }
 
     fn opened(path: &Path) -> Arc<SeekableSource> {
-        match SeekableSource::open(path.to_owned()).unwrap() {
+        match SeekableSource::open(&PinnedPath::named(path)).unwrap() {
             OpenedFile::Seekable(source) => Arc::new(source),
             OpenedFile::InOrder(_) => panic!("{} reports a correct length", path.display()),
         }
@@ -269,7 +271,7 @@ mod tests {
     #[test]
     fn file_with_a_wrong_stated_length_is_read_sequentially() {
         for path in ["/proc/cpuinfo", "/proc/self/status"] {
-            let opened = SeekableSource::open(PathBuf::from(path)).unwrap();
+            let opened = SeekableSource::open(&PinnedPath::named(path)).unwrap();
             assert!(matches!(opened, OpenedFile::InOrder(_)), "{path}");
         }
         let directory = tempfile::tempdir().unwrap();
@@ -287,7 +289,16 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pipe");
         rustix::fs::mknodat(rustix::fs::CWD, &path, rustix::fs::FileType::Fifo, rustix::fs::Mode::RWXU, 0).unwrap();
-        assert!(matches!(SeekableSource::open(path), Err(Error::Invalid(_))));
+        assert!(matches!(SeekableSource::open(&PinnedPath::named(path)), Err(Error::Invalid(_))));
+    }
+
+    #[test]
+    fn link_that_replaces_a_pinned_source_is_refused() {
+        let top = create_trees();
+        let at = |name: &str| top.path().join(name);
+        let source = PinnedPath::below(&at("tree"), &at("tree/dir/f")).unwrap();
+        swap_for_link(&at("tree/dir/f"), &at("outside/f"));
+        assert!(matches!(SeekableSource::open(&source), Err(Error::Local { path, .. }) if path == at("tree/dir/f")));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::path::Path;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
-use proto::metadata::{MODIFIED_NANOS, with_executable};
+use proto::metadata::with_executable;
 
 use super::compare::{Comparison, record_of};
 use super::fingerprints::{Fingerprints, Record};
@@ -60,7 +60,7 @@ impl Executor<'_> {
                 step.difference.old_name.iter().try_for_each(|old| self.target.respell(old, &local))?
             }
             (Action::Mkdir | Action::Chmod | Action::Touch, Direction::Up) => {
-                self.write_remote_directory(step, &local, &remote?).await?
+                self.write_remote_directory(&local, &remote?).await?
             }
             (Action::Mkdir | Action::Chmod, Direction::Down) => self.write_local_entry(step, &local)?,
             (Action::Touch, Direction::Down) => step
@@ -95,12 +95,13 @@ impl Executor<'_> {
     ) -> Result<StepResult, Failure> {
         let mut options = UploadOptions { progress, shutdown: self.context.shutdown.clone(), ..Default::default() };
         let mut is_settled = false;
+        let named = &self.roots.named;
         let details = if step.kind == Kind::Link {
-            symlink::upload(self.client, local, &to, options).await?
+            symlink::upload(self.client, named, local, &to, options).await?
         } else {
             let only_changes = step.difference.remote.as_ref().is_some_and(|stored| stored.kind() == Kind::File);
             let replaced = if only_changes { destination::find(self.client, &to).await? } else { None };
-            options.metadata = attributes::read(local, self.preserve)?;
+            options.metadata = attributes::read(named, local, self.preserve)?;
             if let Some(seen) = replaced.map(|entry| entry.metadata) {
                 options.metadata.extend(attributes::kept_permissions(&seen, &options.metadata));
                 options.metadata = attributes::user_entries(seen.clone()).chain(options.metadata).collect();
@@ -109,7 +110,7 @@ impl Executor<'_> {
             if let Some(found) = &step.difference.local {
                 is_settled = self.fingerprints.settle(local, found).await;
             }
-            let item = Item { local: Some(local.to_owned()), to, only_changes };
+            let item = Item { local: Some(local.to_owned()), named: named.clone(), to, only_changes };
             Box::pin(send_one(self.client, &self.states, &item, StdinOptions::default(), options)).await?
         };
         if let Some(found) = &step.difference.local {
@@ -151,13 +152,11 @@ impl Executor<'_> {
         })
     }
 
-    async fn write_remote_directory(&self, step: &Step, local: &Path, path: &RemotePath) -> Result<(), Failure> {
-        let mut metadata = BTreeMap::new();
-        let source = step.difference.local.as_ref().filter(|_| self.preserve);
-        if let Some(found) = source {
-            metadata.extend(attributes::read_permissions(local, found.mode, true)?);
-        }
-        metadata.extend(source.and_then(|found| Some((MODIFIED_NANOS.to_owned(), found.modified_nanos?.to_string()))));
+    async fn write_remote_directory(&self, local: &Path, path: &RemotePath) -> Result<(), Failure> {
+        let metadata = match self.preserve {
+            true => attributes::read(&self.roots.named, local, true)?,
+            false => BTreeMap::new(),
+        };
         self.client.update_directory(path, metadata).await?;
         Ok(())
     }

@@ -6,10 +6,8 @@
 //!
 //! Invariant: nothing is reported below an entry that is skipped or unreadable on either side.
 
-use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -320,7 +318,8 @@ impl Comparer {
 
     fn has_same_content(&self, local: &LocalEntry, remote: &RemoteEntry) -> Result<bool, Failure> {
         let path = self.roots.local_path(&local.relative);
-        let hash = self.hash(&path, local.kind()).map_err(|error| Failure::local("cannot read", &path, &error))?;
+        let hash =
+            self.hash(&local.relative, local.kind()).map_err(|error| Failure::local("cannot read", &path, &error))?;
         if let Some(digest) = &remote.digest {
             return Ok(digest == hash.as_bytes());
         }
@@ -332,11 +331,12 @@ impl Comparer {
         Ok(Handle::current().block_on(self.context.shutdown.guard(reading)).ok_or_else(Failure::interrupted)??)
     }
 
-    fn hash(&self, path: &Path, kind: Kind) -> io::Result<blake3::Hash> {
+    fn hash(&self, relative: &str, kind: Kind) -> io::Result<blake3::Hash> {
+        let path = self.roots.pin(relative)?;
         if kind == Kind::Link {
             return Ok(blake3::hash(path.read_link()?.as_os_str().as_bytes()));
         }
-        let (file, mut hasher) = (File::open(path)?, blake3::Hasher::new());
+        let (file, mut hasher) = (path.open_to_read()?, blake3::Hasher::new());
         while !self.context.shutdown.is_triggered() {
             let before = hasher.count();
             let read = hasher.update_reader((&file).take(HASH_STEP_BYTES))?.count() - before;

@@ -15,6 +15,7 @@ use crate::transfer::{local_target, rights, symlink};
 use client::Client;
 use client::access::Rights;
 use client::names::Entry;
+use client::pinned::PinnedPath;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Direction {
@@ -130,6 +131,10 @@ impl Roots {
 
     pub(crate) fn local_path(&self, relative: &str) -> PathBuf {
         if relative.is_empty() { self.local.clone() } else { self.local.join(relative) }
+    }
+
+    pub(crate) fn pin(&self, relative: &str) -> io::Result<PinnedPath> {
+        PinnedPath::below(&self.named, &self.local_path(relative))
     }
 
     pub(crate) fn remote_path(&self, relative: &str) -> Result<RemotePath, Failure> {
