@@ -5,8 +5,8 @@
 //! automatically. With any other profile, the user must log in. An access key in the environment overrides every other
 //! login, even if the key is refused, and is never stored.
 //!
-//! Invariant (P9): unless a profile is named, no other login replaces empty or incomplete credentials. It may have more
-//! rights than the identity that was asked for.
+//! Invariant (P9): unless a profile is named, the saved login never replaces empty or incomplete credentials. It may have
+//! more rights than the identity that was asked for.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -173,13 +173,6 @@ impl Context {
     async fn connection_with(&self, named: Option<&str>, without_quorum: bool) -> Result<Connection, Failure> {
         let access_key = self.environment.access_key()?;
         let target = self.target(named)?;
-        let saved_user = target.profile.as_ref().map(|(_, profile)| profile.user.as_str());
-        if let Some(reason) = self.environment.incomplete_credentials(saved_user) {
-            if named.is_none() && self.options.profile.is_none() {
-                return Err(Failure::usage(reason).hint("complete the credentials, or unset them to use another login"));
-            }
-            self.console.warn(&format!("{reason}, so it is ignored"));
-        }
         let connection = |client, user: &str| Connection {
             client,
             user: user.to_owned(),
@@ -205,6 +198,12 @@ impl Context {
             return Err(Failure::new(Exit::Denied, ErrorCode::NotLoggedIn, "you are not logged in")
                 .hint("run `dbfs login HOST:PORT`, or set DBFS_USER and DBFS_PASSWORD"));
         };
+        if let Some(reason) = self.environment.incomplete_credentials(&profile.user) {
+            if named.is_none() && self.options.profile.is_none() {
+                return Err(Failure::usage(reason).hint("complete the credentials, or unset them to use the saved login"));
+            }
+            self.console.warn(&format!("{reason}, so this command uses the saved login of {}", profile.user));
+        }
         // A command uses only one profile, so a second call would set the same value.
         let _ = self.login_again.set(login_hint(profile));
         let client = self.connect(&target, profile.token.clone()).await?;

@@ -167,14 +167,14 @@ impl Environment {
         self.0.remove(name);
     }
 
-    /// Describes variables that ask for an identity but cannot log in, so that another login would take their place.
-    /// `saved_user` has the saved login. A password alone asks for no other identity.
-    pub(crate) fn incomplete_credentials(&self, saved_user: Option<&str>) -> Option<String> {
-        let by_precedence = [ACCESS_KEY_ID, SECRET_ACCESS_KEY, "DBFS_TOKEN", "DBFS_USER"];
-        let first = by_precedence.into_iter().find(|name| self.0.contains_key(*name))?;
-        let Some(value) = self.value(first) else { return Some(format!("{first} is empty")) };
-        let is_other_user = first == "DBFS_USER" && saved_user.is_some_and(|saved| !saved.eq_ignore_ascii_case(value));
-        (is_other_user && self.password().is_none()).then(|| "DBFS_USER is set without DBFS_PASSWORD".to_owned())
+    /// Describes credentials that ask for another identity than the saved login of `user`, but cannot log in. A password
+    /// alone asks for no other identity.
+    pub(crate) fn incomplete_credentials(&self, user: &str) -> Option<String> {
+        if self.value("DBFS_USER").is_some_and(|named| !named.eq_ignore_ascii_case(user)) {
+            return Some("DBFS_USER is set without DBFS_PASSWORD".to_owned());
+        }
+        let is_empty = |name: &&str| *name != "DBFS_PASSWORD" && self.0.get(*name).is_some_and(String::is_empty);
+        CREDENTIALS.into_iter().find(is_empty).map(|name| format!("{name} is empty"))
     }
 
     /// The value of `name`, if it is set and not empty.

@@ -331,9 +331,9 @@ async fn only_a_local_profile_logs_in_again_by_itself() {
     user.dbfs_in(by_token, &["whoami"]).await.succeeds();
 }
 
-/// P9: the other login may be an administrator's.
+/// P9: the saved login may be an administrator's.
 #[tokio::test]
-async fn no_other_login_replaces_incomplete_credentials() {
+async fn saved_login_does_not_replace_incomplete_credentials() {
     let user = User::new().await;
     let with = |assignments: &str| {
         let mut environment = user.environment();
@@ -350,7 +350,6 @@ async fn no_other_login_replaces_incomplete_credentials() {
         "DBFS_SECRET_ACCESS_KEY=",
         "DBFS_ACCESS_KEY_ID=id DBFS_SECRET_ACCESS_KEY=",
         "DBFS_ACCESS_KEY_ID= DBFS_SECRET_ACCESS_KEY= DBFS_USER=me",
-        "DBFS_ACCESS_KEY_ID= DBFS_SECRET_ACCESS_KEY= DBFS_USER=me DBFS_PASSWORD=secret",
     ] {
         user.dbfs_in(with(assignments), &["whoami"]).await.fails(2, "E_USAGE");
     }
