@@ -99,8 +99,8 @@ impl Importer<'_> {
     pub(super) fn run(&self, tree: &mut Tree<'_>, shared: &SharedPaths) -> Result<(), Failure> {
         let copy = |entry: &Entry| {
             let copied = self.copy_current(entry);
-            shared.compare(entry, self.target);
-            copied
+            shared.record(entry, matches!(copied, Ok(true)), self.target);
+            copied.map(drop)
         };
         self.copier.copy_with(&copy, |send| tree.walk_buckets(send))?;
         let mut pending = Vec::from_iter(self.history.0.iter().map(|(key, it)| (key, it, it.rows.iter())));
@@ -117,11 +117,14 @@ impl Importer<'_> {
         Ok(())
     }
 
-    fn copy_current(&self, entry: &Entry) -> Result<(), Failure> {
+    /// Returns true if the copy has shown that the target has no other content at the entry's path.
+    fn copy_current(&self, entry: &Entry) -> Result<bool, Failure> {
         let key = Key::of(&entry.path, entry.rest.as_deref());
         // A file whose path is too long for a key can only be written by path.
         if entry.content.is_none() || !self.versioning.keeps_history(&key.bucket) || key.name.len() > KEY_BYTES_MAX {
-            return self.copier.copy_or_link(entry, &entry.path, entry.first_name.as_ref());
+            self.copier.copy_or_link(entry, &entry.path, entry.first_name.as_ref())?;
+            // A dry run does not look at directories.
+            return Ok(entry.content.is_some() || !self.copier.report.is_dry_run);
         }
         // A link cannot be imported with its id, but is then found as a copy of the current version.
         if let Some(first) = &entry.first_name
@@ -139,18 +142,18 @@ impl Importer<'_> {
     fn copy_earlier(&self, Job { key, history, row, item }: &Job<'_>) -> Result<(), Failure> {
         let copied = self.with_versions(key, history, |versions| match item {
             Item::Marker(marker) => self.copy_marker(key, versions, marker),
-            Item::File(entry) => self.copy_file(key, versions, entry),
+            Item::File(entry) => self.copy_file(key, versions, entry).map(drop),
         });
         let origin = Origin::History(VersionId::new(row.number));
         copied.or_else(|failure| self.copier.report.record_lost_entry(&key.to_string(), origin, failure))
     }
 
-    fn with_versions(
+    fn with_versions<T>(
         &self,
         key: &Key,
         history: &KeyHistory,
-        copy: impl FnOnce(&mut KeyVersions) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        copy: impl FnOnce(&mut KeyVersions) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let mut known = history.target.lock();
         if let Some(versions) = &mut *known {
             return copy(versions);
@@ -169,15 +172,16 @@ impl Importer<'_> {
         })
     }
 
-    fn copy_file(&self, key: &Key, versions: &mut KeyVersions, entry: &Entry) -> Result<(), Failure> {
-        let (Some(content), report) = (&entry.content, self.copier.report) else { return Ok(()) };
+    /// Returns true if the copy of a current version is the latest version of `key` in the target.
+    fn copy_file(&self, key: &Key, versions: &mut KeyVersions, entry: &Entry) -> Result<bool, Failure> {
+        let (Some(content), report) = (&entry.content, self.copier.report) else { return Ok(false) };
         let etag = etag(Some(&entry.attributes), content.digest_of_parts().bytes());
         let version = Version::marker(&key.name, entry.number, &entry.attributes, entry.modified_millis.unwrap_or(0))
             .with_content(content.size(), etag, entry.origin == Origin::Tree);
-        let outcome = if let Some(number) = self.find_copy(versions, &version, content)? {
+        let (outcome, is_latest) = if let Some(number) = self.find_copy(versions, &version, content)? {
             versions.record_present(number);
             self.copier.carry_lock(entry, &entry.path, Some(number))?;
-            Outcome::Present
+            (Outcome::Present, versions.was_latest(number))
         } else {
             let is_on_top = versions.goes_on_top(&version);
             if is_on_top && !version.is_current {
@@ -191,12 +195,13 @@ impl Importer<'_> {
                 let path = report.console.name(entry.path.as_str());
                 report.console.warn(&format!("the target has its own {path}; the salvaged file is an earlier version"));
             }
-            Outcome::Salvaged
+            (Outcome::Salvaged, is_on_top)
         };
         if let Some(cover) = versions.cover().filter(|_| version.is_current && !report.is_dry_run) {
             self.target.change(key, Some(cover), Action::Delete(wire::Unit {}))?;
         }
-        report.add_file(entry.path.as_str(), entry.origin, content.size(), outcome)
+        report.add_file(entry.path.as_str(), entry.origin, content.size(), outcome)?;
+        Ok(is_latest)
     }
 
     fn find_copy(

@@ -157,6 +157,11 @@ impl KeyVersions {
         self.stored.iter().find(|it| it.identity.id == COVER_ID).map(|it| it.number)
     }
 
+    /// Whether the version `number` was the latest entry of the key before this run.
+    pub(super) fn was_latest(&self, number: u64) -> bool {
+        self.stored.first().is_some_and(|latest| latest.number == number)
+    }
+
     /// Whether `version` would become the latest entry of the key.
     pub(super) fn goes_on_top(&self, version: &Version) -> bool {
         self.last_placed.is_none() && self.oldest_above(version).is_none()

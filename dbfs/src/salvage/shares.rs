@@ -24,14 +24,16 @@ impl SharedPaths {
         Self { paths: rows.iter().filter_map(|path| path.parse().ok()).collect(), matches: Mutex::default() }
     }
 
-    /// Compares `entry` with the target if a share covers it. Call this after each attempt to copy a live entry.
-    pub(super) fn compare(&self, entry: &Entry, target: &Installation) {
+    /// Call this after each attempt to copy a live entry. If a share covers it, asks the target unless the copy
+    /// `is_in_place`.
+    pub(super) fn record(&self, entry: &Entry, is_in_place: bool, target: &Installation) {
         let ancestors = std::iter::successors(Some(entry.path.clone()), RemotePath::parent);
         let shared: Vec<RemotePath> = ancestors.filter(|path| self.paths.contains(path)).collect();
         if shared.is_empty() {
             return;
         }
         let is_same = match &entry.content {
+            _ if is_in_place => true,
             Some(content) => target.compare(&entry.path, entry, content).is_ok_and(|same| same != Some(false)),
             None => target.stat(&entry.path).is_ok_and(|found| found.is_none_or(|found| !found.is_file())),
         };
