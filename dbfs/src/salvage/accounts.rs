@@ -14,9 +14,10 @@ use client::names::{Role, User};
 use common::units::ByteCount;
 use proto::erasure::Code;
 use proto::error::ErrorCode;
-use proto::objects::v1::{BucketRules, BucketSettings};
-use service::row::{self, Encoded, FromRow};
+use proto::objects::v1::{BucketRules, BucketSettings, PublicAccessBlock};
+use service::row::{Encoded, FromRow};
 
+use super::grants::GrantedPaths;
 use super::installation::Installation;
 use super::names::Names;
 use super::namesakes::{self, UserRow};
@@ -42,24 +43,31 @@ impl<'a> Accounts<'a> {
     }
 
     /// Creates the users and buckets. `merged` has the names of `--merge`.
-    pub(super) fn create(&self, merged: &[String]) -> Result<(), Failure> {
+    pub(super) fn create(&self, granted: &GrantedPaths, merged: &[String]) -> Result<(), Failure> {
         let client = &self.target.client;
-        let users: Vec<UserRow> =
-            self.rows("users", "SELECT name, password_hash, admin, enabled FROM users ORDER BY user_id")?;
+        let query = "SELECT name, password_hash, admin, enabled FROM users ORDER BY user_id";
+        let (users, has_all_users) = self.readable_rows::<UserRow>("users", query)?;
         let copies = self.names.column_or("buckets", "copies", "2");
         let query = format!(
             "SELECT b.name, u.name, {copies} FROM buckets b JOIN users u ON user_id = owner ORDER BY bucket_id"
         );
-        let mut buckets: Vec<(String, String, u32)> = self.rows("buckets", &query)?;
+        let (mut buckets, has_all_buckets) = self.readable_rows::<(String, String, u32)>("buckets", &query)?;
         buckets.retain(|(name, ..)| !self.is_store(name));
         buckets.iter().try_for_each(|(name, owner, _)| self.check_owner(name, owner, &users))?;
         let mut different = namesakes::of_users(&users, self.target)?;
         // A run creates all users before it copies a file.
         let is_repeated = different.is_empty() && users.iter().all(|user| self.user(&user.name).is_some());
         different.extend(namesakes::of_groups(self.names, self.target)?);
+        // An unreadable row may have any name.
+        if !has_all_users {
+            different.extend(self.users_beyond(&users));
+        }
+        if !has_all_buckets {
+            different.extend(self.buckets_beyond(&buckets));
+        }
         namesakes::require_merged(different, merged)?;
         if !is_repeated {
-            namesakes::require_merged_buckets(self.names, &self.buckets, merged)?;
+            namesakes::require_merged_buckets(granted, &self.buckets, merged)?;
         }
         for UserRow { name, password_hash, admin, enabled } in &users {
             let subject = format!("user {name}");
@@ -93,11 +101,32 @@ impl<'a> Accounts<'a> {
         Ok(())
     }
 
+    /// The target's users that `users` lacks, apart from the administrator who runs the salvage.
+    fn users_beyond(&self, users: &[UserRow]) -> Vec<String> {
+        let names = self.users.iter().map(|user| user.name.clone());
+        names.filter(|name| *name != self.target.user && users.iter().all(|user| user.name != *name)).collect()
+    }
+
+    /// The target's buckets that `buckets` lacks, as `/BUCKET`, apart from those of that administrator.
+    fn buckets_beyond(&self, buckets: &[(String, String, u32)]) -> Vec<String> {
+        let of_others = self.buckets.iter().map(|it| &it.bucket).filter(|it| it.owner != self.target.user);
+        let beyond = of_others.filter(|it| buckets.iter().all(|(name, ..)| *name != it.name));
+        beyond.map(|it| format!("/{}", it.name)).collect()
+    }
+
     /// A bucket without a row of settings predates them, so its trash is strict. A bucket of the target keeps its
     /// tighter rules, and keeps its trash period unless it is empty.
     fn set_trash_and_links(&self, name: &str) -> Result<(), Failure> {
         let query = "SELECT settings FROM bucket_settings JOIN buckets USING (bucket_id) WHERE name = ?1";
-        let Encoded::<BucketSettings>(settings) = row::one(self.names.tables(), query, [name]).unwrap_or_default();
+        let settings = match self.names.all_rows::<Encoded<BucketSettings>>(query, [name]) {
+            Some(mut rows) => rows.pop().unwrap_or_default().0,
+            None => {
+                let text = format!("the settings of bucket {name} are unreadable, so it gets --links off --public off");
+                self.report.console.warn(&text);
+                let public_access_block = Some(PublicAccessBlock { block_policy: true, ..Default::default() });
+                BucketSettings { forbids_links: true, public_access_block, ..BucketSettings::default() }
+            }
+        };
         let (existing, mut change) = (self.bucket(name), BucketChange::default());
         let (is_empty, link_max_age) =
             (existing.is_none_or(|found| found.used.get() == 0), existing.and_then(|found| found.link_max_age));
@@ -290,11 +319,17 @@ impl<'a> Accounts<'a> {
 
     /// Runs `query` if the source has `table`, and reports unreadable rows.
     fn rows<R: FromRow>(&self, table: &str, query: &str) -> Result<Vec<R>, Failure> {
-        let (rows, is_complete) = self.names.readable_rows(query, ());
-        if !is_complete && self.names.has_table(table) {
+        Ok(self.readable_rows::<R>(table, query)?.0)
+    }
+
+    /// Like [`Accounts::rows`], and tells whether every row was readable.
+    fn readable_rows<R: FromRow>(&self, table: &str, query: &str) -> Result<(Vec<R>, bool), Failure> {
+        let (rows, was_read) = self.names.readable_rows(query, ());
+        let is_complete = was_read || !self.names.has_table(table);
+        if !is_complete {
             self.report.record_loss(&format!("table {table}"), damaged("some rows are unreadable"))?;
         }
-        Ok(rows)
+        Ok((rows, is_complete))
     }
 
     fn update_bucket(&self, name: &str, fill: impl FnOnce(&mut BucketChange)) -> Result<(), Failure> {

@@ -15,7 +15,7 @@ use proto::error::ErrorCode;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{self as wire, Attributes};
 use proto::objects::{KEY_BYTES_MAX, etag, is_name, path_of_key, split_key};
-use service::row::{self, Encoded, sql};
+use service::row::{Encoded, sql};
 
 use super::copy::Copier;
 use super::file::FileContent;
@@ -248,8 +248,13 @@ fn read_item(
 ) -> Result<(), Failure> {
     if row.marker {
         let query = "SELECT origin FROM imported_history WHERE version_id = ?1";
-        let imported = row::one::<Encoded<wire::Origin>>(tree.names.tables(), query, [sql(row.number)]).ok();
-        let origin = imported.map(|origin| Box::new(origin.0));
+        let imported = tree.names.all_rows::<Encoded<wire::Origin>>(query, [sql(row.number)]);
+        if imported.is_none() {
+            let path = format!("/{}/{}", row.bucket, row.key);
+            let failure = damaged("the id of this delete marker is unreadable");
+            tree.report.record_lost_entry(&path, Origin::History(VersionId::new(row.number)), failure)?;
+        }
+        let origin = imported.unwrap_or_default().pop().map(|origin| Box::new(origin.0));
         let attributes = Attributes { versioned: row.versioned, origin, ..Attributes::default() };
         return visit(Item::Marker(Version::marker(&row.key, row.number, &attributes, row.wall_millis)));
     }

@@ -33,6 +33,7 @@ mod directory;
 mod installation;
 
 mod accounts;
+mod grants;
 mod history;
 mod namesakes;
 mod placement;
@@ -59,13 +60,15 @@ use accounts::Accounts;
 use chunks::ChunkIndex;
 use copy::{Copier, Target};
 use directory::LocalDirectory;
+use grants::GrantedPaths;
 use history::{History, Importer};
 use installation::Installation;
-use report::{Origin, Report};
+use names::Names;
+use report::{Origin, Report, damaged};
 use shares::SharedPaths;
 use sources::Sources;
 use tiers::{TierAccess, Tiers};
-use tree::Tree;
+use tree::{Entry, Tree};
 use versioning::Versioning;
 
 /// Copies the files out of a stopped installation's data directories, without a quorum.
@@ -155,10 +158,7 @@ fn salvage(
     let with_trash = args.trash;
     let scratch = sources::Scratch::new()?;
     let names = names::load(sources, &scratch, report)?;
-    for store in names.stores() {
-        let failure = Failure::of(ErrorCode::BucketState, "restore it with `dbfs backup restore --kv`");
-        report.record_loss(&format!("key-value store {store}"), failure)?;
-    }
+    report_stores(&names, report)?;
     let index = ChunkIndex::build(sources, Tiers::open(access, &names, report), &scratch, report)?;
     let mut tree = Tree::new(&names, &index, report);
     let copier = Copier { target, report };
@@ -194,7 +194,8 @@ fn salvage(
         }
         Target::Installation(installation) => {
             let accounts = Accounts::read(&names, installation, report)?;
-            accounts.create(&args.merge)?;
+            let granted = GrantedPaths::read(&names);
+            accounts.create(&granted, &args.merge)?;
             let history = History::read(&tree)?;
             let versioning = Versioning::read(&names, installation, &history.buckets())?;
             // The trash comes first, because each item must briefly occupy its original path.
@@ -204,12 +205,36 @@ fn salvage(
             let importer = Importer { history: &history, versioning: &versioning, target: installation, copier };
             importer.run(&mut tree, &shared)?;
             former::recreate(&tree, installation)?;
-            snapshot_copies::copy(&mut tree, history.versions(), &versioning, installation, copier)?;
-            let place = |path: &RemotePath| format!("/{}{path}", installation.user).parse();
-            copier.copy(&place, |send| unnamed::walk(&mut tree, sources, &scratch, send))?;
+            snapshot_copies::copy(&mut tree, history.versions(), &granted, &versioning, installation, copier)?;
+            let copy = |entry: &Entry| copy_unnamed(entry, &granted, installation, copier);
+            copier.copy_with(&copy, |send| unnamed::walk(&mut tree, sources, &scratch, send))?;
             versioning.finish(installation, report)?;
             accounts.finish(&shared)?;
             trash::report_purged(&trashed, installation, report)
         }
     }
+}
+
+fn report_stores(names: &Names, report: &Report) -> Result<(), Failure> {
+    let (stores, is_complete) = names.readable_stores();
+    for store in stores {
+        let failure = Failure::of(ErrorCode::BucketState, "restore it with `dbfs backup restore --kv`");
+        report.record_loss(&format!("key-value store {store}"), failure)?;
+    }
+    if is_complete { Ok(()) } else { report.record_loss("/", damaged("a part of the list of stores is unreadable")) }
+}
+
+/// Copies a file to the administrator's bucket. It may be any user's, so no grant of the source may open it (P9).
+fn copy_unnamed(
+    entry: &Entry,
+    granted: &GrantedPaths,
+    target: &Installation,
+    copier: Copier<'_>,
+) -> Result<(), Failure> {
+    let to: RemotePath = format!("/{}{}", target.user, entry.path).parse()?;
+    if granted.may_cover(&to) && target.stat(&to)?.is_none() {
+        let reason = format!("a grant of the source may cover {to}; salvage to a local directory");
+        return Err(Failure::of(ErrorCode::BucketState, reason));
+    }
+    copier.copy_or_link(entry, &to, None)
 }

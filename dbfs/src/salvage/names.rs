@@ -44,7 +44,12 @@ impl Names {
 
     /// The names of the key-value stores. Each is also a bucket without files.
     pub(super) fn stores(&self) -> Vec<String> {
-        self.readable_rows("SELECT name FROM kv_stores JOIN buckets USING (bucket_id) ORDER BY store_id", ()).0
+        self.readable_stores().0
+    }
+
+    /// Like [`Names::stores`], and tells whether every row was readable.
+    pub(super) fn readable_stores(&self) -> (Vec<String>, bool) {
+        self.optional_rows("SELECT name FROM kv_stores JOIN buckets USING (bucket_id) ORDER BY store_id", ())
     }
 
     /// Returns `column` if `table` has it, and otherwise the SQL value `default`. A column can be missing if damage
@@ -67,6 +72,21 @@ impl Names {
         }
         rows.extend(rest.into_iter().rev());
         (rows, is_complete)
+    }
+
+    /// Like [`Names::readable_rows`], for a query that the source's feature level may not support. It then has no rows.
+    pub(super) fn optional_rows<R: FromRow>(&self, query: &str, parameters: impl Params + Copy) -> (Vec<R>, bool) {
+        if self.supports(query) { self.readable_rows(query, parameters) } else { (Vec::new(), true) }
+    }
+
+    /// Like [`Names::optional_rows`], for any query. Returns `None` if a row is unreadable.
+    pub(super) fn all_rows<R: FromRow>(&self, query: &str, parameters: impl Params) -> Option<Vec<R>> {
+        if self.supports(query) { row::all(self.tables(), query, parameters).ok() } else { Some(Vec::new()) }
+    }
+
+    /// Whether the tables and columns of `query` exist. Reads no row, so damage does not change the answer.
+    fn supports(&self, query: &str) -> bool {
+        self.tables().prepare_cached(query).is_ok()
     }
 }
 

@@ -11,6 +11,7 @@ use client::names::SsoIdentities;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 
+use super::grants::GrantedPaths;
 use super::installation::Installation;
 use super::names::Names;
 
@@ -37,10 +38,11 @@ pub(super) fn of_users(users: &[UserRow], target: &Installation) -> Result<Vec<S
     Ok(users.iter().filter(|user| taken.contains(&user.name) && !is_same(user)).map(|user| user.name.clone()).collect())
 }
 
-/// The source's groups, as `group:NAME`, whose name has further members or rights in the target.
+/// The source's groups, as `group:NAME`, whose name has further members or rights in the target. An unreadable
+/// group may have any name, and unreadable members and grants count as further ones.
 pub(super) fn of_groups(names: &Names, target: &Installation) -> Result<Vec<String>, Failure> {
-    let groups: Vec<String> = names.readable_rows("SELECT name FROM user_groups ORDER BY name", ()).0;
-    if groups.is_empty() {
+    let (groups, is_complete) = names.optional_rows::<String>("SELECT name FROM user_groups ORDER BY name", ());
+    if groups.is_empty() && is_complete {
         return Ok(Vec::new());
     }
     let query = "SELECT g.name, u.name FROM group_members JOIN user_groups g USING (group_id)
@@ -68,7 +70,8 @@ pub(super) fn of_groups(names: &Names, target: &Installation) -> Result<Vec<Stri
             different.insert(group);
         }
     }
-    Ok(groups.iter().filter(|name| different.contains(*name)).map(|name| format!("group:{name}")).collect())
+    different.retain(|name| !is_complete || groups.contains(name));
+    Ok(different.iter().map(|name| format!("group:{name}")).collect())
 }
 
 /// Fails unless all `namesakes` are among the `merged` ones.
@@ -88,22 +91,17 @@ pub(super) fn require_merged(mut namesakes: Vec<String>, merged: &[String]) -> R
 /// Fails if a grant or a share of the source would open a bucket in which the target has files of its own, unless
 /// `merged` has `/BUCKET`. Call it only if no earlier run can have filled the target's `buckets`.
 pub(super) fn require_merged_buckets(
-    names: &Names,
+    granted: &GrantedPaths,
     buckets: &[BucketDetails],
     merged: &[String],
 ) -> Result<(), Failure> {
-    let granted_in = |table: &str| {
-        let query = format!("SELECT DISTINCT name FROM {table} JOIN buckets USING (bucket_id) ORDER BY name");
-        names.readable_rows::<String>(&query, ()).0
-    };
-    let granted = BTreeSet::from_iter(["grants", "entry_grants"].into_iter().flat_map(granted_in));
-    let exposed = buckets.iter().filter(|it| it.used.get() > 0 && granted.contains(&it.bucket.name));
+    let exposed = buckets.iter().filter(|it| it.used.get() > 0 && granted.may_be_in(&it.bucket.name));
     let paths = exposed.map(|it| format!("/{}", it.bucket.name)).filter(|path| !merged.contains(path));
     let list = Vec::from_iter(paths).join(",");
     if list.is_empty() {
         return Ok(());
     }
-    let message = format!("the source's grants would also apply to the files that the target has in {list}");
+    let message = format!("the source's grants could also apply to the files that the target has in {list}");
     Err(Failure::of(ErrorCode::BucketExists, message).hint(format!(
         "if that is acceptable, add --merge {list}, and otherwise move those files to another bucket and empty \
          the trash"

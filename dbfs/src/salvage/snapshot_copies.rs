@@ -12,6 +12,7 @@ use proto::error::ErrorCode;
 use proto::metadata::MODE;
 
 use super::copy::Copier;
+use super::grants::GrantedPaths;
 use super::installation::Installation;
 use super::report::Origin;
 use super::tree::{Entry, Item, Tree};
@@ -27,6 +28,7 @@ const LOCKED_DIRECTORY: &str = ".dbfs-locked";
 pub(super) fn copy(
     tree: &mut Tree<'_>,
     history: BTreeSet<u64>,
+    granted: &GrantedPaths,
     versioning: &Versioning,
     target: &Installation,
     copier: Copier<'_>,
@@ -37,7 +39,6 @@ pub(super) fn copy(
         copier.report.record_loss(&lock.to_string(), failure)?;
         frozen_buckets.insert(lock.bucket);
     }
-    let granted = granted_paths(tree);
     let mut directories = BTreeMap::<String, Vec<Item>>::new();
     for mut item in snapshots::files(tree, history, |bucket, name| format!("/{bucket}/{DIRECTORY}/{name}"))? {
         let bucket = item.path.bucket().unwrap_or_default().to_owned();
@@ -53,9 +54,9 @@ pub(super) fn copy(
                 }
             }
         }
-        let is_exposed = versioning.is_public(&item.path) || granted.iter().any(|path| path.contains(&item.path));
+        let is_exposed = versioning.is_public(&item.path) || granted.may_cover_below_bucket(&item.path);
         if is_exposed && target.stat(&item.path)?.is_none() {
-            let reason = "only a snapshot has it, and this path is public or has a grant of its own";
+            let reason = "only a snapshot has it, and this path is public or may have a grant of its own";
             let failure = Failure::of(ErrorCode::BucketState, reason);
             copier.report.record_lost_entry(item.path.as_str(), item.origin, failure)?;
         } else {
@@ -71,15 +72,4 @@ pub(super) fn copy(
         copier.copy(&|path| Ok(path.clone()), |send| items.iter().try_for_each(|item| tree.walk_item(item, send)))?;
     }
     Ok(())
-}
-
-/// The paths of the source's grants and shares at or below the two directories.
-fn granted_paths(tree: &Tree<'_>) -> Vec<RemotePath> {
-    let of_table = |table: &str| {
-        let query = format!("SELECT DISTINCT rtrim(prefix, '/') FROM {table} ORDER BY prefix");
-        tree.names.readable_rows::<String>(&query, ()).0
-    };
-    let texts = ["grants", "entry_grants"].into_iter().flat_map(of_table);
-    let paths = texts.filter_map(|text| text.parse::<RemotePath>().ok());
-    paths.filter(|path| matches!(path.components().nth(1), Some(DIRECTORY | LOCKED_DIRECTORY))).collect()
 }

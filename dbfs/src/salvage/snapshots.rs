@@ -56,7 +56,7 @@ pub(super) fn files(
     let mut walk = Walk { tree, directories: BTreeMap::new(), versions: known, found: Vec::new() };
     for Snapshot { id, name, bucket, top } in snapshots.into_iter().rev() {
         if !walk.directories.contains_key(&top) {
-            walk.visit(LIVE, top, String::new())?;
+            walk.visit(LIVE, top, format!("/{bucket}"))?;
         }
         walk.visit(id, top, top_of(&bucket, &name))?;
     }
@@ -94,17 +94,23 @@ impl Walk<'_> {
              WHERE directory_id = ?1 ORDER BY name",
             "SELECT name, NULL, directory_id, NULL FROM directories WHERE parent_id = ?1 ORDER BY name",
         ];
-        let live = live.iter().filter(|_| last.is_none());
-        let mut rows: Vec<Entry> = live.flat_map(|query| names.readable_rows(query, [sql(directory)]).0).collect();
+        let mut rows = Vec::new();
+        let mut is_complete = true;
+        for query in live.iter().filter(|_| last.is_none()) {
+            let (found, was_read) = names.readable_rows::<Entry>(query, [sql(directory)]);
+            rows.extend(found);
+            is_complete &= was_read;
+        }
         if snapshot != LIVE {
             let query = "SELECT name, version_id, child_id, rest FROM saved_entries
                          WHERE directory_id = ?1 AND snapshot_id >= ?2 AND snapshot_id < ?3 ORDER BY snapshot_id";
-            let (saved, is_complete) =
+            let (saved, was_read) =
                 names.readable_rows::<Entry>(query, [directory, snapshot, last.unwrap_or(LIVE)].map(sql));
-            if !is_complete {
-                self.tree.report.record_loss(path, damaged("a part of this directory is unreadable in a snapshot"))?;
-            }
             rows.extend(saved.into_iter().rev());
+            is_complete &= was_read;
+        }
+        if !is_complete {
+            self.tree.report.record_loss(path, damaged("a part of this directory is unreadable in a snapshot"))?;
         }
         let mut entries = BTreeMap::new();
         entries.extend(rows.into_iter().map(|entry| (entry.name.clone(), entry)));

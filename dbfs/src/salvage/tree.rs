@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cli::output::failure::Failure;
 use common::ids::{Digest, VersionId};
 use common::path::RemotePath;
+use proto::metadata::MODE;
 use proto::names_log::v1::MetadataList;
 use proto::objects::v1::Attributes;
 use proto::objects::{alias, is_name, path_of_key, remainder_of_alias, split_key};
@@ -138,7 +139,7 @@ impl<'a> Tree<'a> {
             let query = "SELECT size_bytes FROM trash t JOIN versions ON version_id = target WHERE t.trash_id = ?1 AND kind = 1";
             match (text.parse::<RemotePath>(), row::first::<u64>(self.names.tables(), query, [sql(id)])) {
                 (Ok(path), Ok(size)) => {
-                    let rest = size.and_then(|_| self.trashed_key(id, &path));
+                    let rest = if size.is_some() { self.trashed_key(id, &path)? } else { None };
                     // The item no longer collides with anything, so it gets the first choice among its names.
                     let name = rest.as_ref().map(|rest| if is_name(rest) { rest.clone() } else { alias(rest, 0) });
                     let path = name.and_then(|name| path.parent()?.join(&name).ok()).unwrap_or(path);
@@ -152,11 +153,15 @@ impl<'a> Tree<'a> {
     }
 
     /// The remainder of the key of a file that entered the trash under an alias.
-    fn trashed_key(&self, id: u64, path: &RemotePath) -> Option<String> {
+    fn trashed_key(&self, id: u64, path: &RemotePath) -> Result<Option<String>, Failure> {
         if !self.names.has_table("trashed_keys") {
-            return remainder_of_alias(path.name()?).filter(|_| self.names.has_table("aliases"));
+            return Ok(path.name().and_then(remainder_of_alias).filter(|_| self.names.has_table("aliases")));
         }
-        row::one(self.names.tables(), "SELECT rest FROM trashed_keys WHERE trash_id = ?1", [sql(id)]).ok()
+        let rows = self.names.all_rows::<String>("SELECT rest FROM trashed_keys WHERE trash_id = ?1", [sql(id)]);
+        if rows.is_none() {
+            self.report.record_lost_entry(path.as_str(), Origin::Trash, damaged("its S3 key is unreadable"))?;
+        }
+        Ok(rows.unwrap_or_default().pop())
     }
 
     /// The earlier versions of all files, without delete markers and directory markers.
@@ -203,13 +208,17 @@ impl<'a> Tree<'a> {
         let mut first_names = BTreeMap::new();
         while let Some((id, path)) = pending.pop() {
             if id != ROOT {
-                let query = "SELECT metadata FROM directories WHERE directory_id = ?1";
-                let metadata = to_map(row::one(self.names.tables(), query, [sql(id)]).unwrap_or_default());
+                let metadata = self.directory_metadata(id, &path, origin)?;
                 visit(Entry { metadata, ..Entry::bare(path.clone(), None, origin) })?;
             }
             let aliases = "SELECT name, rest FROM aliases WHERE directory_id = ?1 ORDER BY rest";
-            let mut aliases = BTreeMap::from_iter(self.names.readable_rows::<(String, String)>(aliases, [sql(id)]).0);
-            let mut linked = self.linked_files(id);
+            let (aliases, has_all_aliases) = self.names.optional_rows::<(String, String)>(aliases, [sql(id)]);
+            let mut aliases = BTreeMap::from_iter(aliases);
+            let (mut linked, has_all_links) = self.linked_files(id);
+            if id != ROOT && !(has_all_aliases && has_all_links) {
+                let failure = damaged("some S3 keys or hard links in this directory are unreadable");
+                self.report.record_lost_entry(path.as_str(), origin, failure)?;
+            }
             let files = "SELECT version_id, name FROM files WHERE directory_id = ?1 ORDER BY name";
             for (version, path) in self.children(files, id, &path, origin)? {
                 let rest = aliases.remove(path.name().unwrap_or_default());
@@ -230,13 +239,30 @@ impl<'a> Tree<'a> {
         Ok(())
     }
 
-    /// The names in a directory that have hard links, each with the inode number and the id of its file.
-    fn linked_files(&self, directory: u64) -> BTreeMap<String, (u64, u64)> {
+    /// A directory whose attributes are unreadable becomes private (P9).
+    fn directory_metadata(
+        &self,
+        id: u64,
+        path: &RemotePath,
+        origin: Origin,
+    ) -> Result<BTreeMap<String, String>, Failure> {
+        let query = "SELECT metadata FROM directories WHERE directory_id = ?1";
+        if let Some(mut rows) = self.names.all_rows::<Encoded<MetadataList>>(query, [sql(id)]) {
+            return Ok(to_map(rows.pop().unwrap_or_default()));
+        }
+        let failure = damaged("its attributes are unreadable, so it gets the mode 700");
+        self.report.record_lost_entry(path.as_str(), origin, failure)?;
+        Ok([(MODE.to_owned(), "700".to_owned())].into())
+    }
+
+    /// The names in a directory that have hard links, each with the inode number and the id of its file. Also tells
+    /// whether every row was readable.
+    fn linked_files(&self, directory: u64) -> (BTreeMap<String, (u64, u64)>, bool) {
         let query = "SELECT name, number, file_id FROM file_names n WHERE directory_id = ?1 AND EXISTS (
                          SELECT 1 FROM file_names WHERE (number, bucket_id, file_id) = (n.number, n.bucket_id, n.file_id)
                          AND own_number != n.own_number) ORDER BY name";
-        let rows = row::all::<(String, u64, u64)>(self.names.tables(), query, [sql(directory)]).unwrap_or_default();
-        rows.into_iter().map(|(name, number, file)| (name, (number, file))).collect()
+        let (rows, is_complete) = self.names.optional_rows::<(String, u64, u64)>(query, [sql(directory)]);
+        (rows.into_iter().map(|(name, number, file)| (name, (number, file))).collect(), is_complete)
     }
 
     /// Whether `item` is a directory whose files are items of their own, or are in the history.

@@ -47,12 +47,13 @@ pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, vi
     let has_names = names.is_intact && names.state.applied().is_some() && !is_rolled_back;
     for id in unknown.into_iter().rev() {
         let query = "SELECT state, size, digest FROM versions WHERE version = ?1";
-        let rows =
-            clusters.iter().filter_map(|copy| row::one::<(State, u64, Digest)>(&copy.tables, query, [sql(id)]).ok());
+        let rows = clusters.iter().map(|copy| row::one::<(State, u64, Digest)>(&copy.tables, query, [sql(id)]));
+        let rows = Vec::from_iter(rows);
+        let is_unreadable = rows.iter().any(|found| matches!(found, Err(rusqlite::Error::SqliteFailure(..))));
         // State codes increase over a version's life, so the highest code comes from the most up-to-date member.
-        let sealed = rows.max_by_key(|(state, ..)| state.code());
+        let sealed = rows.into_iter().flatten().max_by_key(|(state, ..)| state.code());
         // If neither the names group nor a cluster knows the version, its upload did not finish.
-        if sealed.map_or(has_names, |(state, ..)| !state.holds_chunks()) {
+        if sealed.map_or(has_names && !is_unreadable, |(state, ..)| !state.holds_chunks()) {
             continue;
         }
         let replicas = tree.index.replicas(id)?;

@@ -56,7 +56,12 @@ impl Versioning {
     pub(super) fn read(names: &Names, target: &Installation, with_history: &BTreeSet<&str>) -> Result<Self, Failure> {
         let stores = names.stores();
         let mut buckets = BTreeMap::new();
-        for name in names.readable_rows::<String>("SELECT name FROM buckets ORDER BY bucket_id", ()).0 {
+        let (mut all, is_complete) = names.readable_rows::<String>("SELECT name FROM buckets ORDER BY bucket_id", ());
+        if !is_complete {
+            // The files of an unreadable bucket are copied too, and must respect the settings of the target.
+            all.extend(target.wait(target.client.list_bucket_details())?.into_iter().map(|it| it.bucket.name));
+        }
+        for name in BTreeSet::from_iter(all) {
             if stores.contains(&name) {
                 continue;
             }

@@ -211,17 +211,7 @@ fn files_that_only_snapshots_have_are_salvaged_once() {
 /// If any table is damaged, salvage searches for versions that have no name. That search must skip the parts of
 /// multipart uploads and the sources of copied files.
 fn check_damaged_table(intact: &StoppedInstallation) {
-    let stopped = StoppedInstallation::copy_of(&intact.path("data"));
-    stopped.remove(&["supernode-", "log.db"]);
-    let state = stopped.find(&["supernode-", "state-"]).into_iter().find(|path| path.extension().unwrap() == "db");
-    let tables = rusqlite::Connection::open(state.as_ref().unwrap()).unwrap();
-    let query = "SELECT (rootpage - 1) * page_size FROM sqlite_schema, pragma_page_size WHERE name = 'name_changes'";
-    let offset: u32 = tables.query_row(query, [], |row| row.get(0)).unwrap();
-    drop(tables);
-    let mut bytes = std::fs::read(state.as_ref().unwrap()).unwrap();
-    bytes[offset as usize] ^= 0xff;
-    std::fs::write(state.unwrap(), bytes).unwrap();
-
+    let stopped = intact.with_damaged_tables("name = 'name_changes'");
     let ran = stopped.run("salvage data --trash --to out");
     assert!(ran.err.contains("tables of a supernode are damaged"), "{}{}", ran.out, ran.err);
     assert_eq!(files_in(&stopped.path("out")), files_in(&intact.path("out")), "{}", ran.out);

@@ -6,6 +6,7 @@ mod history;
 mod locks;
 mod migration;
 mod stopped;
+mod unreadable;
 mod versions;
 
 use std::process::Command;

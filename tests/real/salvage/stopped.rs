@@ -100,6 +100,28 @@ impl StoppedInstallation {
         self.find(parts).iter().for_each(|path| std::fs::remove_file(path).unwrap());
     }
 
+    /// A copy without the supernode's log, in which the tables and indexes that `condition` selects from
+    /// `sqlite_schema` are unreadable. The installation must have had one supernode, and a clean stop.
+    pub(super) fn with_damaged_tables(&self, condition: &str) -> Self {
+        let stopped = Self::copy_of(&self.path("data"));
+        stopped.remove(&["supernode-", "log.db"]);
+        let states = stopped.find(&["supernode-", "state-"]);
+        let state = states.into_iter().find(|path| path.extension().unwrap() == "db").unwrap();
+        let query = format!(
+            "SELECT (rootpage - 1) * page_size FROM sqlite_schema, pragma_page_size WHERE rootpage > 0 AND {condition}"
+        );
+        let tables = rusqlite::Connection::open(&state).unwrap();
+        let offsets = service::row::all::<u32>(&tables, &query, []).unwrap();
+        drop(tables);
+        assert!(!offsets.is_empty(), "{condition}");
+        let mut bytes = std::fs::read(&state).unwrap();
+        for offset in offsets {
+            bytes[offset as usize] ^= 0xff;
+        }
+        std::fs::write(state, bytes).unwrap();
+        stopped
+    }
+
     /// Flips a bit in each replica of the file whose content repeats `word`. `offsets` has one offset per replica,
     /// relative to the start of the payload.
     pub(super) fn damage(&self, word: &str, offsets: [isize; 2]) {
