@@ -43,6 +43,10 @@ pub const VERSION_ID_BYTES_MAX: usize = 1024;
 pub const ATTRIBUTES_BYTES_MAX: usize = 16 << 10;
 /// The longest ETag of an imported version, in bytes.
 pub const ETAG_BYTES_MAX: usize = 128;
+/// The size of an [`import_digest`].
+pub const IMPORT_DIGEST_BYTES: usize = 16;
+/// The most digests in one `Change.remember_imports`.
+pub const IMPORT_DIGESTS_MAX: usize = 1024;
 /// The size limit of a request. It has room for the ids of [`PARTS_MAX`] parts.
 pub const REQUEST_BYTES_MAX: usize = 512 << 10;
 
@@ -259,6 +263,19 @@ pub fn tags_digest(tags: &[v1::Pair]) -> u64 {
 /// The value of `Origin.key_digest`: the first 8 bytes of the BLAKE3 digest of `key`, big endian.
 pub fn key_digest(key: &str) -> u64 {
     short_digest(key.as_bytes())
+}
+
+/// Identifies an import to the key with `key_digest`. Omits the source, whose address may change. Digests are stored,
+/// so their derivation must not change.
+pub fn import_digest(key_digest: u64, origin: &v1::Origin) -> [u8; IMPORT_DIGEST_BYTES] {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&key_digest.to_be_bytes()).update(&origin.modified_wall_millis.to_be_bytes());
+    for text in [origin.version_id.as_str(), origin.etag.as_str()] {
+        hasher.update(&(text.len() as u64).to_be_bytes()).update(text.as_bytes());
+    }
+    let mut digest = [0; IMPORT_DIGEST_BYTES];
+    hasher.finalize_xof().fill(&mut digest);
+    digest
 }
 
 fn short_digest(bytes: &[u8]) -> u64 {

@@ -35,6 +35,7 @@ mod installation;
 mod accounts;
 mod grants;
 mod history;
+mod imports;
 mod namesakes;
 mod placement;
 mod shares;
@@ -208,6 +209,7 @@ fn salvage(
             snapshot_copies::copy(&mut tree, history.versions(), &granted, &versioning, installation, copier)?;
             let copy = |entry: &Entry| copy_unnamed(entry, &granted, installation, copier);
             copier.copy_with(&copy, |send| unnamed::walk(&mut tree, sources, &scratch, send))?;
+            imports::carry_over(&names, installation, report)?;
             versioning.finish(installation, report)?;
             accounts.finish(&shared)?;
             trash::report_purged(&trashed, installation, report)

@@ -158,6 +158,7 @@ pub(super) fn change_objects(request: &ChangeObjectsRequest) -> Need {
     match level_of_changes(&request.changes) {
         levels::OBJECTS => OBJECTS,
         levels::PUBLIC_READ => PUBLIC_READ,
+        levels::PAST_IMPORTS => PAST_IMPORTS,
         later => Need::new(later, "imports and notification rules"),
     }
 }

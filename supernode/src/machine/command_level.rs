@@ -131,6 +131,7 @@ fn level_of_latest_fields(command: &Command) -> Option<FeatureLevel> {
         Command::PlanCopies(it) if !it.verdicts.is_empty() || it.conditions.iter().any(|seen| seen.dead) => {
             levels::VERIFIED_COPIES
         }
+        Command::ChangeObjects(it) if remembers_imports(&it.changes) => levels::PAST_IMPORTS,
         Command::AppendAudit(it) if it.batch.is_some() => levels::AUDIT_RULES,
         _ => return None,
     })
@@ -307,13 +308,19 @@ pub(crate) fn level_of_changes(changes: &[ObjectChange]) -> FeatureLevel {
         _ => false,
     };
     let mut actions = changes.iter().filter_map(|change| change.action.as_ref());
-    if actions.clone().any(needs_safeguards) {
+    if remembers_imports(changes) {
+        levels::PAST_IMPORTS
+    } else if actions.clone().any(needs_safeguards) {
         levels::SAFEGUARDS
     } else if actions.any(is_public) {
         levels::PUBLIC_READ
     } else {
         levels::OBJECTS
     }
+}
+
+fn remembers_imports(changes: &[ObjectChange]) -> bool {
+    changes.iter().any(|change| matches!(change.action, Some(Action::RememberImports(_))))
 }
 
 fn level_of_key(key: &log::CreateKey) -> FeatureLevel {

@@ -375,3 +375,22 @@ fn file_of_a_snapshot_stays_out_of_a_path_with_its_own_grant() {
         target.admin.exits(3, &format!("stat {path}"));
     }
 }
+
+#[test]
+fn target_remembers_the_imports_that_the_source_has_deleted() {
+    let origin =
+        wire::Origin { source: "source".into(), modified_wall_millis: 5, etag: "etag".into(), ..Default::default() };
+    let source = Store::start();
+    let attributes = Attributes { origin: Some(Box::new(origin.clone())), ..Default::default() };
+    source.put_with("admin", "deleted", "one", attributes);
+    source.admin.ok("delete --permanent --yes /admin/deleted");
+    let source = source.stop();
+
+    let target = Store::start();
+    target.salvage(0, &source, "");
+    let was_imported = |key: &str| {
+        let request = wire::FindImportRequest { bucket: "admin".into(), key: key.into(), origin: Some(origin.clone()) };
+        target.runtime.block_on(target.client.objects().find_import(request)).unwrap().was_imported
+    };
+    assert!(was_imported("deleted") && !was_imported("other"));
+}

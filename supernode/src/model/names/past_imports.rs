@@ -5,8 +5,8 @@
 
 use common::ids::BucketId;
 use proto::names_log::v1 as log;
-use proto::objects::key_digest;
 use proto::objects::v1::Origin;
+use proto::objects::{import_digest, key_digest};
 use rusqlite::Connection;
 use service::counter::Counter;
 use service::row::{self, Encoded, NUMBER_MAX, sql};
@@ -61,7 +61,7 @@ fn scan<M: prost::Message + Default>(
     position.set(tables, last.map_or(0, |(id, ..)| *id))?;
     for (_, bucket, message) in rows {
         if let Some(origin) = origin_of(message.0).filter(|origin| !origin.source.is_empty()) {
-            row::execute(tables, INSERT, (sql(bucket), digest(origin.key_digest, &origin)))?;
+            row::execute(tables, INSERT, (sql(bucket), import_digest(origin.key_digest, &origin)))?;
         }
     }
     Ok(())
@@ -73,22 +73,14 @@ pub(in crate::model) fn record(
     key: &str,
     origin: &Origin,
 ) -> rusqlite::Result<()> {
-    TABLES.execute(tables, INSERT, (sql(bucket), digest(key_digest(key), origin)))
+    record_digest(tables, bucket, &import_digest(key_digest(key), origin))
+}
+
+pub(crate) fn record_digest(tables: &Connection, bucket: BucketId, digest: &[u8]) -> rusqlite::Result<()> {
+    TABLES.execute(tables, INSERT, (sql(bucket), digest))
 }
 
 pub(crate) fn contains(tables: &Connection, bucket: BucketId, key: &str, origin: &Origin) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM past_imports WHERE bucket_id = ?1 AND digest = ?2)";
-    TABLES.one(tables, query, (sql(bucket), digest(key_digest(key), origin)))
-}
-
-/// Omits the source, whose address may change. Digests are stored, so their derivation must not change.
-fn digest(key_digest: u64, origin: &Origin) -> [u8; 16] {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(&key_digest.to_be_bytes()).update(&origin.modified_wall_millis.to_be_bytes());
-    for text in [origin.version_id.as_str(), origin.etag.as_str()] {
-        hasher.update(&(text.len() as u64).to_be_bytes()).update(text.as_bytes());
-    }
-    let mut digest = [0; 16];
-    hasher.finalize_xof().fill(&mut digest);
-    digest
+    TABLES.one(tables, query, (sql(bucket), import_digest(key_digest(key), origin)))
 }

@@ -5,7 +5,7 @@
 //! stored as the codes of `common::lifecycle`. No column holds a map or a float, because members compare their tables
 //! byte by byte.
 
-use consensus::FeatureLevel;
+use consensus::{FeatureLevel, level_of_tables};
 use rusqlite::Connection;
 use service::row::{self, sql, unreadable};
 
@@ -356,8 +356,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(include_str!("audit_users.sql"))?;
             connection.execute_batch(include_str!("change_times.sql"))?;
             connection.execute_batch(include_str!("key_ages.sql"))?;
-            connection.execute_batch(include_str!("past_imports.sql"))?;
-            past_imports::migrate(connection)?;
+            create_past_imports(connection)?;
             connection.execute_batch(include_str!("entry_grants.sql"))?;
             connection.execute_batch(include_str!("purge_rules.sql"))?;
             connection.execute_batch(include_str!("restores.sql"))?;
@@ -365,6 +364,20 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         }
         _ => Ok(()),
     }
+}
+
+fn create_past_imports(connection: &Connection) -> rusqlite::Result<()> {
+    connection.execute_batch(include_str!("past_imports.sql"))?;
+    past_imports::migrate(connection)
+}
+
+/// Gives a private copy of older tables the table `past_imports`, as an upgrade would. For `dbfs salvage`.
+///
+/// # Errors
+/// A row is unreadable.
+pub fn add_past_imports(copy: &Connection) -> rusqlite::Result<()> {
+    let lacks_table = (levels::SAFEGUARDS..levels::PAST_IMPORTS).contains(&level_of_tables(copy)?);
+    if lacks_table { create_past_imports(copy) } else { Ok(()) }
 }
 
 /// For the tables that are created on first use.

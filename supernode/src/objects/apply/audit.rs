@@ -6,7 +6,7 @@ use proto::audit::v1::{Record, Source};
 use proto::names_log::v1 as log;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, Outcome, PublicAccessBlock, PublicPath, Retention, VersioningState};
-use proto::objects::{is_version_id, path_of_key};
+use proto::objects::{IMPORT_DIGEST_BYTES, is_version_id, path_of_key};
 use proto::rights::Rights;
 use proto::webhooks::v1::Rule;
 use proto::webhooks::{RULES_MAX, name_in_arn};
@@ -78,6 +78,7 @@ fn describe(change: &Change) -> Option<Record> {
         Action::SetRequiresEncryption(on) => format!("requires_encryption={on}"),
         Action::SetLifecycle(it) => format!("lifecycle_rules={}", it.rules.len()),
         Action::SetCors(it) => format!("cors_rules={}", it.rules.len()),
+        Action::RememberImports(digests) => format!("past_imports={}", digests.len() / IMPORT_DIGEST_BYTES),
         Action::SetBucketTags(it) => format!("tags={}", it.tags.len()),
         Action::SetNotifications(it) => describe_notifications(&it.rules),
         Action::SetPolicy(it) => describe_policy(&it.paths),

@@ -5,12 +5,13 @@ use proto::buckets::v1::BucketConfig;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Outcome;
+use proto::objects::{IMPORT_DIGEST_BYTES, IMPORT_DIGESTS_MAX};
 use proto::rights::Rights;
 use proto::webhooks::v1::Rule;
 
 use super::request::Request;
 use crate::buckets;
-use crate::core::permission::Caller;
+use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::by_key;
 use crate::model::buckets::bucket::{self, Bucket};
@@ -18,7 +19,7 @@ use crate::model::buckets::settings::Configuration;
 use crate::model::buckets::update::Update;
 use crate::model::buckets::{create_delete, kv_store};
 use crate::model::error::ApplyError;
-use crate::model::names::{history, subtree_totals};
+use crate::model::names::{history, past_imports, subtree_totals};
 use crate::model::patches::blob;
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::{expire_trash, trash_item};
@@ -68,6 +69,21 @@ pub(super) fn set_notifications(request: Request<'_>, rules: &[Rule]) -> Result<
         it.settings.0.records_changes |= !rules.is_empty();
         it.rules.0.notifications = rules.to_vec();
     })
+}
+
+pub(super) fn remember_imports(request: Request<'_>, digests: &[u8]) -> Result<Outcome, ApplyError> {
+    let Request { at, caller, change, .. } = request;
+    check(caller, Action::Administer("import versions"))?;
+    let bucket = by_key::authorize_manage(at.tables, caller, &change.bucket)?.bucket;
+    let (digests, rest) = digests.as_chunks::<IMPORT_DIGEST_BYTES>();
+    if digests.len() > IMPORT_DIGESTS_MAX || !rest.is_empty() {
+        let message = format!("send at most {IMPORT_DIGESTS_MAX} digests of {IMPORT_DIGEST_BYTES} bytes");
+        return Err(Refusal::invalid(ErrorCode::Invalid, message).into());
+    }
+    for digest in digests {
+        past_imports::record_digest(at.tables, bucket.id, digest)?;
+    }
+    Ok(Outcome::default())
 }
 
 /// Lets `edit` change the bucket's grants to everyone.

@@ -58,6 +58,7 @@ fn run(request: Request<'_>) -> Result<Outcome, ApplyError> {
         }
         Action::ImportMarker(origin) => delete::import_marker(request, origin),
         Action::ImportAttributes(new) => attributes::import(request, new),
+        Action::RememberImports(digests) => bucket::remember_imports(request, digests),
         Action::AbortMultipart(id) => multipart::abort(request, *id),
         Action::CreateBucket(new) => bucket::create(request, new.object_lock),
         Action::DeleteBucket(_) => bucket::delete(request),

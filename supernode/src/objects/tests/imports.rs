@@ -5,15 +5,15 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::origin::Position::{self, NewerThan, OlderThan};
 use proto::objects::v1::{Attributes, Change, Origin, Outcome, Unit, VersioningState};
-use proto::objects::{UNKNOWN_VERSION, etag, path_of_key, v1 as wire, version_id};
+use proto::objects::{UNKNOWN_VERSION, etag, import_digest, key_digest, path_of_key, v1 as wire, version_id};
 use proto::rights::Rights;
 
 use super::objects::{change, copy, versioned};
 use crate::core::attributes::DAY_MILLIS;
 use crate::machine::fixture::TestGroup;
 use crate::model::buckets::bucket;
-use crate::model::levels;
 use crate::model::names::past_imports;
+use crate::model::{levels, schema};
 use crate::objects::read::{Object, list};
 
 pub(crate) fn origin(id: &str, modified_wall_millis: u64, position: Position) -> Origin {
@@ -273,4 +273,26 @@ fn upgrade_remembers_earlier_imports_even_if_moved_or_deleted() {
         assert!(was_imported("k", id), "{id}");
     }
     assert!(!was_imported("k", "e") && !was_imported("moved", "a"));
+}
+
+#[test]
+fn imports_of_older_tables_are_carried_to_another_installation_by_an_administrator() {
+    let mut source = TestGroup::at_level(levels::SETTINGS);
+    source.import("", 5, NewerThan(0)).unwrap();
+    assert_eq!(source.rename("ada", "/ada/k", "/ada/moved", false), "ok");
+    schema::add_past_imports(&source.tables).unwrap();
+    let digest: Vec<u8> = service::row::one(&source.tables, "SELECT digest FROM past_imports", []).unwrap();
+    let imported = origin("", 5, NewerThan(0));
+    assert_eq!(digest, import_digest(key_digest("k"), &imported));
+
+    let mut target = TestGroup::new();
+    let remember = |digests: Vec<u8>| change("", None, Action::RememberImports(digests.into()));
+    assert_eq!(target.change_object("ada", remember(digest.clone())).unwrap_err(), "E_DENIED");
+    for invalid in [vec![0; 17], digest.repeat(1025)] {
+        assert_eq!(target.change_object("root", remember(invalid)).unwrap_err(), "E_INVALID");
+    }
+    let bucket = bucket::by_name(&target.tables, "ada").unwrap().unwrap().id;
+    assert!(!past_imports::contains(&target.tables, bucket, "k", &imported).unwrap());
+    target.change_object("root", remember(digest)).unwrap();
+    assert!(past_imports::contains(&target.tables, bucket, "k", &imported).unwrap());
 }
