@@ -19,6 +19,7 @@ use service::row::{Encoded, FromRow};
 
 use super::grants::GrantedPaths;
 use super::installation::Installation;
+use super::mark::Mark;
 use super::names::Names;
 use super::namesakes::{self, UserRow};
 use super::report::{Report, damaged};
@@ -55,8 +56,6 @@ impl<'a> Accounts<'a> {
         buckets.retain(|(name, ..)| !self.is_store(name));
         buckets.iter().try_for_each(|(name, owner, _)| self.check_owner(name, owner, &users))?;
         let mut different = namesakes::of_users(&users, self.target)?;
-        // A run creates all users before it copies a file.
-        let is_repeated = different.is_empty() && users.iter().all(|user| self.user(&user.name).is_some());
         different.extend(namesakes::of_groups(self.names, self.target)?);
         // An unreadable row may have any name.
         if !has_all_users {
@@ -66,9 +65,10 @@ impl<'a> Accounts<'a> {
             different.extend(self.buckets_beyond(&buckets));
         }
         namesakes::require_merged(different, merged)?;
-        if !is_repeated {
-            namesakes::require_merged_buckets(granted, &self.buckets, merged)?;
-        }
+        let mark = Mark::of(self.names, self.target)?;
+        let is_affected = |name: &str| granted.may_be_in(name) || buckets.iter().any(|(other, ..)| other == name);
+        let unconfirmed = self.unconfirmed_buckets(is_affected, mark.as_ref(), merged)?;
+        namesakes::require_no_grants(&unconfirmed, granted)?;
         for UserRow { name, password_hash, admin, enabled } in &users {
             let subject = format!("user {name}");
             if self.user(name).is_some() {
@@ -97,8 +97,29 @@ impl<'a> Accounts<'a> {
                 self.apply_change(&subject, client.set_bucket_copies(name, *copies))?;
             }
             self.set_trash_and_links(name)?;
+            if let Some(mark) = mark.as_ref().filter(|_| !unconfirmed.contains(name)) {
+                self.apply_change(&subject, client.objects().change(mark.change(name)))?;
+            }
         }
         Ok(())
+    }
+
+    /// The affected buckets in which the target has entries of its own, unless `merged` has `/BUCKET`.
+    fn unconfirmed_buckets(
+        &self,
+        is_affected: impl Fn(&str) -> bool,
+        mark: Option<&Mark>,
+        merged: &[String],
+    ) -> Result<Vec<String>, Failure> {
+        let mut unconfirmed = Vec::new();
+        for details in &self.buckets {
+            let name = &details.bucket.name;
+            let needs_check = is_affected(name.as_str()) && !merged.contains(&format!("/{name}"));
+            if needs_check && namesakes::has_own_entries(details, mark, self.target)? {
+                unconfirmed.push(name.clone());
+            }
+        }
+        Ok(unconfirmed)
     }
 
     /// The target's users that `users` lacks, apart from the administrator who runs the salvage.

@@ -36,6 +36,7 @@ mod accounts;
 mod grants;
 mod history;
 mod imports;
+mod mark;
 mod namesakes;
 mod placement;
 mod shares;

@@ -30,6 +30,8 @@ pub(super) struct Names {
     pub(super) is_intact: bool,
     /// Whether the tables are known to hold every acknowledged change.
     pub(super) is_current: bool,
+    /// The id of the supernodes' group, which identifies the installation.
+    pub(super) group: Option<ClusterId>,
 }
 
 impl Names {
@@ -118,7 +120,7 @@ pub(super) fn load(sources: &Sources, scratch: &Scratch, report: &Report) -> Res
     let last = ends.chain(logs.iter().map(|log| log.last)).chain(states.iter().map(StateCopy::applied)).flatten().max();
 
     let empty = || StateCopy::empty(&names_machine(), &scratch.new_path()).map_err(|error| Scratch::failure(&error));
-    let mut best = Names { state: empty()?, is_intact: true, is_current: false };
+    let mut best = Names { state: empty()?, is_intact: true, is_current: false, group: None };
     let rank = |names: &Names| (names.state.applied(), names.is_intact);
     for state in states.into_iter().chain([empty()?]) {
         if rank(&best) < (last, true) {
@@ -126,6 +128,7 @@ pub(super) fn load(sources: &Sources, scratch: &Scratch, report: &Report) -> Res
         }
     }
 
+    best.group = groups.first().copied();
     let voters = best.state.voters;
     if best.state.applied().is_none() {
         report.record_loss(
@@ -178,5 +181,5 @@ fn replay(mut state: StateCopy, logs: &[LogCopy], report: &Report) -> Result<Nam
             false
         });
     }
-    Ok(Names { state, is_intact, is_current: false })
+    Ok(Names { state, is_intact, is_current: false, group: None })
 }

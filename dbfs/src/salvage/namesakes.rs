@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 
 use cli::output::failure::Failure;
 use client::access::{BucketDetails, Grantee, Rights};
-use client::names::SsoIdentities;
+use client::names::{ListOptions, SsoIdentities};
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 
 use super::grants::GrantedPaths;
 use super::installation::Installation;
+use super::mark::Mark;
 use super::names::Names;
 
 service::row! {
@@ -88,16 +89,28 @@ pub(super) fn require_merged(mut namesakes: Vec<String>, merged: &[String]) -> R
     )))
 }
 
-/// Fails if a grant or a share of the source would open a bucket in which the target has files of its own, unless
-/// `merged` has `/BUCKET`. Call it only if no earlier run can have filled the target's `buckets`.
-pub(super) fn require_merged_buckets(
-    granted: &GrantedPaths,
-    buckets: &[BucketDetails],
-    merged: &[String],
-) -> Result<(), Failure> {
-    let exposed = buckets.iter().filter(|it| it.used.get() > 0 && granted.may_be_in(&it.bucket.name));
-    let paths = exposed.map(|it| format!("/{}", it.bucket.name)).filter(|path| !merged.contains(path));
-    let list = Vec::from_iter(paths).join(",");
+/// Whether the target's bucket has entries of its own: it is not empty, and no earlier run has left `mark` in it.
+pub(super) fn has_own_entries(
+    bucket: &BucketDetails,
+    mark: Option<&Mark>,
+    target: &Installation,
+) -> Result<bool, Failure> {
+    let name = &bucket.bucket.name;
+    if mark.map_or(Ok(false), |mark| mark.is_in(name, target))? {
+        return Ok(false);
+    }
+    if bucket.used.get() > 0 {
+        return Ok(true);
+    }
+    // Empty files and directories use no space.
+    let mut pages = target.client.list_with_markers(&RemotePath::root().join(name)?, ListOptions::default());
+    Ok(target.wait(pages.next_page())?.is_some_and(|entries| !entries.is_empty()))
+}
+
+/// Fails if a grant or a share of the source could open one of the `unconfirmed` buckets.
+pub(super) fn require_no_grants(unconfirmed: &[String], granted: &GrantedPaths) -> Result<(), Failure> {
+    let exposed = unconfirmed.iter().filter(|name| granted.may_be_in(name));
+    let list = Vec::from_iter(exposed.map(|name| format!("/{name}"))).join(",");
     if list.is_empty() {
         return Ok(());
     }

@@ -394,3 +394,29 @@ fn target_remembers_the_imports_that_the_source_has_deleted() {
     };
     assert!(was_imported("deleted") && !was_imported("other"));
 }
+
+#[test]
+fn first_run_into_a_bucket_is_recognized_although_the_target_has_all_users() {
+    let source = Store::start();
+    source.admin.ok("group create staff");
+    source.admin.ok("bucket create docs");
+    for bucket in ["admin", "docs"] {
+        source.put(bucket, "file", "shared");
+        source.admin.ok(&format!("grant add /{bucket} --group staff --rights read"));
+    }
+    let source = source.stop();
+
+    let target = Store::start();
+    target.put("admin", "own", "");
+    for _ in 0..2 {
+        assert!(target.salvage(6, &source, "").err.contains("--merge /admin,"));
+        target.salvage(0, &source, "-n --merge /admin");
+    }
+    target.salvage(0, &source, "--merge /admin");
+    target.salvage(0, &source, "");
+
+    target.admin.ok("bucket delete --force --yes docs");
+    target.admin.ok("bucket create docs");
+    target.put("docs", "own", "private");
+    assert!(target.salvage(6, &source, "").err.contains("--merge /docs,"));
+}
