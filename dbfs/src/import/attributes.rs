@@ -37,11 +37,7 @@ impl Described {
     /// A reply omits the tags and the lock that the source's policy hides for this key. Only a request for the
     /// attribute itself fails then, so it is sent for each one that `head` does not show.
     pub(super) async fn of_get(session: &Session, listed: &Listed, head: &Head) -> Result<Self, Error> {
-        let tags = match &listed.details {
-            Some(details) if !details.tags.is_empty() => details.tags.clone(),
-            _ if session.readable.tags => session.source.tags(listed).await?,
-            _ => Vec::new(),
-        };
+        let tags = read_tags(session, listed).await?.unwrap_or_default();
         let source_lock = read_lock(session, listed, head).await?;
         let ForeignObject { metadata, headers, dropped } = ForeignObject::from_headers(&head.headers);
         let mut losses = describe_dropped(&dropped);
@@ -106,10 +102,10 @@ pub(super) async fn update(session: &Session, listed: &Listed, stored: &Stored) 
     if stored.provenance != Provenance::ThisSource {
         return Err(Error::Omitted("its tags or its lock differ, but it was imported from another URL".to_owned()));
     }
-    // Rights can differ between keys. Unlike a listing, these requests fail if the source hides the attribute.
+    // Rights can differ between keys. Unlike a listing, this request fails if the source hides the lock.
     let lock = if lock == stored.lock { lock } else { session.source.lock(listed).await? };
     let tags = match tags {
-        Some(_) => session.source.tags(listed).await?,
+        Some(tags) => tags,
         None => read_stored_tags(session, &listed.key, stored.version).await?,
     };
     let kept_lock = if session.limits.has_object_lock { lock } else { Lock::default() };
@@ -154,12 +150,13 @@ async fn read_lock(session: &Session, listed: &Listed, head: &Head) -> Result<Lo
     Ok(Lock { retention: asked.retention.or(shown.retention), legal_hold: asked.legal_hold || shown.legal_hold })
 }
 
-/// Returns `None` if the source does not show tags.
+/// Returns `None` if the source does not show tags. MinIO lists hidden tags like absent ones, so only a request proves
+/// that a version has none.
 async fn read_tags(session: &Session, listed: &Listed) -> Result<Option<Vec<Pair>>, Error> {
     Ok(match &listed.details {
-        _ if !session.readable.tags => None,
-        Some(details) => Some(details.tags.clone()),
-        None => Some(session.source.tags(listed).await?),
+        Some(details) if !details.tags.is_empty() => Some(details.tags.clone()),
+        _ if session.readable.tags => Some(session.source.tags(listed).await?),
+        _ => None,
     })
 }
 

@@ -122,7 +122,8 @@ def test_locked_bucket_moves_despite_a_writer_and_a_kill(locked: str, proxy: Pro
         assert error_of(s3.delete_object, **version, BypassGovernanceRetention=True) == "AccessDenied"
     proxy.requests.clear()
     assert list(move(locked, url=proxy.url)) == ["unchanged"]
-    assert len({request.key for request in proxy.requests if request.key}) == 1, "only the probe of the rights"
+    asked = {request.key for request in proxy.requests if request.key and "tagging" not in request.query}
+    assert len(asked) == 1, "only the probe of the rights"
 
 
 def test_second_run_carries_tags_locks_and_deletions(locked: str) -> None:

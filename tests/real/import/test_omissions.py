@@ -136,6 +136,17 @@ def test_attribute_that_a_policy_hides_for_some_keys_fails_every_run(locked: str
     assert_equal(locked)
 
 
+def test_first_tag_that_a_later_policy_hides_fails_the_run(locked: str) -> None:
+    put(locked, "a")
+    hidden = put(locked, "hidden")
+    move(locked)
+    minio.put_object_tagging(**hidden, Tagging=tagging(first="tag"))
+    restricted = environment_without("GetObjectTagging", f"{locked}/hidden")
+    assert list(move(locked, status=9, env=restricted)["reasons"]) == ["hidden"]
+    move(locked)
+    assert_equal(locked)
+
+
 def test_source_without_minio_extensions_is_asked_for_hidden_locks_and_headers(locked: str, proxy: Proxy) -> None:
     put(locked, "a")
     hidden = put(locked, "hidden")
