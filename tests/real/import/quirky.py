@@ -118,6 +118,9 @@ class Quirky(ThreadingHTTPServer):
     def list_versions(self, query: dict[str, str]) -> str:
         limit, marker = page_limit(query), query.get("key-marker", "")
         items = select(self.versions_after(query), query, marker)
+        if Quirk.TREE_ORDER in self.quirks:
+            in_directory = [it for it in self.versions_after(query) if f"{it.key}.versions" == query.get("prefix")]
+            items = [it for it in in_directory if it.id != "null"] + items
         if not query.get("prefix", "").endswith("/"):
             items = [item for item in items if not self.is_lost(item)]
         is_flat_sequel = marker and "delimiter" not in query

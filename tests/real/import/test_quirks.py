@@ -82,6 +82,16 @@ def test_quirks_of_real_servers_lose_nothing(quirks: Quirk) -> None:
         assert move(bucket, url=source.url) == {"unchanged": total}
 
 
+def test_history_behind_pages_of_longer_keys_is_copied() -> None:
+    bucket, histories = new_bucket(), create_histories(random.Random(0))
+    histories["gone"] = [Version("gone", "id2", 1_700_000_001, None), Version("gone", "id1", 1_700_000_000, b"old")]
+    for key in (f"gone-{number:02}" for number in range(2 * PAGE_ENTRIES)):
+        histories[key] = [Version(key, "id1", 1_700_000_000, b"longer")]
+    with Quirky(histories, Quirk.TREE_ORDER) as source:
+        move(bucket, url=source.url)
+    assert_complete(bucket, histories)
+
+
 def test_each_fault_is_named_and_a_later_run_repairs_it() -> None:
     bucket, histories = new_bucket(), create_histories(random.Random(0))
     with Quirky(histories, FAULTS | Quirk.SSE_S3) as source:

@@ -52,21 +52,16 @@ impl Source {
 
     /// Lists the versions and delete markers of the keys that start with `prefix`. The stream ends after an error.
     pub fn list(&self, prefix: &str) -> BoxStream<'static, Result<Listed, Error>> {
-        self.list_in_order(Query { has_details: self.lists_details, ..self.query(prefix) })
+        Listing::start(Pages::new(self, Query { has_details: self.lists_details, ..self.query(prefix) }), None)
     }
 
     /// Like [`Self::list`], for one key.
     pub fn list_key(&self, key: &str) -> BoxStream<'static, Result<Listed, Error>> {
-        let entries =
-            self.list_in_order(Query { has_details: self.lists_details, is_shallow: true, ..self.query(key) });
+        let pages = Pages::new(self, Query { has_details: self.lists_details, is_shallow: true, ..self.query(key) });
+        let history = pages.of_history(key);
+        let entries = Listing::start(pages, history);
         let key = key.to_owned();
         entries.try_take_while(move |entry| std::future::ready(Ok(entry.key == key))).fuse().boxed()
-    }
-
-    fn list_in_order(&self, query: Query) -> BoxStream<'static, Result<Listed, Error>> {
-        let listing = Listing { pages: Pages::new(self, query), order: Order::default() };
-        let pages = stream::try_unfold(listing, Listing::advance);
-        pages.map_ok(|entries| stream::iter(entries).map(Ok)).try_flatten().fuse().boxed()
     }
 
     /// Returns [`Error::Gone`] if `version` is no longer listed, and otherwise `error`. A 404 alone could hide a loss:
@@ -95,16 +90,31 @@ impl Source {
 
 struct Listing {
     pages: Pages,
+    /// For the listing of one key. SeaweedFS can fill the first page with longer keys before it reaches this one.
+    history: Option<Pages>,
     order: Order,
 }
 
 impl Listing {
+    fn start(pages: Pages, history: Option<Pages>) -> BoxStream<'static, Result<Listed, Error>> {
+        let pages = stream::try_unfold(Self { pages, history, order: Order::default() }, Self::advance);
+        pages.map_ok(|entries| stream::iter(entries).map(Ok)).try_flatten().fuse().boxed()
+    }
+
     async fn advance(mut self) -> Result<Option<(Vec<Listed>, Self)>, Error> {
         let mut ready = Vec::new();
-        let Some(page) = self.pages.next().await? else {
+        let Some(mut page) = self.pages.next().await? else {
             self.order.release(&mut ready);
             return Ok((!ready.is_empty()).then_some((ready, self)));
         };
+        if let Some(mut history) = self.history.take().filter(|_| self.pages.continues_beyond_prefix())
+            && let Some(found) = Box::pin(history.next()).await?
+            && let Some(key) = found.entries.first().map(|entry| entry.key.clone())
+        {
+            let null = page.entries.into_iter().filter(|entry| entry.key == key && entry.version_id.is_none());
+            page.entries = found.entries.into_iter().chain(null).collect();
+            self.pages = history;
+        }
         for entry in page.entries {
             self.order.add(entry, &mut ready)?;
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use proto::objects::KEY_BYTES_MAX;
 
 use super::connection::Source;
 use super::error::Error;
@@ -12,6 +13,8 @@ use crate::failure::Failure;
 const PAGE_ENTRIES: u32 = 1000;
 /// MinIO appends the id of its cached listing to a key marker.
 const MINIO_CACHE: &str = "[minio_cache:";
+/// SeaweedFS keeps the versions of a key, except the null version, in a directory with this suffix.
+const HISTORY_SUFFIX: &str = ".versions";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operation {
@@ -78,6 +81,10 @@ pub(super) struct Pages {
     milestone: Marker,
     /// The directories that were returned, and that the next page may repeat.
     returned: BTreeSet<String>,
+    /// Set by [`Pages::of_history`].
+    only_key: Option<String>,
+    /// The keys whose versions the last page may have skipped.
+    skipped_keys: Vec<String>,
 }
 
 impl Pages {
@@ -90,12 +97,36 @@ impl Pages {
             count: 0,
             milestone: start,
             returned: BTreeSet::new(),
+            only_key: None,
+            skipped_keys: Vec::new(),
         }
     }
 
     /// The same listing with another prefix.
     pub(super) fn of_directory(&self, prefix: String) -> Self {
         Self::new(&self.source, Query { prefix, ..self.query.clone() })
+    }
+
+    /// Lists the versions of `key` by the name of their directory in SeaweedFS. The releases that skip keys also match
+    /// a prefix with that name. Other servers return nothing. `None` if there can be no such listing.
+    pub(super) fn of_history(&self, key: &str) -> Option<Self> {
+        let prefix = format!("{key}{HISTORY_SUFFIX}");
+        if self.query.operation != Operation::ListObjectVersions || prefix.len() > KEY_BYTES_MAX {
+            return None;
+        }
+        let pages = Self::new(&self.source, Query { prefix, overlaps: false, ..self.query.clone() });
+        Some(Self { only_key: Some(key.to_owned()), ..pages })
+    }
+
+    /// The listings of the keys that the last page may have skipped.
+    pub(super) fn take_skipped(&mut self) -> Vec<Self> {
+        let keys = std::mem::take(&mut self.skipped_keys);
+        keys.iter().filter_map(|key| self.of_history(key)).collect()
+    }
+
+    /// Whether there is a next page, and it starts beyond the key that equals the prefix.
+    pub(super) fn continues_beyond_prefix(&self) -> bool {
+        self.next.as_ref().is_some_and(|next| next.key != self.query.prefix || next.version_id.is_empty())
     }
 
     /// A page has only names below the prefix. Pages may repeat entries, but not directories.
@@ -115,7 +146,21 @@ impl Pages {
             if self.query.operation == Operation::ListObjectsV2 && next.token.is_empty() {
                 self.query.operation = Operation::ListObjects;
             }
+            if self.query.overlaps && self.query.operation == Operation::ListObjectVersions {
+                let known = stems(&self.query.prefix, &after.key);
+                self.skipped_keys = stems(&self.query.prefix, &next.key);
+                self.skipped_keys.retain(|stem| !known.contains(stem));
+                page.directories.extend(self.skipped_keys.iter().map(|stem| format!("{stem}/")));
+            }
             self.next = Some(next);
+        }
+        if let Some(key) = &self.only_key {
+            page.entries.retain(|entry| entry.key == *key);
+            page.directories.clear();
+            if page.entries.is_empty() {
+                self.next = None;
+            }
+            return Ok(Some(page));
         }
         let prefix = &self.query.prefix;
         page.entries.retain(|entry| entry.key.starts_with(prefix));
@@ -166,4 +211,16 @@ fn overlap(page: &Page, after: &Marker) -> Option<Marker> {
     let last = names.last()?;
     let key = names.get(..names.len() * 3 / 4)?.iter().rfind(|name| *name != last)?;
     (**key > after.key).then(|| Marker { key: (*key).clone(), ..Marker::default() })
+}
+
+/// The beginnings of `marker`, a name in `directory`, that end before a byte below `0` or with the name.
+///
+/// SeaweedFS walks `a`, `a-1.versions`, `a.versions`, whereas the keys are in the order `a`, `a-1`, `a/`. So a page
+/// that starts after `a-1` can skip both the versions of `a` and the directory `a/`, and no other names.
+fn stems(directory: &str, marker: &str) -> Vec<String> {
+    let name = marker.strip_prefix(directory).unwrap_or_default().split('/').next().unwrap_or_default();
+    let ends = name.match_indices(|it: char| it < '0').map(|(end, _)| end).chain([name.len()]);
+    // MinIO refuses a prefix with such a directory.
+    let valid = ends.filter_map(|end| name.get(..end)).filter(|stem| !matches!(stem.trim(), "" | "." | ".."));
+    valid.map(|stem| format!("{directory}{stem}")).filter(|stem| stem.len() < KEY_BYTES_MAX).collect()
 }

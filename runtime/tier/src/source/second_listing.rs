@@ -45,11 +45,12 @@ impl Walk {
         {
             self.running.push(Box::pin(async move { Ok((pages.next().await?, pages)) }));
         }
-        let Some((page, pages)) = self.running.try_next().await? else { return Ok(None) };
+        let Some((page, mut pages)) = self.running.try_next().await? else { return Ok(None) };
         let Some(Page { entries, directories, .. }) = page else { return Ok(Some((Vec::new(), self))) };
         let children = Vec::from_iter(directories.into_iter().map(|directory| pages.of_directory(directory)));
+        let skipped = pages.take_skipped();
         self.waiting.push(pages);
-        self.waiting.extend(children);
+        self.waiting.extend(children.into_iter().chain(skipped));
         Ok(Some((entries, self)))
     }
 }

@@ -8,6 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use super::page::Page;
+use super::pages::{Pages, Query};
 use super::{Access, Error, Listed, Portion, Source};
 
 /// Each step is a text that the request must contain, and the reply.
@@ -129,6 +130,32 @@ async fn listing_advances_if_the_key_of_a_marker_is_listed_again() {
         ("key-marker=b&version-id-marker=3", page("b:2")),
     ];
     assert_eq!(list(open(script).await).await.unwrap(), "a:1 b:3 b:2");
+}
+
+#[tokio::test]
+async fn names_that_the_end_of_a_page_can_skip_are_listed_alone() {
+    let script = vec![
+        ("versions=", truncated("a-1:1! a-2:1! a-3:1! a-4:1!")),
+        ("prefix=a.versions&", page("a:2-! a:1 a.versions1:1!")),
+        ("key-marker=a-3&", truncated("a-4:1! a-5:1! a-6:1! a-7:1!")),
+    ];
+    let source = open(script).await;
+    let mut pages = Pages::new(&source, Query { is_shallow: true, overlaps: true, ..source.query("") });
+    assert_eq!(pages.next().await.unwrap().unwrap().directories, ["a/", "a-3/"]);
+    let history = pages.take_skipped()[0].next().await.unwrap().unwrap();
+    assert_eq!(Vec::from_iter(history.entries.iter().map(Listed::id_text)), ["2", "1"]);
+    assert_eq!(pages.next().await.unwrap().unwrap().directories, ["a-6/"]);
+    assert_eq!(pages.take_skipped().len(), 1);
+}
+
+#[tokio::test]
+async fn key_is_listed_whole_although_longer_keys_fill_its_page() {
+    let crowded = || ("prefix=a&", truncated("a:2! a-1:1! a-2:1! a-3:1!").replace("<VersionId>2", "<VersionId>null"));
+    for (history, expected) in [("a:3! a:1", "3 null 1"), ("", "null")] {
+        let source = open(vec![crowded(), ("prefix=a.versions&", page(history))]).await;
+        let ids = source.list_key("a").map_ok(|entry| entry.id_text().to_owned());
+        assert_eq!(ids.try_collect::<Vec<_>>().await.unwrap().join(" "), expected);
+    }
 }
 
 #[test]
