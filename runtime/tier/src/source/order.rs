@@ -52,6 +52,7 @@ impl Order {
             self.held.iter_mut().for_each(|version| version.is_latest = false);
         } else {
             put_latest_first(&mut self.held);
+            place_last_null(&mut self.held);
         }
         self.has_released = true;
         ready.append(&mut self.held);
@@ -77,7 +78,7 @@ impl Order {
 }
 
 /// Keeps the server's order if that begins with the only latest version, because times can be equal or decrease.
-/// SeaweedFS lists the null version last whatever its age, and always calls it the latest.
+/// SeaweedFS lists the null version last whatever its age, and its older releases always call it the latest.
 fn put_latest_first(versions: &mut [Listed]) {
     let age = |version: &Listed| (Reverse(version.modified.as_millis()), version.version_id.is_none());
     if !versions.iter().skip(1).any(|version| version.is_latest) {
@@ -89,4 +90,17 @@ fn put_latest_first(versions: &mut [Listed]) {
         version.is_latest = Some(index) == latest;
     }
     versions.sort_by_key(|version| (!version.is_latest, age(version)));
+}
+
+/// Moves a null version that is listed last above the earlier versions that are older. Only a time in whole seconds can
+/// be from SeaweedFS.
+fn place_last_null(versions: &mut [Listed]) {
+    let Some((_, earlier)) = versions.split_first_mut() else { return };
+    let Some(null) = earlier.last().filter(|last| last.version_id.is_none()) else { return };
+    let millis = null.modified.as_millis();
+    let older = earlier.iter().rev().skip(1).take_while(|version| version.modified.as_millis() < millis).count();
+    if millis.is_multiple_of(1000) {
+        let place = earlier.len() - 1 - older;
+        earlier.split_at_mut(place).1.rotate_right(1);
+    }
 }

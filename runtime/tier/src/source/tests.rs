@@ -114,6 +114,8 @@ async fn latest_version_comes_first_wherever_it_is_listed() {
         ("a:2 a:1 a:3!", "a:null a:2 a:1"),
         ("a:4! a:1 a:3!", "a:4 a:null a:1"),
         ("a:5! a:4 a:3!", "a:5 a:4 a:null"),
+        ("a:5! a:4 a:2 a:1 a:3", "a:5 a:4 a:null a:2 a:1"),
+        ("a:2! a:1 a:3", "a:2 a:null a:1"),
         ("a:1 a:2 a:4!", "a:4 a:2 a:1"),
     ] {
         let (first, rest) = entries.split_once(' ').unwrap();
