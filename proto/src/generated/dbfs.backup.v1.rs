@@ -75,6 +75,9 @@ pub struct ListBackupsReply {
     /// multipart upload.
     #[prost(string, repeated, tag = "141")]
     pub expiring_buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The timeline of the supernodes. 0 from release 0.4.0.
+    #[prost(uint64, tag = "142")]
+    pub timeline: u64,
 }
 /// The position after which the page begins; empty for the first page.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -32,8 +32,8 @@ pub struct Inode {
     /// truncation or an upload begins a new generation. 0 stands for the lineage. Since feature level 20.
     #[prost(uint64, tag = "5")]
     pub generation: u64,
-    /// Only for files, and only set by `SetAttributes.incomplete_digest`. The content that was to follow this version was
-    /// refused. A move or a copy of it replaces no file, and is refused with E_INCOMPLETE. Since feature level 22.
+    /// Only for files. Set by `SetAttributes.incomplete_digest`, and kept by copies and restores. The content that was to
+    /// follow this version was refused. A move or a copy of it replaces no file (E_INCOMPLETE). Since feature level 22.
     #[prost(bool, tag = "40")]
     pub is_incomplete: bool,
 }

@@ -874,6 +874,9 @@ pub struct Restored {
     /// Files of the directory remain to be restored, by the same command. Since feature level 22.
     #[prost(bool, tag = "2")]
     pub unfinished: bool,
+    /// The restore has ended, and the directory lacks files. Since feature level 22.
+    #[prost(bool, tag = "3")]
+    pub incomplete: bool,
 }
 /// The reply to Rename if the file's new path differs from `to`. Since feature level 13.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

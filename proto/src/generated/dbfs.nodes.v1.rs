@@ -89,6 +89,9 @@ pub struct HeartbeatRequest {
     /// The bytes that this node has stored as a primary since its last heartbeat, without holes, by upload id.
     #[prost(map = "uint64, uint64", tag = "16")]
     pub stored_bytes: ::std::collections::HashMap<u64, u64>,
+    /// The bytes of dropped replicas that compaction has yet to free, on disks that cannot punch holes.
+    #[prost(uint64, tag = "17")]
+    pub reclaiming_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BrokenLink {

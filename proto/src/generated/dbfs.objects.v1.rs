@@ -476,6 +476,10 @@ pub struct GetObjectRequest {
     /// Asks for `arrival` in the reply. Ignored with `version`.
     #[prost(bool, tag = "9")]
     pub with_arrival: bool,
+    /// The caller is going to upload a copy, which could not have the mark `Inode.is_incomplete`. A version with that mark
+    /// is refused with E_INCOMPLETE.
+    #[prost(bool, tag = "10")]
+    pub for_copy: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetObjectReply {
@@ -495,7 +499,7 @@ pub struct Arrival {
     /// The path may have had other content until this second since 1970. 0 if it has not since the entry was written.
     #[prost(uint64, tag = "1")]
     pub wall_seconds: u64,
-    /// The file has replaced other content that was written in the same second as its own.
+    /// The path may have had other content that was written in the same second as the file.
     #[prost(bool, tag = "2")]
     pub shares_second: bool,
 }
@@ -697,7 +701,7 @@ pub struct Change {
     pub version_id: ::prost::alloc::string::String,
     #[prost(
         oneof = "change::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 45"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 45"
     )]
     pub action: ::core::option::Option<change::Action>,
 }
@@ -742,6 +746,10 @@ pub mod change {
         /// Refused with E_PRECONDITION if the version is `edited`. Since feature level 20.
         #[prost(message, tag = "26")]
         ImportAttributes(super::Attributes),
+        /// Admin: makes `FindImport` report versions that this bucket has not imported itself. Their digests
+        /// (`proto::objects::import_digest`) follow each other, at most 1,024. Since feature level 22.
+        #[prost(bytes, tag = "27")]
+        RememberImports(::prost::bytes::Bytes),
         /// Unlike Access.CreateBucket, `create_bucket` and `delete_bucket` also accept an access key for `/` with `manage`
         /// or all other rights.
         #[prost(message, tag = "30")]

@@ -310,6 +310,9 @@ pub struct TicketRules {
     /// How far the time of a quiet names group is ahead of `names_time_millis`.
     #[prost(uint64, tag = "141")]
     pub unsettled_millis: u64,
+    /// The epoch to which that time belongs. Absent from older supernodes.
+    #[prost(uint64, optional, tag = "8")]
+    pub names_epoch: ::core::option::Option<u64>,
     /// Keys that sign tickets: current and previous.
     #[prost(message, repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<VerifyingKey>,

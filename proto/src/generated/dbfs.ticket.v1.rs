@@ -28,6 +28,10 @@ pub struct Body {
     /// The timeline of the supernodes that issued it. A node that follows an earlier one refuses the ticket.
     #[prost(uint64, tag = "45")]
     pub names_timeline: u64,
+    /// The epoch of the supernodes in which it was issued. A node refuses the ticket if their time may have gone back
+    /// since then. Absent in login tokens, in the tickets of servers, and from older supernodes.
+    #[prost(uint64, optional, tag = "11")]
+    pub names_epoch: ::core::option::Option<u64>,
     #[prost(oneof = "body::Purpose", tags = "4, 5, 6, 9, 10")]
     pub purpose: ::core::option::Option<body::Purpose>,
 }
