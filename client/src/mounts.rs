@@ -33,6 +33,13 @@ impl Client {
     }
 }
 
+/// Sorts the mounts of all pages. A supernode of release 0.4.0 ignores the token, so a mount may appear twice.
+fn merge_pages(mut mounts: Vec<wire::MountStatus>) -> Vec<wire::MountStatus> {
+    mounts.sort_by_cached_key(|status| (status.mount.as_ref().map(|mount| mount.path.clone()), status.mount_id));
+    mounts.dedup_by_key(|status| status.mount_id);
+    mounts
+}
+
 impl<'a> Mounts<'a> {
     /// Returns one file or directory.
     pub fn lookup(self, request: wire::LookupRequest) -> Reply<'a, wire::LookupReply> {
@@ -72,7 +79,7 @@ impl<'a> Mounts<'a> {
 
     /// Returns the WebDAV locks of all users that cover `path`, and with `below` those below it.
     pub fn path_locks(self, path: &RemotePath, below: bool) -> Reply<'a, Vec<wire::MountStatus>> {
-        let request = wire::ListMountsRequest { locks_at: path.to_string(), below };
+        let request = wire::ListMountsRequest { locks_at: path.to_string(), below, ..Default::default() };
         Box::pin(async move {
             self.0.0.require_level(levels::SAFEGUARDS, MOUNTS).await?;
             let reply: wire::ListMountsReply = self.0.read("list locks", request).await?;
@@ -80,10 +87,21 @@ impl<'a> Mounts<'a> {
         })
     }
 
-    /// Returns all mounts to an administrator. Any other caller gets their own.
+    /// Returns all mounts to an administrator, in order of path. Any other caller gets their own.
     pub fn list(self) -> Reply<'a, Vec<wire::MountStatus>> {
-        let spec = CallSpec::leader("list mounts", self.0.0.supernodes());
-        Box::pin(async move { Ok(self.0.0.ask(spec, wire::ListMountsRequest::default()).await?.mounts) })
+        Box::pin(async move {
+            let mut mounts = Vec::new();
+            let mut page_token = String::new();
+            loop {
+                let spec = CallSpec::leader("list mounts", self.0.0.supernodes());
+                let page = self.0.0.ask(spec, wire::ListMountsRequest { page_token, ..Default::default() }).await?;
+                mounts.extend(page.mounts);
+                page_token = page.next_page_token;
+                if page_token.is_empty() {
+                    return Ok(merge_pages(mounts));
+                }
+            }
+        })
     }
 
     /// Ends the lease and the locks of a mount.

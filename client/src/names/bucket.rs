@@ -32,8 +32,7 @@ impl Client {
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn list_buckets(&self) -> Result<Vec<Bucket>, Error> {
-        let reply = self.read("list buckets", wire::ListBucketsRequest {}).await?;
-        Ok(reply.buckets.into_iter().map(Bucket::from).collect())
+        Ok(self.list_bucket_details().await?.into_iter().map(|details| details.bucket).collect())
     }
 }
 

@@ -59,8 +59,7 @@ impl Client {
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn list_accounts(&self) -> Result<Vec<Account>, Error> {
-        let reply: names::ListUsersReply = self.read("list users", names::ListUsersRequest {}).await?;
-        reply.users.into_iter().map(Account::try_from).collect()
+        self.query_users().await?.into_iter().map(Account::try_from).collect()
     }
 
     /// The display name of the identity provider; `None` if single sign-on is not set up. Needs no login.

@@ -1,5 +1,6 @@
 //! Login and users.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::ids::UserId;
@@ -145,9 +146,22 @@ impl Client {
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn list_users(&self) -> Result<Vec<User>, Error> {
-        let request = wire::ListUsersRequest {};
-        let reply: wire::ListUsersReply = self.read("list users", request).await?;
-        reply.users.into_iter().map(User::try_from).collect()
+        self.query_users().await?.into_iter().map(User::try_from).collect()
+    }
+
+    pub(super) async fn query_users(&self) -> Result<Vec<wire::User>, Error> {
+        let mut users = Vec::new();
+        let mut names = BTreeSet::new();
+        let mut page_token = String::new();
+        loop {
+            let page = self.read("list users", wire::ListUsersRequest { page_token }).await?;
+            // A supernode of release 0.4.0 ignores the token, and repeats the first page.
+            users.extend(page.users.into_iter().filter(|user| names.insert(user.name.clone())));
+            page_token = page.next_page_token;
+            if page_token.is_empty() {
+                return Ok(users);
+            }
+        }
     }
 
     /// The [`CallSpec`] for calls that make the leader hash a password. Hashing is slow on a busy machine.

@@ -301,3 +301,16 @@ async fn client_returns_the_user_list_and_status() {
     assert_eq!(client.list_users().await.unwrap()[0].name, "me");
     assert_eq!(client.status().await.unwrap().names.leader.as_deref(), Some("supernode-1"));
 }
+
+#[tokio::test]
+async fn lists_of_users_and_buckets_include_every_page() {
+    let fake = Fake::start(1, 3).await;
+    let client = fake.client().await;
+    let user = NewUser { name: "you".to_owned(), password: "a long secret".to_owned(), role: Role::User, quota: None };
+    client.create_user(user).await.unwrap();
+    let users = client.list_users().await.unwrap();
+    assert_eq!(Vec::from_iter(users.iter().map(|user| user.name.as_str())), ["me", "you"]);
+    assert_eq!(client.list_accounts().await.unwrap().len(), 2);
+    assert_eq!(client.list_buckets().await.unwrap().len(), 2);
+    assert_eq!(fake.world.count("list bucket configs"), 2);
+}

@@ -4,7 +4,6 @@ use proto::access::v1 as wire;
 use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
-use service::row;
 
 use crate::context::access_change::authenticate_and_commit;
 use crate::context::call::Call;
@@ -12,7 +11,7 @@ use crate::context::login_session::LoginSession;
 use crate::core::page;
 use crate::core::permission::{Action, check};
 use crate::core::user_name::{self, Identity};
-use crate::model::access::user::User;
+use crate::model::access::user;
 
 const PAGE_USERS: u16 = 1000;
 
@@ -25,8 +24,7 @@ pub(crate) async fn list(
         .scan(move |tables| {
             check(session.caller(tables)?, Action::Administer("list the identities of users"))?;
             let after = page::position(&request.page_token)?.unwrap_or_default();
-            let query = "SELECT * FROM users WHERE name > ?1 ORDER BY name LIMIT ?2";
-            Ok(row::all::<User>(tables, query, (after, u32::from(PAGE_USERS)))?)
+            Ok(user::after(tables, &after, u32::from(PAGE_USERS))?)
         })
         .await?;
     let config = &call.context.config.sso;

@@ -98,8 +98,8 @@ async fn account_changes_require_authorization() {
     assert_eq!(code(ada.create_user(creating("eve")).await), "E_DENIED");
     assert_eq!(code(root.create_user(creating("ada")).await), "E_USER_EXISTS");
     assert_eq!(code(root.create_user(creating("Eve")).await), "E_USER_NAME");
-    assert_eq!(ada.list_users(names::ListUsersRequest {}).await.unwrap().users.len(), 1);
-    assert_eq!(root.list_users(names::ListUsersRequest {}).await.unwrap().users.len(), 2);
+    assert_eq!(ada.list_users(names::ListUsersRequest::default()).await.unwrap().users.len(), 1);
+    assert_eq!(root.list_users(names::ListUsersRequest::default()).await.unwrap().users.len(), 2);
     let changing =
         |user: &str, password: &str| names::SetPasswordRequest { user: user.to_owned(), password: password.to_owned() };
     assert_eq!(code(ada.set_password(changing("root", "mine now!")).await), "E_DENIED");
@@ -131,7 +131,7 @@ async fn account_changes_require_authorization() {
     // members.
     let promoting = || async { root.set_role(ranking("ada", names::UserRole::Admin)).await.ok() };
     eventually("the group to support role changes", promoting).await;
-    assert_eq!(ada.list_users(names::ListUsersRequest {}).await.unwrap().users.len(), 2);
+    assert_eq!(ada.list_users(names::ListUsersRequest::default()).await.unwrap().users.len(), 2);
     assert_eq!(ada.set_role(ranking("root", names::UserRole::User)).await.unwrap().role(), names::UserRole::User);
     assert_eq!(code(root.who_am_i(names::WhoAmIRequest {}).await), "E_TOKEN_REVOKED");
     assert_eq!(code(ada.set_role(ranking("ada", names::UserRole::User)).await), "E_LAST_ADMIN");
@@ -565,7 +565,7 @@ async fn a_token_that_was_revoked_reads_nothing() {
             ada.list(listing).await.map(drop),
             ada.search(searching).await.map(drop),
             ada.trash("/ada").await.map(drop),
-            ada.list_users(names::ListUsersRequest {}).await.map(drop),
+            ada.list_users(names::ListUsersRequest::default()).await.map(drop),
             ada.status(names::StatusRequest {}).await.map(drop),
         ]
     };

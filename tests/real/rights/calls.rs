@@ -183,7 +183,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "names.v1.Names/ReportCacheUse" => ask!(NamesClient.report_cache_use(names::ReportCacheUseRequest::default())),
         // Without a password, the request fails after the permission check.
         "names.v1.Names/CreateUser" => ask!(NamesClient.create_user(names::CreateUserRequest::default())),
-        "names.v1.Names/ListUsers" => ask!(NamesClient.list_users(names::ListUsersRequest {})),
+        "names.v1.Names/ListUsers" => ask!(NamesClient.list_users(names::ListUsersRequest::default())),
         "names.v1.Names/SetPassword" => {
             ask!(
                 NamesClient

@@ -139,9 +139,16 @@ impl Names for Supernode {
         self.answer_as_leader("create user", request, State::create_user).await
     }
 
+    /// Lists one user per page.
     async fn list_users(&self, request: Request<ListUsersRequest>) -> Answer<ListUsersReply> {
-        let users = |state: &mut State| state.accounts.iter().map(|account| account.user.clone()).collect();
-        self.answer_as_member("list users", request, |state, _| Ok(ListUsersReply { users: users(state) })).await
+        self.answer_as_member("list users", request, |state, asked| {
+            let position: usize = asked.page_token.parse().unwrap_or(0);
+            let mut rest = state.accounts.iter().skip(position);
+            let users = Vec::from_iter(rest.next().map(|account| account.user.clone()));
+            let next_page_token = rest.next().map(|_| (position + 1).to_string()).unwrap_or_default();
+            Ok(ListUsersReply { users, next_page_token })
+        })
+        .await
     }
 
     async fn set_password(&self, request: Request<SetPasswordRequest>) -> Answer<User> {

@@ -37,7 +37,7 @@ fn a_user_owns_the_bucket_of_their_name() {
     let bench = TestGroup::new();
     let bucket = bucket::by_name(&bench.tables, "ada").unwrap().unwrap();
     assert_eq!(bucket.owner, id_of(&bench, "ada"));
-    assert_eq!(user::all(&bench.tables, 10).unwrap().len(), 3);
+    assert_eq!(user::after(&bench.tables, "", 10).unwrap().len(), 3);
 }
 
 #[test]

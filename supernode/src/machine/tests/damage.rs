@@ -211,7 +211,7 @@ fn read_gateway_tables(tables: &Connection) -> rusqlite::Result<()> {
     entry_grant::at(tables, "/ada/shared/")?;
     service::row::all::<Period>(tables, "SELECT * FROM entry_periods", [])?;
     service::row::all::<Save>(tables, "SELECT * FROM entry_saves", [])?;
-    for one in user::all(tables, 100)? {
+    for one in user::after(tables, "", 100)? {
         share::of_user(tables, one.id)?;
         progress::used_bytes(tables, one.id)?;
     }
@@ -229,7 +229,7 @@ fn ids(tables: &Connection, statement: &str) -> Vec<u64> {
 
 /// Reads every row of every table, as requests and commands do.
 fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
-    for one in user::all(tables, 100)? {
+    for one in user::after(tables, "", 100)? {
         for owned in bucket::of_owner(tables, one.id)? {
             bucket::details(tables, owned.id)?;
             policy::of(tables, owned.id)?;

@@ -109,9 +109,9 @@ pub(crate) fn set_identity(connection: &Connection, user: UserId, identity: &str
     row::execute(connection, "UPDATE users SET password_hash = ?2 WHERE user_id = ?1", (sql(user), identity))
 }
 
-/// All users in order of name, at most `limit`.
-pub(crate) fn all(connection: &Connection, limit: u32) -> rusqlite::Result<Vec<User>> {
-    row::all(connection, "SELECT * FROM users ORDER BY name LIMIT ?1", [limit])
+/// Up to `limit` users in order of name, beginning after `name`.
+pub(crate) fn after(connection: &Connection, name: &str, limit: u32) -> rusqlite::Result<Vec<User>> {
+    row::all(connection, "SELECT * FROM users WHERE name > ?1 ORDER BY name LIMIT ?2", (name, limit))
 }
 
 /// The users who store most, at most `limit`.

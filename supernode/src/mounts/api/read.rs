@@ -90,11 +90,11 @@ pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<
 pub(crate) async fn mounts(call: Call, request: wire::ListMountsRequest) -> Result<wire::ListMountsReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
     let now = call.context.now();
-    let mounts = if request.locks_at.is_empty() {
-        call.scan(move |tables| Ok(list::mounts(tables, session.caller(tables)?, now)?)).await?
-    } else {
-        let (path, below) = (convert::parse_path(&request.locks_at)?, request.below);
-        call.read(move |tables| Ok(list::path_locks(tables, session.caller(tables)?, &path, below, now)?)).await?
-    };
-    Ok(wire::ListMountsReply { mounts })
+    if request.locks_at.is_empty() {
+        return call.scan(move |tables| list::mounts(tables, session.caller(tables)?, &request.page_token, now)).await;
+    }
+    let (path, below) = (convert::parse_path(&request.locks_at)?, request.below);
+    let mounts =
+        call.read(move |tables| Ok(list::path_locks(tables, session.caller(tables)?, &path, below, now)?)).await?;
+    Ok(wire::ListMountsReply { mounts, ..Default::default() })
 }

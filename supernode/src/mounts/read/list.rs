@@ -3,51 +3,72 @@
 use common::path::RemotePath;
 use common::time::ClusterTime;
 use prost::Message;
-use proto::mounts::v1::{DelegationStatus, MountStatus};
+use proto::mounts::v1::{DelegationStatus, ListMountsReply, MountStatus};
 use proto::rights::Rights;
 use rusqlite::Connection;
-use service::row::{self, unreadable};
+use service::row::{self, NUMBER_MAX, sql, unreadable};
 
+use crate::core::page;
 use crate::core::permission::Caller;
 use crate::model::access::rules;
 use crate::model::delegations;
+use crate::model::error::ApplyError;
 use crate::model::mounts::lock;
 use crate::model::mounts::path_lock::{self, Claim};
 use crate::model::mounts::registration::{self, Mount};
 
-const MOUNTS_MAX: u32 = 10_000;
+const PAGE_MOUNTS: u32 = if cfg!(test) { 4 } else { 10_000 };
 /// More than one user may hold, so a writer always learns of a lock of another user.
 const PATH_LOCKS_MAX: usize = 2000;
 const LOCKED_PATHS_MAX: u32 = 100;
-/// Beyond this size, a reply omits the locked and delegated paths. At four times this size, it ends.
-const DETAILED_BYTES_MAX: usize = 4 << 20;
+/// A page ends once it exceeds this size.
+const PAGE_BYTES: usize = 4 << 20;
 
-/// The mounts that `caller` may break, in order of path. If there are too many, the longest silent ones are omitted.
-pub(crate) fn mounts(tables: &Connection, caller: Caller, now: ClusterTime) -> rusqlite::Result<Vec<MountStatus>> {
-    let all: Vec<Mount> = if caller.admin && caller.key.is_none() {
-        row::all(tables, "SELECT * FROM mounts ORDER BY renewed_millis DESC LIMIT ?1", [MOUNTS_MAX])?
-    } else {
-        registration::of_user(tables, caller.id)?
-    };
-    let (scope, mut listed, mut bytes) = (rules::key_scope(tables, caller)?.0, Vec::new(), 0);
-    for mount in all.into_iter().filter(|mount| mount.is_live(now) || !mount.is_path_lock()) {
-        if bytes > 4 * DETAILED_BYTES_MAX || !(caller.controls(mount.user) || mount.belongs_to(tables, caller)?) {
+/// One page of the mounts that `caller` may break. Pages follow the mounts' ids, and each page is in order of path.
+pub(crate) fn mounts(
+    tables: &Connection,
+    caller: Caller,
+    page_token: &str,
+    now: ClusterTime,
+) -> Result<ListMountsReply, ApplyError> {
+    let position = page::position(page_token)?;
+    let first_id = position.map_or(Ok(0), |text| text.parse::<u64>()).map_err(|_| page::invalid_token())?;
+    let scope = rules::key_scope(tables, caller)?.0;
+    let mut reply = ListMountsReply::default();
+    let mut bytes = 0;
+    for (index, mount) in candidates(tables, caller, first_id.min(NUMBER_MAX))?.into_iter().enumerate() {
+        if index == PAGE_MOUNTS as usize || bytes > PAGE_BYTES {
+            reply.next_page_token = page::token(&mount.id.to_string());
+            break;
+        }
+        let has_ended = mount.is_path_lock() && !mount.is_live(now);
+        if has_ended || !(caller.controls(mount.user) || mount.belongs_to(tables, caller)?) {
             continue;
         }
-        let locks = lock::of_mount(tables, mount.id, if bytes > DETAILED_BYTES_MAX { 0 } else { LOCKED_PATHS_MAX })?;
+        let locks = lock::of_mount(tables, mount.id, LOCKED_PATHS_MAX)?;
         let (paths, mut status) = (locks.into_iter().map(|lock| lock.path), describe(tables, mount, now)?);
         status.locked_paths.extend(paths.filter(|path| path.parse().is_ok_and(|path| scope.contains(&path))));
         if let Some(unsaved) = status.mount.as_mut().and_then(|mount| mount.unsaved.as_mut()) {
             unsaved.paths.retain(|path| path.parse().is_ok_and(|path| scope.contains(&path)));
         }
-        if bytes <= DETAILED_BYTES_MAX {
-            status.delegations = delegations_within(tables, status.mount_id, &scope)?;
-        }
+        status.delegations = delegations_within(tables, status.mount_id, &scope)?;
         bytes += status.encoded_len();
-        listed.push(status);
+        reply.mounts.push(status);
     }
-    listed.sort_by_cached_key(|status| (status.mount.as_ref().map(|mount| mount.path.clone()), status.mount_id));
-    Ok(listed)
+    reply.mounts.sort_by_cached_key(|status| (status.mount.as_ref().map(|mount| mount.path.clone()), status.mount_id));
+    Ok(reply)
+}
+
+/// The mounts from `first_id` on, in order of id: enough for one page, and the first of the next.
+fn candidates(tables: &Connection, caller: Caller, first_id: u64) -> rusqlite::Result<Vec<Mount>> {
+    if caller.admin && caller.key.is_none() {
+        let query = "SELECT * FROM mounts WHERE mount_id >= ?1 ORDER BY mount_id LIMIT ?2";
+        return row::all(tables, query, (sql(first_id), PAGE_MOUNTS + 1));
+    }
+    let mut own = registration::of_user(tables, caller.id)?;
+    own.retain(|mount| mount.id >= first_id);
+    own.sort_by_key(|mount| mount.id);
+    Ok(own)
 }
 
 fn delegations_within(tables: &Connection, mount: u64, scope: &RemotePath) -> rusqlite::Result<Vec<DelegationStatus>> {

@@ -180,10 +180,25 @@ fn mount_belongs_to_its_user_and_needs_a_directory() {
     }
     assert_eq!(group.write(("bob", 2, false), "/ada/up/d/x", CHOSEN, b""), "E_LEASED");
     assert_eq!(group.change_mounts("bob", Change::BreakLease(2)), "E_MOUNT_NOT_FOUND");
-    let listed = |user: &str| list::mounts(&group.tables, group.as_caller(user), group.time()).unwrap().len();
+    let listed =
+        |user: &str| list::mounts(&group.tables, group.as_caller(user), "", group.time()).unwrap().mounts.len();
     assert_eq!(["root", "ada", "bob", &guest].map(listed), [4, 4, 0, 0]);
     group.now += LEASE_MILLIS;
     assert_eq!((group.mount(("ada", 7, false), Step::Begin, "/ada"), group.count("mounts")), ("ok".into(), 4));
+}
+
+#[test]
+fn mounts_beyond_a_page_are_on_the_next_one() {
+    let mut group = TestGroup::new();
+    for (id, user) in (1..).zip(["ada", "bob", "ada", "bob", "ada"]) {
+        assert_eq!(group.mount((user, id, false), Step::Begin, &format!("/{user}")), "ok");
+    }
+    let read = |token: &str| list::mounts(&group.tables, group.as_caller("root"), token, group.time()).unwrap();
+    let first = read("");
+    let second = read(&first.next_page_token);
+    let ids = Vec::from_iter(first.mounts.iter().chain(&second.mounts).map(|status| status.mount_id));
+    assert_eq!(ids, [1, 3, 2, 4, 5]);
+    assert_eq!(second.next_page_token, "");
 }
 
 #[test]

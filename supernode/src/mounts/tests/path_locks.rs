@@ -92,7 +92,7 @@ fn path_lock_needs_the_right_to_write_and_belongs_to_its_user() {
     assert_eq!([group.locks_at("bob", "/ada/d/f", true), group.locks_at("bob", "/ada/d", true)], [vec![8], vec![]]);
     group.grant("ada", "/ada/d", "bob", Rights::LIST);
     assert_eq!([group.locks_at("bob", "/ada", true), group.locks_at("bob", "/ada/secret", false)], [vec![8], vec![]]);
-    let listed = list::mounts(&group.tables, group.as_caller("root"), group.time()).unwrap();
+    let listed = list::mounts(&group.tables, group.as_caller("root"), "", group.time()).unwrap().mounts;
     assert_eq!(listed[0].locked_paths, ["/ada/d/f"]);
     assert_eq!(group.change_mounts("root", Change::BreakLease(8)), "ok");
     assert_eq!(group.locks_at("ada", "/ada", true), [9]);

@@ -194,7 +194,7 @@ impl Table {
     }
 
     async fn describe_state(&self) -> Vec<String> {
-        let users = self.as_root(names::ListUsersRequest {}).await.users;
+        let users = self.as_root(names::ListUsersRequest::default()).await.users;
         let buckets = self.as_root(proto::buckets::v1::ListBucketConfigsRequest::default()).await.buckets;
         let groups = self.as_root(access::ListGroupsRequest::default()).await.groups;
         let files =
