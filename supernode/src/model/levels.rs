@@ -159,6 +159,8 @@ pub(crate) const ENTRY_GRANTS: FeatureLevel = PURGE_RULES;
 pub(crate) const FREE_NAMES: FeatureLevel = PURGE_RULES;
 /// A mount learns that content has become lost, even if it trusts its cache (P14).
 pub(crate) const ANNOUNCED_LOSSES: FeatureLevel = PURGE_RULES;
+/// The access keys for a bucket never open a later bucket of that name (P9).
+pub(crate) const BUCKET_KEYS: FeatureLevel = PURGE_RULES;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = PURGE_RULES;

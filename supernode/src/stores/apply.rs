@@ -10,6 +10,7 @@ use service::row::{self, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
+use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::restrictions::{self, Restrictions};
@@ -48,8 +49,9 @@ pub(super) fn insert_bucket(
     name: &str,
     owner: UserId,
     wall_millis: u64,
+    keys: BucketKeys,
 ) -> rusqlite::Result<BucketId> {
-    let bucket = create_delete::insert(at, name, owner, wall_millis)?;
+    let bucket = create_delete::insert(at, name, owner, wall_millis, keys)?;
     // Add a restrictions row. Uploads check whether a bucket belongs to a store only if the bucket has such a row.
     restrictions::set(at.tables, bucket, &Restrictions::default())?;
     Ok(bucket)
@@ -68,7 +70,7 @@ pub(crate) fn create(
     let cluster = accepting_cluster(at, &command.cluster_id)?;
     let id = command.store_id;
     require_unused(at, cluster, id)?;
-    let bucket = insert_bucket(at, &command.name, owner.id, wall_millis)?;
+    let bucket = insert_bucket(at, &command.name, owner.id, wall_millis, BucketKeys::Revoked)?;
     row::execute(
         at.tables,
         "INSERT INTO kv_stores (store_id, bucket_id, cluster, shards, replicas, quota_bytes)

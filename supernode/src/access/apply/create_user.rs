@@ -11,6 +11,7 @@ use service::row::TableRow;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::core::user_name::{check_name, is_identity};
+use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::{bucket, create_delete};
@@ -68,6 +69,6 @@ pub(crate) fn insert(at: ApplyContext<'_>, command: &log::CreateUser) -> rusqlit
         created_wall_millis: command.wall_millis,
     };
     user.insert(at.tables)?;
-    create_delete::insert(at, name, user.id, command.wall_millis)?;
+    create_delete::insert(at, name, user.id, command.wall_millis, BucketKeys::Revoked)?;
     Ok(user)
 }

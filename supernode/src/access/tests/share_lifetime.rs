@@ -162,6 +162,24 @@ fn links_grants_and_administrators_keys_end_with_their_bucket() {
 }
 
 #[test]
+fn owners_key_for_a_deleted_bucket_does_not_open_the_next_one() {
+    // Below the level, a deletion leaves the key.
+    for (level, keys_left) in [(levels::BUCKET_KEYS, 1), (levels::POSIX_ACCESS, 2)] {
+        let mut group = TestGroup::at_level(level);
+        let limited = group.create_key("ada", "/ada", Rights::ALL).unwrap();
+        let unlimited = group.create_key("ada", "/", Rights::ALL).unwrap();
+        ok(group.change("ada", Change::DeleteBucket("ada".into())));
+        assert_eq!(group.count("access_keys"), keys_left);
+        if level < levels::BUCKET_KEYS {
+            group.migrate(levels::BUCKET_KEYS);
+        }
+        ok(group.change("ada", Change::CreateBucket(log::CreateBucket { name: "ada".into(), ..Default::default() })));
+        assert_eq!(group.try_put(&limited, "/ada/f", 1), "E_TOKEN_REVOKED");
+        ok(group.try_put(&unlimited, "/ada/f", 1));
+    }
+}
+
+#[test]
 fn link_ends_permanently_when_its_creator_loses_the_right() {
     let cases: [Case; 5] = [
         ("wider grant", |it| ok(it.grant("ada", "/ada/a", "@team", Rights::ALL)), &ALL),

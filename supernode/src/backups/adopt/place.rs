@@ -10,6 +10,7 @@ use proto::objects::path_of_key;
 use rusqlite::Connection;
 use service::row::{self, unreadable};
 
+use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::backups::staged;
@@ -88,7 +89,7 @@ fn private_bucket(at: ApplyContext<'_>, admin: &User, wall_millis: u64) -> rusql
     for name in [admin.name.clone(), SPARE_BUCKET.to_owned()].into_iter().chain(numbered) {
         let is_reserved = user::by_name(tables, &name)?.is_some_and(|user| user.id != admin.id);
         if !is_reserved && bucket::by_name(tables, &name)?.is_none() {
-            create_delete::insert(at, &name, admin.id, wall_millis)?;
+            create_delete::insert(at, &name, admin.id, wall_millis, BucketKeys::Revoked)?;
         }
         if let Some(bucket) = bucket::by_name(tables, &name)?
             && bucket.owner == admin.id

@@ -8,6 +8,7 @@ use rusqlite::Connection;
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::create_delete::{check_no_snapshots, find, has_entries, remove};
 use crate::model::buckets::kv_store;
@@ -40,7 +41,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<
         return Err(refusal.hint("`dbfs bucket delete --force` deletes its content and its trash permanently").into());
     }
     editor.end_leases()?;
-    Ok(remove(at, &bucket, details)?)
+    Ok(remove(at, &bucket, details, BucketKeys::Revoked)?)
 }
 
 /// Whether the bucket holds only expired trash, and can therefore be deleted as soon as that trash is released.

@@ -19,18 +19,36 @@ use crate::model::levels;
 /// row is deleted.
 pub(crate) const REVOCATION_KEPT: Duration = Duration::from_secs(3600);
 
-/// Revokes the keys that administrators have for paths in a deleted bucket. They would give access to the files of
-/// the next owner of that name. Other users have no rights in that owner's bucket.
-pub(crate) fn revoke_with_bucket(at: ApplyContext<'_>, name: &str) -> rusqlite::Result<()> {
-    if level_of_tables(at.tables)? < levels::SHARE_TARGETS {
+/// What becomes of the access keys for paths in a bucket when that bucket is removed or inserted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BucketKeys {
+    Revoked,
+    /// They belong to a dropped store, which may return under its name.
+    Kept,
+}
+
+/// Revokes the keys for paths in a deleted bucket, like its grants. They would open the next bucket of that name. Those
+/// of administrators are never kept. Such keys cannot delete a bucket, so no caller revokes its own key.
+pub(crate) fn revoke_with_bucket(at: ApplyContext<'_>, name: &str, keys: BucketKeys) -> rusqlite::Result<()> {
+    let level = level_of_tables(at.tables)?;
+    if level < levels::SHARE_TARGETS {
         return Ok(());
     }
+    let revokes_all = keys == BucketKeys::Revoked && level >= levels::BUCKET_KEYS;
     for key in access_key::in_bucket(at.tables, name)? {
-        if user::by_id(at.tables, key.user)?.is_some_and(|user| user.admin) {
+        if revokes_all || user::by_id(at.tables, key.user)?.is_some_and(|user| user.admin) {
             revoke_share_key(at, &key)?;
         }
     }
     Ok(())
+}
+
+/// Revokes the keys that a dropped store, or a deletion below [`levels::BUCKET_KEYS`], has left for a reused name.
+pub(crate) fn revoke_before_reuse(at: ApplyContext<'_>, name: &str, keys: BucketKeys) -> rusqlite::Result<()> {
+    if keys == BucketKeys::Kept || level_of_tables(at.tables)? < levels::BUCKET_KEYS {
+        return Ok(());
+    }
+    revoke_with_bucket(at, name, keys)
 }
 
 /// Deletes a share link. Normally this also records a revocation, which notifies the nodes. That step is skipped if the

@@ -13,8 +13,9 @@ use service::row::{self, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
+use crate::model::access::grant;
+use crate::model::access::revoke_keys::{self, BucketKeys};
 use crate::model::access::user::{self, UsageDelta, User};
-use crate::model::access::{grant, revoke_keys};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket, Details};
 use crate::model::buckets::settings;
@@ -53,7 +54,14 @@ pub(crate) fn check_no_snapshots(tables: &Connection, bucket: &Bucket) -> Result
 }
 
 /// Inserts the rows of an empty bucket.
-pub(crate) fn insert(at: ApplyContext<'_>, name: &str, owner: UserId, wall_millis: u64) -> rusqlite::Result<BucketId> {
+pub(crate) fn insert(
+    at: ApplyContext<'_>,
+    name: &str,
+    owner: UserId,
+    wall_millis: u64,
+    keys: BucketKeys,
+) -> rusqlite::Result<BucketId> {
+    revoke_keys::revoke_before_reuse(at, name, keys)?;
     let id = BucketId::new(counter::BUCKET.next(at.tables)?);
     let directory = DirectoryId::new(counter::DIRECTORY.next(at.tables)?);
     bucket::insert(
@@ -76,13 +84,18 @@ pub(crate) fn insert(at: ApplyContext<'_>, name: &str, owner: UserId, wall_milli
 }
 
 /// Deletes the rows and the grants of an empty bucket.
-pub(crate) fn remove(at: ApplyContext<'_>, bucket: &Bucket, details: Details) -> rusqlite::Result<()> {
+pub(crate) fn remove(
+    at: ApplyContext<'_>,
+    bucket: &Bucket,
+    details: Details,
+    keys: BucketKeys,
+) -> rusqlite::Result<()> {
     charge(at.tables, bucket.owner, details, -1)?;
     settings::record_erasure_policy(at.tables, bucket.id, None)?;
     row::execute(at.tables, "DELETE FROM buckets WHERE bucket_id = ?1", [sql(bucket.id)])?;
     row::execute(at.tables, "DELETE FROM directories WHERE directory_id = ?1", [sql(bucket.directory)])?;
     inode::touch(at, DirectoryId::new(ROOT), 0)?;
-    revoke_keys::revoke_with_bucket(at, &bucket.name)?;
+    revoke_keys::revoke_with_bucket(at, &bucket.name, keys)?;
     grant::remove_below(at.tables, &format!("/{}/", bucket.name))
 }
 

@@ -19,6 +19,7 @@ use service::row::NUMBER_MAX;
 
 use crate::core::next_step::ClusterPolicy;
 use crate::core::refusal::Refusal;
+use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::{public, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
@@ -257,7 +258,8 @@ impl Update {
 
     /// Inserts the bucket of [`Update::of_new`] with its settings.
     pub(crate) fn create(mut self, at: ApplyContext<'_>, wall_millis: u64) -> rusqlite::Result<()> {
-        self.bucket.id = create_delete::insert(at, &self.bucket.name, self.bucket.owner, wall_millis)?;
+        self.bucket.id =
+            create_delete::insert(at, &self.bucket.name, self.bucket.owner, wall_millis, BucketKeys::Revoked)?;
         self.write(at)
     }
 

@@ -14,6 +14,7 @@ use crate::buckets;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::by_key;
+use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::settings::Configuration;
 use crate::model::buckets::update::Update;
@@ -119,7 +120,7 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
     let details = bucket::details(at.tables, bucket.id)?.unwrap_or_default();
     let more = create_delete::has_entries(at.tables, bucket, details)?;
     if !more {
-        create_delete::remove(at, bucket, details)?;
+        create_delete::remove(at, bucket, details, BucketKeys::Revoked)?;
     }
     Ok(Outcome { more, ..Outcome::default() })
 }

@@ -2,6 +2,9 @@
 //!
 //! Invariant (P6): a cluster deletes a store only because of its tombstone, never because the store is missing from the
 //! list in a heartbeat reply. A tombstone stays until the cluster has committed the purge or is retired.
+//!
+//! Invariant (P9): access keys name a path, not a store. They outlast a drop only if no other dropped store has that
+//! name, so a restore under the old name never finds the keys of another store.
 
 use common::error::Kind;
 use proto::error::ErrorCode;
@@ -12,6 +15,7 @@ use service::row::{self, sql};
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::grant::{self, Grant};
+use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::{group, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::create_delete;
@@ -40,7 +44,10 @@ fn remove_bucket(at: ApplyContext<'_>, caller: Caller, name: &str, keeps_store: 
     check(caller, Action::Own { owner: found.as_ref().map(|store| store.owner), missing: &missing })?;
     let store = found.ok_or(missing)?;
     let (bucket, details) = create_delete::find(at.tables, caller, name)?;
-    if keeps_store && dropped_store::has_undo_window(at.tables, &store)? {
+    let is_restorable = keeps_store && dropped_store::has_undo_window(at.tables, &store)?;
+    let keeps_keys = is_restorable && dropped_store::all(at.tables)?.iter().all(|dropped| dropped.name != name);
+    let keys = if keeps_keys { BucketKeys::Kept } else { BucketKeys::Revoked };
+    if is_restorable {
         begin_window(at, &store, store.id)?;
         let statement = "INSERT INTO kv_dropped_grants (store_id, grantee, rights)
                          SELECT ?1, grantee, rights FROM grants WHERE prefix = ?2";
@@ -48,7 +55,7 @@ fn remove_bucket(at: ApplyContext<'_>, caller: Caller, name: &str, keeps_store: 
     } else {
         replace_with_tombstone(at.tables, store.cluster, store.id)?;
     }
-    Ok(create_delete::remove(at, &bucket, details)?)
+    Ok(create_delete::remove(at, &bucket, details, keys)?)
 }
 
 /// Adds the dropped store for the survivors of a reset, unless an earlier attempt has added it.
@@ -84,7 +91,8 @@ pub(crate) fn restore(
     };
     validate_name(&command.new_name)?;
     check_new(at, caller, &command.new_name, &owner)?;
-    let bucket = insert_bucket(at, &command.new_name, owner.id, wall_millis)?;
+    let keys = if command.new_name == store.name { BucketKeys::Kept } else { BucketKeys::Revoked };
+    let bucket = insert_bucket(at, &command.new_name, owner.id, wall_millis, keys)?;
     row::execute(at.tables, "UPDATE kv_stores SET bucket_id = ?2 WHERE store_id = ?1", (sql(store.id), sql(bucket)))?;
     for (grantee, rights) in dropped_store::grants(at.tables, store.id)? {
         if user::by_id(at.tables, grantee)?.is_some() || group::by_id(at.tables, grantee)?.is_some() {

@@ -70,6 +70,24 @@ fn drop_frees_the_name_and_restore_returns_the_grants() {
 }
 
 #[test]
+fn access_key_returns_with_its_store_and_opens_no_other() {
+    let mut group = with_store();
+    group.create_key("ada", "/db", Rights::READ).unwrap();
+    drop_store(&mut group, "ada", "db");
+    assert_eq!(restore(&mut group, "ada", "db"), "ok");
+    assert_eq!(group.count("access_keys"), 1);
+
+    drop_store(&mut group, "ada", "db");
+    assert_eq!(create(&mut group, store("db", 8)), "ok");
+    assert_eq!(group.count("access_keys"), 0);
+
+    group.create_key("ada", "/db", Rights::READ).unwrap();
+    drop_store(&mut group, "ada", "db");
+    assert_eq!(restore(&mut group, "ada", "db"), "ok");
+    assert_eq!(group.count("access_keys"), 0);
+}
+
+#[test]
 fn only_its_owner_or_the_end_of_its_window_purges_a_dropped_store() {
     let mut group = with_store();
     group.grant("ada", "/db", "bob", Rights::ALL);

@@ -231,7 +231,13 @@ impl<'a> Planner<'a> {
 
     fn plan_key(&mut self, desired: &DesiredKey) -> Result<Step, String> {
         let (id, user) = (&desired.folded_id(), &desired.user);
-        let step = desired.plan(self.current.keys.get(id), self.current.other_secrets.contains(id))?;
+        let known = self.current.keys.get(id);
+        let is_new = |bucket: &str| self.buckets.contains_key(bucket) && !self.current.buckets.contains_key(bucket);
+        // The creation of the bucket would revoke the key that this step takes as given.
+        if known.and_then(|known| known.path.bucket()).is_some_and(is_new) {
+            return Err("the key is for a deleted bucket; revoke it first".to_owned());
+        }
+        let step = desired.plan(known, self.current.other_secrets.contains(id))?;
         let Kind::Key { key, .. } = &step.kind else { return Ok(step) };
         let lacks_bucket = key.path.bucket().is_some_and(|bucket| !self.buckets.contains_key(bucket));
         let account = self.account(user)?;
@@ -263,19 +269,20 @@ mod tests {
     use super::*;
 
     /// Plans against an installation with the users `ada` and `bob`, the 5-byte bucket `docs`, and the group `team`,
-    /// which may read `docs`. `ada` has the key `app`, and the key `old` with an outdated secret.
+    /// which may read `docs`. `ada` has the key `app`, the key `old` with an outdated secret, and the key `left` for
+    /// the deleted bucket `gone`.
     fn plan_text(text: &str) -> Result<Vec<Step>, Failure> {
         let user = |name: &str| {
             (name.to_owned(), wire::User { name: name.to_owned(), ..Default::default() }.try_into().unwrap())
         };
         let docs = wire::Bucket { owner: "ada".to_owned(), bucket_used_bytes: 5, ..Default::default() };
-        let key = |id: &str| {
-            let (access_key_id, user, path) = (id.to_owned(), "ada".to_owned(), "/docs".to_owned());
+        let key = |id: &str, path: &str| {
+            let (access_key_id, user, path) = (id.to_owned(), "ada".to_owned(), path.to_owned());
             let key = proto::access::v1::AccessKey { access_key_id, user, path, rights: 2, ..Default::default() };
             (id.to_owned(), key.try_into().unwrap())
         };
         let current = CurrentState {
-            keys: [key("app"), key("old")].into(),
+            keys: [key("app", "/docs"), key("old", "/docs"), key("left", "/gone")].into(),
             other_secrets: ["old".to_owned()].into(),
             users: [user("ada"), user("bob")].into(),
             sso_users: ["bob".to_owned()].into(),
@@ -369,6 +376,7 @@ grants: [{path: /docs, group: team, rights: [read]}, {path: /docs, user: bob, ri
             ("keys: [{id: app, user: bob, secret_env: S}]", "a key of ada has this id"),
             ("keys: [{id: new, user: eve, secret_env: S}]", "no user"),
             ("keys: [{id: new, user: ada, path: /none, secret_env: S}]", "no such bucket"),
+            ("buckets: [{name: gone, owner: ada}]\nkeys: [{id: left, user: ada, secret_env: S}]", "deleted bucket"),
             (&many("groups", GROUPS_PER_USER_MAX, "members: [ada]"), "ada would be in more"),
         ] {
             let failure = plan_text(text).unwrap_err();
