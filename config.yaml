@@ -14,8 +14,10 @@ metrics:
   # host:port to bind. Empty: disabled.
   listen: ""
   # Bearer token for GET /metrics; probes need none. Empty: no token. A file that sets it must be readable only by its
-  # owner. Without a token, series that name users are served only on loopback.
+  # owner. Without a token, only root and the server's Unix user get the series that name users, on loopback.
   token: ""
+  # true: the same applies to the names of key-value stores. Always so with `dbfs server`, and on a loopback address.
+  hide_stores: false
   # File for the HTTP service discovery of Prometheus, served at GET /targets. `dbfs server` writes one. Empty: none.
   targets_file: ""
 

@@ -32,6 +32,7 @@ pub mod address;
 pub mod cache;
 pub mod disk;
 pub mod encryption;
+pub mod local_peer;
 pub mod net;
 pub mod private;
 pub mod tls;

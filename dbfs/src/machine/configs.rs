@@ -49,6 +49,8 @@ impl Settings {
             ServerRole::Gateway => config.gateway = self.gateway(record, process, &directory),
         }
         config.metrics.listen = to_bind(record, record.metrics_port(process));
+        // The port is open to the network, although the operator has not asked for it (P9).
+        config.metrics.hide_stores = true;
         config.metrics.targets_file = self.data.targets_file();
         config
     }

@@ -24,7 +24,7 @@ use crate::local::ready::ADMIN;
 
 /// The keys that `dbfs server` sets itself, by section.
 const MANAGED_KEYS: [(&str, &str); 4] = [
-    ("metrics", "listen targets_file"),
+    ("metrics", "listen hide_stores targets_file"),
     ("supernode", "name zone host data_dir identity_dir listen advertise found join"),
     (
         "chunkserver",

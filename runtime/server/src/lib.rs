@@ -25,3 +25,4 @@ pub mod background;
 pub mod metrics;
 pub mod probes;
 pub mod readiness;
+mod redaction;

@@ -10,17 +10,19 @@
 //! connections are evicted before those with a response in progress. A flood therefore cannot block the probes, whose
 //! failure would make a supervisor restart the process. The endpoint is plain HTTP, so it is disabled by default and
 //! should be bound to a loopback or private address. Metrics can require a token, but probes never do. Series that name
-//! a user are served only to peers that present the token or, if no token is configured, to loopback peers (P9).
+//! a user are served only to peers that present the token or, if no token is configured, to root and the process's own
+//! Unix user over loopback (P9). So are the names of stores, unless the operator has opened the port to a network.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::metrics::{MetricTable, ProcessMetrics, label, register_process_usage};
 use crate::readiness::Readiness;
+use crate::redaction;
 use crate::seams::Seams;
 use crate::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlot, ConnectionSlots};
 use bytes::Bytes;
+use common::local_peer;
 use common::net::{Connection, Listen};
 use common::shutdown::Shutdown;
 use common::task;
@@ -49,9 +51,11 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Config {
     /// The `host:port` to bind. Empty disables the endpoint.
     pub listen: String,
-    /// The bearer token required for `/metrics`. Empty allows anonymous access, but only loopback peers then get the
-    /// series that name users.
+    /// The bearer token required for `/metrics`. Empty allows anonymous access, but only root and the process's own
+    /// Unix user then get the series that name users, over loopback.
     pub token: String,
+    /// Whether the names of key-value stores are protected like those of users. On a loopback address, they always are.
+    pub hide_stores: bool,
     /// A file for Prometheus's HTTP service discovery, which is served at `/targets`. Empty disables that path.
     pub targets_file: PathBuf,
 }
@@ -99,7 +103,9 @@ pub async fn serve(config: &Config, owner: &Owner, seams: &Seams) -> Result<(), 
     register_process_usage(registry)?;
     let labels = vec![label("cluster", &owner.cluster), label("node", &owner.node)];
     let targets_file = config.targets_file.clone();
-    let sources = Sources { registry: registry.clone(), readiness: readiness.clone(), token, labels, targets_file };
+    let hides_stores = config.hide_stores || common::address::is_loopback(&config.listen);
+    let sources =
+        Sources { registry: registry.clone(), readiness: readiness.clone(), token, hides_stores, labels, targets_file };
     task::spawn(accept(listener, sources, seams.clock.clone(), shutdown.clone()));
     Ok(())
 }
@@ -111,6 +117,7 @@ struct Sources {
     readiness: Readiness,
     /// The digest of the token required for `/metrics`.
     token: Option<blake3::Hash>,
+    hides_stores: bool,
     /// The `cluster` and `node` labels of the process.
     labels: Vec<LabelPair>,
     targets_file: PathBuf,
@@ -130,9 +137,10 @@ async fn accept(mut listener: Box<dyn Listen>, sources: Sources, clock: Clock, s
 
 /// Answers one request and closes the connection.
 async fn answer_one(connection: Connection, sources: Sources, slot: &ConnectionSlot) -> hyper::Result<()> {
+    let local_user = local_peer::user_id(&connection);
     let service = service_fn(|request| {
         slot.busy_while(|| true);
-        std::future::ready(answer(&request, slot.address(), &sources))
+        std::future::ready(answer(&request, local_user, &sources))
     });
     let mut server = hyper::server::conn::http1::Builder::new();
     server.keep_alive(false);
@@ -146,23 +154,28 @@ fn may_read_metrics<B>(request: &Request<B>, token: Option<blake3::Hash>) -> boo
     token.is_none_or(|token| blake3::hash(shown.as_bytes()) == token)
 }
 
-fn is_loopback(peer: &str) -> bool {
-    peer.parse::<SocketAddr>().is_ok_and(|peer| peer.ip().to_canonical().is_loopback())
+/// These users can read the server's files anyway.
+fn is_root_or_own_user(user_id: u32) -> bool {
+    user_id == 0 || user_id == rustix::process::geteuid().as_raw()
 }
 
-fn has_user_label(family: &MetricFamily) -> bool {
-    family.get_metric().iter().flat_map(|series| series.get_label()).any(|label| label.name() == "user")
-}
-
-fn answer<B>(request: &Request<B>, peer: &str, sources: &Sources) -> hyper::http::Result<Response<Full<Bytes>>> {
+/// `local_user` is the Unix user of a loopback peer.
+fn answer<B>(
+    request: &Request<B>,
+    local_user: Option<u32>,
+    sources: &Sources,
+) -> hyper::http::Result<Response<Full<Bytes>>> {
     let (status, text) = match (request.method(), request.uri().path()) {
         (&Method::GET, "/metrics" | "/targets") if !may_read_metrics(request, sources.token) => {
             (StatusCode::UNAUTHORIZED, "send metrics.token as a bearer token\n".to_owned())
         }
         (&Method::GET, "/metrics") => {
             let mut families = gather_metrics(sources);
-            if sources.token.is_none() && !is_loopback(peer) {
-                families.retain(|family| !has_user_label(family));
+            if sources.token.is_none() && !local_user.is_some_and(is_root_or_own_user) {
+                redaction::drop_users(&mut families);
+                if sources.hides_stores {
+                    redaction::hide_stores(&mut families);
+                }
             }
             match TextEncoder::new().encode_to_string(&families) {
                 Ok(text) => (StatusCode::OK, text),
@@ -289,7 +302,7 @@ mod tests {
         let sources = Sources { token, ..Sources::default() };
         let ask = |path: &str, authorization: &str| {
             let request = Request::get(path).header("authorization", authorization).body(()).unwrap();
-            answer(&request, "127.0.0.1:1", &sources).unwrap().status().as_u16()
+            answer(&request, Some(0), &sources).unwrap().status().as_u16()
         };
         assert_eq!(ask("/metrics", "Bearer sesame"), 200);
         for wrong in ["", "sesame", "Bearer ", "Bearer sesam", "Bearer sesame2"] {
@@ -300,27 +313,30 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn series_that_name_users_need_the_token_or_a_loopback_peer() {
+    async fn names_of_users_and_stores_need_the_token_or_the_own_unix_user() {
         let registry = Registry::new();
-        for (name, label, value) in [("dbfs_private", "user", "ada"), ("dbfs_public", "kind", "user")] {
+        for (name, label, value) in
+            [("dbfs_private", "user", "ada"), ("dbfs_store", "store", "ada"), ("dbfs_public", "kind", "user")]
+        {
             let gauge = prometheus::IntGaugeVec::new(prometheus::Opts::new(name, "A test."), &[label]).unwrap();
             gauge.with_label_values(&[value]).set(1);
             registry.register(Box::new(gauge)).unwrap();
         }
         let shows_user = async |peer, token| {
-            let sources = Sources { registry: registry.clone(), token, ..Sources::default() };
+            let sources = Sources { registry: registry.clone(), token, hides_stores: true, ..Sources::default() };
             let request = Request::get("/metrics").header("authorization", "Bearer sesame").body(()).unwrap();
             let body = answer(&request, peer, &sources).unwrap().collect().await.unwrap().to_bytes();
             let text = String::from_utf8_lossy(&body);
             assert!(text.contains("dbfs_public{"), "{text}");
             text.contains("\"ada\"")
         };
-        for peer in ["127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
-            assert!(shows_user(peer, None).await, "{peer}");
+        let own = rustix::process::geteuid().as_raw();
+        for peer in [Some(0), Some(own)] {
+            assert!(shows_user(peer, None).await, "{peer:?}");
         }
-        for peer in ["192.0.2.1:1", "[2001:db8::1]:1", "[::ffff:192.0.2.1]:1", ""] {
-            assert!(!shows_user(peer, None).await, "{peer}");
-            assert!(shows_user(peer, Some(blake3::hash(b"sesame"))).await, "{peer}");
+        for peer in [Some(own + 1), None] {
+            assert!(!shows_user(peer, None).await, "{peer:?}");
+            assert!(shows_user(peer, Some(blake3::hash(b"sesame"))).await, "{peer:?}");
         }
     }
 }

@@ -70,6 +70,7 @@ fn settings_reach_every_machine_and_a_wrong_one_stops_at_the_first() {
     third.shell("rm -r share").ok();
     let _server = dbfs_tests::Foreground(third.command("server --disk d1").spawn().unwrap());
     within(PATIENCE, "a start", || third.shell("grep 90d share/dbfs/server/m3-supernode-1/config.yaml").code == 0);
+    third.shell("grep 'hide_stores: true' share/dbfs/server/m3-supernode-1/config.yaml").ok();
 }
 
 fn check_discovery(machine: &Machine) {
