@@ -2,7 +2,7 @@
 //!
 //! - An existing directory keeps its owner, mode, ACL and attributes.
 //! - A replaced local file keeps its owner, mode and ACL.
-//! - A restored entry and its parents get back their own.
+//! - A restored entry and its parents get back their own. A parent whose own are lost is private.
 //! - A new local file or directory gets no more than its stored mode and the umask allow, and never setuid or setgid.
 //!   Without a stored mode, it is created like any other.
 //! - A new entry inherits from its directory as usual.

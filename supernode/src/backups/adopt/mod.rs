@@ -265,5 +265,6 @@ fn link(editor: &Editor<'_>, slot: &Slot, row: &Version, is_outdated: bool) -> R
     } else {
         editor.reinstate_current(slot, row.id)?;
     }
+    editor.restrict_lost_parents(slot, row)?;
     Ok(RecoveredFile { path: slot.path(), version: row.id.get(), size: row.size_bytes, superseded, multipart_id: 0 })
 }

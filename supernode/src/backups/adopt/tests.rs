@@ -6,6 +6,7 @@ use common::time::ClusterTime;
 use consensus::{DivergenceContext, RebuildContext, Timeline};
 use prost::Message;
 use proto::backup::v1::{Origin, StoredVersion, Versions};
+use proto::metadata::MODE;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
 use proto::names_log::v1::reply::Body as Reply;
@@ -14,10 +15,12 @@ use proto::objects::v1::origin::Position;
 use proto::rights::Rights;
 
 use super::*;
+use crate::core::update::to_map;
 use crate::machine::fixture::{ALPHA, TestGroup, id_of};
 use crate::model::backups::{origin, staged};
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::names::tree;
 use crate::objects::tests::imports;
 use crate::objects::tests::objects::{change, versioned};
 
@@ -173,6 +176,33 @@ fn file_without_a_safe_path_goes_to_a_private_lost_and_found() {
     group.grant("root", "/root", "bob", Rights::READ);
     stage_paths(&mut group, ALPHA, &[(109, "/new/b")]);
     assert_eq!(adopt(&mut group), ["109 /lost-found/lost+found/new/b"]);
+}
+
+#[test]
+fn missing_parents_of_an_adopted_file_are_private() {
+    let mut group = TestGroup::new();
+    group.make_directory("ada", "/ada/kept");
+    roll_back(&group);
+    stage_paths(&mut group, ALPHA, &[(101, "/ada/kept/lost/deeper/f")]);
+    adopt(&mut group);
+    let mut directory = bucket::by_name(&group.tables, "ada").unwrap().unwrap().directory;
+    for (name, mode) in [("kept", None), ("lost", Some("0700")), ("deeper", Some("0700"))] {
+        directory = tree::child(&group.tables, directory, name).unwrap().unwrap();
+        let entries = to_map(&tree::metadata(&group.tables, directory).unwrap().entries);
+        assert_eq!(entries.get(MODE).map(String::as_str), mode, "{name}");
+    }
+}
+
+#[test]
+fn origin_keeps_the_mode_of_a_file_with_large_metadata() {
+    let mut group = TestGroup::new();
+    let entry = |key: &str, value: String| log::Metadata { key: key.to_owned(), value };
+    let metadata = vec![entry("note", "x".repeat(5000)), entry(MODE, "0600".to_owned())];
+    let command = log::OpenUpload { metadata, ..group.open_command("ada", "/ada/a") };
+    let id = group.open_with(command).unwrap();
+    group.publish(id, 10);
+    let origin = origin::of_upload(&group.tables, id).unwrap();
+    assert_eq!(decode_metadata(&origin).entries, [entry(MODE, "0600".to_owned())]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use common::ids::UploadId;
 use consensus::level_of_tables;
 use prost::Message;
 use proto::backup::v1::{FoldOrigin, Origin, StoredVersion};
+use proto::metadata::OF_ACCESS;
 use proto::names_log::v1::MetadataList;
 use proto::objects::v1::Attributes;
 use rusqlite::Connection;
@@ -20,7 +21,7 @@ use crate::model::patches::{base, fold, member};
 use crate::model::uploads::session;
 use crate::model::versions::{multipart, version};
 
-/// Larger metadata is left out.
+/// Of larger metadata, only the mode, the owner and the group are kept (P9).
 const METADATA_BYTES_MAX: usize = 4 << 10;
 
 /// The origin of the published `upload`. For a copy, it has a path only while the session of the original exists.
@@ -89,8 +90,11 @@ fn of_fold(tables: &Connection, position: Position) -> rusqlite::Result<Origin> 
 }
 
 fn encode_metadata(metadata: MetadataList) -> Vec<u8> {
-    let metadata = MetadataList { replica: None, commit: None, ..metadata };
-    Some(metadata.encode_to_vec()).filter(|bytes| bytes.len() <= METADATA_BYTES_MAX).unwrap_or_default()
+    let whole = MetadataList { replica: None, commit: None, ..metadata };
+    let entries = whole.entries.iter().filter(|entry| OF_ACCESS.contains(&entry.key.as_str())).cloned().collect();
+    let access = MetadataList { entries, ..MetadataList::default() };
+    let fitting = [whole, access].into_iter().find(|list| list.encoded_len() <= METADATA_BYTES_MAX);
+    fitting.unwrap_or_default().encode_to_vec()
 }
 
 /// Like [`of_stored`], for an adoption. Tables without patches take a fold for an ordinary upload.

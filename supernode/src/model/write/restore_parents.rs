@@ -2,12 +2,15 @@
 
 use common::ids::DirectoryId;
 use consensus::level_of_tables;
+use proto::access_rule::stored;
 use proto::names_log::v1::MetadataList;
 use service::row::unreadable;
 
+use crate::core::update::{to_log, to_map};
 use crate::model::levels;
 use crate::model::names::former::{self, Original, Past};
 use crate::model::names::history;
+use crate::model::names::slot::Slot;
 use crate::model::names::tree;
 use crate::model::snapshots::snapshot::View;
 use crate::model::trash::trash_merge;
@@ -52,6 +55,25 @@ impl Editor<'_> {
             Some(original) => self.recreate(id, original),
             None => self.pass_access_down(parent, id),
         })
+    }
+
+    /// Restricts the parents of `slot` that were just created for the recovered `row`. Their own attributes are lost.
+    pub(crate) fn restrict_lost_parents(&self, slot: &Slot, row: &Version) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        if level_of_tables(tables)? < levels::FULL_RESTORES {
+            return Ok(());
+        }
+        let file = to_map(&row.metadata.0.entries);
+        let mut parent = slot.above;
+        for name in &slot.parents {
+            // A superseded version has created no parents.
+            let Some(id) = tree::child(tables, parent, name)? else { break };
+            let inherited = to_map(&tree::metadata(tables, id)?.entries);
+            let entries = to_log(stored::of_lost_directory(inherited, &file)).map_err(unreadable)?;
+            tree::set_metadata(tables, id, MetadataList { entries, inherited: true, ..MetadataList::default() })?;
+            parent = id;
+        }
+        Ok(())
     }
 
     fn recreate(&self, id: DirectoryId, original: Original) -> rusqlite::Result<()> {
