@@ -200,7 +200,9 @@ impl Context {
         };
         if let Some(reason) = self.environment.incomplete_credentials(&profile.user) {
             if named.is_none() && self.options.profile.is_none() {
-                return Err(Failure::usage(reason).hint("complete the credentials, or unset them to use the saved login"));
+                return Err(
+                    Failure::usage(reason).hint("complete the credentials, or unset them to use the saved login")
+                );
             }
             self.console.warn(&format!("{reason}, so this command uses the saved login of {}", profile.user));
         }

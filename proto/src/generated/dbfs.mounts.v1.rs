@@ -625,11 +625,17 @@ pub struct ListMountsRequest {
     pub locks_at: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
     pub below: bool,
+    /// Only without `locks_at`.
+    #[prost(string, tag = "3")]
+    pub page_token: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListMountsReply {
     #[prost(message, repeated, tag = "1")]
     pub mounts: ::prost::alloc::vec::Vec<MountStatus>,
+    /// Empty on the last page. Release 0.4.0 has only one page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MountStatus {
