@@ -5,8 +5,8 @@
 //! automatically. With any other profile, the user must log in. An access key in the environment overrides every other
 //! login, even if the key is refused, and is never stored.
 //!
-//! Invariant (P9): unless a profile is named, the saved login never replaces empty or incomplete credentials. It may have
-//! more rights than the identity that was asked for.
+//! Invariant (P9): unless a profile is named, the saved login never replaces empty or incomplete credentials. It may
+//! have more rights than the identity that was asked for.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -167,8 +167,8 @@ impl Environment {
         self.0.remove(name);
     }
 
-    /// Describes credentials that ask for another identity than the saved login of `user`, but cannot log in. A password
-    /// alone asks for no other identity.
+    /// Describes credentials that ask for another identity than the saved login of `user`, but cannot log in. A
+    /// password alone asks for no other identity.
     pub(crate) fn incomplete_credentials(&self, user: &str) -> Option<String> {
         if self.value("DBFS_USER").is_some_and(|named| !named.eq_ignore_ascii_case(user)) {
             return Some("DBFS_USER is set without DBFS_PASSWORD".to_owned());
