@@ -152,7 +152,7 @@ impl Filesystem {
             let stored = self.while_progressing(self.store_closed_files()).await;
             // After a lazy unmount, programs may still be writing.
             self.context.close(stored.err().map(|_| "the servers did not accept the last changes".to_owned()));
-            self.recovery.rescue_all().await;
+            self.recovery.finish().await;
             self.context.forget_delegations();
             self.servers.cache.close().await;
             self.context.tasks.stop();
@@ -165,9 +165,7 @@ impl Filesystem {
     fn report(&self) -> Report {
         let Statistics { unsaved_files, refused_changes, .. } = *self.context.counts.lock();
         let failure = self.context.failure();
-        let unwritten = self.recovery.count_unwritten();
-        let lost =
-            (unwritten > 0).then(|| format!("{unwritten} of them could not be written to that directory either"));
+        let lost = self.recovery.describe_loss();
         let refused = (refused_changes > 0)
             .then(|| format!("the servers refused {refused_changes} of the queued changes of names"));
         Report {

@@ -1,38 +1,34 @@
 //! [`Recovery`] copies content that cannot be published to the recovery directory.
 //!
-//! Invariant: a copy has the file's name only if it is complete. Otherwise the name ends in `.partial`, and the copy
-//! has holes in place of the bytes that the servers did not supply. Content that the local disk refuses stays staged,
-//! and is tried again (P15).
+//! Invariant (P15): until the unmount, a failure that may pass never ends a rescue. Content that the local disk refuses
+//! stays staged, and a copy that the servers cannot complete keeps its drafts. Both are tried again.
 
-use std::fs::{DirBuilder, File, OpenOptions};
-use std::io;
-use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+mod partial_copy;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use common::path::RemotePath;
+use common::shutdown::Shutdown;
 use parking_lot::Mutex;
 use proto::mounts::UNSAVED_PATHS_MAX;
 use proto::mounts::v1::UnsavedFiles;
 use tokio::sync::Notify;
 
+use self::partial_copy::PartialCopy;
 use crate::context::Context;
-use crate::data::content::{BLOCK_BYTES, Content, Data};
-use crate::error::Result;
+use crate::data::content::Content;
 use crate::report::printable;
 use crate::servers::Servers;
 use crate::state::node::Location;
 use crate::tasks::run_blocking;
 
-const STEP_BYTES: u64 = 8 * BLOCK_BYTES;
-/// How long one step of a mount that has failed or is ending waits for the servers.
-const HURRIED_STEP_WAIT: Duration = Duration::from_secs(5);
-/// The unchanged part of a file is downloaded only up to this size.
-const BASE_BYTES_MAX: u64 = 8 << 30;
-/// How often a rescue is repeated while the local disk refuses it.
+/// How often a rescue is repeated after a failure that may pass.
 const RESCUE_PERIOD: Duration = Duration::from_secs(10);
+/// Each waiting copy is an open file. Beyond this number, a copy waits only if it lacks written bytes.
+const WAITING_COPIES_MAX: usize = 100;
 const COUNTED_FILES_MAX: usize = 10_000;
 
 pub(crate) struct Recovery {
@@ -42,6 +38,13 @@ pub(crate) struct Recovery {
     refused: Mutex<Vec<RefusedFile>>,
     /// Held while files are copied to the recovery directory.
     rescuing: tokio::sync::Mutex<()>,
+    /// The copies that still need bytes from the servers.
+    waiting: Mutex<Vec<PartialCopy>>,
+    /// Held while those bytes are downloaded. New rescues do not wait for that.
+    resuming: tokio::sync::Mutex<()>,
+    /// The number of copies that have ended without some written bytes.
+    lacking_writes: AtomicUsize,
+    ending: Shutdown,
     rescued: Notify,
 }
 
@@ -57,11 +60,15 @@ impl Recovery {
             servers: Arc::clone(servers),
             refused: Mutex::default(),
             rescuing: tokio::sync::Mutex::default(),
+            waiting: Mutex::default(),
+            resuming: tokio::sync::Mutex::default(),
+            lacking_writes: AtomicUsize::new(0),
+            ending: Shutdown::new(),
             rescued: Notify::new(),
         }
     }
 
-    /// Repeats the rescues that the local disk has refused, and saves all unpublished files if the mount fails.
+    /// Repeats the rescues that have failed, and saves all unpublished files if the mount fails.
     pub(crate) async fn run(&self) {
         let repeat = async {
             loop {
@@ -69,11 +76,24 @@ impl Recovery {
                 self.write_copies().await;
             }
         };
+        let resume = async {
+            loop {
+                self.context.clock.sleep(RESCUE_PERIOD).await;
+                self.resume_copies().await;
+            }
+        };
         let rescue_after_failure = async {
             self.context.wait_for_state(|_| false).await.ok();
             self.rescue_all().await;
         };
-        tokio::join!(repeat, rescue_after_failure);
+        tokio::join!(repeat, resume, rescue_after_failure);
+    }
+
+    /// Saves all unpublished files at the unmount, and makes the last attempt to complete each copy.
+    pub(crate) async fn finish(&self) {
+        self.ending.trigger();
+        self.rescue_all().await;
+        self.resume_copies().await;
     }
 
     /// Waits until another copy is in the recovery directory.
@@ -81,13 +101,18 @@ impl Recovery {
         self.rescued.notified().await;
     }
 
-    /// The number of files that the local disk has refused so far.
-    pub(crate) fn count_unwritten(&self) -> usize {
-        self.refused.lock().len()
+    /// Says how many files lack written bytes in the recovery directory too, if any do.
+    pub(crate) fn describe_loss(&self) -> Option<String> {
+        let unwritten = self.refused.lock().len();
+        let lacking = self.lacking_writes.load(Ordering::Relaxed);
+        if unwritten > 0 {
+            return Some(format!("{unwritten} of them could not be written to that directory either"));
+        }
+        (lacking > 0).then(|| format!("{lacking} of them could not be read back from the servers completely"))
     }
 
     /// Saves every file that has unpublished content, and drops that content.
-    pub(crate) async fn rescue_all(&self) {
+    async fn rescue_all(&self) {
         {
             let state = &mut *self.context.state();
             for id in state.tree.unsaved() {
@@ -115,14 +140,16 @@ impl Recovery {
     async fn write_copies(&self) {
         // Two callers may meet here. The second must not end the process while the first still writes.
         let _rescuing = self.rescuing.lock().await;
-        let refused = std::mem::take(&mut *self.refused.lock());
+        let mut refused = std::mem::take(&mut *self.refused.lock());
+        // The download of sent chunks may take long, and the process may be killed meanwhile.
+        refused.sort_by_cached_key(|file| file.content.relies_on_draft());
         for file in refused {
             self.context.staging.shrink().await;
             let at = &file.location;
-            match Box::pin(self.write_copy(&file.content, at)).await {
+            match Box::pin(PartialCopy::create(&self.context, &self.servers, &file.content, at)).await {
                 Ok(copy) => {
-                    tracing::error!(path = %at.path, copy = %copy.display(), "a file was not published; saved a copy");
-                    self.rescued.notify_one();
+                    drop(file);
+                    Box::pin(self.complete(copy)).await;
                 }
                 Err(error) => {
                     tracing::error!(path = %at.path, %error, "a file was not published, and cannot be saved yet");
@@ -132,91 +159,39 @@ impl Recovery {
         }
     }
 
-    async fn write_copy(&self, content: &Content, at: &Location) -> Result<PathBuf> {
-        let name = at.place.name.clone();
-        let nested = self.context.options.recovery_directory.join(at.path.as_str().trim_start_matches('/'));
-        // The path may be too long here, or lead through an earlier copy.
-        let flat = self.context.options.recovery_directory.join(&name);
-        let create = move || create_unused(&nested, ".partial").or_else(|_| create_unused(&flat, ".partial"));
-        let cache = self.servers.cache.clone();
-        let (partial, file) = run_blocking(move || cache.with_room(create)).await?;
-        let file = Arc::new(file);
-        let filled = self.fill_copy(content, at, &file).await;
-        let size = content.size;
-        let cache = self.servers.cache.clone();
-        run_blocking(move || {
-            let is_complete = filled == Ok(true) && file.set_len(size).is_ok();
-            let filled = filled.map_err(|error| io::Error::new(error.errno.kind(), error));
-            if let Err(error) = filled.and_then(|_| client::durable::sync(&file, &partial)) {
-                std::fs::remove_file(&partial).ok();
-                return Err(error);
+    async fn resume_copies(&self) {
+        let _resuming = self.resuming.lock().await;
+        let waiting = std::mem::take(&mut *self.waiting.lock());
+        for copy in waiting {
+            if !copy.is_deleted() {
+                Box::pin(self.complete(copy)).await;
             }
-            if !is_complete {
-                return Ok(partial);
-            }
-            let (complete, _) = cache.with_room(|| create_unused(&partial.with_file_name(&name), ""))?;
-            common::disk::rename_durably(&partial, &complete).map(|()| complete)
-        })
-        .await
+        }
     }
 
-    /// Writes the staged bytes, then the sent ones, and then the unchanged ones. Returns whether it wrote them all.
-    async fn fill_copy(&self, content: &Content, at: &Location, file: &Arc<File>) -> Result<bool> {
-        let mut sent = Vec::new();
-        for extent in content.extents() {
-            let range = extent.range();
-            match extent.data {
-                Data::Memory(_) | Data::Disk(_) => self.copy_range(content, at, range, file).await?,
-                Data::Sent(_) => sent.push(range),
-                Data::Zeros | Data::Base => {}
-            }
-        }
-        if !self.download_ranges(content, at, sent, file).await {
-            return Ok(false);
-        }
-        // The servers have the unchanged bytes too, so these must leave room for further rescues.
-        let free_bytes =
-            rustix::fs::fstatvfs(file).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        if content.base_bytes()
-            > BASE_BYTES_MAX.min(free_bytes.saturating_add(self.servers.cache.statistics().bytes) / 2)
-        {
-            return Ok(false);
-        }
-        let unchanged = content.view(0..content.size).extents.into_iter().filter(|it| matches!(it.data, Data::Base));
-        let unchanged = unchanged.map(|it| it.range()).collect();
-        Ok(self.download_ranges(content, at, unchanged, file).await)
-    }
-
-    /// Returns false at the first failure.
-    async fn download_ranges(
-        &self,
-        content: &Content,
-        at: &Location,
-        ranges: Vec<Range<u64>>,
-        file: &Arc<File>,
-    ) -> bool {
-        for range in ranges {
-            for start in range.clone().step_by(STEP_BYTES as usize) {
-                let wait = if self.context.writable_state().is_ok() {
-                    self.context.options.outage_timeout
-                } else {
-                    HURRIED_STEP_WAIT
-                };
-                let step = self.copy_range(content, at, start..range.end.min(start + STEP_BYTES), file);
-                if self.context.clock.timeout(wait, step).await != Some(Ok(())) {
-                    return false;
+    /// Makes one attempt to complete `copy`, and keeps the copy for another attempt if the failure may pass.
+    async fn complete(&self, mut copy: PartialCopy) {
+        let is_last_attempt = self.ending.is_triggered();
+        let outcome = copy.complete(&self.ending).await;
+        let may_wait = !is_last_attempt && (copy.lacks_writes() || self.waiting.lock().len() < WAITING_COPIES_MAX);
+        match outcome {
+            Err(error) if may_wait => {
+                if !std::mem::replace(&mut copy.has_waited, true) {
+                    tracing::error!(
+                        path = %copy.location.path, copy = %copy.path.display(), %error,
+                        "a file was not published, and its copy is still partial; remove the cause before you unmount"
+                    );
+                    self.rescued.notify_one();
                 }
+                self.waiting.lock().push(copy);
+            }
+            _ => {
+                let path = &copy.location.path;
+                tracing::error!(%path, copy = %copy.path.display(), "a file was not published; saved a copy");
+                self.lacking_writes.fetch_add(usize::from(copy.lacks_writes()), Ordering::Relaxed);
+                self.rescued.notify_one();
             }
         }
-        true
-    }
-
-    async fn copy_range(&self, content: &Content, at: &Location, range: Range<u64>, file: &Arc<File>) -> Result<()> {
-        let offset = range.start;
-        let file = Arc::clone(file);
-        let parts = self.servers.gather(content.view(range), at).await?;
-        let cache = self.servers.cache.clone();
-        run_blocking(move || cache.with_room(|| file.write_all_at(&parts.concat(), offset))).await
     }
 }
 
@@ -236,24 +211,4 @@ pub(crate) async fn list_unsaved(directory: PathBuf) -> Option<UnsavedFiles> {
         Ok(unsaved)
     };
     run_blocking(list).await.ok().filter(|unsaved| unsaved.count > 0)
-}
-
-/// Creates a file whose name begins like that of `path`, ends in `suffix`, and is not in use.
-fn create_unused(path: &Path, suffix: &str) -> io::Result<(PathBuf, File)> {
-    const SUFFIX_BYTES_MAX: usize = 20;
-    path.parent().map_or(Ok(()), |parent| DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let short = name.split_at(name.floor_char_boundary(common::path::COMPONENT_BYTES_MAX - SUFFIX_BYTES_MAX)).0;
-    let mut attempt = 1_u32;
-    loop {
-        let path = path.with_file_name(match attempt {
-            1 if suffix.is_empty() => name.to_string(),
-            1 => format!("{short}{suffix}"),
-            _ => format!("{short}.{attempt}{suffix}"),
-        });
-        match OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => attempt += 1,
-            opened => return opened.map(|file| (path, file)),
-        }
-    }
 }

@@ -24,6 +24,7 @@ mod names;
 mod read_ahead;
 mod read_locks;
 mod refusals;
+mod rescues;
 mod shares;
 mod sharing;
 mod snapshots;
