@@ -81,6 +81,24 @@ fn sent_chunks_outlast_an_expired_login() {
 }
 
 #[test]
+fn sent_chunks_are_rescued_despite_the_lease_of_another_mount() {
+    let installation = start_installation();
+    let other = block_on(connect(&installation));
+    for mode in [Mode::NoDelegations, Mode::Exclusive] {
+        let name = format!("{mode:?}");
+        let ExpiredMount { mut mount, file: _open, content, client } = ExpiredMount::new(&installation, mode, &name);
+        if mode == Mode::Exclusive {
+            block_on(other.mounts().break_lease(mount.filesystem.id())).unwrap();
+        }
+        let holder = Driver::attach(&other, "/admin".parse().unwrap(), Mode::Exclusive, |_| {}).unwrap();
+        log_in(&installation, &client);
+        let copy = mount.close().recovery_directory.unwrap().join("admin").join(&name);
+        assert_same(&std::fs::read(copy).unwrap(), &content, &name);
+        holder.unmount();
+    }
+}
+
+#[test]
 fn copy_gets_its_unchanged_bytes_after_a_new_login() {
     let user = User::new("rescue-login");
     let mount = user.mount(Mode::NoDelegations);

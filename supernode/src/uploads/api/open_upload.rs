@@ -42,7 +42,7 @@ use crate::model::uploads::session::{self, UploadTerms};
 use crate::space::shortage;
 use crate::uploads::api::status;
 use crate::uploads::apply::mount_target;
-use crate::uploads::apply::open_upload::{precheck as precheck_upload, reply as describe_session};
+use crate::uploads::apply::open_upload::{precheck as precheck_upload, reply as describe_session, reply_despite_lease};
 use crate::uploads::read;
 
 /// The longest path hint in a ticket, in bytes.
@@ -91,6 +91,9 @@ pub(crate) async fn open(
 
 /// Commits the `command` for `upload`. If the disk has filled or the login has ended since an earlier attempt was
 /// published, returns that session instead of the refusal, which would tell the client that nothing was stored (P4).
+///
+/// A lease does not keep a mount from its open session. The session may have the only copy of written data, which the
+/// mount needs a ticket to read back (P15). The publication checks the leases again.
 pub(super) async fn propose(
     call: &Call,
     login: LoginSession,
@@ -102,18 +105,24 @@ pub(super) async fn propose(
     let error = match call.propose(command(upload), None).await {
         Ok(Reply::Upload(state)) => return Ok(state),
         Ok(_) => return Err(unexpected_reply()),
-        Err(error) if matches!(error.error_code(), ErrorCode::NoSpace | ErrorCode::TokenRevoked) => error,
-        Err(error) => return Err(error),
+        Err(error) => error,
     };
+    let is_about_lease = matches!(error.error_code(), ErrorCode::Leased | ErrorCode::LeaseLost);
+    if !is_about_lease && !matches!(error.error_code(), ErrorCode::NoSpace | ErrorCode::TokenRevoked) {
+        return Err(error);
+    }
     let now = call.context.now();
-    let find_published = move |tables: &Connection| match session::by_key(tables, login.user_id(), key)? {
+    let find_earlier = move |tables: &Connection| match session::by_key(tables, login.user_id(), key)? {
         Some(found) if found.state == Session::Published && found.command_digest == digest => {
             login.holder(tables)?.check_upload(found.id, Some(found.opener()))?;
             describe_session(ApplyContext::new(tables, now, u64::MAX), &found, UploadTerms::default()).map(Some)
         }
+        Some(found) if is_about_lease && found.state == Session::Open && found.command_digest == digest => {
+            reply_despite_lease(ApplyContext::new(tables, now, u64::MAX), login.caller(tables)?, &found)
+        }
         _ => Ok(None),
     };
-    call.context.read_local(find_published).await?.ok_or(error)
+    call.context.read_local(find_earlier).await?.ok_or(error)
 }
 
 /// Finds or opens the session for the idempotency key `key` in this leader's memory. Returns `None` if the request must

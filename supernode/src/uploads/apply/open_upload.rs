@@ -261,6 +261,22 @@ fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) 
     Ok(terms(&target.permit, quota, policy::of(at.tables, target.bucket.id)?))
 }
 
+/// The reply to a mount that renews the ticket of its open `session`, although a lease now forbids the publication.
+/// The ticket's limit is the whole quota, because the publication may free space once the lease has ended.
+/// Returns `None` for the session of another client. Writes nothing.
+pub(crate) fn reply_despite_lease(
+    at: ApplyContext<'_>,
+    caller: Caller,
+    session: &UploadSession,
+) -> Result<Option<log::UploadState>, ApplyError> {
+    if mount_write(session.metadata.0.write.as_ref()).is_none() {
+        return Ok(None);
+    }
+    let target = author(at, caller).authorize(Address::Path(&parse_path(&session.path)?), Rights::WRITE)?;
+    let quota = target.quota(0)?.hide_usage();
+    reply(at, session, terms(&target.permit, quota, policy::of(at.tables, target.bucket.id)?)).map(Some)
+}
+
 fn author(at: ApplyContext<'_>, caller: Caller) -> Author<'_> {
     Author { at, caller, timing: Timing::default() }
 }
