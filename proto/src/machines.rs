@@ -14,7 +14,7 @@ pub const SETTING_VALUE_BYTES_MAX: usize = 4096;
 /// The keys and sections that describe one machine: its names, its addresses, its paths and its master keys.
 const LOCAL_KEYS: [(&str, &str); 5] = [
     ("encryption", ""),
-    ("metrics", "listen"),
+    ("metrics", "listen hide_stores"),
     ("supernode", "name zone host listen advertise found join admin"),
     (
         "chunkserver",
