@@ -486,9 +486,9 @@ mod tests {
         guard.part.write(0, b"old").unwrap();
         let path = guard.part.path.clone();
         // Such a descriptor refuses locks, as some file systems do.
-        let unlockable = OpenOptions::new().read(true).custom_flags(OFlags::PATH.bits().cast_signed()).open(&path);
+        let unlockable = path.open(OFlags::PATH, 0);
         Arc::get_mut(&mut guard.part).unwrap().file = unlockable.unwrap();
-        assert!(guard.if_locked().is_none() && !path.exists());
+        assert!(guard.if_locked().is_none() && !path.path().exists());
     }
 
     #[test]
