@@ -49,9 +49,7 @@ impl TaskHandle {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    // Boxed, so that callers with the same output share Tokio's task code.
-    let work: Box<dyn FnOnce() -> Result<T, Error> + Send> = Box::new(work);
-    tokio::task::spawn_blocking(work).await.map_err(Error::of_task)?
+    common::task::spawn_blocking(work).await.map_err(Error::of_task)?
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use consensus::simulation::with_host;
@@ -11,6 +12,10 @@ use tokio::time::Instant;
 
 use crate::disk::Disk;
 use crate::host::HostId;
+
+/// The moment at which a real thread finishes changes the count of a runtime's scheduling rounds. That count decides
+/// the order of tasks for the rest of the run.
+static HAS_STARTED_THREAD: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static CURRENT_HOST: Cell<Option<HostId>> = const { Cell::new(None) };
@@ -28,8 +33,11 @@ pub struct Executor {
 
 impl Executor {
     pub fn new(disk: Arc<Disk>) -> Self {
-        let runtime =
-            Builder::new_current_thread().enable_time().start_paused(true).build_local(LocalOptions::default());
+        let runtime = Builder::new_current_thread()
+            .on_thread_start(|| HAS_STARTED_THREAD.store(true, Ordering::Relaxed))
+            .enable_time()
+            .start_paused(true)
+            .build_local(LocalOptions::default());
         Self { disk, runtime: runtime.unwrap() }
     }
 
@@ -54,5 +62,10 @@ impl Executor {
         CURRENT_HOST.set(Some(self.disk.host));
         with_host(self.disk.clone(), || self.runtime.block_on(run));
         CURRENT_HOST.set(None);
+        assert!(
+            !HAS_STARTED_THREAD.load(Ordering::Relaxed),
+            "h{} started a real thread; use `common::task::spawn_blocking`",
+            self.disk.host
+        );
     }
 }

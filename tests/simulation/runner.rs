@@ -108,6 +108,7 @@ pub fn run_in_this_process() {
     // A new thread has not seeded its hash maps and generators yet.
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         system::simulate_on_this_thread(seed);
+        common::task::simulate_on_this_thread();
         if let Some(programs) = scenario.strip_prefix(mounts::SCENARIO) {
             return mounts::run(seed, programs, directory.path());
         }

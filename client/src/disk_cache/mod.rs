@@ -199,7 +199,7 @@ impl DiskCache {
                 let _slot = slot;
                 work(&store)
             };
-            tokio::task::spawn_blocking(work).await?
+            task::spawn_blocking(work).await?
         };
         let outcome = self.0.clock.timeout(DISK_WAIT, admitted).await.unwrap_or_else(|| {
             self.pause(lane);
@@ -245,7 +245,7 @@ impl DiskCache {
         let clock = self.0.clock.clone();
         task::spawn(async move {
             while let Some(cache) = shared.upgrade().map(Self).filter(|cache| !cache.0.state.lock().is_closed) {
-                tokio::task::spawn_blocking(move || cache.report(cache.maintain())).await.ok();
+                task::spawn_blocking(move || cache.report(cache.maintain())).await.ok();
                 drop(first_round.take());
                 clock.sleep(MAINTENANCE_PERIOD).await;
             }

@@ -115,8 +115,10 @@ fn reader_sees_every_queued_change_and_passes_the_queue_elsewhere() {
 
 #[test]
 fn same_seed_gives_the_same_results_with_and_without_logs() {
-    let run = Run::new("mounts:spool", dbfs_tests::seed(3));
-    assert_eq!(run.execute().unwrap(), Run { log: Some("info"), ..run }.execute().unwrap());
+    for seed in [DELEGATING_SEEDS[0], dbfs_tests::seed(3)] {
+        let run = Run::new("mounts:spool", seed);
+        assert_eq!(run.execute().unwrap(), Run { log: Some("info"), ..run }.execute().unwrap());
+    }
 }
 
 #[test]

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use common::task;
 use parking_lot::Mutex;
 use rustix::fs::FallocateFlags;
 
@@ -110,7 +111,7 @@ impl Staging {
     pub(crate) async fn shrink(self: &Arc<Self>) {
         if !self.disk.lock().released.is_empty() {
             let staging = Arc::clone(self);
-            tokio::task::spawn_blocking(move || staging.punch_released_slots()).await.ok();
+            task::spawn_blocking(move || staging.punch_released_slots()).await.ok();
         }
     }
 
