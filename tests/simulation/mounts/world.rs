@@ -59,15 +59,7 @@ impl World {
         let process = self.site.new_process(INSPECTOR);
         let mut token = process.spawn(self.site.clone().log_in(INSPECTOR));
         self.processes.insert(INSPECTOR, process);
-        let count_threads = || std::fs::read_dir("/proc/self/task").unwrap().count();
-        let threads = count_threads();
-        self.run_until("the login", |_| {
-            // A supernode hashes a password on a real thread. No simulated time may pass meanwhile.
-            while count_threads() > threads {
-                std::thread::sleep(Duration::from_millis(1));
-            }
-            !token.is_empty()
-        });
+        self.run_until("the login", |_| !token.is_empty());
         self.site.token = token.try_recv().ok();
         self.processes.remove(&INSPECTOR);
     }

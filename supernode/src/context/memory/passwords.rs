@@ -111,7 +111,10 @@ impl Passwords {
             let _ = report.send(made);
         };
         let failed = || RpcError::new(Kind::Retry, ErrorCode::Internal, "the password could not be hashed");
-        std::thread::Builder::new().name("password".to_owned()).spawn(job).map_err(|_| failed())?;
+        let thread = std::thread::Builder::new().name("password".to_owned()).spawn(job).map_err(|_| failed())?;
+        if common::task::is_simulated() {
+            thread.join().map_err(|_| failed())?;
+        }
         hashed.await.ok().flatten().ok_or_else(failed)
     }
 }
