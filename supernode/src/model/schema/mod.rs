@@ -371,13 +371,22 @@ fn create_past_imports(connection: &Connection) -> rusqlite::Result<()> {
     past_imports::migrate(connection)
 }
 
-/// Gives a private copy of older tables the table `past_imports`, as an upgrade would. For `dbfs salvage`.
+/// Completes the table `past_imports` in a private copy of the tables, as an upgrade would. For `dbfs salvage`.
 ///
 /// # Errors
 /// A row is unreadable.
 pub fn add_past_imports(copy: &Connection) -> rusqlite::Result<()> {
-    let lacks_table = (levels::SAFEGUARDS..levels::PAST_IMPORTS).contains(&level_of_tables(copy)?);
-    if lacks_table { create_past_imports(copy) } else { Ok(()) }
+    let level = level_of_tables(copy)?;
+    if level < levels::SAFEGUARDS {
+        return Ok(());
+    }
+    if level < levels::PAST_IMPORTS {
+        create_past_imports(copy)?;
+    }
+    while past_imports::is_scanning(copy)? {
+        past_imports::continue_scan(copy)?;
+    }
+    Ok(())
 }
 
 /// For the tables that are created on first use.

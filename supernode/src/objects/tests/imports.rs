@@ -296,3 +296,19 @@ fn imports_of_older_tables_are_carried_to_another_installation_by_an_administrat
     target.change_object("root", remember(digest)).unwrap();
     assert!(past_imports::contains(&target.tables, bucket, "k", &imported).unwrap());
 }
+
+#[test]
+fn salvage_finds_imports_beyond_the_first_step_of_the_scan() {
+    for is_upgraded in [false, true] {
+        let mut source = TestGroup::at_level(levels::SETTINGS);
+        source.import("", 5, NewerThan(0)).unwrap();
+        for number in 0..100 {
+            source.put("ada", &format!("/ada/later{number}"));
+        }
+        if is_upgraded {
+            source.migrate(levels::PAST_IMPORTS);
+        }
+        schema::add_past_imports(&source.tables).unwrap();
+        assert_eq!(source.count("past_imports"), 1, "upgraded: {is_upgraded}");
+    }
+}
