@@ -114,8 +114,9 @@ impl Trail {
 
     /// Commits that the operation of `record` was requested. Call this before an operation that has no command of its
     /// own, because it may take effect although this supernode never learns the outcome.
-    /// Errors: those of [`Trail::commit`].
+    /// Errors: those of [`Trail::commit`]. `NotLeader`: only the leader runs such operations.
     pub(crate) async fn announce(&self, record: &Record) -> Result<(), RpcError> {
+        self.context.require_leader()?;
         let detail = format!("requested {}", record.detail).trim_end().to_owned();
         Box::pin(self.commit(Record { detail, ..record.clone() })).await
     }
