@@ -21,7 +21,7 @@ use crate::model::buckets::bucket::{self, Bucket, Details};
 use crate::model::buckets::settings;
 use crate::model::error::ApplyError;
 use crate::model::names::subtree_totals::SubtreeTotals;
-use crate::model::names::{inode, tree};
+use crate::model::names::{arrival, inode, tree};
 use crate::model::schema::ROOT;
 use crate::model::snapshots::snapshot::{self, View};
 use crate::model::{counter, levels};
@@ -68,6 +68,7 @@ pub(crate) fn insert(
         at.tables,
         &Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT, view: View::LIVE },
     )?;
+    arrival::record_bucket_creation(at.tables, id)?;
     let top = tree::NewDirectory {
         id: directory,
         bucket: id,
@@ -92,6 +93,7 @@ pub(crate) fn remove(
 ) -> rusqlite::Result<()> {
     charge(at.tables, bucket.owner, details, -1)?;
     settings::record_erasure_policy(at.tables, bucket.id, None)?;
+    arrival::record_bucket_removal(at.tables, bucket.id)?;
     row::execute(at.tables, "DELETE FROM buckets WHERE bucket_id = ?1", [sql(bucket.id)])?;
     row::execute(at.tables, "DELETE FROM directories WHERE directory_id = ?1", [sql(bucket.directory)])?;
     inode::touch(at, DirectoryId::new(ROOT), 0)?;

@@ -5,7 +5,7 @@
 //!
 //! An unused name has no record of its last file. Each bucket therefore keeps the latest date of the files that have
 //! left their paths, and a new file with that date counts as sharing it. A record for each path would be exact, but
-//! would cost every creation a query.
+//! would cost every creation a query. A new bucket may have the name of a removed one, so it starts from their dates.
 
 use std::borrow::Cow;
 
@@ -23,7 +23,7 @@ use crate::model::names::slot::Slot;
 use crate::model::names::tree;
 use crate::model::snapshots::snapshot;
 use crate::model::versions::version::{self, Version};
-use crate::model::{command_cache, levels};
+use crate::model::{command_cache, counter, levels};
 
 const VACATED: AddedAt = AddedAt(levels::CHANGE_TIMES);
 /// A date further in the future, as from an import, must not affect all new files until then.
@@ -91,6 +91,19 @@ pub(in crate::model) fn record_file_departure(at: ApplyContext<'_>, id: VersionI
 /// Records that a directory with files leaves its path.
 pub(in crate::model) fn record_tree_departure(at: ApplyContext<'_>, bucket: BucketId) -> rusqlite::Result<()> {
     proposed_seconds(at).map_or(Ok(()), |seconds| raise_vacated(at.tables, bucket, seconds))
+}
+
+/// Call this before the row of `bucket` is deleted.
+pub(in crate::model) fn record_bucket_removal(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
+    match vacated_seconds(tables, bucket)? {
+        // Below `levels::CHANGE_TIMES`, the counter must get no row.
+        0 => Ok(()),
+        seconds => counter::VACATED_SECONDS.raise(tables, seconds),
+    }
+}
+
+pub(in crate::model) fn record_bucket_creation(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
+    raise_vacated(tables, bucket, counter::VACATED_SECONDS.get(tables)?)
 }
 
 fn raise_vacated(tables: &Connection, bucket: BucketId, seconds: u64) -> rusqlite::Result<()> {

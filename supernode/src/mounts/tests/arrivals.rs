@@ -49,6 +49,23 @@ fn file_shares_its_second_with_one_that_has_left_its_path() {
 }
 
 #[test]
+fn file_shares_its_second_with_one_of_a_removed_bucket() {
+    let mut group = TestGroup::new();
+    group.put("ada", FILE);
+    assert_eq!(group.delete("ada", FILE, false), "ok");
+    let removal = change("", None, ObjectAction::DeleteBucket(Default::default()));
+    while group.change_object("ada", removal.clone()).unwrap().more {}
+    let creation = log::CreateBucket { name: "ada".into(), ..Default::default() };
+    assert_eq!(group.change("ada", log::change_access::Change::CreateBucket(creation)), "ok");
+    group.put("ada", FILE);
+    assert!(arrival_of(&group, FILE).shares_second);
+
+    group.now += 1000;
+    group.put("ada", "/ada/later");
+    assert_eq!(arrival_of(&group, "/ada/later"), Arrival::default());
+}
+
+#[test]
 fn older_file_between_two_of_one_second_does_not_hide_the_first() {
     let mut group = TestGroup::new();
     group.put("ada", "/ada/older");
