@@ -11,6 +11,7 @@ use std::time::Duration;
 use common::ids::{UploadId, VersionId};
 use common::path::RemotePath;
 use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
 use proto::control::Rpc;
 
 use crate::download::{self, DownloadOptions, DownloadReport, Placement, Reader, Sink};
@@ -282,7 +283,9 @@ impl Client {
         scope: SendScope,
         resumed: Option<upload::ResumedUpload>,
     ) -> BoxFuture<'a, Result<UploadDetails, Error>> {
-        Box::pin(upload::run(&self.0, source, to, options, scope, resumed))
+        let condition = options.condition;
+        let running = Box::pin(upload::run(&self.0, source, to, options, scope, resumed));
+        Box::pin(running.or_else(move |error| condition.explain_failure(&self.0, to, error).map(Err)))
     }
 
     /// Boxed for the same reason as [`Client::run_upload`].

@@ -103,7 +103,8 @@ impl Client {
         Box::pin(async move {
             check_writable(to)?;
             if live_bucket(from) == to.bucket() {
-                return Ok(parse_copied(to, &self.objects().change(copy_change(from, to, &options)?).await?));
+                let outcome = self.objects().change(copy_change(from, to, &options)?).await;
+                return self.finish_copy(to, options.condition, outcome).await;
             }
             self.stream_copy(from, to, options).await
         })
@@ -121,7 +122,24 @@ impl Client {
     ) -> Result<Vec<Result<Copied, Error>>, Error> {
         let changes = pairs.iter().map(|(from, to)| copy_change(from, to, options)).collect::<Result<_, _>>()?;
         let outcomes = self.objects().change_all(changes).await?;
-        Ok(pairs.iter().zip(outcomes).map(|((_, to), outcome)| Ok(parse_copied(to, &outcome?))).collect())
+        let mut results = Vec::new();
+        for ((_, to), outcome) in pairs.iter().zip(outcomes) {
+            results.push(self.finish_copy(to, options.condition, outcome).await);
+        }
+        Ok(results)
+    }
+
+    /// The result of a copy within a bucket.
+    async fn finish_copy(
+        &self,
+        to: &RemotePath,
+        condition: Condition,
+        outcome: Result<wire::Outcome, Error>,
+    ) -> Result<Copied, Error> {
+        match outcome {
+            Ok(outcome) => Ok(parse_copied(to, &outcome)),
+            Err(error) => Err(condition.explain_failure(&self.0, to, error).await),
+        }
     }
 
     /// Returns the entry of one version of the file at `path`. Needs the right `read`.

@@ -83,3 +83,21 @@ async fn move_onto_a_different_file_changes_nothing_without_replace() {
     user.dbfs(&["mv", "--replace", "/me/d", "/you/"]).await.succeeds();
     assert_eq!(files(&user), ["/you/d/f", "/you/d/large"]);
 }
+
+#[tokio::test]
+async fn conditional_write_reports_a_lost_target() {
+    let user = user_with_files(&["/me/f", "/you/f"]).await;
+    // The fake checks the condition of inline files as the supernodes do.
+    user.fake.world.state().inline_file_bytes_max = 4096;
+    let local = user.write("f", b"last copy");
+    let commands =
+        [["upload", "--if-none-match", local.as_str(), "/you/f"], ["cp", "--if-none-match", "/me/f", "/you/f"]];
+    for command in &commands {
+        user.dbfs(command).await.fails(6, "E_EXISTS");
+    }
+    let mark = (proto::metadata::LOST.to_owned(), "1".to_owned());
+    user.fake.world.state().metadata.insert("/you/f".to_owned(), [mark].into());
+    for command in &commands {
+        user.dbfs(command).await.fails(8, "E_CONTENT_LOST");
+    }
+}

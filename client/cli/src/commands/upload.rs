@@ -274,6 +274,7 @@ fn with_upload_hint(failure: Failure, is_stdin: bool) -> Failure {
             "move or delete the remote files and directories that are in the way, or upload to another directory"
         }
         ErrorCode::Exists => "to replace existing files, upload without --if-none-match",
+        ErrorCode::ContentLost => "to replace the lost file, upload it without --if-none-match",
         ErrorCode::OutcomeUnknown if is_stdin => {
             "stdin cannot be resumed: check with `dbfs stat` whether the file was stored"
         }

@@ -91,6 +91,11 @@ fn sync_tools_replace_a_lost_file_and_no_request_calls_it_stored() {
         }
     }
     faults.extend(wrong_replies(&installation, &key, &format!("cases/{}/f", COMMANDS.len())));
+    let lost = format!("/admin/cases/{}/f", COMMANDS.len());
+    let copied = installation.run(["cp", "--if-none-match", "/admin/probe", lost.as_str()]);
+    if !copied.err.contains("E_CONTENT_LOST") {
+        faults.push(format!("{copied:?}"));
+    }
     let repeated = import(&installation, &key);
     if repeated.code != 9 || !repeated.out.contains("is lost") {
         faults.push(format!("{repeated:?}"));
