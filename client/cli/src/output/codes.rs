@@ -190,8 +190,8 @@ codes! {
         node.key";
     Idle, Unavailable, "A connection was closed because it was idle. The client opens a new one.", "";
     Implausible, Denied, "A member of a group rejected a message that a correct member never sends. The sender is not a voter, or named a term or a log index that the group cannot have reached.", "check whether that member's certificate was stolen or copied";
-    Incomplete, Conflict, "The file cannot replace another one, because a write of its content was refused.", "write \
-        the file again, or delete the destination first";
+    Incomplete, Conflict, "A write of the file's content was refused, so the file cannot replace another one, or be \
+        copied or moved to another bucket.", "write the file again; a download gets the part that was stored";
     Internal, Other, "An internal error occurred. This is a bug.", "report it with the request id \
         and the log of the server";
     Interrupted, Interrupted, "Ctrl-C or a signal interrupted the command. Completed files are kept. A large upload or a \
