@@ -81,6 +81,25 @@ fn sent_chunks_outlast_an_expired_login() {
 }
 
 #[test]
+fn sent_chunks_of_a_refused_publication_outlast_an_expired_login() {
+    let installation = start_installation();
+    let ExpiredMount { mount, file, content, client } = ExpiredMount::new(&installation, Mode::NoDelegations, "f");
+    log_in(&installation, &client);
+    installation.run(["bucket", "set", "admin", "--max-file-size", "10"]).ok();
+    // The rescue cannot begin until the login has expired again.
+    std::fs::write(mount.recovery_directory(), "").unwrap();
+    assert_eq!(file.close(), Err(Errno::FBIG));
+    block_on(mount.filesystem.store_closed_files()).unwrap();
+    client.set_token(INVALID_TOKEN.to_owned());
+    std::fs::remove_file(mount.recovery_directory()).unwrap();
+
+    let copy = mount.recovery_directory().join("admin/f");
+    until("the first attempt", || copy.with_extension("partial").exists() || copy.exists());
+    log_in(&installation, &client);
+    assert!(mount.unmount_and_read_unsaved() == [("f".to_owned(), content)]);
+}
+
+#[test]
 fn sent_chunks_are_rescued_despite_the_lease_of_another_mount() {
     let installation = start_installation();
     let other = block_on(connect(&installation));

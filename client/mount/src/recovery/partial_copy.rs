@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::upload::Draft;
 use common::shutdown::Shutdown;
+use common::time::Instant;
 
 use crate::context::Context;
 use crate::data::base::Base;
@@ -29,6 +30,8 @@ use crate::tasks::run_blocking;
 const STEP_BYTES: u64 = 8 * BLOCK_BYTES;
 /// How long one step waits for the servers in a hurry.
 const HURRIED_STEP_WAIT: Duration = Duration::from_secs(5);
+/// Exceeds the default time for which a cluster keeps the chunks of a version whose publication was refused.
+const REFUSED_CHUNKS_WAIT: Duration = Duration::from_secs(15 * 60);
 /// The unchanged part of a file is downloaded only up to this size.
 const BASE_BYTES_MAX: u64 = 8 << 30;
 const NO_ANSWER: Error = Error::new(PASSING, "the servers do not answer");
@@ -38,6 +41,7 @@ pub(super) struct PartialCopy {
     pub(super) path: PathBuf,
     /// An earlier attempt to complete the copy has failed.
     pub(super) has_waited: bool,
+    created: Instant,
     context: Arc<Context>,
     servers: Arc<Servers>,
     /// Stays open, because the user may move the copy, and another one may then take its path.
@@ -69,6 +73,7 @@ impl PartialCopy {
             location: at.clone(),
             path,
             has_waited: false,
+            created: context.clock.now(),
             context: Arc::clone(context),
             servers: Arc::clone(servers),
             file: Arc::new(file),
@@ -129,6 +134,8 @@ impl PartialCopy {
 
     async fn download(&mut self, ending: &Shutdown) -> Result<()> {
         let mut must_check_room = true;
+        // The last attempt must continue with the other extents.
+        let awaits_refused = !ending.is_triggered() && self.context.clock.now() < self.created + REFUSED_CHUNKS_WAIT;
         while let Some(next) = self.missing.front().cloned() {
             let step = Extent { length: next.length.min(STEP_BYTES), ..next };
             if step.data == Data::Base && std::mem::take(&mut must_check_room) && !self.has_room_for_base() {
@@ -140,7 +147,7 @@ impl PartialCopy {
                     self.write(step.start, parts).await?;
                     self.advance(step.length);
                 }
-                Err(error) if may_pass(&step, &error) => return Err(error),
+                Err(error) if may_pass(&step, &error, awaits_refused) => return Err(error),
                 Err(_) => self.give_up(&step),
             }
         }
@@ -253,10 +260,12 @@ fn draft_of(extent: &Extent) -> Option<&Draft> {
 }
 
 /// Whether a later read of `extent` may succeed, as after an outage or with a new login. A sent chunk outlasts every
-/// refusal of its ticket until its draft is over, but `EIO` means that it is damaged.
-fn may_pass(extent: &Extent, error: &Error) -> bool {
+/// refusal of its ticket until its draft is over, but `EIO` means that it is damaged. Once a sealed draft is over, no
+/// error shows whether its chunks still exist, so `awaits_refused` decides.
+fn may_pass(extent: &Extent, error: &Error, awaits_refused: bool) -> bool {
     match draft_of(extent) {
-        Some(draft) => !draft.is_over() && error.errno != Errno::IO,
+        Some(draft) if draft.is_over() => awaits_refused && draft.may_be_sealed(),
+        Some(_) => error.errno != Errno::IO,
         None => matches!(error.errno, PASSING | Errno::ACCESS),
     }
 }

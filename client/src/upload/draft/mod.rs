@@ -143,6 +143,12 @@ impl Draft {
         !matches!(self.0.state.lock().phase, Phase::Open(_))
     }
 
+    /// Whether the cluster may have sealed the draft. If the publication is then refused, the chunks stay readable for
+    /// the cluster's `mark_undo_window`.
+    pub fn may_be_sealed(&self) -> bool {
+        self.0.state.lock().may_be_sealed
+    }
+
     /// Stores the concatenation of `parts` as a candidate for chunk `index`. Earlier candidates stay valid.
     ///
     /// # Errors

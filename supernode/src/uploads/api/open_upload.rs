@@ -291,8 +291,11 @@ async fn reply(
     let status = if opened.made { status::open_upload(id) } else { read_upload_status(context, user, id).await? };
     let lifetime = context.ticket_lifetime(context.config.timings.upload_ticket_lifetime, opened.delegated);
     let ticket = match status.state() {
-        // With the ticket of a published upload, a client can still ask the cluster for the outcome.
-        wire::UploadState::Open | wire::UploadState::Published if opened.charged_to.is_some() => {
+        // With the ticket of a sealed upload, a client can still ask the cluster for the outcome. After a refusal, a
+        // mount also reads back the chunks of which it has no other copy (P15).
+        wire::UploadState::Open | wire::UploadState::Published | wire::UploadState::Refused
+            if opened.charged_to.is_some() =>
+        {
             let purpose = Purpose::Upload(ticket::v1::Upload {
                 upload_id: id.get(),
                 cluster_id: opened.cluster_id,
