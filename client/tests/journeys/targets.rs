@@ -239,6 +239,30 @@ async fn link_that_appears_during_a_download_is_not_followed() {
 }
 
 #[tokio::test]
+async fn file_that_is_moved_during_the_listing_stays_in_the_mirror() {
+    let user = User::new().await;
+    for path in ["/me/t/b", "/me/t/c", "/me/t/d", "/me/t/z"] {
+        user.dbfs(&["upload", &user.write("source", path.as_bytes()), path]).await.succeeds();
+    }
+    user.fake.world.state().rights = Some(proto::rights::Rights::ALL);
+    let mirror = user.local("mirror");
+    let command = ["sync", "/me/t", mirror.as_str(), "--down", "--delete"];
+    user.dbfs(&command).await.succeeds();
+    let world = Arc::clone(&user.fake.world);
+    let move_to_first_page = move || {
+        let mut state = world.state();
+        let moved = state.files.remove("/me/t/z").unwrap();
+        state.files.insert("/me/t/a".to_owned(), moved);
+    };
+    // A page has two entries.
+    user.fake.world.inject("list", Fault::Before(Arc::new(|| {})));
+    user.fake.world.inject("list", Fault::Before(Arc::new(move_to_first_page)));
+    user.dbfs(&command).await.succeeds();
+    assert_eq!(std::fs::read(user.local("mirror/a")).unwrap(), b"/me/t/z");
+    assert!(!Path::new(&user.local("mirror/z")).exists());
+}
+
+#[tokio::test]
 async fn link_that_appears_after_the_scan_uploads_nothing_from_outside() {
     let user = User::new().await;
     user.write("tree/d/f", b"public");

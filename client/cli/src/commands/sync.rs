@@ -96,7 +96,8 @@ struct Summary {
     dry_run: bool,
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure> {
+    args.scan.deletes_locally = args.down && args.delete;
     let direction = if args.down { Direction::Down } else { Direction::Up };
     let (local, remote) = direction.order(&args.source, &args.destination);
     let hint = "write `dbfs sync LOCAL REMOTE --up` or `dbfs sync REMOTE LOCAL --down`";

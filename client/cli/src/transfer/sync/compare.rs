@@ -70,7 +70,7 @@ pub(crate) async fn run(
     checksum: bool,
 ) -> Result<Comparison, Failure> {
     let selection = Arc::new(options.filter.load(context)?.select(client, &roots.local, &roots.remote).await?);
-    let (pairs, left_out) = scan::run(context, client, roots, &selection, options.preserve).await?;
+    let (pairs, left_out) = scan::run(context, client, roots, &selection, options).await?;
     let pairs = pairs.map(|pair| pair.map(|(local, remote)| Difference::of(local, remote)));
     let hashed = Arc::new(AtomicU64::new(0));
     let comparer = Comparer {

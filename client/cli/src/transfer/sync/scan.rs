@@ -34,6 +34,9 @@ pub(crate) struct ScanOptions {
     pub(crate) preserve: bool,
     #[command(flatten)]
     pub(super) filter: FilterOptions,
+    /// Local files that the remote listing lacks are going to be deleted.
+    #[arg(skip)]
+    pub(crate) deletes_locally: bool,
 }
 
 /// A remote entry.
@@ -116,13 +119,14 @@ pub(super) async fn run(
     client: &Client,
     roots: &Roots,
     selection: &Arc<Selection>,
-    preserve: bool,
+    options: &ScanOptions,
 ) -> Result<(impl Iterator<Item = Result<Pair, Failure>> + use<>, SkippedCounts), Failure> {
     let scan = Arc::new(Scan {
         context: context.clone(),
         roots: roots.clone(),
         selection: Arc::clone(selection),
-        preserve,
+        preserve: options.preserve,
+        deletes_locally: options.deletes_locally,
         found: TransferTotals::default(),
     });
     let (shown, walked) = (Arc::clone(&scan), Arc::clone(&scan));
@@ -146,13 +150,31 @@ fn pairs(local: Sorted<LocalEntry>, remote: Sorted<RemoteEntry>) -> impl Iterato
     })
 }
 
+/// Keeps the later of two entries with one path.
+fn keep_latest(entries: Sorted<RemoteEntry>) -> Sorted<RemoteEntry> {
+    let mut entries = entries.peekable();
+    Box::new(std::iter::from_fn(move || {
+        let entry = entries.next()?;
+        let later =
+            entries.next_if(|next| matches!((&entry, next), (Ok(one), Ok(two)) if one.relative == two.relative));
+        Some(later.unwrap_or(entry))
+    }))
+}
+
 struct Scan {
     context: Context,
     roots: Roots,
     selection: Arc<Selection>,
     preserve: bool,
+    deletes_locally: bool,
     /// Counts the entries of both sides.
     found: TransferTotals,
+}
+
+/// The counts of one remote listing.
+struct Listing {
+    pages: u64,
+    left_out: SkippedCounts,
 }
 
 impl Scan {
@@ -182,9 +204,20 @@ impl Scan {
         Ok((sorter.sorted()?, left_out))
     }
 
+    /// A listing misses a file that is moved into a page that was already read. The only local copy of that file would
+    /// then be deleted, so a second listing adds its new path.
     async fn list(&self, client: &Client) -> Result<(Sorted<RemoteEntry>, SkippedCounts), Failure> {
         let mut sorter = Sorter::new(&SpoolStorage::from_context(&self.context));
+        let mut listing = self.list_into(client, &mut sorter).await?;
+        if self.deletes_locally && listing.pages > 1 {
+            listing = self.list_into(client, &mut sorter).await?;
+        }
+        Ok((keep_latest(sorter.sorted()?), listing.left_out))
+    }
+
+    async fn list_into(&self, client: &Client, sorter: &mut Sorter<RemoteEntry>) -> Result<Listing, Failure> {
         let mut counts = SkippedCounts::default();
+        let mut page_count = 0;
         let mut see = |relative: &str, entry: &Entry| {
             let is_special = entry.is_file() && !relative.is_empty() && attributes::is_special(&entry.metadata);
             let (kind, is_selected) = match symlink::is_link(entry) {
@@ -208,6 +241,7 @@ impl Scan {
             let prefix = format!("{root}/");
             let mut pages = client.list(root, ListOptions { recursive: true, directories: true, ..Default::default() });
             while let Some(page) = pages.next_page().await.map_err(|error| Failure::from(error).at(root.as_str()))? {
+                page_count += 1;
                 for entry in &page {
                     // A file has replaced the directory.
                     let replaced = || destination::not_a_directory(root.as_str());
@@ -215,6 +249,6 @@ impl Scan {
                 }
             }
         }
-        Ok((sorter.sorted()?, counts))
+        Ok(Listing { pages: page_count, left_out: counts })
     }
 }
