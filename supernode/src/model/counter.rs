@@ -71,8 +71,6 @@ pub(crate) const SNAPSHOT: Counter = Counter("snapshot");
 pub(crate) const DELEGATION: Counter = Counter("delegation");
 /// How often a blob has become lost or readable again.
 pub(crate) const LOSS_CHANGES: Counter = Counter("loss_changes");
-/// The latest date of the files that the removed buckets have had (`model/names/arrival.rs`).
-pub(crate) const VACATED_SECONDS: Counter = Counter("vacated_seconds");
 
 /// Assigns the id of an upload whose row is inserted by this command, or of a version that needs no upload.
 pub(crate) fn next_upload_id(tables: &Connection) -> rusqlite::Result<UploadId> {

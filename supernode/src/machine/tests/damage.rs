@@ -172,6 +172,7 @@ fn fill_object_tables(bench: &mut TestGroup) {
     bench.put_part(upload.version, 1, 5);
     let unfinished = "INSERT INTO trash_purges VALUES (1, 1, 1); INSERT INTO trash_reschedules VALUES (1, 1, 1)";
     bench.tables.execute_batch(unfinished).unwrap();
+    bench.tables.execute_batch("INSERT INTO removed_buckets VALUES ('removed', 1)").unwrap();
 }
 
 fn read_object_tables(tables: &Connection) -> rusqlite::Result<()> {
@@ -181,6 +182,7 @@ fn read_object_tables(tables: &Connection) -> rusqlite::Result<()> {
         spare::bytes(tables, one.id)?;
         arrival::vacated_seconds(tables, one.id)?;
     }
+    arrival::vacated_seconds_of_removed(tables, "removed")?;
     for id in ids(tables, "SELECT version_id FROM edited_versions") {
         edited::by_id(tables, VersionId::new(id))?;
     }

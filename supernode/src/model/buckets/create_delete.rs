@@ -64,11 +64,9 @@ pub(crate) fn insert(
     revoke_keys::revoke_before_reuse(at, name, keys)?;
     let id = BucketId::new(counter::BUCKET.next(at.tables)?);
     let directory = DirectoryId::new(counter::DIRECTORY.next(at.tables)?);
-    bucket::insert(
-        at.tables,
-        &Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT, view: View::LIVE },
-    )?;
-    arrival::record_bucket_creation(at.tables, id)?;
+    let created = Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT, view: View::LIVE };
+    bucket::insert(at.tables, &created)?;
+    arrival::record_bucket_creation(at.tables, &created)?;
     let top = tree::NewDirectory {
         id: directory,
         bucket: id,
@@ -93,7 +91,7 @@ pub(crate) fn remove(
 ) -> rusqlite::Result<()> {
     charge(at.tables, bucket.owner, details, -1)?;
     settings::record_erasure_policy(at.tables, bucket.id, None)?;
-    arrival::record_bucket_removal(at.tables, bucket.id)?;
+    arrival::record_bucket_removal(at, bucket)?;
     row::execute(at.tables, "DELETE FROM buckets WHERE bucket_id = ?1", [sql(bucket.id)])?;
     row::execute(at.tables, "DELETE FROM directories WHERE directory_id = ?1", [sql(bucket.directory)])?;
     inode::touch(at, DirectoryId::new(ROOT), 0)?;

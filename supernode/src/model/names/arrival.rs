@@ -5,7 +5,7 @@
 //!
 //! An unused name has no record of its last file. Each bucket therefore keeps the latest date of the files that have
 //! left their paths, and a new file with that date counts as sharing it. A record for each path would be exact, but
-//! would cost every creation a query. A new bucket may have the name of a removed one, so it starts from their dates.
+//! would cost every creation a query. A removed bucket leaves that date to the next bucket of its name.
 
 use std::borrow::Cow;
 
@@ -23,11 +23,13 @@ use crate::model::names::slot::Slot;
 use crate::model::names::tree;
 use crate::model::snapshots::snapshot;
 use crate::model::versions::version::{self, Version};
-use crate::model::{command_cache, counter, levels};
+use crate::model::{command_cache, levels};
 
 const VACATED: AddedAt = AddedAt(levels::CHANGE_TIMES);
 /// A date further in the future, as from an import, must not affect all new files until then.
 const SKEW_SECONDS_MAX: u64 = 60;
+/// The outdated rows of `removed_buckets` that one removal deletes. It adds at most one row.
+const FORGOTTEN_BUCKETS_MAX: u32 = 16;
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// Call this before `row` takes the place of `replaced`.
@@ -93,17 +95,31 @@ pub(in crate::model) fn record_tree_departure(at: ApplyContext<'_>, bucket: Buck
     proposed_seconds(at).map_or(Ok(()), |seconds| raise_vacated(at.tables, bucket, seconds))
 }
 
-/// Call this before the row of `bucket` is deleted.
-pub(in crate::model) fn record_bucket_removal(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
-    match vacated_seconds(tables, bucket)? {
-        // Below `levels::CHANGE_TIMES`, the counter must get no row.
-        0 => Ok(()),
-        seconds => counter::VACATED_SECONDS.raise(tables, seconds),
+/// Call this before the row of `bucket` is deleted. Forgets dates that no new file can get, even from a slower clock.
+pub(in crate::model) fn record_bucket_removal(at: ApplyContext<'_>, bucket: &Bucket) -> rusqlite::Result<()> {
+    let outdated_before = proposed_seconds(at).unwrap_or_default().saturating_sub(SKEW_SECONDS_MAX);
+    let statement = "DELETE FROM removed_buckets WHERE name IN
+                     (SELECT name FROM removed_buckets WHERE vacated_seconds < ?1
+                      ORDER BY vacated_seconds, name LIMIT ?2)";
+    VACATED.execute(at.tables, statement, (sql(outdated_before), FORGOTTEN_BUCKETS_MAX))?;
+    let seconds = vacated_seconds(at.tables, bucket.id)?;
+    if seconds == 0 {
+        return Ok(());
     }
+    let statement = "INSERT OR REPLACE INTO removed_buckets (name, vacated_seconds) VALUES (?1, ?2)";
+    VACATED.execute(at.tables, statement, (&bucket.name, sql(seconds)))
 }
 
-pub(in crate::model) fn record_bucket_creation(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
-    raise_vacated(tables, bucket, counter::VACATED_SECONDS.get(tables)?)
+/// Gives the new `bucket` the date of the removed one that had its name.
+pub(in crate::model) fn record_bucket_creation(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<()> {
+    let Some(seconds) = vacated_seconds_of_removed(tables, &bucket.name)? else { return Ok(()) };
+    VACATED.execute(tables, "DELETE FROM removed_buckets WHERE name = ?1", [&bucket.name])?;
+    raise_vacated(tables, bucket.id, seconds)
+}
+
+/// Like [`vacated_seconds`], for the removed bucket `name`.
+pub(crate) fn vacated_seconds_of_removed(tables: &Connection, name: &str) -> rusqlite::Result<Option<u64>> {
+    VACATED.first(tables, "SELECT vacated_seconds FROM removed_buckets WHERE name = ?1", [name])
 }
 
 fn raise_vacated(tables: &Connection, bucket: BucketId, seconds: u64) -> rusqlite::Result<()> {

@@ -48,21 +48,53 @@ fn file_shares_its_second_with_one_that_has_left_its_path() {
     }
 }
 
-#[test]
-fn file_shares_its_second_with_one_of_a_removed_bucket() {
-    let mut group = TestGroup::new();
-    group.put("ada", FILE);
-    assert_eq!(group.delete("ada", FILE, false), "ok");
-    let removal = change("", None, ObjectAction::DeleteBucket(Default::default()));
-    while group.change_object("ada", removal.clone()).unwrap().more {}
-    let creation = log::CreateBucket { name: "ada".into(), ..Default::default() };
+fn create_bucket(group: &mut TestGroup, name: &str) {
+    let creation = log::CreateBucket { name: name.into(), ..Default::default() };
     assert_eq!(group.change("ada", log::change_access::Change::CreateBucket(creation)), "ok");
+}
+
+/// Writes and deletes the file `d/f` in the bucket `name`, and removes the bucket.
+fn use_and_remove_bucket(group: &mut TestGroup, name: &str) {
+    let path = format!("/{name}/d/f");
+    group.put("ada", &path);
+    assert_eq!(group.delete("ada", &path, false), "ok");
+    let mut removal = change("", None, ObjectAction::DeleteBucket(Default::default()));
+    removal.bucket = name.into();
+    while group.change_object("ada", removal.clone()).unwrap().more {}
+}
+
+#[test]
+fn file_shares_its_second_only_with_one_of_a_removed_bucket_of_its_name() {
+    let mut group = TestGroup::new();
+    use_and_remove_bucket(&mut group, "ada");
+    create_bucket(&mut group, "other");
+    group.put("ada", "/other/d/f");
+    assert_eq!(arrival_of(&group, "/other/d/f"), Arrival::default());
+
+    create_bucket(&mut group, "ada");
     group.put("ada", FILE);
     assert!(arrival_of(&group, FILE).shares_second);
+    assert_eq!(group.count("removed_buckets"), 0);
 
     group.now += 1000;
     group.put("ada", "/ada/later");
     assert_eq!(arrival_of(&group, "/ada/later"), Arrival::default());
+}
+
+#[test]
+fn removal_of_a_bucket_forgets_a_bounded_number_of_outdated_ones() {
+    let mut group = TestGroup::new();
+    let remove_new = |group: &mut TestGroup, name: &str| {
+        create_bucket(group, name);
+        use_and_remove_bucket(group, name);
+        group.count("removed_buckets")
+    };
+    for count in 1..=20 {
+        assert_eq!(remove_new(&mut group, &format!("early-{count}")), count);
+    }
+    group.now += 62_000;
+    assert_eq!(remove_new(&mut group, "late-1"), 5);
+    assert_eq!(remove_new(&mut group, "late-2"), 2);
 }
 
 #[test]
