@@ -4,15 +4,17 @@ use std::sync::OnceLock;
 use std::sync::mpsc::sync_channel;
 
 use cli::output::failure::Failure;
+use client::upload::Condition;
 use common::path::{self, RemotePath};
 use parking_lot::Mutex;
 use proto::error::ErrorCode;
 use proto::objects::is_name;
 
 use super::directory::LocalDirectory;
-use super::file::FileContent;
+use super::file::{Comparison, FileContent};
 use super::installation::{Installation, Key};
 use super::locks::Lock;
+use super::lost::LostCopy;
 use super::report::{Outcome, Report};
 use super::tree::{Entry, Visit};
 
@@ -113,10 +115,10 @@ impl Copier<'_> {
         to: &RemotePath,
     ) -> Result<bool, Failure> {
         let linked = match self.target {
-            Target::Directory(it) if it.compare(first, content, &self.report.shutdown)? == Some(true) => {
+            Target::Directory(it) if it.compare(first, content, &self.report.shutdown)? == Comparison::Same => {
                 it.link(first, to)
             }
-            Target::Installation(it) if it.compare(first, entry, content)? == Some(true) => it.link(first, to),
+            Target::Installation(it) if it.compare(first, entry, content)? == Comparison::Same => it.link(first, to),
             Target::Directory(_) | Target::Installation(_) => return Ok(false),
         };
         if let Err(failure) = &linked {
@@ -141,25 +143,26 @@ impl Copier<'_> {
             };
         };
         let shutdown = &self.report.shutdown;
-        let is_same = match self.target {
+        let comparison = match self.target {
             Target::Directory(_) if entry.is_marker() => return Ok(()),
             Target::Directory(directory) => directory.compare(to, content, shutdown)?,
             Target::Installation(installation) => installation.compare(to, entry, content)?,
         };
-        let outcome = match is_same {
-            Some(true) => Outcome::Present,
-            Some(false) => return Err(Failure::of(ErrorCode::Exists, "the target has other content at this path")),
-            None if first
-                .filter(|_| !self.report.is_dry_run)
-                .map_or(Ok(false), |it| self.link(entry, content, it, to))? =>
-            {
-                Outcome::Salvaged
+        let first = first.filter(|_| !self.report.is_dry_run);
+        let outcome = match comparison {
+            Comparison::Same => Outcome::Present,
+            Comparison::Different => {
+                return Err(Failure::of(ErrorCode::Exists, "the target has other content at this path"));
             }
-            None => {
-                match self.target {
+            Comparison::Absent if first.map_or(Ok(false), |it| self.link(entry, content, it, to))? => Outcome::Salvaged,
+            Comparison::Absent | Comparison::Lost(_) => {
+                match (self.target, comparison) {
+                    (Target::Installation(it), Comparison::Lost(version)) => {
+                        LostCopy { path: to, version, entry }.replace(content, it, self.report)
+                    }
                     _ if self.report.is_dry_run => content.open(shutdown)?.verify(),
-                    Target::Directory(directory) => directory.write(to, entry, content.open(shutdown)?),
-                    Target::Installation(installation) => installation.write(to, entry, content),
+                    (Target::Directory(it), _) => it.write(to, entry, content.open(shutdown)?),
+                    (Target::Installation(it), _) => it.write(to, entry, content, Condition::Absent),
                 }?;
                 Outcome::Salvaged
             }

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use proto::access_rule::local::{new_directory_mode, new_file_mode, usual_file_mode, withheld_below};
 use proto::metadata::recorded_mtime_nanos;
 
-use super::file::{FileContent, FileReader};
+use super::file::{Comparison, FileContent, FileReader};
 use super::tree::Entry;
 
 static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
@@ -92,25 +92,25 @@ impl LocalDirectory {
         }
     }
 
-    /// Whether the file at `path` has this content; `None` if nothing is there.
+    /// Compares the file at `path` with `content`.
     pub(super) fn compare(
         &self,
         path: &RemotePath,
         content: &FileContent,
         shutdown: &Shutdown,
-    ) -> Result<Option<bool>, Failure> {
+    ) -> Result<Comparison, Failure> {
         let local = self.locate(path)?;
         let fail = |error: io::Error| Failure::local("cannot read", &local, &error);
         let found = match self.pin(&local).and_then(|pinned| pinned.metadata()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Comparison::Absent),
             other => other.map_err(fail)?,
         };
         if !found.is_file() || found.len() != content.size() {
-            return Ok(Some(false));
+            return Ok(Comparison::Different);
         }
         let file = self.pin(&local).and_then(|pinned| pinned.open_to_read()).map_err(fail)?;
         let digest = blake3::Hasher::new().update_reader(file).map_err(fail)?.finalize();
-        Ok(Some(digest == *content.digest(shutdown)?.bytes()))
+        Ok(if digest == *content.digest(shutdown)?.bytes() { Comparison::Same } else { Comparison::Different })
     }
 
     pub(super) fn make_directory(&self, path: &RemotePath, entry: &Entry) -> Result<(), Failure> {

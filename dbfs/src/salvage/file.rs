@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use cli::output::failure::Failure;
-use common::ids::Digest;
+use common::ids::{Digest, VersionId};
 use common::shutdown::Shutdown;
 use common::units::BLOCK_BYTES;
 use proto::objects::digest_of_parts;
@@ -27,6 +27,16 @@ struct Overlay {
     blobs: Vec<Content>,
     /// The extents are cut to this size, or extended with zeros.
     size: u64,
+}
+
+/// How a path of the target compares with a [`FileContent`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Comparison {
+    Absent,
+    Same,
+    /// This version had the same content, but has lost it.
+    Lost(VersionId),
+    Different,
 }
 
 impl From<Content> for FileContent {
@@ -215,7 +225,6 @@ impl FileReader {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use common::ids::VersionId;
 
     use super::*;
 

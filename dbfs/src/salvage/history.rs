@@ -13,6 +13,7 @@ use common::ids::VersionId;
 use parking_lot::Mutex;
 use proto::error::ErrorCode;
 use proto::objects::v1::change::Action;
+use proto::objects::v1::origin::Position;
 use proto::objects::v1::{self as wire, Attributes};
 use proto::objects::{KEY_BYTES_MAX, etag, is_name, path_of_key, split_key};
 use service::row::{Encoded, sql};
@@ -20,6 +21,7 @@ use service::row::{Encoded, sql};
 use super::copy::Copier;
 use super::file::FileContent;
 use super::installation::{Installation, Key};
+use super::lost::{LostCopy, irreplaceable};
 use super::placement::{KeyVersions, Stored, Version};
 use super::report::{Origin, Outcome, damaged};
 use super::shares::SharedPaths;
@@ -178,8 +180,20 @@ impl Importer<'_> {
         let etag = etag(Some(&entry.attributes), content.digest_of_parts().bytes());
         let version = Version::marker(&key.name, entry.number, &entry.attributes, entry.modified_millis.unwrap_or(0))
             .with_content(content.size(), etag, entry.origin == Origin::Tree);
-        let (outcome, is_latest) = if let Some(number) = self.find_copy(versions, &version, content)? {
+        let copy = self.find_copy(versions, &version, content)?;
+        if let Some(number) = copy {
             versions.record_present(number);
+        }
+        let (outcome, is_latest) = if let Some(stored) = versions.replaceable(&version, copy)
+            && content.has_digest(&stored.digest, &report.shutdown)?
+        {
+            let lost = LostCopy { path: &entry.path, version: VersionId::new(stored.number), entry };
+            self.replace_lost(key, versions, &version, content, &lost)?;
+            (Outcome::Salvaged, true)
+        } else if let Some(number) = copy {
+            if versions.is_lost(number) {
+                return Err(irreplaceable());
+            }
             self.copier.carry_lock(entry, &entry.path, Some(number))?;
             (Outcome::Present, versions.was_latest(number))
         } else {
@@ -187,10 +201,7 @@ impl Importer<'_> {
             if is_on_top && !version.is_current {
                 self.copy_marker(key, versions, &version.cover())?;
             }
-            self.import(key, versions, &version, |origin| match report.is_dry_run {
-                true => content.open(&report.shutdown)?.verify().map(|()| 0),
-                false => self.target.import(key, entry, content, origin),
-            })?;
+            self.import(key, versions, &version, |origin| self.write(key, entry, content, origin))?;
             if version.is_current && !is_on_top {
                 let path = report.console.name(entry.path.as_str());
                 report.console.warn(&format!("the target has its own {path}; the salvaged file is an earlier version"));
@@ -217,6 +228,32 @@ impl Importer<'_> {
         Ok(content.has_digest(&stored.digest, &self.copier.report.shutdown)?.then_some(stored.number))
     }
 
+    /// Imports `version` above its `lost` copy, which becomes an earlier version.
+    fn replace_lost(
+        &self,
+        key: &Key,
+        versions: &mut KeyVersions,
+        version: &Version,
+        content: &FileContent,
+        lost: &LostCopy<'_>,
+    ) -> Result<(), Failure> {
+        self.check_nothing_removed(key, versions, version)?;
+        let replacement = lost.plan_replacement(self.target, self.copier.report)?;
+        let position = Some(Position::NewerThan(lost.version.get()));
+        let origin = wire::Origin { position, ..versions.origin(version) };
+        self.write(key, &replacement, content, origin.clone())?;
+        versions.record_addition(origin);
+        Ok(())
+    }
+
+    /// Returns the number of the new version. A dry run only verifies `content`.
+    fn write(&self, key: &Key, entry: &Entry, content: &FileContent, origin: wire::Origin) -> Result<u64, Failure> {
+        match self.copier.report.is_dry_run {
+            true => content.open(&self.copier.report.shutdown)?.verify().map(|()| 0),
+            false => self.target.import(key, entry, content, origin),
+        }
+    }
+
     /// `write` returns the number of the new version.
     fn import(
         &self,
@@ -225,6 +262,16 @@ impl Importer<'_> {
         version: &Version,
         write: impl FnOnce(wire::Origin) -> Result<u64, Failure>,
     ) -> Result<(), Failure> {
+        self.check_nothing_removed(key, versions, version)?;
+        let origin = versions.origin(version);
+        let number = write(origin.clone())?;
+        common::fail::point("salvage.imported");
+        versions.record_import(origin, number);
+        Ok(())
+    }
+
+    /// Fails if the target would remove a version of `key` once it has `version` too.
+    fn check_nothing_removed(&self, key: &Key, versions: &KeyVersions, version: &Version) -> Result<(), Failure> {
         // The expiry of a current version makes it an earlier one.
         let expires = version.is_current && self.versioning.would_expire(key);
         if self.versioning.would_remove(key, versions.count() + usize::from(expires)) {
@@ -232,10 +279,6 @@ impl Importer<'_> {
                            set the limits and rules after the salvage";
             return Err(Failure::of(ErrorCode::BucketState, message));
         }
-        let origin = versions.origin(version);
-        let number = write(origin.clone())?;
-        common::fail::point("salvage.imported");
-        versions.record_import(origin, number);
         Ok(())
     }
 }

@@ -29,7 +29,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::file::{FileContent, FileReader};
+use super::file::{Comparison, FileContent, FileReader};
 use super::locks::Lock;
 use super::report::Origin;
 use super::tree::Entry;
@@ -119,6 +119,21 @@ impl Installation {
         self.find(self.client.stat(path))
     }
 
+    /// Whether `path` has a directory, or a file that is not lost.
+    pub(super) fn has_intact(&self, path: &RemotePath) -> Result<bool, Failure> {
+        Ok(self.stat(path)?.is_some_and(|found| !found.is_lost()))
+    }
+
+    /// One version of the file at `path`. `rest` is as in [`Entry`].
+    pub(super) fn object(&self, path: &RemotePath, rest: Option<&str>, version: VersionId) -> Result<Object, Failure> {
+        let version = Some(version.get());
+        let request = match rest {
+            Some(_) => Key::of(path, rest).request(version),
+            None => GetObjectRequest { path: path.to_string(), version, ..Default::default() },
+        };
+        self.wait(self.client.objects().get(request))?.object.ok_or_else(|| client::Error::content_lost(path).into())
+    }
+
     /// The digest of `version`, which may be in the trash; `None` if it does not exist or is damaged.
     pub(super) fn digest_of(&self, path: &RemotePath, version: VersionId) -> Result<Option<Digest>, Failure> {
         match self.find(self.client.open_reader(path, Some(version))) {
@@ -153,21 +168,23 @@ impl Installation {
         Ok(self.wait(self.client.objects().change(Change { version, ..key.change(action) }))?.version)
     }
 
-    /// Whether the file that `entry` would become at `path` has this content; `None` if nothing is there.
+    /// Compares the file that `entry` would become at `path` with `content`.
     pub(super) fn compare(
         &self,
         path: &RemotePath,
         entry: &Entry,
         content: &FileContent,
-    ) -> Result<Option<bool>, Failure> {
+    ) -> Result<Comparison, Failure> {
         let found = match entry.rest.as_deref() {
             Some(rest) => self.stat_key(&Key::of(path, Some(rest)))?,
             None => self.stat(path)?,
         };
-        let Some(found) = found else { return Ok(None) };
+        let Some(found) = found else { return Ok(Comparison::Absent) };
         match found.digest().filter(|_| found.size().get() == content.size()) {
-            Some(digest) => content.has_digest(digest.bytes(), &self.shutdown).map(Some),
-            None => Ok(Some(false)),
+            Some(digest) if content.has_digest(digest.bytes(), &self.shutdown)? => {
+                Ok(found.version().filter(|_| found.is_lost()).map_or(Comparison::Same, Comparison::Lost))
+            }
+            _ => Ok(Comparison::Different),
         }
     }
 
@@ -235,14 +252,20 @@ impl Installation {
         keys.map(|key| (key.to_owned(), String::new())).chain(metadata).collect()
     }
 
-    /// Writes a new file with its S3 key, headers, tags and ETag (P13). An imported file also keeps its id and time.
-    pub(super) fn write(&self, path: &RemotePath, entry: &Entry, content: &FileContent) -> Result<(), Failure> {
+    /// Writes a file with its S3 key, headers, tags and ETag (P13). An imported file also keeps its id and time.
+    pub(super) fn write(
+        &self,
+        path: &RemotePath,
+        entry: &Entry,
+        content: &FileContent,
+        condition: Condition,
+    ) -> Result<(), Failure> {
         let key = Key::of(path, entry.rest.as_deref());
         let may_import = entry.origin == Origin::Tree && key.name.len() <= KEY_BYTES_MAX;
         let origin = entry.attributes.origin.clone().filter(|origin| may_import && !origin.source.is_empty());
         let by_path = (entry.rest.is_none() && origin.is_none()).then_some(path);
-        let version =
-            self.write_version(&key, by_path, entry, content, Attributes { origin, ..Attributes::default() })?;
+        let attributes = Attributes { origin, ..Attributes::default() };
+        let version = self.write_version(&key, by_path, entry, content, attributes, condition)?;
         self.carry_mark(path, entry, version)
     }
 
@@ -260,7 +283,7 @@ impl Installation {
             legal_hold: entry.attributes.legal_hold,
             ..Attributes::default()
         };
-        let version = self.write_version(key, None, entry, content, attributes)?;
+        let version = self.write_version(key, None, entry, content, attributes, Condition::Any)?;
         self.carry_mark(&entry.path, entry, version).map(|()| version)
     }
 
@@ -272,6 +295,7 @@ impl Installation {
         entry: &Entry,
         content: &FileContent,
         attributes: Attributes,
+        condition: Condition,
     ) -> Result<u64, Failure> {
         // Pre-release builds did not reserve any metadata keys. If this build refuses an entry, prefix its key.
         let rename = |(key, value): (&String, &String)| {
@@ -280,8 +304,6 @@ impl Installation {
         };
         let mut metadata = self.decline_inheritance(entry.metadata.iter().map(rename).collect());
         let Attributes { digests, headers, tags, parts, .. } = entry.attributes.clone();
-        let has_position = attributes.origin.as_ref().is_some_and(|origin| origin.position.is_some());
-        let condition = if has_position { Condition::default() } else { Condition::Absent };
         let mut attributes = Attributes { headers, tags, ..attributes };
         if parts > 0 && !content.has_patches() && key.name.len() <= KEY_BYTES_MAX {
             let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();

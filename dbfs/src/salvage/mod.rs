@@ -3,7 +3,7 @@
 //! Invariants:
 //! - The source directories are only read. Databases are opened as copies in a temporary directory.
 //! - A file appears in the target only when it is complete and verified (P3).
-//! - No file in the target is replaced, so a second run adds only the files that are still missing.
+//! - No intact file in the target is replaced, so a second run adds only the files that are missing or lost.
 //!
 //! Paths and digests come from the supernodes' tables, and content from the self-describing records in the segments and
 //! tiers. The clusters' tables are needed only for files that have lost their names, for the chunks that updates reused
@@ -31,6 +31,7 @@ mod unnamed;
 mod copy;
 mod directory;
 mod installation;
+mod lost;
 
 mod accounts;
 mod grants;
@@ -76,8 +77,8 @@ use versioning::Versioning;
 /// Copies the files out of a stopped installation's data directories, without a quorum.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-The data directories are not changed, and no file in the target is replaced. Files that cannot be verified are listed, \
-and the command then exits with status 9.
+The data directories are not changed, and no intact file in the target is replaced. Files that cannot be verified are \
+listed, and the command then exits with status 9.
 
 In an installation, buckets keep their versioning and object lock, and files keep their versions and locks. Lifecycle \
 rules and history limits are printed, and not set.
@@ -235,7 +236,7 @@ fn copy_unnamed(
     copier: Copier<'_>,
 ) -> Result<(), Failure> {
     let to: RemotePath = format!("/{}{}", target.user, entry.path).parse()?;
-    if granted.may_cover(&to) && target.stat(&to)?.is_none() {
+    if granted.may_cover(&to) && !target.has_intact(&to)? {
         let reason = format!("a grant of the source may cover {to}; salvage to a local directory");
         return Err(Failure::of(ErrorCode::BucketState, reason));
     }

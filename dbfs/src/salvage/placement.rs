@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - A version is recognized by its id, time and size, so a repeated salvage adds only the missing ones.
-//! - The target's own versions and delete markers stay on top, and none is replaced.
+//! - The target's own versions and delete markers stay on top, and none is replaced. Only a lost latest version gets
+//!   its content above it.
 //! - Times do not decide the order of the source's versions, because many can have the same time.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,6 +90,7 @@ pub(super) struct Stored {
     identity: Identity,
     /// Empty unless it was imported.
     source: Bytes,
+    is_lost: bool,
 }
 
 impl From<Object> for Stored {
@@ -99,7 +101,8 @@ impl From<Object> for Stored {
         let origin = attributes.origin.unwrap_or_default();
         let size = (!object.delete_marker).then_some(entry.size);
         let identity = Identity { id, modified_millis: origin.modified_wall_millis, size };
-        Self { number: entry.version, digest: entry.digest, identity, source: origin.source }
+        let is_lost = entry.metadata.contains_key(proto::metadata::LOST);
+        Self { number: entry.version, digest: entry.digest, identity, source: origin.source, is_lost }
     }
 }
 
@@ -122,6 +125,7 @@ pub(super) struct KeyVersions {
     /// The imported ones that no version of the source has matched yet.
     unmatched: BTreeMap<Identity, u64>,
     taken_ids: BTreeSet<String>,
+    lost: BTreeSet<u64>,
     added: usize,
     /// The oldest version of the source that has its place.
     last_placed: Option<u64>,
@@ -133,7 +137,8 @@ impl KeyVersions {
         let unmatched = imported.map(|it| (it.identity.clone(), it.number)).collect();
         let numbers = stored.iter().filter(|it| it.source.is_empty()).map(|it| it.number.to_string());
         let taken_ids = stored.iter().map(|it| it.identity.id.clone()).chain(numbers).collect();
-        Self { stored, unmatched, taken_ids, added: 0, last_placed: None }
+        let lost = stored.iter().filter(|it| it.is_lost).map(|it| it.number).collect();
+        Self { stored, unmatched, taken_ids, lost, added: 0, last_placed: None }
     }
 
     /// The number of versions and delete markers.
@@ -141,7 +146,7 @@ impl KeyVersions {
         self.stored.len() + self.added
     }
 
-    /// Returns the number of the copy of `version`, if the target has one.
+    /// Returns the number of the copy of `version`, if the target has one. It may be lost.
     pub(super) fn find_copy(&mut self, version: &Version) -> Option<u64> {
         let ids = [version.spare_id(), version.origin.version_id.clone()];
         ids.into_iter().find_map(|id| self.unmatched.remove(&version.identity(id)))
@@ -150,7 +155,21 @@ impl KeyVersions {
     /// The version that is a copy of the current `version` if it has the same content. A salvage into a bucket without
     /// versioning leaves such a copy.
     pub(super) fn possible_copy(&self, version: &Version) -> Option<&Stored> {
-        self.oldest_above(version).filter(|it| version.is_current && it.identity.size == version.size)
+        self.oldest_above(version).filter(|it| version.is_current && !it.is_lost && it.identity.size == version.size)
+    }
+
+    pub(super) fn is_lost(&self, number: u64) -> bool {
+        self.lost.contains(&number)
+    }
+
+    /// The lost latest version, which the current `version` replaces if it had the same content. `copy` is the number
+    /// of the copy of `version`.
+    pub(super) fn replaceable(&self, version: &Version, copy: Option<u64>) -> Option<&Stored> {
+        let latest =
+            self.stored.first().filter(|it| version.is_current && it.is_lost && it.identity.size == version.size)?;
+        let is_in_the_way = copy.map_or_else(|| latest.stays_above(version), |number| number == latest.number);
+        let has_free_id = !self.taken_ids.contains(&self.origin(version).version_id);
+        (is_in_the_way && has_free_id).then_some(latest)
     }
 
     pub(super) fn cover(&self) -> Option<u64> {
@@ -186,9 +205,14 @@ impl KeyVersions {
     }
 
     pub(super) fn record_import(&mut self, origin: Origin, number: u64) {
+        self.record_addition(origin);
+        self.record_present(number);
+    }
+
+    /// Like [`KeyVersions::record_import`], but does not change the place of the next version.
+    pub(super) fn record_addition(&mut self, origin: Origin) {
         self.taken_ids.insert(origin.version_id);
         self.added += 1;
-        self.record_present(number);
     }
 
     fn oldest_above(&self, version: &Version) -> Option<&Stored> {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::path::RemotePath;
 use parking_lot::Mutex;
 
+use super::file::Comparison;
 use super::installation::Installation;
 use super::names::Names;
 use super::tree::Entry;
@@ -34,7 +35,7 @@ impl SharedPaths {
         }
         let is_same = match &entry.content {
             _ if is_in_place => true,
-            Some(content) => target.compare(&entry.path, entry, content).is_ok_and(|same| same != Some(false)),
+            Some(content) => target.compare(&entry.path, entry, content).is_ok_and(|it| it != Comparison::Different),
             None => target.stat(&entry.path).is_ok_and(|found| found.is_none_or(|found| !found.is_file())),
         };
         let mut matches = self.matches.lock();

@@ -55,7 +55,7 @@ pub(super) fn copy(
             }
         }
         let is_exposed = versioning.is_public(&item.path) || granted.may_cover_below_bucket(&item.path);
-        if is_exposed && target.stat(&item.path)?.is_none() {
+        if is_exposed && !target.has_intact(&item.path)? {
             let reason = "only a snapshot has it, and this path is public or may have a grant of its own";
             let failure = Failure::of(ErrorCode::BucketState, reason);
             copier.report.record_lost_entry(item.path.as_str(), item.origin, failure)?;

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use cli::output::failure::{Exit, Failure};
-use client::names::{DeleteOptions, Entry};
+use client::names::{DeleteOptions, Entry, TrashEntry, TrashItem};
 use common::ids::VersionId;
 use common::path::RemotePath;
 use common::units::ByteCount;
@@ -29,14 +29,15 @@ use super::versioning::Versioning;
 const UPLOADED: &str = "uploaded";
 const NEW_PARENTS: &str = "new-parents";
 
-/// The items in the target's trash by path and size, with their versions. A directory has neither size nor version.
-struct Listing(BTreeMap<(String, Option<u64>), Vec<Option<VersionId>>>);
+/// The items in the target's trash by path and size, without the lost files. A directory has no size.
+struct Listing(BTreeMap<(String, Option<u64>), Vec<TrashItem>>);
 
 impl Listing {
     fn read(target: &Installation) -> Result<Self, Failure> {
         let mut items = BTreeMap::<_, Vec<_>>::new();
-        for item in target.wait(target.client.trash(&RemotePath::root()).all())? {
-            items.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default().push(item.version);
+        let entries = target.wait(target.client.trash_entries(&RemotePath::root()).all())?;
+        for TrashEntry { item, .. } in entries.into_iter().filter(|entry| !entry.lost) {
+            items.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default().push(item);
         }
         Ok(Self(items))
     }
@@ -45,13 +46,14 @@ impl Listing {
     fn claim(
         &mut self,
         staged: &Staged,
+        target: &Installation,
         mut is_copy: impl FnMut(&RemotePath, VersionId) -> Result<bool, Failure>,
     ) -> Result<bool, Failure> {
         for path in [&staged.path, &staged.item.path] {
-            let Some(versions) = self.0.get_mut(&(path.to_string(), staged.item.size)) else { continue };
-            for (index, version) in versions.iter().enumerate() {
-                if version.map_or(Ok(true), |version| is_copy(path, version))? {
-                    versions.remove(index);
+            let Some(items) = self.0.get_mut(&(path.to_string(), staged.item.size)) else { continue };
+            for (index, item) in items.iter().enumerate() {
+                if item.version.map_or_else(|| is_intact(target, item), |version| is_copy(path, version))? {
+                    items.remove(index);
                     return Ok(true);
                 }
             }
@@ -67,13 +69,26 @@ impl Listing {
     ) -> Result<bool, Failure> {
         let id = VersionId::new(staged.item.target);
         let mut content = None;
-        self.claim(staged, |path, version| {
+        self.claim(staged, target, |path, version| {
             let Some(digest) = target.digest_of(path, version)? else { return Ok(false) };
             // A file that cannot be read is reported when it is copied.
             let content = content.get_or_insert_with(|| tree.content(id, &staged.item.path).ok());
             Ok(content.as_ref().is_some_and(|it| it.has_digest(digest.bytes(), &tree.report.shutdown).unwrap_or(false)))
         })
     }
+}
+
+/// Whether the deleted `directory` is still in the trash, and has no lost file.
+fn is_intact(target: &Installation, directory: &TrashItem) -> Result<bool, Failure> {
+    let mut pending = vec![directory.clone()];
+    while let Some(directory) = pending.pop() {
+        let Some(children) = target.find(target.client.trash_children(&directory).all())? else { return Ok(false) };
+        if children.iter().any(|child| child.lost) {
+            return Ok(false);
+        }
+        pending.extend(children.into_iter().map(|child| child.item).filter(|item| item.version.is_none()));
+    }
+    Ok(true)
 }
 
 /// An item and its place before the move.
@@ -146,7 +161,7 @@ pub(super) fn recreate(
 pub(super) fn report_purged(recreated: &[Staged], target: &Installation, report: &Report) -> Result<(), Failure> {
     let mut listing = Listing::read(target)?;
     for staged in recreated {
-        if !listing.claim(staged, |_, _| Ok(true))? {
+        if !listing.claim(staged, target, |_, _| Ok(true))? {
             let message = "the target's trash has not kept it; salvage to a directory with --trash";
             let failure = Failure::of(ErrorCode::BucketState, message);
             report.record_lost_entry(staged.item.path.as_str(), staged.item.origin, failure)?;

@@ -5,7 +5,8 @@ use client::access::{GrantKind, Grantee, Rights};
 use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
 use common::ids::VersionId;
-use dbfs_tests::{Installation, Ran, Shape};
+use dbfs_tests::{Installation, Ran, Shape, until};
+use proto::metadata::MODE;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{self as wire, Attributes, VersioningState};
 use proto::objects::{etag, path_of_key, version_id};
@@ -14,6 +15,7 @@ use tokio::runtime::Runtime;
 use super::stopped::StoppedInstallation;
 use crate::clients::connect;
 use crate::history_fixture;
+use crate::rebuild::backups::{create, destroy_and_restore};
 use crate::settings::SMALL_SEGMENTS;
 use crate::sharing::actor::Actor;
 
@@ -290,6 +292,54 @@ fn versions_join_those_of_the_target_and_remove_none() {
         assert_eq!(target.trash("untrashed"), ["/untrashed/file"]);
         assert_eq!(target.admin.ok("cat /open/.dbfs-snapshots/first/secret"), "one");
     }
+}
+
+#[test]
+fn lost_copy_in_the_target_is_replaced_or_reported() {
+    let text = "last".repeat(6000);
+    let source = Store::start();
+    for options in ["plain", "docs --versioning on", "vault --object-lock"] {
+        source.admin.ok(&format!("bucket create {options}"));
+    }
+    for key in ["paper", "old-paper", "dir/sub/paper"] {
+        source.put("plain", key, &text);
+    }
+    source.admin.ok("delete /plain/old-paper");
+    source.admin.ok("delete -r --yes /plain/dir");
+    source.put("docs", "paper", &"first".repeat(6000));
+    source.put("docs", "paper", &text);
+    source.put_with("vault", "paper", &text, Attributes { legal_hold: true, ..Default::default() });
+    let source = source.stop();
+
+    let mut target = Store::start();
+    create(&target.installation);
+    target.admin.ok("bucket create plain");
+    let private = "/plain/paper".parse().unwrap();
+    let options = UploadOptions { metadata: [(MODE.into(), "600".into())].into(), ..Default::default() };
+    target.runtime.block_on(target.client.upload(Source::bytes(text.as_bytes().to_vec()), &private, options)).unwrap();
+    target.salvage(0, &source, "");
+    destroy_and_restore(&mut target.installation, "alpha");
+    until("the loss", || {
+        let listed = target.installation.try_run(["heal", "status", "--files"]);
+        listed.is_some_and(|it| it.out.matches("paper").count() >= 6)
+    });
+    let probe = target.installation.scratch().join("probe");
+    std::fs::write(&probe, &text).unwrap();
+    until("a write", || target.installation.try_run(["upload", probe.to_str().unwrap(), "/admin/probe"]));
+
+    for options in ["-n", "", ""] {
+        let ran = target.salvage(9, &source, options);
+        for lost in ["/docs/paper (version", "/vault/paper:"] {
+            assert!(ran.out.contains(&format!("not salvaged: {lost}")), "{lost}: {}", ran.out);
+        }
+        assert_eq!(ran.out.matches("not salvaged: ").count(), 2, "{}", ran.out);
+    }
+    for path in ["/plain/paper", "/docs/paper"] {
+        assert!(target.admin.ok(&format!("cat {path}")) == text, "{path}");
+    }
+    assert_eq!(target.runtime.block_on(target.client.stat(&private)).unwrap().metadata[MODE], "600");
+    let expected = ["/plain/dir", "/plain/dir", "/plain/old-paper", "/plain/old-paper", "/plain/paper"];
+    assert_eq!(target.trash("plain"), expected, "each lost item gets one intact copy");
 }
 
 #[test]
