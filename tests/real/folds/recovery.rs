@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::MetadataExt;
 
+use dbfs_tests::signal;
 use serde_json::json;
 use walkdir::WalkDir;
 
@@ -48,6 +49,13 @@ async fn salvage_applies_the_patches_of_an_encrypted_installation() {
     fixture.files.insert("/admin@old/file".into(), fixture.files[FILE].clone());
     earlier.push(fixture.files[FILE].clone());
     fixture.resize(FILE, 12 * MIB).await;
+    // A killed leader may lack an entry that both followers have, but the second salvage needs its whole log.
+    for name in ["supernode-2", "supernode-3"] {
+        fixture.installation.process(name).kill();
+    }
+    let survivor = fixture.installation.process("supernode-1");
+    signal(survivor.pid.unwrap(), "TERM");
+    until("the supernode to exit", || survivor.has_exited());
     fixture.installation.kill_all();
 
     let out = home.scratch().join("out");
