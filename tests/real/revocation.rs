@@ -240,18 +240,42 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
     .await;
     left.wait_until_revoked(&installation).await;
     // A restarted process accepts nothing until it knows the revocations.
-    let names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
+    let ended = [&disabled, &changed, &left];
+    let nodes = running(&installation, ProcessRole::Chunkserver).map(|process| process.name.clone());
+    let names = nodes.chain([leader]).collect();
+    restart_and_expect_refusals(&mut installation, names, ended).await;
+    let good = stays.try_all(&installation).await;
+    assert!(good.iter().all(|(_, outcome)| *outcome != Err(Kind::Denied)), "{good:#?}");
+
+    // A full outage may set cluster time back. It therefore ends all tickets, but no login.
+    let names = installation.processes.iter().map(|process| process.name.clone()).collect();
+    installation.kill_all();
+    restart_and_expect_refusals(&mut installation, names, ended).await;
+    eventually("only the login to be accepted", async || {
+        let found = stays.try_all(&installation).await;
+        let is_right = found.iter().all(|(attempt, outcome)| match attempt.contains("authenticates") {
+            true => outcome.is_ok(),
+            false => matches!(outcome, Err(Kind::Denied | Kind::Stale)),
+        });
+        if is_right { Ok(()) } else { Err(found) }
+    })
+    .await;
+}
+
+async fn restart_and_expect_refusals(
+    installation: &mut Installation,
+    names: Vec<String>,
+    ended: [&LoginCredentials; 3],
+) {
     for name in names {
         installation.restart(&name, &[]);
     }
-    for ended in [&disabled, &changed, &left] {
-        let first = ended.try_all(&installation).await;
+    for login in ended {
+        let first = login.try_all(installation).await;
         assert!(first.iter().all(|(_, outcome)| outcome.is_err()), "{first:#?}");
     }
     installation.wait_until_healthy();
-    for ended in [&disabled, &changed, &left] {
-        ended.wait_until_revoked(&installation).await;
+    for login in ended {
+        login.wait_until_revoked(installation).await;
     }
-    let good = stays.try_all(&installation).await;
-    assert!(good.iter().all(|(_, outcome)| *outcome != Err(Kind::Denied)), "{good:#?}");
 }

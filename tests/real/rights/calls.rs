@@ -782,6 +782,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     // This check logs in, so it runs while tokens still have their normal lifetime.
     world.objects.check_paths(installation).await;
     let expired = expired_caller(installation, &world, &owner).await;
+    owner.read_ticket = renew_read_ticket(installation, &world, &owner).await;
     let process = |name, rights, role| Caller::process(installation, name, rights, &role);
     let chunkserver = |cluster: &str| Role::Chunkserver(cluster.to_owned());
     let callers = vec![
@@ -842,6 +843,16 @@ async fn join(node: &str, caller: &Caller, identity: &Path, cluster: &Bytes) -> 
         ..nodes::HeartbeatRequest::default()
     };
     NodesClient::new(to()).heartbeat(heartbeat).await.unwrap().into_inner()
+}
+
+/// Restarts the supernode with the normal lifetimes, and returns a ticket of its new epoch, which a route needs.
+async fn renew_read_ticket(installation: &mut Installation, world: &World, owner: &Caller) -> Vec<u8> {
+    let name = installation.processes[0].name.clone();
+    installation.restart(&name, &[]);
+    installation.leader_of("alpha");
+    let mut to_names = NamesClient::new(owner.channel(&world.supernode, &Role::Supernode));
+    let file = names::ResolveRequest { path: "/owner/file".to_owned(), ..names::ResolveRequest::default() };
+    to_names.resolve(owner.request(file)).await.unwrap().into_inner().ticket.to_vec()
 }
 
 /// Returns the owner as a caller whose token, tickets and grants have expired. Restarts the supernode with short
