@@ -273,4 +273,6 @@ def test_copy_of_a_file_whose_content_was_refused_replaces_nothing(s3, bucket):
         copy = {"Bucket": name, "CopySource": "refused/new", **options}
         assert error_of(s3.copy_object, **copy, Key="last") == "InvalidObjectState"
         assert read(s3, name, "last") == b"good"
-    s3.copy_object(Bucket=bucket, Key="unused", CopySource="refused/new")
+    assert error_of(s3.copy_object, Bucket=bucket, Key="unused", CopySource="refused/new") == "InvalidObjectState"
+    s3.copy_object(Bucket="refused", Key="unused", CopySource="refused/new")
+    assert error_of(s3.copy_object, Bucket="refused", Key="last", CopySource="refused/unused") == "InvalidObjectState"
