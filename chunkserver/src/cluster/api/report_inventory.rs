@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, DiskId, Epoch, NodeId, ReplicaId, VersionId};
-use common::lifecycle::{Node, Replica};
+use common::lifecycle::{Node, Replica, Upload, Version};
 use common::time::{ClusterTime, Instant};
 use prost::bytes::Bytes;
 use proto::COPIES_DEFAULT;
@@ -44,7 +44,7 @@ use crate::cluster::store::safeguard::{self, Target};
 use crate::cluster::store::stripe::lacks_fragments;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::upload::{self, UploadRow};
-use crate::cluster::store::{chunk, counter, disk, remaining};
+use crate::cluster::store::{chunk, counter, disk, remaining, version};
 use crate::id_list;
 
 /// Limit on items in one request.
@@ -268,11 +268,18 @@ fn parse_items(request: &wire::InventoryRequest) -> Vec<(ReplicaId, Item)> {
     items
 }
 
+fn describe_upload(connection: &Connection, row: &UploadRow) -> rusqlite::Result<RecordedUpload> {
+    let version = row.upload.version();
+    let found = if row.state == Upload::Sealed { version::find(connection, version)? } else { None };
+    let is_unpublished = found.is_some_and(|found| matches!(found.state, Version::Sealed | Version::Refused));
+    Ok(RecordedUpload { version, state: row.state, since: row.ended.unwrap_or(row.heard), is_unpublished })
+}
+
 fn evaluate(
     connection: &Connection,
     items: &[(ReplicaId, Item)],
     part: &InventoryPage,
-    abandoned_before: ClusterTime,
+    ended_before: ClusterTime,
     certain_from: Epoch,
 ) -> rusqlite::Result<InventoryVerdict> {
     let high_water = ClusterUploadSeq::new(counter::UPLOAD_NUMBER.get(connection)?);
@@ -292,16 +299,12 @@ fn evaluate(
         // The chunk's row names the version that the chunk was written for. If the item names the same version, there
         // is no need to look up the upload.
         let row = if chunk == Some(&item.version) { None } else { find_upload(connection, item)? };
-        let known = row.map(|row| RecordedUpload {
-            version: row.upload.version(),
-            state: row.state,
-            since: row.ended.unwrap_or(row.heard),
-        });
+        let known = row.map(|row| describe_upload(connection, &row)).transpose()?;
         let may_be_lost = epoch.get() < timeline || item.number.get() < skipped_to;
         if keeps_strays && !has_chunk && may_be_lost && item.number <= high_water {
             judged.strays.insert(*replica);
         }
-        match orphans::evaluate(*item, has_chunk, known, high_water, abandoned_before) {
+        match orphans::evaluate(*item, has_chunk, known, high_water, ended_before) {
             // An unrecorded copy: its node was unavailable when the version was sealed.
             AttemptVerdict::Keep
                 if has_chunk && recorded.as_ref().is_some_and(|recorded| recorded.is_unrecorded(replica)) =>

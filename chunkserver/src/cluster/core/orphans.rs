@@ -35,6 +35,8 @@ pub(crate) struct RecordedUpload {
     pub(crate) state: Upload,
     /// When the upload ended. For an open one, when its client was last active.
     pub(crate) since: ClusterTime,
+    /// Whether the upload is sealed, but its publication is undecided or was refused.
+    pub(crate) is_unpublished: bool,
 }
 
 /// What happens to the attempt.
@@ -53,7 +55,7 @@ pub(crate) fn evaluate(
     has_chunk: bool,
     known: Option<RecordedUpload>,
     high_water: ClusterUploadSeq,
-    abandoned_before: ClusterTime,
+    ended_before: ClusterTime,
 ) -> AttemptVerdict {
     if item.number > high_water || known.is_some_and(|known| known.version != item.version) {
         return AttemptVerdict::NeverPlanned;
@@ -61,12 +63,14 @@ pub(crate) fn evaluate(
     if has_chunk {
         return AttemptVerdict::Keep;
     }
-    match known.map(|known| (known.state, known.since)) {
-        None | Some((Upload::Sealed, _)) => AttemptVerdict::Dead,
-        Some((Upload::Open, _)) => AttemptVerdict::Keep,
-        Some((Upload::Abandoned, since)) if since <= abandoned_before => AttemptVerdict::Dead,
-        Some((Upload::Abandoned, _)) => AttemptVerdict::Keep,
-    }
+    let Some(known) = known else { return AttemptVerdict::Dead };
+    let is_needed = match known.state {
+        Upload::Open => true,
+        // A mount rescues a refused file from all the chunks that it has sent, not only from those of the seal (P15).
+        Upload::Sealed => known.is_unpublished && known.since > ended_before,
+        Upload::Abandoned => known.since > ended_before,
+    };
+    if is_needed { AttemptVerdict::Keep } else { AttemptVerdict::Dead }
 }
 
 #[cfg(test)]
@@ -80,6 +84,7 @@ mod tests {
             version: VersionId::new(50),
             state,
             since: ClusterTime::from_millis(100),
+            is_unpublished: true,
         });
         let before = ClusterTime::from_millis(200);
         evaluate(ITEM, has_chunk, known, ClusterUploadSeq::new(high_water), before)
@@ -105,22 +110,26 @@ mod tests {
     fn attempt_unknown_after_state_loss_is_never_planned() {
         assert_eq!(verdict_for(false, None, 4), AttemptVerdict::NeverPlanned);
         assert_eq!(verdict_for(true, None, 4), AttemptVerdict::NeverPlanned);
-        let other =
-            RecordedUpload { version: VersionId::new(51), state: Upload::Abandoned, since: ClusterTime::default() };
+        let other = RecordedUpload {
+            version: VersionId::new(51),
+            state: Upload::Abandoned,
+            since: ClusterTime::default(),
+            is_unpublished: false,
+        };
         let high_water = ClusterUploadSeq::new(9);
         let judged = evaluate(ITEM, false, Some(other), high_water, ClusterTime::from_millis(1));
         assert_eq!(judged, AttemptVerdict::NeverPlanned);
     }
 
     #[test]
-    fn recently_abandoned_attempt_is_kept() {
-        let known = RecordedUpload {
-            version: VersionId::new(50),
-            state: Upload::Abandoned,
-            since: ClusterTime::from_millis(300),
+    fn attempt_of_a_recently_ended_upload_is_kept_unless_its_version_is_published() {
+        let verdict = |state, is_unpublished| {
+            let since = ClusterTime::from_millis(300);
+            let known = RecordedUpload { version: VersionId::new(50), state, since, is_unpublished };
+            evaluate(ITEM, false, Some(known), ClusterUploadSeq::new(9), ClusterTime::from_millis(200))
         };
-        let before = ClusterTime::from_millis(200);
-        let judged = evaluate(ITEM, false, Some(known), ClusterUploadSeq::new(9), before);
-        assert_eq!(judged, AttemptVerdict::Keep);
+        assert_eq!(verdict(Upload::Abandoned, false), AttemptVerdict::Keep);
+        assert_eq!(verdict(Upload::Sealed, true), AttemptVerdict::Keep);
+        assert_eq!(verdict(Upload::Sealed, false), AttemptVerdict::Dead);
     }
 }
