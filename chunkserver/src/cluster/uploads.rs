@@ -184,6 +184,11 @@ impl Uploads {
         Ok(Assignment::New(planned))
     }
 
+    /// See [`WriteQuota::record_hold`].
+    pub(crate) fn record_hold(&self, upload: UploadId) {
+        self.state.lock().quota.record_hold(upload);
+    }
+
     /// Records that an upload was sealed with the attempts `named`, which hold `size` newly written bytes.
     pub(crate) fn record_seal(&self, upload: UploadId, named: &BTreeSet<AttemptId>, size: u64, now: Instant) {
         self.state.lock().quota.record_seal(upload, named, size, now);

@@ -91,6 +91,7 @@ pub(crate) async fn plan_chunks(
 
 /// Keeps `upload` open through a long silence, because its chunks are about to be the only copy of their data (P15).
 async fn hold(cluster: &Cluster, leadership: &Leadership, upload: UploadId) -> Result<(), RpcError> {
+    leadership.uploads.record_hold(upload);
     let command = TouchUploads { upload_ids: vec![upload.get()], hold_millis: HOLD_MILLIS };
     cluster.commit(leadership.epoch, Command::TouchUploads(command)).await?;
     let row = cluster.read_local(move |connection| upload::find(connection, upload)).await?;

@@ -72,6 +72,7 @@ async fn start_leadership(cluster: &Arc<Cluster>, epoch: Epoch) -> Result<Arc<Le
     let write_terms = QuotaLimits {
         spare_bytes: cluster.config.limits.quota_spare_bytes.get(),
         drop_delay,
+        held_drop_delay: timings.mark_undo_window.get(),
         settled_after: timings.mark_undo_window.get()
             + drop_delay
             + 2 * timings.reclaim_period.get()

@@ -41,6 +41,8 @@ pub(crate) struct QuotaLimits {
     pub(crate) spare_bytes: u64,
     /// Delay between the end of an unsealed upload and the first order to drop its attempts.
     pub(crate) drop_delay: Duration,
+    /// The same delay for the unused attempts of a held upload, whether or not it was sealed.
+    pub(crate) held_drop_delay: Duration,
     /// Time in which the cluster drops the chunks of a version that was refused or deleted.
     pub(crate) settled_after: Duration,
 }
@@ -105,6 +107,8 @@ struct Attempt {
 struct OpenAttempts {
     account: AccountId,
     room: u64,
+    /// Whether the attempts may be the only copy of their data. If the upload fails, its client reads them back (P15).
+    is_held: bool,
     /// Sorted by chunk index, then in planning order.
     attempts: BTreeMap<(u32, AttemptId), Attempt>,
 }
@@ -181,13 +185,21 @@ impl WriteQuota {
 
     /// Charges a new attempt at `chunk`.
     pub(crate) fn charge(&mut self, chunk: &Chunk, planned: &PlannedAttempt) {
-        let new = || OpenAttempts { account: chunk.account(), room: chunk.room, attempts: BTreeMap::new() };
+        let new =
+            || OpenAttempts { account: chunk.account(), room: chunk.room, is_held: false, attempts: BTreeMap::new() };
         let attempts = &mut self.open.entry(chunk.upload).or_insert_with(new).attempts;
         let is_repeated = attempts.range(attempt_key_range(chunk.index)).next().is_some();
         let (account, PlannedAttempt { place, length, .. }) = (chunk.account(), *planned);
         let attempt = Attempt { account, place, length, is_repeated, repeats: 0 };
         attempts.insert((chunk.index, planned.attempt), attempt);
         self.accounts.entry(account).or_default().add(&attempt);
+    }
+
+    /// Records that the client of `upload` is about to drop its own copy of the data.
+    pub(crate) fn record_hold(&mut self, upload: UploadId) {
+        if let Some(open) = self.open.get_mut(&upload) {
+            open.is_held = true;
+        }
     }
 
     /// Records that an upload was sealed with `size` newly written bytes. `named` holds the attempts that the seal
@@ -203,17 +215,18 @@ impl WriteQuota {
             }
             !is_named
         });
-        self.schedule_drops(ended, now);
+        self.schedule_drops(ended, now, Duration::ZERO);
     }
 
     /// Records that an upload has ended. Unless it was sealed, all of its attempts can be dropped after a while.
     pub(crate) fn record_upload_end(&mut self, upload: UploadId, now: Instant) {
         if let Some(ended) = self.open.remove(&upload) {
-            self.schedule_drops(ended, now + self.terms.drop_delay);
+            self.schedule_drops(ended, now, self.terms.drop_delay);
         }
     }
 
-    fn schedule_drops(&mut self, ended: OpenAttempts, due: Instant) {
+    fn schedule_drops(&mut self, ended: OpenAttempts, now: Instant, delay: Duration) {
+        let due = now + if ended.is_held { delay.max(self.terms.held_drop_delay) } else { delay };
         for ((_, id), attempt) in ended.attempts {
             self.drops.extend(attempt.place.nodes().map(|node| (node, due, id)));
             self.by_due.insert((due, id));

@@ -21,6 +21,7 @@ impl World {
         let terms = QuotaLimits {
             spare_bytes: SPARE,
             drop_delay: Duration::from_secs(10),
+            held_drop_delay: Duration::from_secs(50),
             settled_after: Duration::from_secs(100),
         };
         Self { quota: WriteQuota::new(terms), attempts: 0, has_quota: true, room: ROOM }
@@ -154,4 +155,20 @@ fn sealed_bytes_stay_charged_until_they_could_be_reclaimed() {
     assert_eq!(world.charged(), 2 * ROOM);
     assert!(world.plan(3, 0, ROOM, after(99)).is_err());
     world.plan(3, 0, ROOM, after(104)).unwrap();
+}
+
+#[test]
+fn unused_attempts_of_a_held_upload_outlast_its_end() {
+    for is_sealed in [true, false] {
+        let mut world = World::new();
+        world.plan(1, 0, MIB, NOW).unwrap();
+        let upload = UploadId::new(1);
+        world.quota.record_hold(upload);
+        if is_sealed {
+            world.quota.record_seal(upload, &BTreeSet::new(), 0, NOW);
+        }
+        world.quota.record_upload_end(upload, NOW);
+        assert_eq!(world.due(after(49)), 0);
+        assert_eq!(world.due(after(50)), 1);
+    }
 }
