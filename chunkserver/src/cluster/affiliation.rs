@@ -5,19 +5,17 @@
 //! [`Affiliation`]. Supernodes of other groups refuse the request with a transient error, so that the cluster tries the
 //! next address.
 //!
-//! A cluster that was upgraded from an older release already has files but no committed group id, so it cannot simply
+//! A cluster that starts on the data of release 0.1.0 already has files but no committed group id, so it cannot simply
 //! bind to the first group that answers a heartbeat. Until the id is committed, only a group that has already
 //! registered the cluster accepts its requests.
 
 use common::error::Kind;
 use common::ids::{ClusterId, Epoch};
-use consensus::level_of_tables;
 use prost::bytes::Bytes;
 use proto::backup::v1::Timelines;
 use proto::cluster_log::v1::{BindNamesGroup, FollowNames, command::Command as C};
 use proto::error::{ErrorCode, RpcError};
 use proto::registry::v1::{Affiliation, HeartbeatReply, TicketRules, TicketRulesRequest};
-use rusqlite::Connection;
 use service::cluster_levels;
 
 use super::handle::Cluster;
@@ -38,23 +36,24 @@ impl Cluster {
     /// Commits a new timeline or divergence of the names group. Also closes any gap in the sequence of releases after
     /// this cluster or the names group was rebuilt or has diverged.
     pub(super) async fn follow_names_timeline(&self, epoch: Epoch, reply: &HeartbeatReply) -> Result<(), RpcError> {
-        let HeartbeatReply { names_timeline, reclaim_paused, releases_forgotten, .. } = *reply;
-        if self.group.level() < cluster_levels::RECOVERY {
-            return Ok(());
-        }
+        let HeartbeatReply { names_timeline, reclaim_paused, releases_forgotten, names_divergence, names_mark, .. } =
+            *reply;
         let known = self.overview.current().await?;
-        let mut command = FollowNames { names_timeline, reclaim_paused, releases_forgotten, ..FollowNames::default() };
-        if self.group.level() >= cluster_levels::SAFEGUARDS {
-            command.names_divergence = reply.names_divergence;
-            command.names_mark = reply.names_mark;
-        }
+        let mut command = FollowNames {
+            names_timeline,
+            reclaim_paused,
+            releases_forgotten,
+            names_divergence,
+            names_mark,
+            names_proof: 0,
+        };
         if self.group.level() >= cluster_levels::TIMELINE_PROOF && reply.names_proof != known.names_proof {
             command.names_proof = reply.names_proof;
         }
         if names_timeline > known.names_timeline
             || command.names_proof != 0
             || releases_forgotten > known.releases_recorded
-            || command.names_divergence > known.names_divergence
+            || names_divergence > known.names_divergence
         {
             self.commit(epoch, C::FollowNames(command)).await?;
             tracing::warn!(names_timeline, "realigned the cluster with the supernodes after a rebuild or a divergence");
@@ -90,13 +89,12 @@ impl Cluster {
         })
     }
 
-    /// Commits the `group_id` from a heartbeat reply, unless the cluster is already bound to a group. Does nothing
-    /// until both the supernodes and the cluster's members are upgraded.
+    /// Commits the `group_id` from a heartbeat reply, unless the cluster is already bound to a group.
     pub(super) async fn bind_names_group(&self, epoch: Epoch, group_id: Bytes) -> Result<(), RpcError> {
         let Ok(group) = ClusterId::try_from(group_id.as_ref()) else {
             return Ok(());
         };
-        if self.group.level() >= cluster_levels::NAMES_BINDING && self.names_group().await?.is_none() {
+        if self.names_group().await?.is_none() {
             self.commit(epoch, C::BindNamesGroup(BindNamesGroup { group_id })).await?;
             tracing::info!(%group, "the cluster now belongs to this names group permanently");
         }
@@ -107,14 +105,7 @@ impl Cluster {
         if let Some(group) = self.bound_to.get() {
             return Ok(Some(*group));
         }
-        let found = self.read_local(read_names_group).await?;
+        let found = self.read_local(names_group::find).await?;
         Ok(found.map(|group| *self.bound_to.get_or_init(|| group)))
     }
-}
-
-fn read_names_group(tables: &Connection) -> rusqlite::Result<Option<ClusterId>> {
-    if level_of_tables(tables)? < cluster_levels::NAMES_BINDING {
-        return Ok(None);
-    }
-    names_group::find(tables)
 }

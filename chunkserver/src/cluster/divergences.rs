@@ -7,7 +7,6 @@ use proto::backup::v1::{Divergence, HistoryMark};
 use proto::cluster_log::v1::{FollowNames, command::Command as C, reply::Reply};
 use proto::error::RpcError;
 use proto::registry::v1::HeartbeatReply;
-use service::cluster_levels;
 use service::group_error::group_error;
 
 use super::handle::Cluster;
@@ -25,7 +24,7 @@ pub(super) async fn commit_with_mark(
     let known = cluster.overview.view().await?;
     let committing = cluster.commit(leadership.epoch, outcomes);
     let names_mark = leadership.published_mark.lock().take();
-    if names_mark.is_none() || cluster.group.level() < cluster_levels::SAFEGUARDS {
+    if names_mark.is_none() {
         return committing.await;
     }
     let command = FollowNames { names_timeline: known.names_timeline, names_mark, ..FollowNames::default() };

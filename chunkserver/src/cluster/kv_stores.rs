@@ -15,7 +15,6 @@ use proto::error::RpcError;
 use proto::kv::v1::{StoreDefinition, StoreStatus};
 use proto::kv_log::v1::Placement;
 use server::background::Step;
-use service::cluster_levels;
 
 use super::handle::{Cluster, Leader};
 use super::leadership::Leadership;
@@ -72,10 +71,6 @@ pub(super) async fn apply_store_orders(
     earlier: &[u64],
     dropped: Vec<u64>,
 ) -> Result<(), RpcError> {
-    if cluster.group.level() < cluster_levels::SAFEGUARDS {
-        // A dropped store then stays open until its tickets expire.
-        wanted.iter_mut().for_each(|store| store.dropped_millis = None);
-    }
     if cluster.has_automatic_durability() && !wanted.is_empty() {
         let topology = cluster.topology.current().await?;
         let nodes = all_nodes(cluster, leadership, &topology);
@@ -85,7 +80,7 @@ pub(super) async fn apply_store_orders(
             store.replicas = growth::replicas_for_now(&nodes, store.replicas, placed.map(|it| it.replicas));
         }
     }
-    if !(wanted.is_empty() && dropped.is_empty()) && cluster.group.level() >= cluster_levels::KV_STORES {
+    if !(wanted.is_empty() && dropped.is_empty()) {
         let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {
             let find = |id: u64| placements.iter().find(|it| store_id(it) == id).cloned();
             let follow = |definition: &StoreDefinition| match find(definition.id) {
@@ -115,7 +110,7 @@ pub(super) async fn revise_placements(Leader { cluster, leadership }: Leader) ->
     let nodes = all_nodes(&cluster, &leadership, &topology);
     let found = loss::unplaced(&nodes).filter_map(|(_, stored)| stored.definition.as_ref());
     let found: BTreeMap<u64, &StoreDefinition> = found.map(|definition| (definition.id, definition)).collect();
-    if !(topology.stores.is_empty() && found.is_empty()) && cluster.group.level() >= cluster_levels::KV_STORES {
+    if !(topology.stores.is_empty() && found.is_empty()) {
         let overview = cluster.overview.current().await?;
         let may_spread = !overview.rebalance_paused && !overview.recovery_unconfirmed;
         let full = topology.nodes.keys().filter(|node| cluster.group.is_short_of_space(**node));

@@ -9,7 +9,6 @@ use proto::cluster_log::v1::reply::Reply;
 use proto::error::RpcError;
 use proto::tier::v1 as wire;
 use proto::tier_log::v1::{self as log, step::Step};
-use service::cluster_levels;
 
 use super::handle::Cluster;
 use super::leadership::Leadership;
@@ -27,7 +26,7 @@ pub(super) async fn commit_definitions(
     leadership: &Leadership,
     offered: Option<wire::Definitions>,
 ) -> Result<(), RpcError> {
-    let Some(mut wanted) = offered.filter(|_| cluster.group.level() >= cluster_levels::TIERS) else { return Ok(()) };
+    let Some(mut wanted) = offered else { return Ok(()) };
     let overview = cluster.overview.current().await?;
     let known = &overview.tiering;
     for tier in known.tiers.iter().filter(|tier| !known.is_unused(tier)) {
@@ -39,12 +38,8 @@ pub(super) async fn commit_definitions(
             wanted.tiers.push(wire::Definition { removing: true, owner, ..tier.definition.0.clone() });
         }
     }
-    if cluster.group.level() < cluster_levels::TIER_TAKEOVER {
-        wanted.tiers.iter_mut().for_each(|definition| definition.owner = None);
-    }
     wanted.tiers.sort_by_key(|definition| definition.id);
     let is_same = wanted.tiers.iter().eq(known.tiers.iter().map(|tier| &tier.definition.0));
-    wanted.uses_erasure &= cluster.group.level() >= cluster_levels::ERASURE;
     let needs_policies = !wanted.tiers.is_empty() || overview.stripes.is_in_use();
     if !is_same
         || wanted.uses_erasure != overview.stripes.has_policies

@@ -11,7 +11,6 @@ use proto::registry::v1::TierRulesRequest;
 use proto::tier::v1::Rule;
 use proto::tier_log::v1::{self as log, step::Step};
 use rusqlite::Connection;
-use service::cluster_levels;
 
 use crate::cluster::core::verifications::{PlannedDrop, Purpose};
 use crate::cluster::store::apply::may_release;
@@ -73,7 +72,7 @@ pub(super) async fn apply_policies(
             tier_id: rule.tier_id,
             move_in_millis: rule.move_after_millis.map(left),
             erasure: erasure.map(|policy| Policy { after_millis: left(policy.after_millis), ..policy }),
-            accept_lower_tolerance: rule.accept_lower_tolerance && cluster.group.level() >= cluster_levels::SAFEGUARDS,
+            accept_lower_tolerance: rule.accept_lower_tolerance,
         }
     };
     let assign = log::Assign { versions: versions.iter().zip(reply.rules).map(assignment).collect() };

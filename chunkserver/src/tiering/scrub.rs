@@ -7,7 +7,6 @@ use futures::{StreamExt, stream};
 use proto::error::RpcError;
 use proto::tier_log::v1::{Scrubbed, step::Step};
 use rusqlite::Connection;
-use service::cluster_levels;
 use service::row::NUMBER_MAX;
 
 use super::verify::Round;
@@ -22,7 +21,7 @@ pub(super) async fn step(round: &Round<'_>) -> Result<bool, RpcError> {
     let tier_id = round.tier.definition.id;
     let period = cluster.config.tier.scrub_period.as_millis();
     let total = cluster.overview.current().await?.tiering.tier(tier_id).map_or(0, |tier| tier.objects);
-    if period == 0 || total == 0 || cluster.group.level() < cluster_levels::SAFEGUARDS {
+    if period == 0 || total == 0 {
         return Ok(false);
     }
     let now = cluster.group.now().as_millis();

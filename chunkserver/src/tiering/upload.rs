@@ -16,7 +16,6 @@ use proto::error::RpcError;
 use proto::ticket::Principal;
 use proto::tier_log::v1::{EndObject, step::Step};
 use rusqlite::Connection;
-use service::cluster_levels;
 use tier::contents::{Label, write_labels};
 use tier::object::{Header, RECORDS_MAX, RecordWriter};
 
@@ -166,10 +165,7 @@ async fn upload(round: &Round<'_>, chunks: Vec<ChunkDescriptor>) -> Result<Vec<A
     }
     let header = Header::new(encrypted, &Vec::from_iter(included.iter().map(|it| (it.chunk.attempt, it.chunk.length))));
     parts.insert(0, header.encode());
-    // Below this level, no command could record the files that a recovery finds through the labels.
-    if round.cluster().group.level() >= cluster_levels::SAFEGUARDS {
-        parts.extend(write_labels(&labels, tier.key(encrypted)));
-    }
+    parts.extend(write_labels(&labels, tier.key(encrypted)));
     let bytes = parts.iter().map(|part| part.len() as u64).sum();
     // A tier that is being removed or is read-only accepts no object.
     let Reply::Object(number @ 1..) = round.commit(Step::BeginObject(tier.definition.id)).await? else {

@@ -11,7 +11,6 @@ use proto::cluster_log::v1::reply::Reply;
 use proto::error::RpcError;
 use proto::tier_log::v1::{self as log, step::Step};
 use rusqlite::Connection;
-use service::cluster_levels;
 use tier::Error;
 use tier::body::Body;
 use tier::bucket::Bucket;
@@ -61,9 +60,7 @@ impl Round<'_> {
 
     /// A verification drops replicas only if this installation still owns the tier, whose owner may delete the object.
     pub(super) async fn commit(&self, mut step: Step) -> Result<Reply, RpcError> {
-        if let Step::Verified(verified) | Step::EndObject(log::EndObject { verified: Some(verified), .. }) = &mut step
-            && self.cluster().group.level() >= cluster_levels::SAFEGUARDS
-        {
+        if let Step::Verified(verified) | Step::EndObject(log::EndObject { verified: Some(verified), .. }) = &mut step {
             verified.keeps_replicas |= self.is_owner().await != Ok(true);
         }
         self.cluster().commit_tier_step(self.leadership, step).await
@@ -170,8 +167,7 @@ impl Round<'_> {
             Some(_) => Condition::Intact,
         };
         let drop_delay_millis = self.cluster().config.timings.drop_delay.as_millis();
-        let keeps_replicas =
-            self.tier.buckets.replica.is_some() && self.cluster().group.level() >= cluster_levels::SAFEGUARDS;
+        let keeps_replicas = self.tier.buckets.replica.is_some();
         Ok((condition, log::Verified { object: number, records, drop_delay_millis, keeps_replicas }))
     }
 

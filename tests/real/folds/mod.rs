@@ -16,7 +16,6 @@ use dbfs_tests::{Installation, Ran, Role, Shape, eventually, transient, until};
 use proto::mounts::v1 as mounts;
 use proto::names::v1::PatchRange;
 use proto::objects::v1 as objects;
-use service::cluster_levels::KEPT_CHUNKS;
 
 use crate::clients::connect;
 use crate::settings::SMALL_SEGMENTS;
@@ -48,10 +47,6 @@ struct FoldFixture {
 impl FoldFixture {
     async fn start(shape: Shape, overrides: &[(&str, &str)]) -> Self {
         let installation = Installation::start_with(shape, &[SMALL_SEGMENTS, overrides].concat());
-        until("all clusters to support kept chunks", || {
-            let level = |name| installation.metric(name, "dbfs_raft_feature_level");
-            installation.processes.iter().all(|process| level(&process.name) >= f64::from(KEPT_CHUNKS.get()))
-        });
         let client = connect(&installation).await;
         Self { installation, client, files: BTreeMap::new(), random: Random::seeded(1) }
     }

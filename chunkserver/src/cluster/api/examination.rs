@@ -10,7 +10,6 @@ use common::ids::DiskId;
 use common::lifecycle::Node;
 use proto::cluster_log::v1::{ConfirmRecovery, ReopenRecovery, command::Command as C};
 use proto::error::RpcError;
-use service::cluster_levels;
 
 use crate::cluster::store::disk::DiskRow;
 use crate::cluster::store::topology::ClusterTopology;
@@ -41,11 +40,8 @@ pub(super) fn describe_absent(topology: &ClusterTopology, examined: &BTreeSet<Di
 }
 
 pub(super) async fn confirm(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
-    let mut command = ConfirmRecovery::default();
-    if cluster.group.level() >= cluster_levels::SAFEGUARDS {
-        command.examined_disks = id_list::encode(leadership.strays.lock().listed_disks.iter().map(|id| *id.bytes()));
-    }
-    cluster.commit(leadership.epoch, C::ConfirmRecovery(command)).await?;
+    let examined_disks = id_list::encode(leadership.strays.lock().listed_disks.iter().map(|id| *id.bytes()));
+    cluster.commit(leadership.epoch, C::ConfirmRecovery(ConfirmRecovery { examined_disks })).await?;
     std::mem::take(&mut *leadership.strays.lock());
     leadership.reclaimable.notify_one();
     Ok(())
@@ -53,12 +49,10 @@ pub(super) async fn confirm(cluster: &Cluster, leadership: &Leadership) -> Resul
 
 /// Asks for another confirmation, after a disk that the last one did not cover has reported stray chunks.
 pub(super) async fn reopen(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
-    if cluster.group.level() >= cluster_levels::SAFEGUARDS {
-        cluster.commit(leadership.epoch, C::ReopenRecovery(ReopenRecovery {})).await?;
-        // The other disks and the tiers may still have chunks of the same files.
-        leadership.tiers.lock().audited.clear();
-        leadership.nodes.forget_comparisons();
-        tracing::warn!("a disk has chunks that the confirmed recovery did not examine; run `dbfs backup report`");
-    }
+    cluster.commit(leadership.epoch, C::ReopenRecovery(ReopenRecovery {})).await?;
+    // The other disks and the tiers may still have chunks of the same files.
+    leadership.tiers.lock().audited.clear();
+    leadership.nodes.forget_comparisons();
+    tracing::warn!("a disk has chunks that the confirmed recovery did not examine; run `dbfs backup report`");
     Ok(())
 }

@@ -13,7 +13,6 @@ use proto::bulk::receipt::Statement;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::ticket::Body;
-use service::cluster_levels;
 
 use super::locations::Locator;
 use super::manifest_cache::{PAGE_CHUNKS, Page};
@@ -68,7 +67,7 @@ pub(super) async fn get_manifest(
         chunk_bytes: row.chunk_bytes,
         chunk_count: row.chunk_count,
         chunks,
-        shares_chunks: cluster.group.level() >= cluster_levels::KEPT_CHUNKS,
+        shares_chunks: true,
         grants_expire_in_millis: lifetime.as_millis(),
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
     })

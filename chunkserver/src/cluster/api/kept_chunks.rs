@@ -24,7 +24,6 @@ use proto::names::v1::{ByteRanges, KeptContent};
 use proto::ticket::Purpose;
 use proto::ticket::v1::Upload as UploadTicket;
 use rusqlite::Connection;
-use service::cluster_levels;
 
 use super::manifest_cache::PAGE_CHUNKS;
 use crate::cluster::Cluster;
@@ -64,7 +63,7 @@ pub(super) async fn find(
         Sealer::Client => permitted_base(cluster, upload, uploader, wanted)?,
         Sealer::Copy | Sealer::Fold => Some(VersionId::new(wanted.version)),
     };
-    let Some(base) = base.filter(|_| cluster.group.level() >= cluster_levels::KEPT_CHUNKS) else { return Ok(kept) };
+    let Some(base) = base else { return Ok(kept) };
     let topology = cluster.require_leadership()?.nodes.with_doubtful_disks(cluster.topology.view().await?);
     let chunk_bytes = upload.chunk_bytes;
     let copies_min = if sealer == Sealer::Fold { 1 } else { cluster.copies_min(&topology).min(upload.copies as usize) };

@@ -18,7 +18,6 @@ use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::ticket::{Body, Principal};
 use server::admission::busy;
-use service::cluster_levels;
 use service::group_error::group_error;
 use service::open_uploads::NUMBERS_RESERVED;
 
@@ -55,7 +54,7 @@ pub(crate) async fn plan_chunks(
     cluster.check_formed()?;
     let upload = UploadId::new(request.upload_id);
     let open = cluster.open_upload(&leadership, upload, ticket.chunk_bytes).await?;
-    if request.hold && cluster.group.level() >= cluster_levels::SAFEGUARDS {
+    if request.hold {
         hold(&cluster, &leadership, upload).await?;
     }
     let mut plans = Vec::new();

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use common::ids::{Digest, NodeId, ReplicaId, VersionId};
-use consensus::level_of_tables;
 use prost::Message;
 use proto::backup::v1::{ClusterReply, Origin, RebuildManifests, StoredVersion};
 use proto::cluster_log::v1::{self as log, command::Command as C, reply::Reply};
@@ -14,7 +13,7 @@ use proto::nodes::v1::{InventoryRequest, RecordQuery};
 use proto::{ASKED_CHUNK_BYTES_MIN, CHUNKS_PER_VERSION_MAX};
 use rusqlite::Connection;
 use server::admission::busy;
-use service::{cluster_levels, recovery};
+use service::recovery;
 
 use super::examination;
 use crate::cluster::core::strays::{self, Assembly, Description, Piece};
@@ -46,10 +45,9 @@ pub(super) fn exchange(leadership: &Leadership, request: &InventoryRequest) -> V
 }
 
 pub(super) async fn list(cluster: &Cluster, leadership: Arc<Leadership>, after: u64) -> Result<ClusterReply, RpcError> {
-    let can_rebuild = cluster.group.level() >= cluster_levels::ORIGINS;
     let topology = cluster.topology.view().await?;
     let mut live = topology.nodes.values().filter(|row| row.state.may_be_chosen());
-    if can_rebuild && live.any(|row| leadership.strays.lock().waits_for(row.node)) {
+    if live.any(|row| leadership.strays.lock().waits_for(row.node)) {
         return Err(busy("the cluster is still reading the chunks that were written after the backup"));
     }
     let examined = examination::examined_disks(&leadership, &topology);
@@ -62,8 +60,7 @@ pub(super) async fn list(cluster: &Cluster, leadership: Arc<Leadership>, after: 
             return Ok(ClusterReply::default());
         }
         let versions = page(tables, &leadership, VersionId::new(after))?;
-        let unexamined =
-            !absent.is_empty() || leadership.strays.lock().is_truncated() || (!can_rebuild && !versions.is_empty());
+        let unexamined = !absent.is_empty() || leadership.strays.lock().is_truncated();
         Ok(ClusterReply { versions, unexamined, absent, ..ClusterReply::default() })
     };
     cluster.scan_local(list).await
@@ -96,9 +93,6 @@ pub(super) async fn rebuild(
     request: RebuildManifests,
 ) -> Result<Vec<StoredVersion>, RpcError> {
     let mut rebuilt = Vec::new();
-    if cluster.group.level() < cluster_levels::ORIGINS {
-        return Ok(rebuilt);
-    }
     for wanted in request.versions {
         let (shared, now) = (Arc::clone(&leadership), cluster.clock.wall().as_millis());
         let base = request.bases.iter().find(|it| it.version == wanted.id).map(|it| VersionId::new(it.base));
@@ -124,8 +118,7 @@ fn plan(
 ) -> rusqlite::Result<Option<log::RebuildVersion>> {
     let (id, digest) = (VersionId::new(wanted.id), Digest::try_from(wanted.digest.as_ref()).ok());
     if let Some(row) = version::find(tables, id)? {
-        let can_publish = row.is_refused_but_whole() && level_of_tables(tables)? >= cluster_levels::SAFEGUARDS;
-        return Ok(can_publish.then(|| log::RebuildVersion {
+        return Ok(row.is_refused_but_whole().then(|| log::RebuildVersion {
             version: wanted.id,
             size: row.size,
             digest: row.digest.bytes().to_vec().into(),

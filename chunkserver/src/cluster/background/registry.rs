@@ -16,7 +16,6 @@ use proto::registry::v1 as wire;
 use proto::trace::TraceParent;
 use proto::trace_span;
 use server::background::Step;
-use service::cluster_levels;
 use tracing::{Instrument, Span};
 
 use crate::cluster::admin_orders;
@@ -82,8 +81,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
     leadership.has_patches.send_replace(reply.has_patches);
     leadership.moves_wait.store(reply.moves_wait, Ordering::Relaxed);
     let promises = reply.promises_two_failures == Some(true) || overview.stripes.promises_two_failures();
-    // A leader of an older build would take the additional votes away again.
-    cluster.group.set_promises_two_failures(promises && cluster.group.level() >= cluster_levels::SAFEGUARDS);
+    cluster.group.set_promises_two_failures(promises);
     // A release counts as new only if it has the next expected sequence number. If the cluster or the names group has
     // lost state, every reply repeats the same releases, and none of them can be recorded.
     let released = reply.releases.iter().any(|release| release.sequence == releases_recorded + 1);

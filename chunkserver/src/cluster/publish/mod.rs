@@ -25,7 +25,6 @@ use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::reply::Reply;
 use proto::error::{ErrorCode, RpcError};
 use proto::registry::v1 as wire;
-use service::cluster_levels;
 use tokio::sync::mpsc;
 
 use super::Cluster;
@@ -230,14 +229,13 @@ async fn request_publish(
 ) -> Result<Vec<wire::PublishOutcome>, RpcError> {
     let affiliation = Some(cluster.affiliation().await?);
     let begun = cluster.clock.now();
-    let serves_hints = cluster.group.level() >= cluster_levels::SAFEGUARDS;
     let items = batch.iter().map(|row| wire::PublishItem {
         upload_id: row.version.upload().get(),
         size: row.size,
         digest: row.digest.bytes().to_vec().into(),
         modified_wall_millis: row.modified.as_millis(),
         trace_parent: row.trace.map(|trace| trace.to_string()).unwrap_or_default(),
-        replica: row.replica.filter(|_| serves_hints).map(Into::into),
+        replica: row.replica.map(Into::into),
         kept: leadership.unpublished.kept_by(row.version),
     });
     let request = wire::PublishRequest {
@@ -268,7 +266,7 @@ async fn request_publish(
 
 async fn commit_outcomes(cluster: &Cluster, leadership: &Leadership, answered: PublishResult) -> Result<(), RpcError> {
     let PublishResult { mut outcomes, acknowledged } = answered;
-    let mut room = if cluster.group.level() >= cluster_levels::ORIGINS { ORIGIN_BYTES_MAX } else { 0 };
+    let mut room = ORIGIN_BYTES_MAX;
     for outcome in &mut outcomes {
         match room.checked_sub(outcome.origin.len()) {
             Some(left) => room = left,

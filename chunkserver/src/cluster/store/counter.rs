@@ -1,10 +1,8 @@
 //! Counters and flags: the scalar values of the state machine.
 
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::cluster_log::v1 as log;
 use rusqlite::Connection;
-use service::cluster_levels;
 use service::counter::Counter;
 
 use super::node;
@@ -103,7 +101,7 @@ pub(super) fn set_repair(tables: &Connection, order: &log::SetRepair, now: Clust
     if order.accept_unplanned {
         node::accept_unplanned(tables)?;
     }
-    if order.scrub_cancel && level_of_tables(tables)? >= cluster_levels::SCRUB_CANCEL {
+    if order.scrub_cancel {
         SCRUB_ORDERED.set(tables, 0)?;
     }
     if order.scrub_now {

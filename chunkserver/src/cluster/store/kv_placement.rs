@@ -1,16 +1,15 @@
-//! The placements of key-value stores, one row per store. The table exists from level `KV_STORES`.
+//! The placements of key-value stores, one row per store.
 
-use consensus::{FeatureLevel, level_of_tables};
 use proto::kv_log::v1::Placement;
 use rusqlite::Connection;
-use service::cluster_levels;
 use service::row::{self, Encoded, NUMBER_MAX, sql};
 
 use super::safeguard::{self, Target};
+use super::upgrade;
 
 /// All placements, in order of store id.
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<Placement>> {
-    if level_of_tables(tables)? < cluster_levels::KV_STORES {
+    if upgrade::is_below(tables, upgrade::KV_STORES)? {
         return Ok(Vec::new());
     }
     let rows = row::all::<Encoded<Placement>>(tables, "SELECT placement FROM kv_placements ORDER BY store_id", [])?;
@@ -29,19 +28,8 @@ pub(super) fn forget_purges(tables: &Connection) -> rusqlite::Result<()> {
     purged.try_for_each(|it| put(tables, &Placement { revision: it.revision + 1, removed: Vec::new(), ..it }))
 }
 
-/// The lowest level that knows every field of `placement`.
-pub(super) fn level_of(placement: &Placement) -> FeatureLevel {
-    let has_safeguards = placement.definition.iter().any(|store| store.dropped_millis.is_some())
-        || placement.shards.iter().any(|shard| shard.rebuild_from != 0 || shard.timeline != 0)
-        || placement.removed.iter().any(|removed| removed.keep_in.is_some());
-    if has_safeguards { cluster_levels::SAFEGUARDS } else { cluster_levels::KV_STORES }
-}
-
 /// Stores `placement` if it is the next revision. A change that was planned on an older revision has no effect.
 pub(super) fn put(tables: &Connection, placement: &Placement) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < cluster_levels::KV_STORES {
-        return Ok(());
-    }
     let Some(id) = placement.definition.as_ref().map(|store| store.id).filter(|id| *id <= NUMBER_MAX) else {
         return Ok(());
     };

@@ -10,6 +10,7 @@
 //! Read [`schema`] first, then [`apply`].
 
 pub(crate) mod schema;
+mod upgrade;
 
 pub(crate) mod counter;
 

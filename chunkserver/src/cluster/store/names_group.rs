@@ -1,5 +1,4 @@
-//! The id of the names group that the cluster belongs to: at most one row, which never changes. The table exists from
-//! level `NAMES_BINDING`.
+//! The id of the names group that the cluster belongs to: at most one row, which never changes.
 
 use common::ids::ClusterId;
 use proto::cluster_log::v1 as log;

@@ -1,11 +1,9 @@
 //! The origins of versions: where the supernodes published each. They matter only after a group is rebuilt.
 
 use common::ids::VersionId;
-use consensus::level_of_tables;
 use prost::Message;
 use proto::backup::v1::Origin;
 use rusqlite::Connection;
-use service::cluster_levels;
 use service::row::{self, sql};
 
 /// Stores the encoded origin of `version`, unless it is empty.
@@ -16,11 +14,8 @@ pub(super) fn set(tables: &Connection, version: VersionId, origin: &[u8]) -> rus
     row::execute(tables, "INSERT OR IGNORE INTO origins (version, origin) VALUES (?1, ?2)", (sql(version), origin))
 }
 
-/// The encoded origin of `version`; empty if there is none. Works at every feature level.
+/// The encoded origin of `version`; empty if there is none.
 pub(super) fn of(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<u8>> {
-    if level_of_tables(tables)? < cluster_levels::ORIGINS {
-        return Ok(Vec::new());
-    }
     Ok(row::first(tables, "SELECT origin FROM origins WHERE version = ?1", [sql(version)])?.unwrap_or_default())
 }
 

@@ -4,13 +4,11 @@
 //! unnecessary. The state machine calls this code, so a change in its results needs a new feature level.
 
 use common::ids::{AttemptId, DiskId, NodeId};
-use consensus::level_of_tables;
 use rusqlite::Connection;
-use service::cluster_levels;
 use service::recovery::{TIMELINE, is_reclaim_paused, is_unconfirmed};
 use service::row::{self, sql};
 
-use super::node;
+use super::{node, upgrade};
 
 /// The content that is about to be destroyed.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +27,6 @@ pub(crate) enum Target {
     Shards,
 }
 
-/// Works at every feature level.
 pub(crate) fn allows(tables: &Connection, target: Target) -> rusqlite::Result<bool> {
     let unplanned = node::with_unplanned_chunks(tables)?;
     let is_suspended = is_reclaim_paused(tables)? || unplanned.len() > 1;
@@ -44,14 +41,15 @@ pub(crate) fn allows(tables: &Connection, target: Target) -> rusqlite::Result<bo
 
 /// Whether an update whose seal was lost in a rebuild may have kept the chunk.
 fn may_have_lost_holder(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<bool> {
-    Ok(has_level(tables)? && is_unconfirmed(tables)? && attempt.epoch().get() < TIMELINE.get(tables)?)
+    Ok(!upgrade::is_below(tables, upgrade::SAFEGUARDS)?
+        && is_unconfirmed(tables)?
+        && attempt.epoch().get() < TIMELINE.get(tables)?)
 }
 
-/// Below level `SAFEGUARDS`, nothing records that a disk was examined, so its strays are kept until the upgrade.
 fn is_examined(tables: &Connection, disk: Option<DiskId>) -> rusqlite::Result<bool> {
     let Some(disk) = disk else { return Ok(false) };
     let query = "SELECT EXISTS (SELECT 1 FROM examined_disks WHERE disk_id = ?1)";
-    Ok(has_level(tables)? && row::one(tables, query, [sql(disk)])?)
+    row::one(tables, query, [sql(disk)])
 }
 
 pub(super) fn record_examined(tables: &Connection, disk: DiskId) -> rusqlite::Result<()> {
@@ -59,9 +57,5 @@ pub(super) fn record_examined(tables: &Connection, disk: DiskId) -> rusqlite::Re
 }
 
 pub(super) fn forget_examined(tables: &Connection) -> rusqlite::Result<()> {
-    if has_level(tables)? { row::execute(tables, "DELETE FROM examined_disks", []) } else { Ok(()) }
-}
-
-fn has_level(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(tables)? >= cluster_levels::SAFEGUARDS)
+    row::execute(tables, "DELETE FROM examined_disks", [])
 }

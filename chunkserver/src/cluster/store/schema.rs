@@ -1,5 +1,5 @@
-//! Tables of the cluster's state machine. A schema change needs a new version here. After the first release, a change
-//! also needs a migration at a new feature level. Stored values are never reinterpreted (P12).
+//! The tables of the cluster's state machine at the first feature level. A schema change is a migration at a new level
+//! (`upgrade/migrations.rs`). Stored values are never reinterpreted (P12).
 //!
 //! States are stored as the codes of [`common::lifecycle`]. Ids and times are `INTEGER` (up to `NUMBER_MAX`); attempts,
 //! disk ids and digests are `BLOB`. Disks are numbered to keep the rows of `replicas`, the largest table, small.
@@ -12,9 +12,7 @@
 //! replicas differs from their replication factor, and the replicas that are being written or are damaged. Each range
 //! of attempts on a disk has a checksum of its replica list (`chunkserver/src/replica_sum.rs`).
 
-use consensus::FeatureLevel;
 use rusqlite::Connection;
-use service::cluster_levels::LATEST;
 use service::counter::Counter;
 use service::row::unreadable;
 
@@ -157,45 +155,14 @@ pub(crate) fn create(tables: &Connection) -> rusqlite::Result<()> {
     SCHEMA.set(tables, VERSION)
 }
 
-/// The migration statements for each feature level above the first, in order. A migration should add new tables and
-/// leave existing ones unchanged, because a new build works on the old tables until all members are upgraded.
-const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
-    // SCRUB_CANCEL
-    "",
-    // NAMES_BINDING
-    "CREATE TABLE names_group (group_id BLOB PRIMARY KEY) STRICT, WITHOUT ROWID;",
-    // RECOVERY
-    "",
-    // KV_STORES
-    "CREATE TABLE kv_placements (store_id INTEGER PRIMARY KEY, placement BLOB NOT NULL) STRICT;",
-    // TIERS
-    include_str!("tiering/schema.sql"),
-    // KEPT_CHUNKS
-    "",
-    // ORIGINS. origin: an `Origin` of backup.proto.
-    "CREATE TABLE origins (version INTEGER PRIMARY KEY, origin BLOB NOT NULL) STRICT;
-     CREATE TRIGGER origin_removed AFTER DELETE ON versions BEGIN
-         DELETE FROM origins WHERE version = old.version;
-     END;",
-    // ERASURE
-    include_str!("stripe.sql"),
-    // SAFEGUARDS
-    concat!(include_str!("safeguard.sql"), include_str!("tolerance.sql"), include_str!("tiering/scrub.sql")),
-    // VERIFIED_COPIES
-    "",
-];
-
-/// Migrates the tables from the level below `to` to the level `to`.
-pub(crate) fn migrate(tables: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
-    let statements = (to.get() as usize).checked_sub(2).and_then(|at| MIGRATIONS.get(at));
-    tables.execute_batch(statements.ok_or_else(|| unreadable(format!("no migration to feature level {to}")))?)
-}
-
-/// Like [`create`], but also migrates the tables to [`LATEST`].
+/// Like [`create`], but also migrates the tables to the latest feature level.
 #[cfg(test)]
 pub(crate) fn create_latest(tables: &Connection) -> rusqlite::Result<()> {
+    use consensus::FeatureLevel;
+    use service::cluster_levels::LATEST;
+
     create(tables)?;
-    (2..=LATEST.get()).try_for_each(|level| migrate(tables, FeatureLevel::new(level)))?;
+    (2..=LATEST.get()).try_for_each(|level| super::upgrade::migrations::migrate(tables, FeatureLevel::new(level)))?;
     consensus::set_level_of_tables(tables, LATEST)
 }
 

@@ -1,5 +1,5 @@
-//! Rows of the chunks that have fragments or should (`stripe.sql`), each with the work that it needs next. The tables
-//! exist from level `ERASURE`. `apply/convert_chunks.rs` changes them.
+//! Rows of the chunks that have fragments or should (`stripe.sql`), each with the work that it needs next.
+//! `apply/convert_chunks.rs` changes them.
 //!
 //! Each fragment has a row in `chunks` that no manifest lists. Its replication factor is 0 until it is first stored,
 //! and then 1. Repair, drains, scrubbing and inventories therefore treat it like any chunk.
@@ -8,17 +8,15 @@
 
 use common::ids::{AttemptId, NodeId};
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::erasure::{Code, chunk_of};
 use rusqlite::Connection;
 use rusqlite::types::ToSqlOutput;
-use service::cluster_levels;
 use service::row::{self, Column, TableRow, sql, unreadable};
 
 use super::chunk::ChunkRow;
 use super::replica::{self, ReplicaRow};
 use super::topology::ClusterTopology;
-use super::{counter, tiering};
+use super::{counter, tiering, upgrade};
 use crate::cluster::core::redundancy::Copy;
 use crate::cluster::core::stripe::{StripeCopies, critical_nodes};
 
@@ -84,9 +82,8 @@ impl StripeRow {
     }
 }
 
-/// Works at every feature level.
 pub(crate) fn find(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<StripeRow>> {
-    if level_of_tables(tables)? < cluster_levels::ERASURE {
+    if upgrade::is_below(tables, upgrade::ERASURE)? {
         return Ok(None);
     }
     row::first(tables, "SELECT * FROM stripes WHERE attempt = ?1", [sql(attempt)])
@@ -108,15 +105,14 @@ pub(super) fn set(tables: &Connection, row: StripeRow) -> rusqlite::Result<()> {
     StripeRow { task, ..row }.insert(tables)
 }
 
-/// Whether an administrator has accepted that converting the chunk lowers its tolerance. Works at every feature level.
+/// Whether an administrator has accepted that converting the chunk lowers its tolerance.
 pub(super) fn is_accepted(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(tables)? >= cluster_levels::SAFEGUARDS
-        && tables.prepare_cached("SELECT 1 FROM accepted_conversions WHERE attempt = ?1")?.exists([sql(attempt)])?)
+    tables.prepare_cached("SELECT 1 FROM accepted_conversions WHERE attempt = ?1")?.exists([sql(attempt)])
 }
 
 /// Call this before [`set`], which removes the acceptance of a chunk that gets no row.
 pub(super) fn set_accepted(tables: &Connection, attempt: AttemptId, is_accepted: bool) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < cluster_levels::SAFEGUARDS {
+    if upgrade::is_below(tables, upgrade::SAFEGUARDS)? {
         return Ok(());
     }
     let statement = match is_accepted {
@@ -227,11 +223,7 @@ pub(crate) struct StripeSummary {
 }
 
 impl StripeSummary {
-    /// Works at every feature level.
     pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
-        if level_of_tables(tables)? < cluster_levels::ERASURE {
-            return Ok(Self::default());
-        }
         let (totals, mut next_due) = (row::all::<Total>(tables, "SELECT * FROM stripe_totals", [])?, Vec::new());
         for code in totals.iter().filter(|total| total.task == Task::Begin).filter_map(|total| total.wanted.0) {
             next_due.extend(waiting(tables, code, None, 1)?.first().map(|row| (code, row.due)));

@@ -9,13 +9,11 @@
 use common::ids::{ClusterUploadSeq, UploadId};
 use common::lifecycle::Upload;
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::cluster_log::v1 as log;
 use rusqlite::{Connection, params};
-use service::cluster_levels;
 use service::row::{self, sql};
 
-use super::counter;
+use super::{counter, upgrade};
 
 service::row! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -118,10 +116,10 @@ pub(super) fn next_number(tables: &Connection) -> rusqlite::Result<ClusterUpload
 /// Records that the clients of these uploads were active.
 pub(super) fn touch(tables: &Connection, command: &log::TouchUploads, now: ClusterTime) -> rusqlite::Result<()> {
     let heard = now.as_millis().saturating_add(command.hold_millis).min(row::NUMBER_MAX);
-    let statement = if level_of_tables(tables)? >= cluster_levels::SAFEGUARDS {
-        "UPDATE uploads SET heard_millis = max(heard_millis, ?1) WHERE upload_id = ?2 AND state = 1"
-    } else {
+    let statement = if upgrade::is_below(tables, upgrade::SAFEGUARDS)? {
         "UPDATE uploads SET heard_millis = ?1 WHERE upload_id = ?2 AND state = 1"
+    } else {
+        "UPDATE uploads SET heard_millis = max(heard_millis, ?1) WHERE upload_id = ?2 AND state = 1"
     };
     command.upload_ids.iter().try_for_each(|upload| row::execute(tables, statement, params![sql(heard), sql(*upload)]))
 }

@@ -10,7 +10,7 @@ use super::support::{CHUNK, Member, code, content};
 async fn prepare_update(member: &Member) -> wire::SealRequest {
     let mut bytes = content(2 * CHUNK + 5);
     assert!(matches!(member.seal(member.store(1, &bytes).await).await, Outcome::Published(_)));
-    eventually("chunk sharing is enabled", async || member.manifest(1).await.unwrap().shares_chunks).await;
+    assert!(member.manifest(1).await.unwrap().shares_chunks);
     bytes[CHUNK] ^= 1;
     let mut request = member.store(2, &bytes).await;
     request.receipts.retain(|receipt| receipt.index == 1);

@@ -92,10 +92,6 @@ async fn a_stop_cancels_the_copies_that_a_pause_lets_finish() {
 async fn cancelled_scrub_order_is_sent_to_nodes() {
     let member = Member::start().await;
     member.send_heartbeat().await;
-    eventually("the group's feature level is raised", async || {
-        member.cluster.group.level() > consensus::FeatureLevel::FIRST
-    })
-    .await;
     order(&member, RepairOrder { scrub_now: true, ..RepairOrder::default() }).await;
     assert!(member.send_heartbeat().await.scrub_ordered_millis > 0);
     order(&member, RepairOrder { scrub_cancel: true, ..RepairOrder::default() }).await;

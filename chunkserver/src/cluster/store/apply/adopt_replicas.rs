@@ -3,17 +3,16 @@
 
 use common::ids::{AttemptId, DiskId, Generation, NodeId, ReplicaId};
 use common::lifecycle::Replica;
-use consensus::level_of_tables;
 use proto::cluster_log::v1 as log;
 use proto::erasure::{Fragment, chunk_of};
+use service::recovery;
 use service::row::{NUMBER_MAX, amount};
-use service::{cluster_levels, recovery};
 
 use super::ApplyContext;
 use super::convert_chunks::{add_fragments, doom_fragments, fragment_rows, rely_on_fragments, rely_on_replicas};
 use crate::cluster::store::replica::{self, ReplicaRow, Role};
 use crate::cluster::store::stripe::{self, StoredCode, Stripe, StripeRow};
-use crate::cluster::store::{chunk, disk, manifest, tiering};
+use crate::cluster::store::{chunk, disk, manifest, tiering, upgrade};
 use crate::id_list;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::AdoptReplicas) -> rusqlite::Result<()> {
@@ -52,7 +51,7 @@ fn adopt_code(at: ApplyContext<'_>, fragment: Fragment, generation: Generation) 
     let stays = |known: Stripe| {
         known.code == fragment.code || known.fragments.iter().flatten().any(|row| row.generation > generation)
     };
-    if level_of_tables(tables)? < cluster_levels::ERASURE || Stripe::read(tables, fragment.chunk)?.is_some_and(stays) {
+    if upgrade::is_below(tables, upgrade::ERASURE)? || Stripe::read(tables, fragment.chunk)?.is_some_and(stays) {
         return Ok(());
     }
     let Some(chunk) = chunk::find(tables, fragment.chunk)?.filter(|chunk| chunk.state.may_be_named()) else {

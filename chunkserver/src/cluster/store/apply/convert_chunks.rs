@@ -8,13 +8,11 @@ use std::collections::BTreeSet;
 use common::ids::{AttemptId, VersionId};
 use common::lifecycle::Chunk;
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use prost::bytes::Bytes;
 use proto::cluster_log::v1 as log;
 use proto::erasure::{Code, Fragment, Layout};
 use proto::tier_log::v1::Assignment;
 use rusqlite::Connection;
-use service::cluster_levels;
 use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use super::{ApplyContext, chunk_replicas};
@@ -22,7 +20,7 @@ use crate::cluster::store::chunk::{self, ChunkRow};
 use crate::cluster::store::stripe::{self, StoredCode, Stripe, StripeRow, Task};
 use crate::cluster::store::tiering::{self, summary};
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::{counter, manifest, tolerance};
+use crate::cluster::store::{counter, manifest, tolerance, upgrade};
 use crate::id_list;
 
 /// The deadline of fragments. A marked fragment is doomed with its chunk, never by itself.
@@ -68,7 +66,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ConvertChunks) -> rusql
 }
 
 fn keeps_tolerance(tables: &Connection, topology: &ClusterTopology, row: StripeRow) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(tables)? < cluster_levels::SAFEGUARDS
+    Ok(upgrade::is_below(tables, upgrade::SAFEGUARDS)?
         || tolerance::reduction_as_stored(tables, topology, row)?.is_none())
 }
 

@@ -6,11 +6,10 @@ use common::ids::{AttemptId, Digest, DiskId, Generation, NodeId, ReplicaId, Vers
 use common::lifecycle::{Chunk, Replica, Upload, Version};
 use common::time::{ClusterTime, WallTime};
 use common::units::CHUNK_BYTES_MAX;
-use consensus::level_of_tables;
 use proto::cluster_log::v1 as log;
 use rusqlite::Connection;
+use service::recovery;
 use service::row::{self, NUMBER_MAX, TableRow, amount, sql};
-use service::{cluster_levels, recovery};
 
 use super::ApplyContext;
 use super::adopt_replicas::adopt;
@@ -19,7 +18,7 @@ use crate::cluster::store::manifest::ManifestRow;
 use crate::cluster::store::replica::{self, ReplicaRow, Role};
 use crate::cluster::store::upload::{self, UploadRow};
 use crate::cluster::store::version::{self, VersionRow};
-use crate::cluster::store::{counter, disk, origin, tiering};
+use crate::cluster::store::{counter, disk, origin, tiering, upgrade};
 
 /// A chunk of the manifest.
 struct Entry {
@@ -90,7 +89,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RebuildVersion) -> rusq
 /// Rebuilt supernodes refuse an upload whose publication they have lost. Like the rebuild itself, the correction lies
 /// outside the lifecycle of a version.
 fn withdraw_refusal(tables: &Connection, known: &VersionRow) -> rusqlite::Result<bool> {
-    if level_of_tables(tables)? < cluster_levels::SAFEGUARDS || !known.is_refused_but_whole() {
+    if upgrade::is_below(tables, upgrade::SAFEGUARDS)? || !known.is_refused_but_whole() {
         return Ok(false);
     }
     let statement =

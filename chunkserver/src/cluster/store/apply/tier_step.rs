@@ -5,14 +5,13 @@
 //! while no chunk refers to it.
 
 use common::ids::{AttemptId, VersionId};
-use consensus::level_of_tables;
 use proto::cluster_log::v1::{Done, reply::Reply};
 use proto::tier::v1::Definitions;
 use proto::tier_log::v1 as log;
 use proto::tier_log::v1::step::Step;
 use rusqlite::Connection;
+use service::recovery;
 use service::row::{Encoded, NUMBER_MAX};
-use service::{cluster_levels, recovery};
 
 use super::{ApplyContext, chunk_replicas, convert_chunks};
 use crate::cluster::store::tiering::chunks::{self, Task, TierChunk};
@@ -21,13 +20,12 @@ use crate::cluster::store::tiering::queue;
 use crate::cluster::store::tiering::scrub::{self, ScrubRow};
 use crate::cluster::store::tiering::summary::{self, Summary, TierRow};
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::{chunk, counter, manifest, stripe};
+use crate::cluster::store::{chunk, counter, manifest, stripe, upgrade};
 use crate::id_list;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::Step) -> rusqlite::Result<Reply> {
     let tables = at.tables;
-    let has_tiers = level_of_tables(tables)? >= cluster_levels::TIERS;
-    match command.step.as_ref().filter(|_| has_tiers) {
+    match &command.step {
         None => {}
         Some(Step::Define(definitions)) => define_tiers(tables, definitions)?,
         Some(Step::Scan(limit)) => queue::scan(tables, *limit)?,
@@ -127,7 +125,7 @@ fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Resul
     if summary::find(tables, tier)?.is_none() || !(is_lost || objects::find(tables, *number)?.is_some_and(is_begun)) {
         return Ok(());
     }
-    if is_lost && !recovery::is_unconfirmed(tables)? && level_of_tables(tables)? >= cluster_levels::SAFEGUARDS {
+    if is_lost && !recovery::is_unconfirmed(tables)? && !upgrade::is_below(tables, upgrade::SAFEGUARDS)? {
         counter::TIER_OBJECT_ADOPTED_LATE.raise(tables, *number)?;
     }
     let mut count = 0;

@@ -2,13 +2,12 @@
 
 use common::ids::AttemptId;
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use rusqlite::Connection;
-use service::cluster_levels;
 use service::row::{self, TableRow, sql};
 
 use super::objects;
 use crate::cluster::store::chunk::ChunkRow;
+use crate::cluster::store::upgrade;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Task {
@@ -76,9 +75,8 @@ impl TierChunk {
     }
 }
 
-/// Returns the chunk's row. Safe to call at any feature level, even before the tier tables exist.
 pub(crate) fn find(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<TierChunk>> {
-    if level_of_tables(tables)? < cluster_levels::TIERS {
+    if upgrade::is_below(tables, upgrade::TIERS)? {
         return Ok(None);
     }
     row::first(tables, "SELECT * FROM tier_chunks WHERE attempt = ?1", [sql(attempt)])
@@ -137,8 +135,7 @@ pub(in crate::cluster::store) fn adopt(
     )
 }
 
-/// Deletes the chunk's row, and with it the reference to its object. Safe to call at any feature level, even before the
-/// tier tables exist.
+/// Deletes the chunk's row, and with it the reference to its object.
 pub(in crate::cluster::store) fn forget(
     tables: &Connection,
     attempt: AttemptId,

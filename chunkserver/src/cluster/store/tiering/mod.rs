@@ -1,4 +1,4 @@
-//! The tables of S3 tiers (`schema.sql`). They exist from level `TIERS`.
+//! The tables of S3 tiers (`schema.sql`).
 //!
 //! Invariants:
 //! - (P8) An object's row is added before the object is written, and is removed only after the object is deleted.

@@ -1,9 +1,9 @@
-//! The progress of each tier's background verification. The table exists from level `SAFEGUARDS`.
+//! The progress of each tier's background verification.
 
-use consensus::level_of_tables;
 use rusqlite::Connection;
-use service::cluster_levels;
 use service::row::{self, TableRow, sql};
+
+use crate::cluster::store::upgrade;
 
 service::row! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,9 +25,8 @@ pub(in crate::cluster::store) fn set(tables: &Connection, progress: ScrubRow) ->
     progress.insert(tables)
 }
 
-/// Safe to call at any feature level.
 pub(in crate::cluster::store) fn delete(tables: &Connection, tier: u64) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < cluster_levels::SAFEGUARDS {
+    if upgrade::is_below(tables, upgrade::SAFEGUARDS)? {
         return Ok(());
     }
     row::execute(tables, "DELETE FROM tier_scrubs WHERE tier = ?1", [sql(tier)])

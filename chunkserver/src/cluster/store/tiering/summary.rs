@@ -1,10 +1,8 @@
 //! Rows of tiers, and the totals that the leader's loops and reports need.
 
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::tier::v1 as wire;
 use rusqlite::Connection;
-use service::cluster_levels;
 use service::recovery;
 use service::row::{self, Encoded, TableRow, sql};
 
@@ -12,6 +10,7 @@ use super::chunks::{self, Task};
 use super::{objects, queue};
 use crate::cluster::store::counter::{NAMES_TIMELINE, TIER_POLICY, USES_ERASURE};
 use crate::cluster::store::safeguard::{self, Target};
+use crate::cluster::store::upgrade;
 
 service::row! {
     #[derive(Clone, Default)]
@@ -63,7 +62,7 @@ pub(crate) fn is_held(tables: &Connection) -> rusqlite::Result<bool> {
 /// Whether this cluster or the names group was rebuilt after the tier `id` was last taken over. The original may still
 /// be running: it needs objects that these tables do not list, and deletes objects that they do list (P14).
 pub(crate) fn is_read_only(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
-    if level_of_tables(tables)? < cluster_levels::TIER_TAKEOVER {
+    if upgrade::is_below(tables, upgrade::TIER_TAKEOVER)? {
         return Ok(false);
     }
     let owner = find(tables, id)?.and_then(|tier| tier.definition.0.owner).unwrap_or_default();
@@ -72,7 +71,7 @@ pub(crate) fn is_read_only(tables: &Connection, id: u64) -> rusqlite::Result<boo
 
 /// Whether a bucket has an erasure policy, or chunks may still follow an earlier one.
 pub(in crate::cluster::store) fn uses_erasure(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(tables)? >= cluster_levels::ERASURE
+    Ok(!upgrade::is_below(tables, upgrade::ERASURE)?
         && (USES_ERASURE.get(tables)? > 0
             || row::first::<u64>(tables, "SELECT chunks FROM stripe_totals", [])?.is_some()))
 }
@@ -91,11 +90,8 @@ pub(in crate::cluster::store) fn delete(tables: &Connection, id: u64) -> rusqlit
 }
 
 impl Summary {
-    /// Safe to call at any feature level, even before the tier tables exist.
     pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
-        let query = "SELECT * FROM tiers ORDER BY tier";
-        let tiers: Vec<TierRow> =
-            if level_of_tables(tables)? >= cluster_levels::TIERS { row::all(tables, query, [])? } else { Vec::new() };
+        let tiers: Vec<TierRow> = row::all(tables, "SELECT * FROM tiers ORDER BY tier", [])?;
         if tiers.is_empty() && !uses_erasure(tables)? {
             return Ok(Self::default());
         }

@@ -1,9 +1,8 @@
 //! Tests that no conversion lowers the tolerance of a chunk before an administrator accepts that (P6).
 
-use service::cluster_levels;
-
 use super::*;
 use crate::cluster::store::node::{self, NodeRow};
+use crate::cluster::store::upgrade;
 
 const ALL: [u64; NODES as usize] = [1, 2, 3, 4, 5];
 
@@ -67,8 +66,8 @@ fn replicas_stay_if_the_fragments_turn_out_to_share_a_host() {
     assert_eq!((reduction(&plan), plan.complete.len(), plan.abort.len()), ("0 instead of 1 hosts", 0, 1));
     assert_eq!(log.convert("finish"), Some(Task::Finish));
 
-    consensus::set_level_of_tables(&log.connection, cluster_levels::ERASURE).unwrap();
-    assert_eq!(log.convert("finish"), Some(Task::None), "older members apply the command");
+    consensus::set_level_of_tables(&log.connection, upgrade::ERASURE).unwrap();
+    assert_eq!(log.convert("finish"), Some(Task::None), "an old log replays without the check");
 }
 
 #[test]
