@@ -120,12 +120,6 @@ impl v1::Batch {
         let of_watches = if self.watches.is_empty() { Rights::NONE } else { Rights::READ };
         self.operations().fold(of_watches, |needs, operation| needs.union(operation.needs()))
     }
-
-    /// Whether one `ExecuteRequest` can do the same on a shard at the first feature level.
-    pub fn is_basic(&self) -> bool {
-        let is_plain = |it: &v1::Operation| it.is_basic() && (self.steps.len() == 1 || it.condition.is_none());
-        self.watches.is_empty() && self.operations().all(is_plain)
-    }
 }
 
 /// Checks that all keys of a batch have the same hash slot.
@@ -188,18 +182,13 @@ impl v1::Operation {
     }
 
     /// The Unix time at which the operation lets the key expire, if it names one.
-    pub const fn deadline_millis(&self) -> Option<u64> {
+    const fn deadline_millis(&self) -> Option<u64> {
         match &self.change {
             Some(Change::Put(v1::Put { deadline_millis, .. }) | Change::Expire(v1::Expire { deadline_millis, .. })) => {
                 *deadline_millis
             }
             _ => None,
         }
-    }
-
-    /// Whether a shard at the first feature level knows the operation, apart from its deadline.
-    pub const fn is_basic(&self) -> bool {
-        !matches!(self.change, Some(Change::Append(_))) && !matches!(self.condition, Some(Condition::IfVersion(_)))
     }
 
     /// Validates the operation, and returns the size of its key and values.

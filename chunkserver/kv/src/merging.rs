@@ -11,10 +11,7 @@ use common::error::Kind;
 use common::task;
 use prost::Message;
 use proto::error::{ErrorCode, RpcError};
-use proto::kv::v1::operation::Change;
-use proto::kv::v1::{
-    Batch, BatchReply, ExecuteBatchesRequest, ExecuteReply, ExecuteRequest, Expire, Put, Refusal, Target,
-};
+use proto::kv::v1::{Batch, BatchReply, ExecuteBatchesRequest, ExecuteReply, Refusal, Target};
 use tokio::sync::oneshot;
 
 use crate::access::Access;
@@ -96,41 +93,10 @@ impl Node {
     }
 
     async fn execute_alone(&self, target: &Target, shard: u32, batch: Batch) -> Executed {
-        let (target, batches) = (Some(target.clone()), vec![batch.clone()]);
-        match self
-            .execute_batches(ExecuteBatchesRequest { target: target.clone(), shard, write_id: None, batches })
-            .await
-        {
-            Ok(mut reply) => executed(reply.batches.pop().ok_or_else(|| RpcError::outcome_unknown(Kind::Conflict))?),
-            // The shard or its leader is older, and knows no batches.
-            Err(error) if batch.is_basic() && error.kind == Kind::Invalid && !may_be_applied(&error) => {
-                self.execute_basic(target, &batch).await
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    async fn execute_basic(&self, target: Option<Target>, batch: &Batch) -> Executed {
-        let (wall_millis, mut operations) =
-            (self.seams.clock.wall().as_millis(), Vec::from_iter(batch.operations().cloned()));
-        for operation in &mut operations {
-            if let Some(
-                Change::Put(Put { ttl_millis, deadline_millis, .. })
-                | Change::Expire(Expire { ttl_millis, deadline_millis, .. }),
-            ) = &mut operation.change
-            {
-                *ttl_millis =
-                    deadline_millis.take().map(|deadline| deadline.saturating_sub(wall_millis)).or(*ttl_millis);
-            }
-        }
-        let ExecuteReply { mut results, condition_failed } =
-            self.execute(ExecuteRequest { target, operations, write_id: None, by_shard: true }).await?;
-        results
-            .iter_mut()
-            .for_each(|result| result.deadline_millis = result.ttl_millis.map(|ttl| wall_millis.saturating_add(ttl)));
-        let mut results = results.into_iter();
-        let of_step = |count| ExecuteReply { results: results.by_ref().take(count).collect(), condition_failed };
-        Ok(batch.steps.iter().map(|step| step.operations.len()).map(of_step).collect())
+        let request =
+            ExecuteBatchesRequest { target: Some(target.clone()), shard, write_id: None, batches: vec![batch] };
+        let mut reply = self.execute_batches(request).await?;
+        executed(reply.batches.pop().ok_or_else(|| RpcError::outcome_unknown(Kind::Conflict))?)
     }
 }
 

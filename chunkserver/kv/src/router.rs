@@ -61,9 +61,6 @@ impl Node {
         let (route, request) = (&Route { access: &access, target: &target, shard, operation, is_write }, &request);
         let local = |shard: Shard| async move {
             let operations = request.operations.clone();
-            if operations.iter().any(|it| !it.is_basic() || it.deadline_millis().is_some()) {
-                requests::require_batches(&shard, false)?;
-            }
             if is_write {
                 let _turn = self.scripts.gate(route.access.store.definition.id, route.shard).read().await;
                 let reply = self
@@ -102,7 +99,6 @@ impl Node {
         let (route, request) =
             (&Route { access: &access, target: &target, shard: request.shard, operation, is_write }, &request);
         let local = |shard: Shard| async move {
-            requests::require_batches(&shard, request.batches.iter().any(Batch::is_basic))?;
             let batches = request.batches.clone();
             if !is_write {
                 let batches = requests::read(&shard, &self.seams.clock, route.target.stale, batches).await?;
@@ -315,9 +311,7 @@ fn checked_id(id: WriteId, access: &Access) -> Result<WriteId, RpcError> {
 
 fn is_outcome_unknown(error: &RpcError) -> bool {
     let code = error.error_code();
-    matches!(code, ErrorCode::OutcomeUnknown | ErrorCode::Deadline | ErrorCode::Panic)
-        // An older node refuses a call that it does not know as invalid.
-        || (code == ErrorCode::Transport && error.kind != Kind::Invalid)
+    matches!(code, ErrorCode::OutcomeUnknown | ErrorCode::Deadline | ErrorCode::Panic | ErrorCode::Transport)
         || (code == ErrorCode::NoLeader && error.kind == Kind::Retry)
 }
 

@@ -95,8 +95,8 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
             None => last_handover = clock.now(),
         }
         let time = summary.totals.time(status.now.as_millis(), clock.wall().as_millis());
-        // The first removal at this level also ties the shard's time to the wall clock.
-        let lacks_clock = shard.level() >= tables::BATCHES && summary.totals.offset.is_none();
+        // The first removal also ties the shard's time to the wall clock.
+        let lacks_clock = summary.totals.offset.is_none();
         let has_expired =
             status.epoch.is_some() && (lacks_clock || summary.next_expiry.is_some_and(|at| time.has_reached(at)));
         // If a removal deleted many keys, more may have expired, so the next removal follows without a pause.

@@ -103,7 +103,6 @@ impl From<RpcError> for Reply {
             (ErrorCode::KvNotANumber, _) => return Self::error("value is not an integer or out of range"),
             (ErrorCode::KvOverflow, _) => return Self::error("increment or decrement would overflow"),
             (ErrorCode::OutcomeUnknown, _) => return Self::error("the command may or may not have been applied"),
-            (ErrorCode::FeatureLevel, _) => "ERR",
             (ErrorCode::KvCrossSlot, _) => "CROSSSLOT",
             (ErrorCode::Login, _) => "WRONGPASS",
             (_, Kind::Denied) => "NOPERM",

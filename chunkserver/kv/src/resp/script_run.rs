@@ -61,7 +61,6 @@ impl Node {
         keys: &[Bytes],
         request: Arc<RunScriptsRequest>,
     ) -> Result<RunScriptsReply, RpcError> {
-        requests::require_batches(&shard, false)?;
         let (clock, store) = (&self.seams.clock, access.store.definition.id);
         let (_keys, gate) = (self.scripts.lock_keys(store, keys).await, self.scripts.gate(store, request.shard));
         // On the keys as they are now, the scripts could exceed a limit before they reach the log.

@@ -49,7 +49,8 @@ mod tests {
     use common::time::ManualTime;
     use consensus::{FeatureLevel, set_level_of_tables};
 
-    use super::super::tables::{BATCHES, BATCHES_SCHEMA, SCHEMA};
+    use super::super::tables::SCHEMA;
+    use super::super::upgrade::{BATCHES, BATCHES_SCHEMA};
     use super::*;
 
     #[test]

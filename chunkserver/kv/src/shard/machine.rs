@@ -10,8 +10,11 @@ use proto::kv_log::v1::{Command, Reply, Write};
 use rusqlite::{Connection, Transaction};
 
 use super::batch::{self, Failure, Keys, Sink};
-use super::tables::{self, BATCHES, SAFEGUARDS, Time, Totals};
+use super::tables::{self, Time, Totals};
+use super::upgrade;
 
+/// The feature level of the previous release. It is also the latest, so no command needs a level above the floor.
+const PREVIOUS_LEVEL: FeatureLevel = FeatureLevel::new(3);
 /// How long a write and its retries are accepted, counted from `born_millis` in the write's id.
 pub(super) const RETRY_WINDOW_MILLIS: u64 = 600_000;
 /// The interval between removals of old sessions.
@@ -24,26 +27,15 @@ impl Machine for ShardMachine {
     type Command = Command;
     type Reply = Reply;
 
-    const HISTORY_LEVEL: Option<FeatureLevel> = Some(SAFEGUARDS);
+    const FLOOR: FeatureLevel = PREVIOUS_LEVEL;
+    const HISTORY_LEVEL: Option<FeatureLevel> = Some(upgrade::SAFEGUARDS);
 
     fn level(&self) -> FeatureLevel {
-        SAFEGUARDS
-    }
-
-    fn level_of(command: &Command) -> FeatureLevel {
-        let mut watches = command.write.iter().flat_map(|write| &write.batches).flat_map(|batch| &batch.watches);
-        if command.records_removals || watches.any(|watch| watch.absent_at.is_some()) {
-            return SAFEGUARDS;
-        }
-        let is_basic = |write: &Write| {
-            write.batches.is_empty()
-                && write.operations.iter().all(|it| it.is_basic() && it.deadline_millis().is_none())
-        };
-        if command.wall_millis == 0 && command.write.iter().all(is_basic) { FeatureLevel::FIRST } else { BATCHES }
+        PREVIOUS_LEVEL
     }
 
     fn migrate(&self, tx: &Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
-        if to == BATCHES { tx.execute_batch(tables::BATCHES_SCHEMA) } else { Ok(()) }
+        upgrade::migrate(tx, to)
     }
 
     fn space_use(command: &Command) -> SpaceUse {

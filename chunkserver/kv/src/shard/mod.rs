@@ -8,6 +8,7 @@ mod number;
 mod removals;
 mod scan;
 pub(crate) mod tables;
+mod upgrade;
 
 pub(crate) mod requests;
 

@@ -20,7 +20,7 @@ use service::group_error::group_error;
 use super::batch::{self, Failure, Keys};
 use super::machine::{RETRY_WINDOW_MILLIS, ShardMachine};
 use super::scan;
-use super::tables::{self, BATCHES, SAFEGUARDS, Time, Totals};
+use super::tables::{self, Time, Totals};
 
 pub(crate) type Shard = Group<ShardMachine>;
 
@@ -31,7 +31,7 @@ pub(crate) async fn write(shard: &Shard, clock: &Clock, replicas: u32, command: 
         return Err(RpcError::new(Kind::Retry, ErrorCode::KvNotReady, "the shard has too few replicas for writes"));
     }
     let id = command.write.as_ref().and_then(|write| write.id.clone());
-    match shard.propose(stamp(shard, clock, command)).await {
+    match shard.propose(stamp(clock, command)).await {
         // An earlier attempt may have been applied before the disk became full.
         Err(consensus::Error::Full { name, .. }) => stored_reply(shard, id).await?.ok_or_else(|| {
             let message = format!("the disk of replica {name} is nearly full");
@@ -50,20 +50,8 @@ pub(crate) async fn stored_reply(shard: &Shard, id: Option<WriteId>) -> Result<O
     shard.read_local(query).await.map_err(|error| group_error(&error))
 }
 
-fn stamp(shard: &Shard, clock: &Clock, command: Command) -> Command {
-    let level = shard.level();
-    let wall_millis = if level >= BATCHES { clock.wall().as_millis() } else { 0 };
-    Command { wall_millis, records_removals: level >= SAFEGUARDS, ..command }
-}
-
-/// Checks that the shard knows batches. The error is temporary unless the caller can do without them.
-pub(crate) fn require_batches(shard: &Shard, has_fallback: bool) -> Result<(), RpcError> {
-    if shard.level() >= BATCHES {
-        return Ok(());
-    }
-    let kind = if has_fallback { Kind::Invalid } else { Kind::Retry };
-    Err(RpcError::new(kind, ErrorCode::FeatureLevel, "the store cannot do this yet")
-        .hint("upgrade all nodes of its cluster"))
+fn stamp(clock: &Clock, command: Command) -> Command {
+    Command { wall_millis: clock.wall().as_millis(), records_removals: true, ..command }
 }
 
 pub(crate) async fn read(
@@ -72,11 +60,10 @@ pub(crate) async fn read(
     stale: bool,
     batches: Vec<Batch>,
 ) -> Result<Vec<BatchReply>, RpcError> {
-    let records_removals = shard.level() >= SAFEGUARDS;
     let read = move |tables: &Connection, totals: Totals, time| {
         let (mut replies, met_expired) = batch::run_all(tables, time, &batches, None)?;
         for result in replies.iter_mut().flat_map(|reply| &mut reply.steps).flat_map(|step| &mut step.results) {
-            result.absent_at = (records_removals && !result.existed).then_some(totals.version);
+            result.absent_at = (!result.existed).then_some(totals.version);
         }
         Ok((replies, met_expired))
     };
@@ -124,7 +111,7 @@ pub(crate) async fn count(shard: &Shard, clock: &Clock, stale: bool) -> Result<u
 
 /// Removes some expired keys. Returns the shard's time of the committed removal.
 pub(crate) async fn remove_expired(shard: &Shard, clock: &Clock) -> Result<u64, RpcError> {
-    Ok(shard.propose(stamp(shard, clock, Command::default())).await.map_err(|error| group_error(&error))?.now_millis)
+    Ok(shard.propose(stamp(clock, Command::default())).await.map_err(|error| group_error(&error))?.now_millis)
 }
 
 #[derive(Clone, Copy)]

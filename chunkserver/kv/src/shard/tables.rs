@@ -1,13 +1,12 @@
-//! The tables of a shard. A schema change needs a new feature level and a migration (P12).
+//! The tables of a shard. A schema change needs a new feature level and a migration in `upgrade/` (P12).
 
-use consensus::{FeatureLevel, level_of_tables};
 use prost::Message;
 use proto::kv::v1::WriteId;
 use proto::kv_log::v1::Reply;
 use rusqlite::Connection;
 use service::row::{self, Encoded, sql};
 
-use super::removals;
+use super::{removals, upgrade};
 
 /// A key keeps its `id` when it is overwritten, so a scan in order of `id` returns every key that exists for the whole
 /// scan. `expires_millis` is in the shard's [`Time`]. The times in `sessions` and `totals` are in the cluster time of
@@ -36,24 +35,11 @@ CREATE TABLE totals (
 INSERT INTO totals VALUES (0, 0, 0);
 ";
 
-/// Keys have versions and expire by the wall clock, and one command can hold several batches.
-pub(crate) const BATCHES: FeatureLevel = FeatureLevel::new(2);
-/// The replicas compare their histories and their tables, and record removed keys.
-pub(crate) const SAFEGUARDS: FeatureLevel = FeatureLevel::new(3);
-
-/// Added by [`BATCHES`].
-pub(super) const BATCHES_SCHEMA: &str = "
-ALTER TABLE entries ADD COLUMN version INTEGER NOT NULL DEFAULT 1;
-ALTER TABLE totals ADD COLUMN version INTEGER NOT NULL DEFAULT 1;
-ALTER TABLE totals ADD COLUMN offset_millis INTEGER;
-ALTER TABLE totals ADD COLUMN now_millis INTEGER NOT NULL DEFAULT 0;
-";
-
 /// A shard's time follows a wall clock backwards only if that is this far behind. The clocks of leaders differ.
 const SKEW_MILLIS_MAX: u64 = 60_000;
 
 /// The time by which keys expire. At the first level it is the group's cluster time, which pauses in an outage. From
-/// [`BATCHES`] on, it is the wall clock minus a fixed offset, so that the stored expiries keep their meaning.
+/// the second on, it is the wall clock minus a fixed offset, so that the stored expiries keep their meaning.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Time {
     pub(super) now: u64,
@@ -90,7 +76,7 @@ impl Totals {
     pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
         let (keys, bytes, names_millis) = row::one(tables, "SELECT keys, bytes, names_millis FROM totals", [])?;
         let mut totals = Self { keys, bytes, names_millis, ..Self::default() };
-        if level_of_tables(tables)? >= BATCHES {
+        if upgrade::has_versions(tables)? {
             (totals.version, totals.offset, totals.now) =
                 row::one(tables, "SELECT version, offset_millis, now_millis FROM totals", [])?;
         }

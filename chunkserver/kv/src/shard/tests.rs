@@ -8,7 +8,8 @@ use rusqlite::Connection;
 
 use super::machine::{RETRY_WINDOW_MILLIS, apply};
 use super::requests::refusal_of;
-use super::tables::{BATCHES, BATCHES_SCHEMA, SCHEMA, Totals};
+use super::tables::{SCHEMA, Totals};
+use super::upgrade::{BATCHES, BATCHES_SCHEMA};
 use super::{batch, scan};
 
 const WALL_MILLIS: u64 = 1_800_000_000_000;
