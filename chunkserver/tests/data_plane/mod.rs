@@ -9,7 +9,6 @@ mod harness;
 mod faults;
 mod hanging;
 mod limits;
-mod old_clients;
 mod overload;
 mod permits;
 mod slow;

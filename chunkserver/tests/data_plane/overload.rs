@@ -334,7 +334,7 @@ async fn connection_that_never_reads_is_evicted() {
     let (_reader, stream) = connect_raw(&cluster).await;
     let mut writer = FrameWriter::new(stream);
     let without_grant = GetRequest { grant: Vec::new(), ..get_request_as(&cluster, 9, 1) };
-    let (data, sums) = (vec![0; DATA_BYTES_MAX], [0; 16]);
+    let (data, sums) = (vec![1; DATA_BYTES_MAX], [0; 16]);
     let mut number = RequestNumber::new(1);
     // Send until the node can no longer write its refusals and stops reading.
     loop {

@@ -36,8 +36,8 @@
 //! | 34 | `FAILED` | server | `Failed` | The request failed; names the node and the remedy |
 //!
 //! The body of `DATA` is the index of its first block (4) and one checksum per block (8 each). Successive frames leave
-//! no gaps. If the handshake has agreed on [`super::handshake::ZERO_BLOCKS`], the sender omits the whole blocks of
-//! zeros: bit N of the header stands for the frame's block N. The payload length and the checksums still include them.
+//! no gaps. The sender omits the whole blocks of zeros: bit N of the header stands for the frame's block N. The payload
+//! length and the checksums still include them.
 //!
 //! A bad marker, checksum, type, flag, length or body, or an unexpected frame, ends the connection with `GOODBYE`
 //! `E_MALFORMED`. A stream that ends inside a frame closes the connection silently.

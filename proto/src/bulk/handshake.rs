@@ -3,10 +3,10 @@
 //!
 //! The client sends the 8 bytes `DBFSBULK` and a `HELLO` frame. The server replies with `DBFSBULK` and its own `HELLO`,
 //! which names the node so that the client can detect a reassigned address. The connection uses the highest version
-//! that both sides support, and the features that they have in common. The server refuses a connection in three cases:
+//! that both sides support. The server refuses a connection in three cases:
 //!
-//! - If the cluster is wrong (`E_WRONG_CLUSTER`) or there is no common version (`E_PROTOCOL_VERSION`), it sends
-//!   `GOODBYE` instead of `HELLO`.
+//! - If the cluster is wrong (`E_WRONG_CLUSTER`), or the client lacks a common version or feature bit 0
+//!   (`E_PROTOCOL_VERSION`), it sends `GOODBYE` instead of `HELLO`.
 //! - If it has too many connections, it sends `GOODBYE` after `HELLO`.
 //! - If the connection does not start with `DBFSBULK`, it sends no reply.
 
@@ -15,11 +15,11 @@ use common::error::Kind;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::frame::{FrameType, Malformed, RequestNumber};
-use super::message::{CLIENT_VERSION_MIN, Goodbye, Hello, PROGRESS_VERSION, VERSION_MAX, VERSION_MIN};
+use super::message::{Goodbye, Hello, VERSION_MAX, VERSION_MIN};
 use super::transport::{self, FrameReader, FrameWriter};
 
-/// The feature bit for data frames that omit their blocks of zeros.
-pub const ZERO_BLOCKS: u64 = 1;
+/// The feature bit for data frames that omit their blocks of zeros. Both sides must set it.
+const ZERO_BLOCKS: u64 = 1;
 
 /// The handshake failed.
 #[derive(Debug, thiserror::Error)]
@@ -43,17 +43,6 @@ impl Hello {
     pub fn of(cluster: common::ids::ClusterId, node: Option<common::ids::NodeId>) -> Self {
         Self { version_min: VERSION_MIN, version_max: VERSION_MAX, cluster, features: ZERO_BLOCKS, node }
     }
-
-    /// The hello with which `node` answers a connection. Its version range also covers older clients.
-    pub fn of_server(cluster: common::ids::ClusterId, node: common::ids::NodeId) -> Self {
-        Self { version_min: CLIENT_VERSION_MIN, ..Self::of(cluster, Some(node)) }
-    }
-
-    /// Whether the sender supports PROGRESS frames. A peer without that support closes the connection when it receives
-    /// a PROGRESS frame.
-    pub const fn supports_progress(&self) -> bool {
-        self.version_max >= PROGRESS_VERSION
-    }
 }
 
 /// The client side: sends `ours` and waits for the server's hello.
@@ -68,9 +57,7 @@ pub async fn ask<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     writer.preface();
     writer.control(RequestNumber::CONNECTION, ours);
     writer.flush().await.map_err(transport::Error::from)?;
-    let theirs = check_hello(ours, read_hello(reader).await?)?;
-    agree_on_features(writer, ours, &theirs);
-    Ok(theirs)
+    Ok(check_hello(ours, read_hello(reader).await?)?)
 }
 
 /// The server side: waits for the client's hello and answers with `ours` or with a refusal.
@@ -85,21 +72,12 @@ pub async fn answer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     let outcome = read_hello(reader).await.and_then(|theirs| Ok(check_hello(ours, theirs)?));
     writer.preface();
     match &outcome {
-        Ok(theirs) => {
-            writer.control(RequestNumber::CONNECTION, ours);
-            agree_on_features(writer, ours, theirs);
-        }
+        Ok(_) => writer.control(RequestNumber::CONNECTION, ours),
         Err(Error::Refused(goodbye)) => writer.control(RequestNumber::CONNECTION, goodbye),
         Err(Error::Transport(_)) => return outcome,
     }
     writer.flush().await.map_err(transport::Error::from)?;
     outcome
-}
-
-fn agree_on_features<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, ours: &Hello, theirs: &Hello) {
-    if ours.features & theirs.features & ZERO_BLOCKS != 0 {
-        writer.omit_zero_blocks();
-    }
 }
 
 async fn read_hello<R: AsyncRead + Unpin>(reader: &mut FrameReader<R>) -> Result<Hello, Error> {
@@ -111,7 +89,7 @@ async fn read_hello<R: AsyncRead + Unpin>(reader: &mut FrameReader<R>) -> Result
     Ok(frame.decode::<Hello>()?)
 }
 
-/// Returns the peer's hello if its cluster and protocol versions are compatible with `ours`.
+/// Returns the peer's hello if its cluster, protocol versions and features are compatible with `ours`.
 fn check_hello(ours: &Hello, theirs: Hello) -> Result<Hello, Goodbye> {
     if ours.cluster != theirs.cluster {
         return Err(Goodbye::new(
@@ -130,13 +108,16 @@ fn check_hello(ours: &Hello, theirs: Hello) -> Result<Hello, Goodbye> {
             ),
         ));
     }
+    if theirs.features & ZERO_BLOCKS == 0 {
+        let message = "one side of the data connection runs a release before 0.4.0: upgrade it";
+        return Err(Goodbye::new(Kind::Invalid, ErrorCode::ProtocolVersion, message));
+    }
     Ok(theirs)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bulk::activity::Activity;
     use common::ids::{ClusterId, NodeId};
 
     async fn run_handshake(client: Hello, server: Hello) -> (Result<Hello, Error>, Result<Hello, Error>) {
@@ -165,6 +146,8 @@ mod tests {
         let cases = [
             (Hello { cluster: ClusterId::new([2; 16]), ..hello() }, "E_WRONG_CLUSTER"),
             (Hello { version_min: 8, version_max: 9, ..hello() }, "E_PROTOCOL_VERSION"),
+            (Hello { version_min: 1, version_max: 1, ..hello() }, "E_PROTOCOL_VERSION"),
+            (Hello { features: 0, ..hello() }, "E_PROTOCOL_VERSION"),
         ];
         for (foreign, code) in cases {
             let (asked, answered) = run_handshake(foreign, hello()).await;
@@ -173,32 +156,6 @@ mod tests {
                     panic!("expected a refusal on both sides: {result:?}");
                 };
                 assert_eq!(goodbye.code, code);
-            }
-        }
-    }
-
-    #[tokio::test]
-    async fn zeros_are_omitted_only_if_both_sides_know_the_feature() {
-        let earlier = Hello { features: 0, ..hello() };
-        for (client, server, omits) in
-            [(hello(), hello(), true), (earlier.clone(), hello(), false), (hello(), earlier, false)]
-        {
-            let (near, far) = tokio::io::duplex(4 << 20);
-            let mut sides = [near, far].map(|stream| {
-                let (reading, writing) = tokio::io::split(stream);
-                let activity = Activity::default();
-                (FrameReader::new(reading).counting(&activity), FrameWriter::new(writing), activity)
-            });
-            let [near, far] = &mut sides;
-            tokio::try_join!(ask(&mut near.0, &mut near.1, &client), answer(&mut far.0, &mut far.1, &server)).unwrap();
-            for (_, writer, _) in &mut sides {
-                writer.data(RequestNumber::new(1), 0, &[0; 16], &vec![0; 1 << 20]).await.unwrap();
-            }
-            for (reader, _, activity) in &mut sides {
-                let mut received = vec![1; reader.next().await.unwrap().unwrap().data_length];
-                reader.data(&mut received).await.unwrap();
-                assert_eq!(received, vec![0; 1 << 20]);
-                assert_eq!(activity.read() < 1000, omits);
             }
         }
     }

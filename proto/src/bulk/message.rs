@@ -15,10 +15,6 @@ use crate::trace::TraceParent;
 
 /// The oldest version of the bulk protocol that this build speaks (P12).
 pub const VERSION_MIN: u32 = 2;
-/// The oldest version that a node accepts from a client (P12). Version 1 differs only in having no PROGRESS frames.
-pub const CLIENT_VERSION_MIN: u32 = 1;
-/// The first version with PROGRESS frames.
-pub(super) const PROGRESS_VERSION: u32 = 2;
 /// The newest version of the bulk protocol that this build speaks (P12).
 pub const VERSION_MAX: u32 = 2;
 
@@ -49,7 +45,7 @@ pub struct Hello {
     pub version_max: u32,
     /// From a client, the cluster it wants to reach; from a server, its own cluster.
     pub cluster: ClusterId,
-    /// Optional features, one bit each.
+    /// The features that the sender supports, one bit each.
     pub features: u64,
     /// The sender's node id; `None` if the sender is not a node.
     pub node: Option<NodeId>,

@@ -253,19 +253,13 @@ pub struct FrameWriter<W> {
     inner: W,
     /// Frames that are buffered until the next [`FrameWriter::flush`] or the next large data frame.
     gathered: Vec<u8>,
-    omits_zero_blocks: bool,
     activity: Activity,
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     /// A writer of frames to `inner`.
     pub fn new(inner: W) -> Self {
-        Self {
-            inner,
-            gathered: Vec::with_capacity(GATHERED_BYTES_MAX),
-            omits_zero_blocks: false,
-            activity: Activity::default(),
-        }
+        Self { inner, gathered: Vec::with_capacity(GATHERED_BYTES_MAX), activity: Activity::default() }
     }
 
     /// Counts the sent bytes in `activity`.
@@ -273,11 +267,6 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     pub fn counting(mut self, activity: &Activity) -> Self {
         self.activity = activity.clone();
         self
-    }
-
-    /// Leaves the blocks of zeros out of all later data frames. The peer must have offered that.
-    pub(super) const fn omit_zero_blocks(&mut self) {
-        self.omits_zero_blocks = true;
     }
 
     /// Returns the stream for other use. Buffered frames that were not written are lost.
@@ -321,7 +310,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     ) -> io::Result<()> {
         let mut body = Vec::with_capacity(4 + 8 * checksums.len());
         DataHead::encode(first_block, checksums, &mut body);
-        let zero_blocks = if self.omits_zero_blocks { find_zero_blocks(data) } else { 0 };
+        let zero_blocks = find_zero_blocks(data);
         let header = Header::new(FrameType::Data, request, &body, data.len()).omitting(zero_blocks);
         self.gathered.extend_from_slice(&header.encode());
         self.gathered.extend_from_slice(&body);
@@ -434,7 +423,6 @@ mod tests {
                 }
             }
             let mut writer = FrameWriter::new(Vec::new());
-            writer.omit_zero_blocks();
             for number in 1..=3 {
                 writer.data(RequestNumber::new(number), 0, &vec![0; blocks::count(data.len())], &data).await.unwrap();
             }

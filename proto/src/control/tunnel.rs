@@ -1,8 +1,8 @@
 //! The wire format of a tunnel: a control connection that one member of a group (the relay) forwards to another.
 //!
-//! Each of the two hops is a TLS connection to a control port with the protocol [`ALPN`]. A server without tunnels
-//! refuses that protocol in the handshake. A hop begins with a [`Header`], which the server answers with [`ACCEPTED`]
-//! or by closing the connection. The bytes that follow are the caller's own TLS session with the target.
+//! Each of the two hops is a TLS connection to a control port with the protocol [`ALPN`]. A hop begins with a
+//! [`Header`], which the server answers with [`ACCEPTED`] or by closing the connection. The bytes that follow are the
+//! caller's own TLS session with the target.
 
 use std::io;
 use std::net::SocketAddr;

@@ -45,8 +45,6 @@ pub(crate) struct BlocksOfGet {
 pub(crate) struct ResponseWriter {
     queue: mpsc::Sender<(RequestNumber, Response)>,
     motion: RequestProgress,
-    /// False if the peer speaks version 1 of the bulk protocol.
-    supports_progress: bool,
 }
 
 impl ResponseWriter {
@@ -84,9 +82,7 @@ impl ResponseWriter {
     /// Sends a PROGRESS frame, which means that payload is arriving or that a request is queued. Does
     /// nothing if the queue is full, because any response shows the peer that this node is alive.
     pub(super) fn send_progress(&self) {
-        if self.supports_progress {
-            let _ = self.queue.try_send((RequestNumber::CONNECTION, Response::Progress));
-        }
+        let _ = self.queue.try_send((RequestNumber::CONNECTION, Response::Progress));
     }
 }
 
@@ -94,7 +90,6 @@ impl ResponseWriter {
 /// triggered. The task then closes the stream and triggers `gone`.
 pub(super) fn start<W: AsyncWrite + Unpin + Send + 'static>(
     writer: FrameWriter<W>,
-    supports_progress: bool,
     activity: Activity,
     plane: DataPlane,
     gone: Shutdown,
@@ -108,7 +103,7 @@ pub(super) fn start<W: AsyncWrite + Unpin + Send + 'static>(
         }
         gone.trigger();
     });
-    ResponseWriter { queue: responses, motion, supports_progress }
+    ResponseWriter { queue: responses, motion }
 }
 
 struct Writer<W> {

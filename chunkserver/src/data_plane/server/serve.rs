@@ -52,7 +52,6 @@ struct Acceptor {
 struct HandshakenConnection {
     peer: Peer,
     claim: Option<NodeClaim>,
-    supports_progress: bool,
     activity: Activity,
     reader: FrameReader<ReadHalf<Box<dyn Duplex>>>,
     writer: FrameWriter<WriteHalf<Box<dyn Duplex>>>,
@@ -62,7 +61,7 @@ impl Acceptor {
     async fn serve_connection(&self, stream: Stream, slot: ConnectionSlot) {
         let limit = self.plane.settings().handshake_timeout.get();
         let handshake = slot.handshake(limit, self.complete_handshake(stream, &slot));
-        let Some(Some(HandshakenConnection { peer, claim, supports_progress, activity, reader, writer })) =
+        let Some(Some(HandshakenConnection { peer, claim, activity, reader, writer })) =
             self.shutdown.guard(handshake).await
         else {
             return;
@@ -71,7 +70,7 @@ impl Acceptor {
         connections.inc();
         // Triggered when the connection is evicted. The reader and the writer then stop immediately.
         let gone = slot.end().child();
-        let responses = responses::start(writer, supports_progress, activity.clone(), self.plane.clone(), gone.clone());
+        let responses = responses::start(writer, activity.clone(), self.plane.clone(), gone.clone());
         ServedConnection::new(self.plane.clone(), (peer, claim), &slot, activity, reader, responses)
             .run(&gone, &self.shutdown)
             .await;
@@ -93,7 +92,7 @@ impl Acceptor {
         let activity = Activity::default();
         let mut reader = FrameReader::new(reading).counting(&activity);
         let mut writer = FrameWriter::new(writing).counting(&activity);
-        let ours = Hello::of_server(self.plane.context().cluster_id(), self.plane.me());
+        let ours = Hello::of(self.plane.context().cluster_id(), Some(self.plane.me()));
         let theirs = handshake::answer(&mut reader, &mut writer, &ours).await?;
         let shown = certificates.as_deref();
         let node = theirs.node.filter(|node| self.plane.is_node(*node, shown, slot.address()));
@@ -108,14 +107,7 @@ impl Acceptor {
         };
         let claimed = theirs.node.filter(|_| peer == Peer::Client).zip(certificates);
         let claim = claimed.map(|(node, certificates)| NodeClaim { node, certificates });
-        Ok(HandshakenConnection {
-            peer,
-            claim,
-            supports_progress: theirs.supports_progress(),
-            activity,
-            reader,
-            writer,
-        })
+        Ok(HandshakenConnection { peer, claim, activity, reader, writer })
     }
 }
 
