@@ -52,7 +52,7 @@ server::metrics! {
         tier_scrubbed_objects: IntCounter = "dbfs_tier_scrubbed_objects_total",
         /// Failed reads of a chunk from a tier's S3 bucket.
         tier_read_failures: IntCounter = "dbfs_tier_read_failures_total",
-        /// Bytes of coded chunks that this node has read from their fragments for other readers, such as older clients.
+        /// Bytes of coded chunks that this node has read from their fragments for readers such as other clusters.
         decoded_bytes: IntCounter = "dbfs_erasure_decoded_bytes_total",
         /// Uploads abandoned.
         abandoned: IntCounter = "dbfs_uploads_abandoned_total",

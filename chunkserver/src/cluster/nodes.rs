@@ -51,8 +51,8 @@ pub(crate) struct NodeReport {
     pub(crate) disks: Vec<DiskStatus>,
     /// Bytes planned for the node that may not have arrived yet. Each heartbeat halves this value.
     planned_bytes: u64,
-    /// The bytes of chunks that the node's process has received. Earlier releases do not report them.
-    pub(crate) received_bytes: Option<u64>,
+    /// The bytes of chunks that the node's process has received.
+    pub(crate) received_bytes: u64,
     /// The bytes of dropped replicas that the node has yet to free.
     pub(crate) reclaiming_bytes: u64,
     /// The planned bytes that the node has yet to receive.
@@ -80,7 +80,7 @@ impl NodeReport {
             load,
             disks,
             planned_bytes: 0,
-            received_bytes: None,
+            received_bytes: 0,
             reclaiming_bytes: 0,
             backlog_bytes: 0,
             recent_backlog_bytes: 0,
@@ -97,9 +97,9 @@ impl NodeReport {
     /// decays: quickly while the node is idle, and slowly while it receives. The senders of recent plans may still be
     /// connecting, so those do not decay.
     fn remaining_backlog(&self, before: &Self) -> u64 {
-        let received = self.received_bytes.zip(before.received_bytes).map(|(now, then)| now.saturating_sub(then));
-        let left = before.backlog_bytes.saturating_sub(received.unwrap_or(0));
-        let is_receiving = received.is_some_and(|bytes| bytes > 0 || self.load.in_flight_bytes > 0);
+        let received = self.received_bytes.saturating_sub(before.received_bytes);
+        let left = before.backlog_bytes.saturating_sub(received);
+        let is_receiving = received > 0 || self.load.in_flight_bytes > 0;
         let older = left.saturating_sub(before.recent_backlog_bytes);
         left - if is_receiving { older / BACKLOG_DECAY } else { older.div_ceil(2) }
     }
@@ -470,7 +470,7 @@ mod tests {
         let node = NodeId::new(1);
         let backlog_after = |received_bytes, in_flight_bytes| {
             let load = Load { in_flight_bytes, ..Load::default() };
-            let said = NodeReport { received_bytes: Some(received_bytes), load, ..report(1_000, false) };
+            let said = NodeReport { received_bytes, load, ..report(1_000, false) };
             nodes.record_heartbeat(node, said, Duration::ZERO);
             nodes.candidates(&topology)[0].in_flight_bytes
         };

@@ -1,4 +1,4 @@
-//! Serves a coded chunk as if this node had a replica: to older clients, to other clusters and to uploads to a tier.
+//! Serves a coded chunk as if this node had a replica, to readers such as other clusters and uploads to a tier.
 //! The chunk bypasses the read cache, which would use the space that coding has saved.
 
 use std::ops::Range;

@@ -64,7 +64,7 @@ impl NamesView {
         let time = ClusterTime::from_millis(rules.names_time_millis);
         let keys = rules.keys.iter().map(|key| VerifyingKey::new(KeyId::new(key.key_id), key.key.to_vec()));
         let mut view = self.view.write();
-        if !rules.names_group_id.is_empty() && rules.names_group_id != view.group {
+        if rules.names_group_id != view.group {
             let earlier = std::mem::replace(&mut view.group, rules.names_group_id.to_vec());
             if !earlier.is_empty() {
                 // The previous answer came from a different names group. This can happen to a new node that does not
@@ -295,7 +295,7 @@ mod tests {
         view.learn(clock.now(), rules_of_epoch(6, 1_000));
         assert_eq!(view.verify(&ticket_of_epoch(5)), Err(ticket::Error::Expired));
         assert!(view.verify(&ticket_of_epoch(6)).is_ok());
-        assert!(view.verify(&ticket(principal(7, 1, 1))).is_ok(), "older supernodes name no epoch");
+        assert!(view.verify(&ticket(principal(7, 1, 1))).is_ok(), "supernodes of 0.4.0 name no epoch");
     }
 
     #[test]

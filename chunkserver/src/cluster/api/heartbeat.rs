@@ -152,7 +152,7 @@ fn parse_report(cluster: &Cluster, member: &Member, request: &wire::HeartbeatReq
         NodeReport::new(cluster.clock.now(), incarnation, request.load.unwrap_or_default(), disks.collect());
     let fresh = request.disks.iter().filter(|disk| disk.latency_is_fresh);
     report.kv.clone_from(&request.kv);
-    report.received_bytes = request.received_bytes;
+    report.received_bytes = request.received_bytes.unwrap_or_default();
     report.reclaiming_bytes = request.reclaiming_bytes;
     report.is_encrypted = request.encrypted;
     report.fresh_latencies = fresh.filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok()).collect();

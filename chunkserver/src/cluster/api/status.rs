@@ -349,7 +349,7 @@ fn total_load(topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -
     let has_key = |said: &&NodeReport| said.disks.iter().all(|disk| disk.refuses_because != proto::no_key::NODE);
     let reports: Vec<&NodeReport> = chosen.filter_map(|row| said.get(&row.node)).filter(has_key).collect();
     let loads: Vec<wire::Load> = reports.iter().map(|said| said.load).collect();
-    let space = disk_totals::sum(reports.iter().copied().flat_map(space_parts));
+    let space = disk_totals::sum(reports.iter().flat_map(|said| &said.disks).map(disk_totals::from_status));
     let count = u32::try_from(loads.len()).unwrap_or(u32::MAX).max(1);
     let sum = |field: fn(&wire::Load) -> u64| loads.iter().map(field).fold(0, u64::saturating_add);
     let mean = |field: fn(&wire::Load) -> u32| loads.iter().map(field).fold(0, u32::saturating_add) / count;
@@ -365,14 +365,6 @@ fn total_load(topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -
         cache_bytes_max: sum(|load| load.cache_bytes_max),
         reserved_bytes: sum(|load| load.reserved_bytes),
     }
-}
-
-/// The space of a node's disks. Falls back to the node's total if its report names no file systems.
-fn space_parts(said: &NodeReport) -> Vec<disk_totals::Part> {
-    if said.disks.iter().any(|disk| disk.file_system.is_some()) {
-        return said.disks.iter().map(disk_totals::from_status).collect();
-    }
-    vec![(disk_totals::Space { capacity_bytes: said.load.capacity_bytes, free_bytes: said.load.free_bytes }, None)]
 }
 
 /// The durability that a new upload would get.

@@ -97,7 +97,7 @@ pub(crate) fn record_verifications(
     request: &HeartbeatRequest,
     now: Instant,
 ) {
-    // Older nodes report failures only as suspect replicas.
+    // A read may have found a replica damaged after its verification.
     let failed: BTreeSet<_> =
         request.failed_verifications.iter().chain(&request.suspect_replicas).map(|id| &id[..]).collect();
     let verified: Vec<ReplicaId> = id_list::decode(&request.verified_replicas);
