@@ -8,9 +8,11 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::checksum::block_checksum;
 use crate::ids::AttemptId;
+use crate::time::WallTime;
 use crate::units::BLOCK_BYTES;
 
 const CHECKSUM_BYTES: usize = 8;
@@ -78,6 +80,12 @@ impl BlockFile {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a block does not match its checksum"));
         }
         Ok(())
+    }
+
+    /// Stores the time of the last use as the modification time. A failure affects only the order of eviction after a
+    /// restart.
+    pub fn set_last_use(&self, time: WallTime) {
+        self.file.set_modified(UNIX_EPOCH + Duration::from_millis(time.as_millis())).ok();
     }
 
     fn compute_checksums(&self, offset: u64, data: &[u8]) -> impl Iterator<Item = u64> {

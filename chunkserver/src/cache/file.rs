@@ -37,7 +37,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use bytes::{Buf, BufMut};
 use common::cache::{BlockFile, block_at};
@@ -80,10 +80,9 @@ impl CacheFile {
 
     /// Opens the file for reading, and records the use.
     pub(super) fn open(path: &Path, chunk: ChunkInfo, cipher: &Cipher, now: WallTime) -> io::Result<Self> {
-        let file = File::open(path)?;
-        // A failure affects only the order of eviction after a restart.
-        let _ = file.set_modified(UNIX_EPOCH + Duration::from_millis(now.as_millis()));
-        Ok(Self::new(file, path, chunk, cipher))
+        let opened = Self::new(File::open(path)?, path, chunk, cipher);
+        opened.blocks.set_last_use(now);
+        Ok(opened)
     }
 
     /// Writes the blocks that begin `offset` bytes into the chunk.

@@ -15,7 +15,6 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use common::cache::BlockFile;
@@ -94,8 +93,7 @@ impl PieceFile {
         Ok(written.next_multiple_of(PAGE_BYTES as u64).max(metadata.blocks() * STAT_BLOCK_BYTES))
     }
 
-    /// A failure affects only the order of eviction after a restart.
     pub(super) fn set_time(&self, time: WallTime) {
-        self.0.file.set_modified(UNIX_EPOCH + Duration::from_millis(time.as_millis())).ok();
+        self.0.set_last_use(time);
     }
 }
