@@ -7,6 +7,7 @@ use dbfs_tests::{Isolation, Ran, digest_of, isolate, skip, until};
 use serde_json::Value;
 
 use super::{LENGTH, Overlay};
+use crate::encryption::{MARKER, files_with_markers};
 use crate::replication::kill_cluster;
 use crate::settings::CHUNK;
 
@@ -46,6 +47,35 @@ fn cache_fetches_once_survives_restarts_and_never_serves_stale_or_damaged_data()
     overlay.wait_for_location("alpha", FILE, ("alpha", Some(0), true));
     overlay.download("alpha", FILE);
     check_range(&overlay, LENGTH - 3, LENGTH);
+}
+
+#[test]
+fn cache_holds_no_plaintext_once_its_node_has_a_master_key() {
+    let mut overlay = Overlay::start(2, 1, &[]);
+    let source = overlay.source();
+    std::fs::write(&source, MARKER.repeat(20_000)).unwrap();
+    overlay.files.insert(FILE.to_owned(), digest_of(&source));
+    overlay.run_at("beta", &format!("upload {} {FILE}", source.display())).ok();
+    let directory = overlay.installation.data().join("alpha-1/data/cache");
+    // A node that has just started relays chunks without caching them.
+    let fill_cache = |overlay: &Overlay| {
+        until("the file to be cached", || {
+            overlay.run_at("alpha", &format!("download {FILE} {}", source.display()));
+            let located = overlay.run_at("alpha", &format!("locate --json {FILE}"));
+            (located.code == 0 && located.json()["cached"] == true).then_some(())
+        });
+    };
+    fill_cache(&overlay);
+    assert_ne!(files_with_markers(&directory), "");
+
+    let key = overlay.installation.scratch().join("key");
+    overlay.run(&format!("encryption create-key {}", key.display())).ok();
+    overlay.installation.restart("alpha-1", &[("DBFS__ENCRYPTION__KEY_FILE", key.to_str().unwrap())]);
+    fill_cache(&overlay);
+    assert_eq!(overlay.cache_files("alpha-1").len(), 1);
+    assert_eq!(files_with_markers(&directory), "");
+    kill_cluster(&mut overlay.installation, "beta");
+    overlay.download("alpha", FILE);
 }
 
 #[test]
