@@ -130,7 +130,7 @@ fn endpoints_are_refused_or_have_no_credentials() {
 /// An input has the values of `HTTPS_PROXY` and `NO_PROXY`, each on a line.
 #[test]
 fn proxies_are_refused_or_have_no_credentials_in_their_address() {
-    let examples = ["http://user:pass%20word@proxy:3128/\n.other.example, 10.0.0.0/8", "[::1]:8080\nfd00::/8"];
+    let examples = ["http://user:pass%20word@proxy:3128/\n.other.example, 10.0.0.0/8", "[::1]:8080\nfd00::/8,*.a:443"];
     run(&[Target::parser("proxy variables", examples, |bytes| {
         let text = String::from_utf8_lossy(bytes);
         let variable = |name: &str| {
