@@ -1,6 +1,6 @@
-//! Opens the connections to an S3 server, and verifies its certificate.
+//! Opens the connections to a server, and verifies its certificate.
 //!
-//! Invariant: a connection goes only to the endpoint's own host, or to the proxy that the caller gives. It never
+//! Invariant: a connection goes only to the URL's own host, or to the proxy that the caller gives. It never
 //! reaches a cloud's metadata service.
 
 use std::io;
@@ -24,10 +24,10 @@ use tokio::net::TcpStream;
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt, service_fn};
 
+use crate::address::is_metadata_address;
 use crate::connection::Connection;
-use crate::error::root_cause;
+use crate::error::{Error, root_cause};
 use crate::proxy::Proxy;
-use crate::{Error, location};
 
 /// The limit on the unsent bytes in a socket. By default the kernel accepts megabytes at once, which hides the progress
 /// of a slow upload.
@@ -36,7 +36,6 @@ const UNSENT_BYTES_MAX: u32 = 128 << 10;
 type Tcp = BoxCloneSyncService<Uri, TokioIo<TcpStream>, io::Error>;
 pub(crate) type Connector = HttpsConnector<BoxCloneSyncService<Uri, Connection, io::Error>>;
 
-/// The kernel closes a connection whose peer has accepted no data for `stall_timeout`.
 pub(crate) fn new(
     tls: ClientConfig,
     proxy: Option<Proxy>,
@@ -49,7 +48,7 @@ pub(crate) fn new(
     tcp.set_connect_timeout(Some(connect_timeout));
     tcp.set_tcp_user_timeout(Some(stall_timeout));
     let tuned = tcp.map_response(|stream: TokioIo<TcpStream>| {
-        // Best effort: the transport's timeout also allows for buffered bytes.
+        // Best effort: the caller's timeout also allows for buffered bytes.
         let _ = socket2::SockRef::from(stream.inner()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
         stream
     });
@@ -77,13 +76,12 @@ async fn resolve(name: Name) -> io::Result<std::vec::IntoIter<SocketAddr>> {
     // RFC 6761 reserves these names for loopback, but not every resolver knows them.
     let host = if name.as_str().ends_with(".localhost") { "localhost" } else { name.as_str() };
     let addresses = Vec::from_iter(tokio::net::lookup_host((host, 0)).await?);
-    if addresses.iter().any(|address| location::is_metadata_address(address.ip())) {
+    if addresses.iter().any(|address| is_metadata_address(address.ip())) {
         return Err(io::Error::other(format!("{host} has a link-local or cloud metadata address")));
     }
     Ok(addresses.into_iter())
 }
 
-/// Trusts the certificates in `ca_pem`. If that is empty and `uses_tls` is set, trusts those of the system.
 pub(crate) fn tls_config(ca_pem: &str, uses_tls: bool) -> Result<ClientConfig, Error> {
     let (builder, mut roots) = (common::tls::client_builder(), RootCertStore::empty());
     if ca_pem.is_empty() {
@@ -95,7 +93,7 @@ pub(crate) fn tls_config(ca_pem: &str, uses_tls: bool) -> Result<ClientConfig, E
     let given: Vec<_> = CertificateDer::pem_slice_iter(ca_pem.as_bytes()).collect::<Result<_, _>>().unwrap_or_default();
     roots.add_parsable_certificates(given.iter().cloned());
     let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), common::tls::provider()).build();
-    let chains = chains.map_err(|_| Error::Invalid("the CA file has no valid certificate".to_owned()))?;
+    let chains = chains.map_err(|_| Error::NoCertificate)?;
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(CaFile { given, chains })).with_no_client_auth())
 }
 
@@ -153,5 +151,20 @@ impl ServerCertVerifier for CaFile {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.chains.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// These names resolve without DNS, and nothing connects to them.
+    #[tokio::test]
+    async fn name_that_resolves_to_a_link_local_address_is_refused() {
+        for name in ["169.254.0.1", "::ffff:169.254.0.1", "fe80::1"] {
+            let error = resolve(name.parse().unwrap()).await.unwrap_err();
+            assert!(error.to_string().contains("link-local"), "{name}: {error}");
+        }
+        assert_eq!(resolve("127.0.0.1".parse().unwrap()).await.unwrap().len(), 1);
     }
 }

@@ -6,15 +6,14 @@ use hyper::Uri;
 use hyper::header::HeaderValue;
 use hyper_util::client::proxy::matcher::Matcher;
 
-use crate::{Error, location};
-
-const FORM: &str = "http://[USER:PASSWORD@]HOST:PORT, with %40 for each @ in the user or password";
+use crate::address;
+use crate::error::Error;
 
 /// Reads a variable of the environment.
-pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 #[derive(Clone)]
-pub(crate) struct Proxy {
+pub struct Proxy {
     pub(crate) uri: Uri,
     pub(crate) authorization: Option<HeaderValue>,
     /// The proxy forwards the requests for an `http` URL, and opens a tunnel for an `https` URL.
@@ -23,7 +22,7 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// Reads `HTTPS_PROXY` or `HTTP_PROXY`, and `NO_PROXY`, in lower or upper case.
-    pub(crate) fn for_url(url: &str, variable: Variables<'_>) -> Result<Option<Self>, Error> {
+    pub fn for_url(url: &str, variable: Variables<'_>) -> Result<Option<Self>, Error> {
         let read = |name: &str| {
             let values = [name.to_ascii_lowercase(), name.to_owned()].into_iter().filter_map(|name| variable(&name));
             values.map(|value| common::text::trim_token(&value).to_owned()).find(|value| !value.is_empty())
@@ -41,9 +40,7 @@ impl Proxy {
         if is_loopback(&target) && !proxy.as_ref().is_some_and(|proxy| is_loopback(proxy.uri())) {
             return Ok(None);
         }
-        // The message omits the value, which may contain a password.
-        let invalid = || Error::Invalid(format!("{name} must have the form {FORM}"));
-        let proxy = proxy.filter(|proxy| is_usable(proxy.uri())).ok_or_else(invalid)?;
+        let proxy = proxy.filter(|proxy| is_usable(proxy.uri())).ok_or(Error::Proxy(name))?;
         Ok(Some(Self { uri: proxy.uri().clone(), authorization: proxy.basic_auth().cloned(), is_tunnel }))
     }
 
@@ -72,7 +69,7 @@ fn is_usable(proxy: &Uri) -> bool {
 }
 
 fn is_loopback(uri: &Uri) -> bool {
-    url::Host::parse(uri.host().unwrap_or_default()).is_ok_and(|host| location::is_loopback(&host))
+    url::Host::parse(uri.host().unwrap_or_default()).is_ok_and(|host| address::is_loopback(&host))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Exchanges small documents with a web server, over the same kind of connection as a tier. It follows no redirect.
+//! Exchanges small documents with an identity provider, or with the receiver of a webhook.
 
 use std::time::Duration;
 
@@ -6,20 +6,16 @@ use bytes::Bytes;
 use common::error::chain;
 use common::time::Clock;
 use futures::future::BoxFuture;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{
-    ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, PROXY_AUTHORIZATION, USER_AGENT, WWW_AUTHENTICATE,
-};
+use http_body_util::{BodyExt, Limited};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
 use hyper::{Method, Request, Uri};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::CertificateError;
-use url::{Host, Url};
+use url::Url;
 
-use crate::connector::{self, Connector};
-use crate::error::{causes, root_cause};
+use crate::address::{has_metadata_address, is_loopback};
+use crate::client::{Client, RequestBody, Settings};
+use crate::error::{Error, causes, root_cause};
 use crate::proxy::{Proxy, Variables};
-use crate::{Error, location};
 
 const REPLY_BYTES_MAX: usize = 1 << 20;
 /// The limit on a whole exchange.
@@ -28,10 +24,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// Short, because many servers close an idle connection after a few seconds, and some serve only one at a time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-const AGENT: &str = concat!("dbfs/", env!("CARGO_PKG_VERSION"));
 
 pub struct WebClient {
-    client: Client<Connector, Full<Bytes>>,
+    client: Client,
     clock: Clock,
 }
 
@@ -45,7 +40,7 @@ pub struct WebReply {
 /// Accepts an `https` URL, or an `http` URL on loopback. The URL must not contain credentials.
 pub fn parse_url(text: &str) -> Option<Url> {
     let url = parse_http_url(text).ok()?;
-    (url.scheme() == "https" || location::is_loopback(&url.host()?.to_owned())).then_some(url)
+    (url.scheme() == "https" || is_loopback(&url.host()?.to_owned())).then_some(url)
 }
 
 /// Like [`parse_url`], but accepts `http` for any host.
@@ -55,19 +50,21 @@ pub fn parse_http_url(text: &str) -> Result<Url, &'static str> {
     if !url.username().is_empty() || url.password().is_some() {
         return Err("the URL must not contain credentials");
     }
-    let is_metadata = match url.host() {
-        Some(Host::Ipv4(address)) => location::is_metadata_address(address.into()),
-        Some(Host::Ipv6(address)) => location::is_metadata_address(address.into()),
-        Some(Host::Domain(_)) | None => false,
-    };
-    if is_metadata { Err("the URL has a link-local or cloud metadata address") } else { Ok(url) }
+    if has_metadata_address(&url) { Err("the URL has a link-local or cloud metadata address") } else { Ok(url) }
 }
 
 impl WebClient {
     /// Trusts the certificates in `ca_pem`, or those of the system if it is empty.
     pub fn new(ca_pem: &str, clock: Clock) -> Result<Self, Error> {
-        let connector = connector::new(connector::tls_config(ca_pem, true)?, None, TIMEOUT, TIMEOUT);
-        Ok(Self { client: Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector), clock })
+        let client = Client::new(Settings {
+            ca_pem,
+            uses_tls: true,
+            proxy: None,
+            connect_timeout: TIMEOUT,
+            stall_timeout: TIMEOUT,
+            idle_timeout: None,
+        })?;
+        Ok(Self { client, clock })
     }
 
     /// Posts the URL-encoded `form`, or else sends a GET. An error says why there is no reply.
@@ -77,7 +74,7 @@ impl WebClient {
         authorization: Option<&str>,
         form: Option<String>,
     ) -> BoxFuture<'_, Result<WebReply, String>> {
-        let mut request = Request::get(url.as_str()).header(ACCEPT, "application/json").header(USER_AGENT, AGENT);
+        let mut request = Request::get(url.as_str()).header(ACCEPT, "application/json");
         if let Some(value) = authorization {
             request = request.header(AUTHORIZATION, value);
         }
@@ -85,8 +82,8 @@ impl WebClient {
             request = request.method(Method::POST).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         }
         let exchange = async move {
-            let request = request.body(Full::from(form.unwrap_or_default())).map_err(|error| chain(&error))?;
-            let (head, body) = self.client.request(request).await.map_err(|error| chain(&error))?.into_parts();
+            let request = request.body(RequestBody::new(form.unwrap_or_default())).map_err(|error| chain(&error))?;
+            let (head, body) = self.client.send(request).await.map_err(|error| chain(&error))?.into_parts();
             let body = Limited::new(body, REPLY_BYTES_MAX).collect().await.map_err(|error| chain(&*error))?;
             let challenge = head.headers.get(WWW_AUTHENTICATE).and_then(|it| it.to_str().ok()).unwrap_or_default();
             Ok(WebReply { status: head.status.as_u16(), challenge: challenge.to_owned(), body: body.to_bytes() })
@@ -99,9 +96,8 @@ impl WebClient {
 
 /// Posts documents to one URL, and reuses its connections.
 pub struct Poster {
-    client: Client<Connector, Full<Bytes>>,
+    client: Client,
     uri: Uri,
-    proxy_authorization: Option<HeaderValue>,
     timeout: Duration,
     clock: Clock,
 }
@@ -116,32 +112,31 @@ impl Poster {
         timeout: Duration,
         clock: Clock,
     ) -> Result<Self, Error> {
-        let uri = url.as_str().parse().map_err(|error| Error::Invalid(format!("the URL cannot be used: {error}")))?;
+        let uri = url.as_str().parse().map_err(Error::Url)?;
         let uses_tls = url.scheme() == "https";
         if !uses_tls && !ca_pem.is_empty() {
-            return Err(Error::Invalid("a CA file needs an https URL".to_owned()));
+            return Err(Error::CaWithoutTls);
         }
-        let proxy = Proxy::for_url(url.as_str(), environment)?;
-        let proxy_authorization = proxy.as_ref().and_then(Proxy::request_authorization);
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .build(connector::new(connector::tls_config(ca_pem, uses_tls)?, proxy, timeout, timeout));
-        Ok(Self { client, uri, proxy_authorization, timeout, clock })
+        let client = Client::new(Settings {
+            ca_pem,
+            uses_tls,
+            proxy: Proxy::for_url(url.as_str(), environment)?,
+            connect_timeout: timeout,
+            stall_timeout: timeout,
+            idle_timeout: Some(IDLE_TIMEOUT),
+        })?;
+        Ok(Self { client, uri, timeout, clock })
     }
 
     /// Succeeds if the status is 2xx. An error quotes neither the URL nor the reply's body.
     pub fn post_json(&self, headers: Vec<(&'static str, String)>, body: String) -> BoxFuture<'_, Result<(), String>> {
-        let mut request = Request::post(&self.uri).header(CONTENT_TYPE, "application/json").header(USER_AGENT, AGENT);
+        let mut request = Request::post(&self.uri).header(CONTENT_TYPE, "application/json");
         for (name, value) in headers {
             request = request.header(name, value);
         }
-        if let Some(value) = &self.proxy_authorization {
-            request = request.header(PROXY_AUTHORIZATION, value);
-        }
         Box::pin(async move {
-            let request = request.body(Full::from(body)).map_err(|error| root_cause(&error))?;
-            let reply = self.clock.timeout(self.timeout, self.client.request(request)).await;
+            let request = request.body(RequestBody::new(body)).map_err(|error| root_cause(&error))?;
+            let reply = self.clock.timeout(self.timeout, self.client.send(request)).await;
             let reply = reply.ok_or_else(|| format!("no reply in {:?}", self.timeout))?;
             let (head, mut body) = reply.map_err(|error| describe_failure(&error))?.into_parts();
             self.clock.timeout(DRAIN_TIMEOUT, async { while let Some(Ok(_)) = body.frame().await {} }).await;
@@ -173,6 +168,13 @@ mod tests {
     fn untrusted_certificate_names_the_option() {
         let error = std::io::Error::other(rustls::Error::from(CertificateError::UnknownIssuer));
         assert!(describe_failure(&error).contains("--receiver-ca-file"));
+    }
+
+    #[test]
+    fn literal_link_local_address_is_refused_in_every_notation() {
+        for host in ["169.254.0.1", "0xA9FE0001", "169.254.1", "[::ffff:169.254.0.1]", "[fe80::1]"] {
+            assert!(parse_http_url(&format!("http://{host}/")).unwrap_err().contains("link-local"), "{host}");
+        }
     }
 
     #[test]

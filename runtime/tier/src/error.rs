@@ -1,13 +1,10 @@
 //! The failures of a tier.
 
 use std::error::Error as StdError;
-use std::io;
 
 use common::error::Kind;
+use http_client::root_cause;
 use proto::error::{ErrorCode, RpcError};
-
-/// The maximum number of characters from a server's message that an error includes.
-const REASON_CHARS_MAX: usize = 400;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -59,21 +56,4 @@ impl From<Error> for RpcError {
         };
         Self::new(kind, code, error.to_string()).hint(error.hint())
     }
-}
-
-/// `error` and its sources. Includes the errors inside an `io::Error`, which its `source` skips.
-pub(crate) fn causes<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
-    std::iter::successors(Some(error), |&error| match error.downcast_ref::<io::Error>() {
-        Some(error) => error.get_ref().map(|inner| inner as &(dyn StdError + 'static)),
-        None => error.source(),
-    })
-}
-
-/// The outer errors only repeat the root cause in more words.
-pub(crate) fn root_cause(error: &(dyn StdError + 'static)) -> String {
-    printable(&causes(error).last().unwrap_or(error).to_string())
-}
-
-pub(crate) fn printable(text: &str) -> String {
-    text.chars().take(REASON_CHARS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }

@@ -2,12 +2,12 @@
 
 use std::error::Error as StdError;
 
+use http_client::{causes, printable, root_cause};
 use hyper::{HeaderMap, StatusCode, header};
 use rustls::CertificateError;
 use serde::Deserialize;
 
 use crate::Error;
-use crate::error::{causes, printable, root_cause};
 
 /// Providers have no common error code for a locked object. Their codes or messages contain one of these.
 const LOCK_WORDS: [&str; 7] =

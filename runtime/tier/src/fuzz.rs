@@ -15,7 +15,6 @@ use crate::contents::{self, Label};
 use crate::failure::Failure;
 use crate::listing::{ObjectPage, VersionPage, parse};
 use crate::object::{Header, RECORDS_MAX, RecordReader, RecordWriter};
-use crate::proxy::Proxy;
 use crate::secret::SecretCopy;
 use crate::{Error, location};
 
@@ -125,22 +124,6 @@ fn endpoints_are_refused_or_have_no_credentials() {
             true
         },
     )]);
-}
-
-/// An input has the values of `HTTPS_PROXY` and `NO_PROXY`, each on a line.
-#[test]
-fn proxies_are_refused_or_have_no_credentials_in_their_address() {
-    let examples = ["http://user:pass%20word@proxy:3128/\n.other.example, 10.0.0.0/8", "[::1]:8080\nfd00::/8,*.a:443"];
-    run(&[Target::parser("proxy variables", examples, |bytes| {
-        let text = String::from_utf8_lossy(bytes);
-        let variable = |name: &str| {
-            let line = ["HTTPS_PROXY", "NO_PROXY"].iter().position(|known| *known == name)?;
-            text.lines().nth(line).map(str::to_owned)
-        };
-        let Ok(Some(proxy)) = Proxy::for_url("https://s3.example", &variable) else { return false };
-        assert!(proxy.uri.authority().is_some_and(|it| !it.as_str().contains('@')), "{}", proxy.uri);
-        true
-    })]);
 }
 
 #[test]

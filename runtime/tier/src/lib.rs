@@ -1,9 +1,8 @@
-//! Access to the S3 buckets of a tier.
+//! The S3 client of tiers, imports and backups.
 //!
 //! **Owns**: the S3 client with its timeouts, the format of the objects that hold chunks, the copies of metadata
-//! backups and of the tier's secret, and the objects that name the tier's [`owner`]. The supernodes call their identity
-//! provider and webhooks over the same connections ([`web`]).
-//! `dbfs import` reads other buckets through [`source`].
+//! backups and of the tier's secret, and the objects that name the tier's [`owner`]. `dbfs import` reads other buckets
+//! through [`source`].
 //!
 //! **Never knows**: which chunks belong in a tier, and when an object may be deleted. The cluster's log decides that.
 //!
@@ -12,10 +11,7 @@
 mod error;
 pub mod location;
 
-mod connection;
-mod connector;
 mod failure;
-mod proxy;
 mod signature;
 pub mod storage_class;
 mod transport;
@@ -25,7 +21,6 @@ pub mod bucket;
 pub mod deletion;
 pub mod listing;
 pub mod source;
-pub mod web;
 
 pub mod backups;
 pub mod object;

@@ -1,10 +1,9 @@
 //! Checks the location of a tier before any request is sent.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-
+use http_client::has_metadata_address;
 use proto::TIER_BUCKET_IN_HOST;
 use proto::tier::v1::{Location, S3Bucket};
-use url::{Host, Url};
+use url::Url;
 
 use crate::Error;
 
@@ -71,24 +70,6 @@ pub(crate) fn bucket_url(bucket: &S3Bucket) -> Result<String, Error> {
     endpoint(&format!("{scheme}://{name}.{rest}")).map(trimmed)
 }
 
-/// Whether cloud providers serve instance credentials at `address`. Most of them use a link-local address.
-pub(crate) fn is_metadata_address(address: IpAddr) -> bool {
-    const ALIBABA: Ipv4Addr = Ipv4Addr::new(100, 100, 100, 200);
-    const AWS: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.is_link_local() || address == ALIBABA,
-        IpAddr::V6(address) => address.is_unicast_link_local() || address == AWS,
-    }
-}
-
-pub(crate) fn is_loopback(host: &Host) -> bool {
-    match host {
-        Host::Domain(name) => name == "localhost" || name.ends_with(".localhost"),
-        Host::Ipv4(address) => address.is_loopback(),
-        Host::Ipv6(address) => address.is_loopback(),
-    }
-}
-
 /// Parses an endpoint. The errors do not quote it, because it may contain a password.
 pub(crate) fn endpoint(text: &str) -> Result<Url, Error> {
     let is_plain = |url: &Url| {
@@ -98,12 +79,10 @@ pub(crate) fn endpoint(text: &str) -> Result<Url, Error> {
     let url = Url::parse(text).ok().filter(is_plain).ok_or_else(|| {
         invalid("the endpoint must be an HTTP URL such as https://s3.example.com:9000, without credentials or a query")
     })?;
-    let is_refused = match url.host() {
-        Some(Host::Ipv4(address)) => is_metadata_address(address.into()),
-        Some(Host::Ipv6(address)) => is_metadata_address(address.into()),
-        Some(Host::Domain(_)) | None => false,
-    };
-    if is_refused { Err(invalid("the endpoint has a link-local or cloud metadata address")) } else { Ok(url) }
+    if has_metadata_address(&url) {
+        return Err(invalid("the endpoint has a link-local or cloud metadata address"));
+    }
+    Ok(url)
 }
 
 fn is_name(text: &str) -> bool {
@@ -162,15 +141,6 @@ mod tests {
         assert!(is_valid("", |bucket| bucket.endpoint = "https://<bucket>.localhost:1".to_owned()));
         for endpoint in ["http://<bucket>.127.0.0.1", "http://<bucket>.[::1]", "http://localhost://<bucket>.a"] {
             assert!(!is_valid("", |bucket| bucket.endpoint = endpoint.to_owned()), "{endpoint}");
-        }
-    }
-
-    #[test]
-    fn link_local_addresses_are_recognized_in_every_notation() {
-        for (address, expected) in
-            [("169.254.0.1", true), ("::ffff:169.254.0.1", true), ("fe80::1", true), ("::1", false)]
-        {
-            assert_eq!(is_metadata_address(address.parse().unwrap()), expected, "{address}");
         }
     }
 }

@@ -3,7 +3,6 @@
 //! Invariants: a request fails when it stops making progress, however long it takes in total (P10). It uses only the
 //! given credentials. A redirect is a failure, because its target was never checked.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,13 +12,11 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use common::time::{Clock, Instant};
 use futures::future::BoxFuture;
-use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, StreamBody};
+use http_client::{Client, Proxy, RequestBody, Settings};
 use hyper::body::{Frame, Incoming};
-use hyper::header::{CONTENT_LENGTH, HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
+use hyper::header::{CONTENT_LENGTH, HeaderValue};
 use hyper::{Method, Response};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use md5::{Digest, Md5};
 use object_store::ClientOptions;
 use object_store::client::{
@@ -30,9 +27,7 @@ use parking_lot::Mutex;
 use proto::tier::v1::S3Bucket;
 
 use crate::Error;
-use crate::connector::{self, Connector};
 use crate::failure::{Cause, Failure};
-use crate::proxy::Proxy;
 use crate::signature::Signer;
 use crate::storage_class::StorageClass;
 
@@ -47,20 +42,15 @@ const BUFFERED_MIB_MAX: u32 = 4;
 /// The limit on a reply other than an object.
 const REPLY_BYTES_MAX: usize = 16 << 20;
 pub(crate) const REPLY_TOO_LONG: &str = "the reply is longer than 16 MiB";
-/// S3's 2 KiB of metadata can have about 1,000 keys, each of which is a header.
-const REPLY_HEADERS_MAX: usize = 2048;
 /// Shorter than the 20 s after which AWS closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-
-type RequestBody = UnsyncBoxBody<Bytes, Infallible>;
 
 #[derive(Clone)]
 pub(crate) struct Transport(Arc<Shared>);
 
 struct Shared {
-    client: Client<Connector, RequestBody>,
+    client: Client,
     signer: Signer,
-    proxy_authorization: Option<HeaderValue>,
     clock: Clock,
     timeout: Duration,
     /// Whether a reply has shown that the bucket keeps versions.
@@ -79,13 +69,15 @@ impl Transport {
         clock: &Clock,
         timeout: Duration,
     ) -> Result<Self, Error> {
-        let tls = connector::tls_config(ca_pem, !bucket.endpoint.to_ascii_lowercase().starts_with("http:"))?;
-        let proxy_authorization = proxy.as_ref().and_then(Proxy::request_authorization);
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .http1_max_headers(REPLY_HEADERS_MAX)
-            .build(connector::new(tls, proxy, timeout / 2, timeout * (2 + BUFFERED_MIB_MAX)));
+        let settings = Settings {
+            ca_pem,
+            uses_tls: !bucket.endpoint.to_ascii_lowercase().starts_with("http:"),
+            proxy,
+            connect_timeout: timeout / 2,
+            stall_timeout: timeout * (2 + BUFFERED_MIB_MAX),
+            idle_timeout: Some(IDLE_TIMEOUT),
+        };
+        let client = Client::new(settings).map_err(|error| Error::Invalid(error.to_string()))?;
         let signer = Signer {
             key_id: bucket.access_key_id.clone(),
             secret: bucket.secret_access_key.clone(),
@@ -95,7 +87,6 @@ impl Transport {
         Ok(Self(Arc::new(Shared {
             client,
             signer,
-            proxy_authorization,
             clock: clock.clone(),
             timeout,
             has_seen_versions: AtomicBool::new(false),
@@ -157,8 +148,7 @@ impl Transport {
             .signer
             .sign(&mut request, Clock::real().wall())
             .map_err(|error| Failure::new(Cause::Other, &error.to_string()))?;
-        request.headers_mut().extend(self.0.proxy_authorization.clone().map(|value| (PROXY_AUTHORIZATION, value)));
-        let reply = self.0.client.request(request.map(|_| body)).await.map_err(|error| Failure::of(&error))?;
+        let reply = self.0.client.send(request.map(|_| body)).await.map_err(|error| Failure::of(&error))?;
         if reply.headers().get("x-amz-version-id").is_some_and(|id| id != "null") {
             self.0.has_seen_versions.store(true, Ordering::Relaxed);
         }
@@ -199,7 +189,6 @@ impl Transport {
 /// Separates the body from `request`, and adds the headers that describe it.
 async fn prepare(request: HttpRequest) -> Result<(HttpRequest, Vec<Bytes>), Failure> {
     let ((mut head, mut body), mut pieces, mut md5) = (request.into_parts(), Vec::new(), Md5::new());
-    head.headers.insert(USER_AGENT, HeaderValue::from_static(concat!("dbfs/", env!("CARGO_PKG_VERSION"))));
     if matches!(head.method, Method::PUT | Method::POST) {
         head.headers.insert(CONTENT_LENGTH, body.content_length().into());
         while let Some(frame) = body.frame().await {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use common::error::Kind;
 use common::ids::UserId;
+use http_client::web::{parse_http_url, parse_url};
 use proto::access::v1 as wire;
 use proto::account::COMMAND_STATE_PREFIX;
 use proto::audit::v1::Record;
@@ -16,7 +17,6 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use serde_json::Value;
-use tier::web::{parse_http_url, parse_url};
 use url::Url;
 
 use super::claims::{self, refused};

@@ -11,14 +11,15 @@ const EMPTY_NAMES: [&str; 8] =
     ["utils.rs", "util.rs", "helpers.rs", "helper.rs", "misc.rs", "types.rs", "manager.rs", "common.rs"];
 
 /// The crates of this workspace that each crate may depend on, in layers.
-const EDGES: [(&str, &[&str]); 17] = [
+const EDGES: [(&str, &[&str]); 18] = [
     ("common", &[]),
     ("proto", &["common"]),
     ("server", &["common", "proto"]),
     ("consensus", &["common", "proto", "server"]),
     ("service", &["common", "proto", "server", "consensus"]),
-    ("tier", &["common", "proto"]),
-    ("supernode", &["common", "proto", "server", "consensus", "service", "tier"]),
+    ("http_client", &["common"]),
+    ("tier", &["common", "proto", "http_client"]),
+    ("supernode", &["common", "proto", "server", "consensus", "service", "http_client", "tier"]),
     ("chunkstore", &["common"]),
     ("kv", &["common", "proto", "server", "consensus", "service"]),
     ("chunkserver", &["common", "proto", "server", "consensus", "service", "chunkstore", "kv", "tier"]),
@@ -102,7 +103,7 @@ fn forbidden_dependencies(file: &SourceFile) -> Vec<String> {
     let Some(owner) = package.filter(|_| file.path.ends_with("/Cargo.toml")) else {
         return Vec::new();
     };
-    let Some((_, allowed)) = EDGES.iter().find(|(name, _)| *name == owner) else {
+    let Some((_, allowed)) = EDGES.iter().find(|(name, _)| *name == owner.replace('-', "_")) else {
         return Vec::new();
     };
     let section = file.text.split("[dev-dependencies]").next().unwrap_or_default();

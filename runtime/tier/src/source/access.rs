@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use http_client::{Proxy, Variables};
 use proto::tier::v1::S3Bucket;
 
 use super::error::Error;
 use crate::location;
-use crate::proxy::{Proxy, Variables};
 
 const DEFAULT_REGION: &str = "us-east-1";
 const SET_CREDENTIALS: &str = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to a key of the source; for an AWS \
@@ -53,7 +53,8 @@ impl Access {
                 Err(error) => return Err(invalid(format!("cannot read AWS_CA_BUNDLE {path}: {error}"), "")),
             },
         };
-        let proxy = Proxy::for_url(&location::bucket_url(&bucket)?, variable)?;
+        let proxy = Proxy::for_url(&location::bucket_url(&bucket)?, variable);
+        let proxy = proxy.map_err(|error| invalid(error.to_string(), ""))?;
         Ok(Self { bucket, session_token, ca_pem, proxy })
     }
 }

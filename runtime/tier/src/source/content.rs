@@ -7,13 +7,13 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
+use http_client::root_cause;
 use hyper::body::Incoming;
 
 use super::connection::{RETRY_PAUSE, SILENCE_MAX, Source, Verb};
 use super::error::Error;
 use super::headers::{Head, text};
 use super::page::Listed;
-use crate::error::root_cause;
 use crate::failure::Failure;
 
 /// How often a download is resumed without receiving a byte.

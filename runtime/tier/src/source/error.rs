@@ -1,9 +1,9 @@
 //! The failures of a source.
 
 use common::error::Kind;
+use http_client::printable;
 use proto::error::{ErrorCode, RpcError};
 
-use crate::error::printable;
 use crate::failure::{ADD_VIRTUAL_HOST, CHECK_CREDENTIALS, CHECK_REDIRECT, Cause, Failure, PASS_CA_FILE};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -11,10 +11,10 @@ use base64::prelude::BASE64_STANDARD;
 use common::error::Kind;
 use common::text::Secret;
 use common::time::{Clock, Instant};
+use http_client::web::{WebClient, parse_url};
 use proto::error::{ErrorCode, RpcError};
 use serde_json::Value;
 use server::slots::network_of;
-use tier::web::{WebClient, parse_url};
 use url::{Url, form_urlencoded};
 
 use crate::config::Sso;

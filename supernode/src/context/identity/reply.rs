@@ -1,7 +1,7 @@
 //! Classifies a reply of the identity provider. An OAuth error counts more than the status, in which providers differ.
 
+use http_client::web::WebReply;
 use serde_json::Value;
-use tier::web::WebReply;
 
 use crate::core::id_token::text;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use common::ids::BucketId;
 use common::time::{Clock, WallTime};
+use http_client::web::Poster;
 use parking_lot::Mutex;
 use proto::error::{ErrorCode, RpcError};
 use proto::webhooks::v1 as wire;
-use tier::web::Poster;
 use tokio::sync::Semaphore;
 
 use crate::core::refusal::Refusal;
@@ -29,7 +29,8 @@ impl Endpoint {
     pub(crate) fn open(settings: &wire::Target, clock: &Clock) -> Result<Self, RpcError> {
         let target = Target::try_from(settings).map_err(|reason| Refusal::invalid(ErrorCode::Invalid, reason))?;
         let environment = |name: &str| std::env::var(name).ok();
-        let poster = Poster::new(&target.url, &settings.ca_pem, &environment, target.timeout, clock.clone())?;
+        let poster = Poster::new(&target.url, &settings.ca_pem, &environment, target.timeout, clock.clone())
+            .map_err(|error| Refusal::invalid(ErrorCode::Invalid, error))?;
         Ok(Self { target, poster, slots: Semaphore::new(BUCKETS_AT_ONCE_MAX), problems: Mutex::default() })
     }
 

@@ -56,7 +56,7 @@ impl TryFrom<&wire::Target> for Target {
         }
         let scheme = if token.contains(' ') { "" } else { "Bearer " };
         Ok(Self {
-            url: tier::web::parse_http_url(&target.url)?,
+            url: http_client::web::parse_http_url(&target.url)?,
             key: parse_secret(&target.secret)?,
             authorization: (!token.is_empty()).then(|| format!("{scheme}{token}")),
             batch_records: target.batch_records,
