@@ -23,6 +23,7 @@ mod cuts;
 mod damage;
 mod damaged_blocks;
 mod descriptors;
+mod direct_connections;
 mod disks;
 mod drain;
 mod edits_fixture;

@@ -209,6 +209,12 @@ async fn region_is_discovered_and_unreadable_details_are_skipped() {
 }
 
 #[tokio::test]
+async fn redirect_is_not_followed() {
+    let script = vec![("", reply(307, "location: /elsewhere\r\n", "")), ("", page(""))];
+    assert!(connect(script).await.is_err_and(|error| error.hint().contains("redirects are not followed")));
+}
+
+#[tokio::test]
 async fn current_versions_are_listed_only_if_no_history_is_hidden() {
     let plain = || ("", reply(200, "", "<ListBucketResult/>"));
     let denied = || ("versions=", refusal(403, "AccessDenied"));
