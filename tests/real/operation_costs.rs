@@ -5,11 +5,11 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::process::Command;
 
-use aws_lc_rs::{digest, hmac};
-use dbfs_tests::{Installation, Ran, Role, Shape, until};
+use dbfs_tests::{Installation, Role, Shape, until};
 use mount::{Errno, LockKind};
+use object_store::aws::{AwsAuthorizer, AwsCredential};
+use object_store::client::{HttpRequest, HttpRequestBody};
 
 use crate::gateway::web::{Reply, Web};
 use crate::kv::setup::{committed_writes, create_store, open_store};
@@ -137,28 +137,18 @@ fn check_mounts(meter: &Meter) {
 
 /// Signs with Signature Version 4, as current clients do. Version 2 costs a login at the supernodes for each request.
 fn send_to_s3(url: &str, key: &serde_json::Value, method: &str, name: &str, body: &[u8]) -> Reply {
-    const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
-    const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
-    let [key_id, secret] = ["access_key_id", "secret_access_key"].map(|field| key[field].as_str().unwrap());
-    let now = Ran::from(Command::new("date").args(["-u", "+%Y%m%dT%H%M%SZ"]).output().unwrap()).ok().out;
-    let now = now.trim();
-    let host = url.trim_start_matches("http://").trim_end_matches('/');
+    let [key_id, secret_key] =
+        ["access_key_id", "secret_access_key"].map(|field| key[field].as_str().unwrap().to_owned());
+    let credential = AwsCredential { key_id, secret_key, token: None };
     let path = format!("/admin/{name}");
-
-    let headers = format!("host:{host}\nx-amz-content-sha256:{PAYLOAD}\nx-amz-date:{now}\n");
-    let request = format!("{method}\n{path}\n\n{headers}\n{SIGNED}\n{PAYLOAD}");
-    let request_digest = hex(digest::digest(&digest::SHA256, request.as_bytes()).as_ref());
-    let scope = format!("{}/us-east-1/s3/aws4_request", now.split_at(8).0);
-    let text = format!("AWS4-HMAC-SHA256\n{now}\n{scope}\n{request_digest}");
-    let mut signature = format!("AWS4{secret}").into_bytes();
-    for part in scope.split('/').chain([text.as_str()]) {
-        signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &signature), part.as_bytes()).as_ref().to_vec();
-    }
-    let authorization =
-        format!("AWS4-HMAC-SHA256 Credential={key_id}/{scope},SignedHeaders={SIGNED},Signature={}", hex(&signature));
-    let web = Web::new(url).with("x-amz-content-sha256", PAYLOAD).with("x-amz-date", now);
-    web.with("authorization", &authorization).send(method, &path, body).expect(200)
+    let mut request = HttpRequest::new(HttpRequestBody::empty());
+    *request.method_mut() = method.parse().unwrap();
+    *request.uri_mut() = format!("{url}{path}").parse().unwrap();
+    let signer = AwsAuthorizer::new(&credential, "s3", "us-east-1").with_sign_payload(false);
+    signer.try_authorize(&mut request, None).unwrap();
+    let headers = request.headers().iter();
+    let web = headers.fold(Web::new(url), |web, (name, value)| web.with(name.as_str(), value.to_str().unwrap()));
+    web.send(method, &path, body).expect(200)
 }
 
 fn check_s3(meter: &Meter) {
