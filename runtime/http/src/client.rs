@@ -1,4 +1,6 @@
 //! Sends HTTP/1.1 requests. It follows no redirect, repeats no request that it has sent, and leaves paths unchanged.
+//!
+//! `reqwest` resolves `.` and `..` in a path, so it cannot request every S3 key.
 
 use std::convert::Infallible;
 use std::time::Duration;
