@@ -6,7 +6,8 @@
 //!
 //! The runs are spools, so a sort survives a full or missing temporary directory. `extsort` and `ext-sort` create their
 //! own files, and keep one open for every run. `grenad` merges records with equal keys, and rewrites all its data
-//! whenever it reaches its limit on runs.
+//! whenever it reaches its limit on runs. A temporary SQLite database is slower, above all for the walk, which sorts
+//! every directory. Without a journal, a failed write also corrupts it, so a list could not continue in memory.
 
 use std::marker::PhantomData;
 
