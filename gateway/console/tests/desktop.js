@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeText } from "../static/files/encoding.js";
+import { decodeText, defaultEncoding, ENCODINGS } from "../static/files/encoding.js";
 import {
   api,
   button,
@@ -154,22 +154,41 @@ scenario("the text files of Excel have a preview", async (page, folder) => {
   await store(page, `${folder}/a.csv`, Buffer.from("M\xfcller;5 \x80;\x93caf\xe9\x94\r\n", "latin1"));
   await store(page, `${folder}/b.tsv`, utf16("\ufeffSøren\tМосква\r\n"));
   await page.goto(`/#/files${folder}?open=a.csv`);
+  await see(page, "This file is not valid UTF-8 text");
+  await checkAccessibility(page);
+  const menu = page.getByLabel("Encoding", { exact: true });
+  await menu.press("ArrowRight");
+  await menu.selectOption("Windows-1252");
   await see(page, "Müller;5 €;“café”");
+  assert.equal(await page.locator("select:focus").count(), 1);
+  assert.equal(await page.getByText("No preview").count(), 0);
+  await checkAccessibility(page);
   const { secret } = await (await api(page, "POST", "shares", { path: `${folder}/b.tsv` })).json();
   await page.goto(`/s/${secret}`);
   await see(page, /^Søren\sМосква/);
+  assert.equal(await menu.count(), 0);
 });
 
-test("the encoding of a text is detected, also if it is cut within a character", () => {
+test("UTF-8 and marked UTF-16 are decoded by default, also if they are cut within a character", () => {
   const text = "Søren\tМосква\r\n東京 😀";
-  for (const source of [text, `\ufeff${text}`])
-    for (const bytes of [Buffer.from(source), utf16(source), utf16(source).swap16()]) {
-      assert.equal(decodeText(bytes, false), text);
-      for (const cut of [1, 2, 3]) assert.equal(decodeText(bytes.subarray(0, -cut), true), text.slice(0, -2));
+  const marked = `\ufeff${text}`;
+  for (const bytes of [Buffer.from(text), Buffer.from(marked), utf16(marked), utf16(marked).swap16()]) {
+    const encoding = defaultEncoding(bytes);
+    assert.equal(decodeText(bytes, encoding, false), text);
+    for (const cut of [1, 2, 3]) {
+      assert.equal(decodeText(bytes.subarray(0, -cut), encoding, true), text.slice(0, -2));
+      assert.equal(decodeText(bytes.subarray(0, -cut), encoding, false), undefined);
     }
-  assert.equal(decodeText(Buffer.from("café", "latin1"), false), "café");
-  assert.equal(decodeText(Buffer.from("caf\ufffd"), false), "caf\ufffd");
-  assert.equal(decodeText(Buffer.from([...Buffer.from("Größe"), 0xff]), false), "Größe\ufffd");
-  for (const binary of ["PK\x03\x04\x14\0\0\0", "\x01\0\x02\0\n\0", "abc\0", "\xff\xfe\0\0a\0\0\0"])
-    assert.equal(decodeText(Buffer.from(binary, "latin1"), false), undefined);
+  }
+  assert.equal(decodeText(Buffer.from("caf\ufffd"), "UTF-8", false), "caf\ufffd");
+});
+
+test("other content is refused, unless its encoding is chosen", () => {
+  for (const other of ["café", "a\0\n\0", "PK\x03\x04\x14\0\0\0", "abc\0", "\xff\xfe\0\0a\0\0\0"]) {
+    const bytes = Buffer.from(other, "latin1");
+    assert.equal(decodeText(bytes, defaultEncoding(bytes), false), undefined);
+  }
+  assert.equal(decodeText(Buffer.from("café", "latin1"), "Windows-1252", false), "café");
+  assert.equal(decodeText(utf16("a\n"), "UTF-16LE", false), "a\n");
+  for (const [encoding] of ENCODINGS) assert.ok(decodeText(Buffer.from("ab"), encoding, false), encoding);
 });

@@ -4,7 +4,8 @@ import { request } from "../api/http.js";
 import { fill, h } from "../ui/dom.js";
 import { emptyState, errorState, loading } from "../ui/feedback.js";
 import { bytes } from "../ui/format.js";
-import { decodeText } from "./encoding.js";
+import { field, select } from "../ui/forms.js";
+import { decodeText, defaultEncoding, ENCODINGS } from "./encoding.js";
 import { kindOf } from "./kinds.js";
 
 const TEXT_BYTES_MAX = 256 * 1024;
@@ -53,14 +54,34 @@ async function showText(frame, size, url) {
   fill(frame, loading());
   try {
     const response = await request(url, { headers: { Range: `bytes=0-${TEXT_BYTES_MAX - 1}` } });
-    const text = decodeText(new Uint8Array(await response.arrayBuffer()), size > TEXT_BYTES_MAX);
-    if (text === undefined) return fill(frame, unavailable());
-    const note = size > TEXT_BYTES_MAX && h("small", {}, `The first ${bytes(TEXT_BYTES_MAX)} of ${bytes(size)}`);
-    fill(frame, h("pre", { tabindex: 0 }, text), note);
+    showDecoded(frame, new Uint8Array(await response.arrayBuffer()), size);
   } catch (error) {
     fill(
       frame,
       errorState(error, () => showText(frame, size, url)),
     );
   }
+}
+
+/**
+ * Offers a menu of encodings if `content` is not valid in its default encoding.
+ * @param {HTMLElement} frame @param {Uint8Array} content The start of the file. @param {number} size
+ */
+function showDecoded(frame, content, size) {
+  const isCut = size > TEXT_BYTES_MAX;
+  const menu = select(ENCODINGS, defaultEncoding(content));
+  const refusal = h("div", { "aria-live": "polite" });
+  const view = h("pre", { tabindex: 0 });
+  const note = h("small", {}, isCut && `The first ${bytes(TEXT_BYTES_MAX)} of ${bytes(size)}`);
+  // The menu stays in place, so that it keeps the focus.
+  function decode() {
+    const text = decodeText(content, menu.value, isCut);
+    const reason = `This file is not valid ${menu.value} text. Choose another encoding, or download it.`;
+    fill(refusal, text === undefined && emptyState("file", "No preview", reason));
+    fill(view, text);
+    view.hidden = note.hidden = text === undefined;
+  }
+  menu.onchange = decode;
+  decode();
+  fill(frame, refusal, view, note, view.hidden && field("Encoding", menu));
 }

@@ -124,7 +124,7 @@ function openViewer(listing, onStep, onClose) {
 
   dialog.addEventListener("keydown", (event) => {
     const direction = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
-    const usesArrows = event.target instanceof HTMLMediaElement || event.target instanceof HTMLInputElement;
+    const usesArrows = event.target instanceof Element && event.target.matches("audio, video, input, select");
     if (direction && !usesArrows && !event.altKey && !event.metaKey) step(direction);
   });
   dialog.addEventListener("close", () => onClose(dialog, current));
