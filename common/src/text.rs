@@ -7,10 +7,10 @@
 use std::io::{self, BufRead};
 use std::path::Path;
 
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+
 /// The byte order mark.
 pub const BOM: &str = "\u{feff}";
-const UTF16_LE_BOM: &[u8] = &[0xff, 0xfe];
-const UTF16_BE_BOM: &[u8] = &[0xfe, 0xff];
 
 /// Reads the text file at `path`.
 ///
@@ -25,27 +25,20 @@ pub fn read(path: &Path) -> io::Result<String> {
 /// # Errors
 /// `InvalidInput`: the encoding is not supported.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
-    let text = if bytes.starts_with(UTF16_LE_BOM) {
-        from_utf16(bytes, u16::from_le_bytes)
-    } else if bytes.starts_with(UTF16_BE_BOM) {
-        from_utf16(bytes, u16::from_be_bytes)
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    let cause = if text.contains('\0') {
+        "has NUL characters, as UTF-32 and UTF-16 without a byte order mark do".to_owned()
+    } else if is_malformed {
+        format!("is not valid {}", encoding.name())
     } else {
-        std::str::from_utf8(bytes).ok().map(str::to_owned)
+        return Ok(normalize(&text));
     };
-    // Zeros indicate UTF-32, or UTF-16 without a byte order mark.
-    match text.filter(|text| !text.contains('\0')) {
-        Some(text) => Ok(normalize(&text)),
-        None => Err(io::Error::new(
-            io::ErrorKind::InvalidInput,
-            "the text is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8",
-        )),
-    }
+    Err(io::Error::new(io::ErrorKind::InvalidInput, format!("the text {cause}; save it as UTF-8")))
 }
 
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    text.ok().filter(|_| rest.is_empty())
+/// The encoding that the byte order mark of `bytes` names.
+fn marked_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
+    Some(Encoding::for_bom(bytes)?.0)
 }
 
 /// Replaces CRLF with LF, and removes byte order marks from the start of every line. Concatenated files, such as a
@@ -56,10 +49,12 @@ pub fn normalize(text: &str) -> String {
 
 /// Encodes the normalized `text` with the encoding, byte order mark and line ends of the file content `original`.
 pub fn encode_like(original: &[u8], text: &str) -> Vec<u8> {
+    let marked = marked_encoding(original);
+    // `encoding_rs` has no encoders for UTF-16.
     let encode = |text: &str| -> Vec<u8> {
-        if original.starts_with(UTF16_LE_BOM) {
+        if marked == Some(UTF_16LE) {
             text.encode_utf16().flat_map(u16::to_le_bytes).collect()
-        } else if original.starts_with(UTF16_BE_BOM) {
+        } else if marked == Some(UTF_16BE) {
             text.encode_utf16().flat_map(u16::to_be_bytes).collect()
         } else {
             text.as_bytes().to_vec()
@@ -67,7 +62,7 @@ pub fn encode_like(original: &[u8], text: &str) -> Vec<u8> {
     };
     let crlf = encode("\r\n");
     let line_end = if original.windows(crlf.len()).any(|window| window == crlf.as_slice()) { "\r\n" } else { "\n" };
-    let bom = if original.starts_with(&encode(BOM)) { BOM } else { "" };
+    let bom = if marked.is_some() { BOM } else { "" };
     encode(&format!("{bom}{}", text.replace('\n', line_end)))
 }
 
@@ -111,13 +106,14 @@ impl Secret {
     pub fn read(input: &mut dyn BufRead) -> io::Result<Self> {
         let mut bytes = Vec::new();
         input.read_until(b'\n', &mut bytes)?;
+        let marked = marked_encoding(&bytes);
         // In UTF-16, the newline byte may be part of another character.
-        if bytes.starts_with(UTF16_LE_BOM) || bytes.starts_with(UTF16_BE_BOM) {
+        if marked.is_some_and(|encoding| encoding != UTF_8) {
             input.read_to_end(&mut bytes)?;
         }
         let text = decode(&bytes)?;
         let line = trim_value(text.lines().next().unwrap_or_default());
-        Ok(Self { text: line.to_owned(), had_bom: bytes.starts_with(BOM.as_bytes()) })
+        Ok(Self { text: line.to_owned(), had_bom: marked == Some(UTF_8) })
     }
 
     /// The secret with its byte order mark, if it had one. Earlier releases stored the mark as part of a password.
@@ -176,11 +172,18 @@ mod tests {
 
     #[test]
     fn other_encodings_are_refused() {
-        // Latin-1, UTF-16 without a byte order mark, truncated UTF-16, and UTF-32.
-        for bytes in [&b"caf\xe9\n"[..], b"a\0\n\0", b"\xff\xfea\0b", b"\xff\xfe\0\0a\0\0\0"] {
-            assert!(decode(bytes).unwrap_err().to_string().contains("save it as UTF-8"), "{bytes:?}");
+        let refused = |bytes: &[u8], cause: &str| {
+            let message = decode(bytes).unwrap_err().to_string();
+            assert!(message.contains(cause) && message.ends_with("save it as UTF-8"), "{bytes:?}: {message}");
             assert!(Secret::read(&mut &*bytes).is_err(), "{bytes:?}");
-        }
+        };
+        // Latin-1, truncated UTF-16, and an unpaired surrogate.
+        refused(b"caf\xe9\n", "not valid UTF-8");
+        refused(b"\xff\xfea\0b", "not valid UTF-16LE");
+        refused(b"\xfe\xff\xd8\x3d\0a", "not valid UTF-16BE");
+        refused(b"a\0\n\0", "UTF-16 without a byte order mark");
+        refused(b"\xff\xfe\0\0a\0\0\0", "UTF-32");
+        refused(b"\0\0\xfe\xff\0\0\0a", "UTF-32");
     }
 
     #[test]

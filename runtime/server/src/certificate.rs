@@ -92,7 +92,7 @@ fn server_config(chain_file: &Path, key_file: &Path) -> Result<(ServerConfig, Op
 }
 
 fn read_pem<T: PemObject>(file: &Path, kind: &str) -> Result<Vec<T>, String> {
-    let text = std::fs::read_to_string(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-    let objects: Result<Vec<T>, _> = T::pem_slice_iter(text.replace(common::text::BOM, "").as_bytes()).collect();
+    let text = common::text::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+    let objects: Result<Vec<T>, _> = T::pem_slice_iter(text.as_bytes()).collect();
     objects.ok().filter(|all| !all.is_empty()).ok_or_else(|| format!("{} contains no PEM {kind}", file.display()))
 }

@@ -76,15 +76,15 @@ fn https_uses_the_installation_certificate_or_the_current_one_of_the_operator() 
     wait_for_trust(&std::fs::read_to_string(site.installation.data().join("gateway-1/identity/ca.pem")).unwrap());
 
     let file = site.installation.scratch().join("web.pem").display().to_string();
-    let issue = || {
+    let issue = |encode: fn(String) -> Vec<u8>| {
         let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let both = format!("\u{feff}{}{}", issued.cert.pem(), issued.signing_key.serialize_pem());
-        std::fs::write(&file, both.replace('\n', "\r\n")).unwrap();
+        std::fs::write(&file, encode(both.replace('\n', "\r\n"))).unwrap();
         issued.cert.pem()
     };
-    let first = issue();
+    let first = issue(String::into_bytes);
     let own = [enabled, ("DBFS__GATEWAY__TLS__CERTIFICATE_FILE", &file), ("DBFS__GATEWAY__TLS__KEY_FILE", &file)];
     site.installation.restart("gateway-1", &own);
     wait_for_trust(&first);
-    wait_for_trust(&issue());
+    wait_for_trust(&issue(|text| text.encode_utf16().flat_map(u16::to_le_bytes).collect()));
 }

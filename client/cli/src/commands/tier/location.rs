@@ -95,8 +95,7 @@ pub(crate) fn read_small_file(file: &Path) -> Result<String, Failure> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(Failure::usage(format!("{} is longer than 32 KiB", file.display())));
     }
-    let text = read.and_then(|_| common::text::decode(&bytes));
-    Ok(common::text::normalize(&text.map_err(|error| Failure::local("cannot read", file, &error))?))
+    read.and_then(|_| common::text::decode(&bytes)).map_err(|error| Failure::local("cannot read", file, &error))
 }
 
 /// Reads an access key id and its secret.
